@@ -167,7 +167,7 @@ impl<B: Body<Data = Bytes, Error = BodyError> + Unpin> MessageWriter<B> {
     /// Puts the next part of the body into `output`, or several if it reads ahead.
     fn poll_pieces(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BodyError>> {
         ready!(self.poll_body(cx))?;
-        while self.reads_ahead && !self.is_last && self.output.has_room() {
+        while self.reads_ahead && !self.is_last && self.output.has_capacity() {
             ready!(self.poll_body(cx))?;
         }
         Poll::Ready(Ok(()))
@@ -232,7 +232,7 @@ impl Output {
     }
 
     /// Returns whether more data can be appended.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.piece.is_empty() && self.back.is_empty() && self.front.len() < COPIED_BYTES_MAX
     }
 
@@ -242,7 +242,8 @@ impl Output {
             self.front.extend_from_slice(&data);
             self.front.extend_from_slice(end);
         } else {
-            (self.piece, self.back) = (data, end);
+            self.piece = data;
+            self.back = end;
         }
     }
 

@@ -56,7 +56,7 @@ pub(crate) trait Resize {
 #[derive(Debug)]
 pub(crate) struct MeteredStream {
     /// The place of the stream among the inboxes of `windows`.
-    place: usize,
+    inbox_index: usize,
     meter: ReadMeter,
     windows: Rc<ReceiveWindows>,
 }
@@ -96,7 +96,7 @@ impl ReceiveWindows {
     /// Ready when more may be read from the connection. After many small frames, that is only after the next
     /// call of [`apply`](Self::apply).
     #[inline]
-    pub(crate) fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_buffer_space(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.small_frames.get() < SMALL_FRAMES_MAX {
             return Poll::Ready(());
         }
@@ -207,13 +207,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Resize for h2::client::Connection<T, Byt
 impl MeteredStream {
     /// Wraps a stream of the connection that has `windows`.
     pub(crate) fn new(stream: RecvStream, windows: &Rc<ReceiveWindows>) -> Self {
-        let place = windows.inboxes.borrow_mut().insert(stream);
-        Self { place, meter: ReadMeter::default(), windows: Rc::clone(windows) }
+        let inbox_index = windows.inboxes.borrow_mut().insert(stream);
+        Self { inbox_index, meter: ReadMeter::default(), windows: Rc::clone(windows) }
     }
 
     /// Returns the next data, and lets the peer send as much again.
     pub(crate) fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
-        let polled = self.windows.inboxes.borrow_mut().get(self.place).map(|inbox| inbox.poll_data(cx));
+        let polled = self.windows.inboxes.borrow_mut().get(self.inbox_index).map(|inbox| inbox.poll_data(cx));
         let polled = polled.unwrap_or(Poll::Ready(None));
         match &polled {
             Poll::Ready(Some(Ok(data))) => {
@@ -233,18 +233,18 @@ impl MeteredStream {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<HeaderMap>, h2::Error>> {
         let mut inboxes = self.windows.inboxes.borrow_mut();
-        inboxes.get(self.place).map_or(Poll::Ready(Ok(None)), |inbox| inbox.stream.poll_trailers(cx))
+        inboxes.get(self.inbox_index).map_or(Poll::Ready(Ok(None)), |inbox| inbox.stream.poll_trailers(cx))
     }
 
     /// Returns whether the stream has ended, and everything was read.
     pub(crate) fn is_end_stream(&self) -> bool {
-        self.windows.inboxes.borrow_mut().get(self.place).is_none_or(|inbox| inbox.is_end_stream())
+        self.windows.inboxes.borrow_mut().get(self.inbox_index).is_none_or(|inbox| inbox.is_end_stream())
     }
 }
 
 impl Drop for MeteredStream {
     fn drop(&mut self) {
-        self.windows.inboxes.borrow_mut().remove(self.place);
+        self.windows.inboxes.borrow_mut().remove(self.inbox_index);
     }
 }
 
@@ -255,7 +255,7 @@ pub(crate) fn poll_send_capacity(
 ) -> Poll<Result<(), h2::Error>> {
     while stream.capacity() == 0 {
         match ready!(stream.poll_capacity(cx)) {
-            Some(room) => drop(room?),
+            Some(capacity) => drop(capacity?),
             None => return Poll::Ready(Err(Reason::STREAM_CLOSED.into())),
         }
     }

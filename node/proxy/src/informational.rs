@@ -8,7 +8,6 @@ use graticule_node_mesh::framing::INFORMATIONAL_MAX;
 use http::StatusCode;
 use tokio::sync::mpsc;
 
-/// One informational response.
 #[derive(Debug)]
 pub struct InformationalResponse {
     /// 1xx, but not 101. 100 is not a backend's: it carries the cookies of an approval through a tunnel.
@@ -20,29 +19,26 @@ pub struct InformationalResponse {
 /// A bounded channel for the informational responses to one request.
 #[derive(Debug)]
 pub struct InformationalChannel {
-    listener: InformationalSender,
-    heads: InformationalReceiver,
+    sender: InformationalSender,
+    receiver: InformationalReceiver,
 }
 
-/// The sending end of the channel.
 #[derive(Debug, Clone)]
 pub struct InformationalSender(mpsc::Sender<Box<InformationalResponse>>);
 
-/// The receiving end of the channel.
 #[derive(Debug)]
 pub struct InformationalReceiver(mpsc::Receiver<Box<InformationalResponse>>);
 
 impl Default for InformationalChannel {
     fn default() -> Self {
         let (sender, receiver) = mpsc::channel(INFORMATIONAL_MAX);
-        Self { listener: InformationalSender(sender), heads: InformationalReceiver(receiver) }
+        Self { sender: InformationalSender(sender), receiver: InformationalReceiver(receiver) }
     }
 }
 
 impl InformationalChannel {
-    /// Returns both ends of the channel.
     pub fn split(self) -> (InformationalReceiver, InformationalSender) {
-        (self.heads, self.listener)
+        (self.receiver, self.sender)
     }
 }
 
@@ -57,8 +53,8 @@ impl InformationalSender {
     }
 
     /// Queues a response; drops it if the receiver is full.
-    pub(crate) fn queue_response(&self, early: InformationalResponse) {
-        let _ = self.0.try_send(Box::new(early));
+    pub(crate) fn queue_response(&self, response: InformationalResponse) {
+        let _ = self.0.try_send(Box::new(response));
     }
 }
 
@@ -66,7 +62,7 @@ impl InformationalReceiver {
     /// Waits for the next response and returns it.
     pub async fn next(&mut self) -> Box<InformationalResponse> {
         match self.0.recv().await {
-            Some(early) => early,
+            Some(response) => response,
             None => std::future::pending().await,
         }
     }
@@ -76,21 +72,21 @@ impl InformationalReceiver {
         self.0.try_recv().ok()
     }
 
-    /// Waits for `answer`, and calls `pass_on` for each informational response that arrives before it.
+    /// Waits for `final_response`, and calls `pass_on` for each informational response that arrives before it.
     pub async fn until<F: Future>(
         &mut self,
-        answer: F,
+        final_response: F,
         pass_on: impl Fn(&InformationalResponse),
     ) -> F::Output {
-        let mut answer = pin!(answer);
+        let mut final_response = pin!(final_response);
         loop {
             tokio::select! {
                 biased;
-                early = self.next() => pass_on(&early),
-                answered = &mut answer => {
+                response = self.next() => pass_on(&response),
+                output = &mut final_response => {
                     // Informational responses can arrive at the same time as the answer.
-                    std::iter::from_fn(|| self.take_next()).for_each(|early| pass_on(&early));
-                    return answered;
+                    std::iter::from_fn(|| self.take_next()).for_each(|response| pass_on(&response));
+                    return output;
                 }
             }
         }
@@ -108,16 +104,18 @@ mod tests {
     #[test]
     fn informational_responses_that_arrive_with_the_final_one_are_forwarded() {
         run(async {
-            let (mut heads, listener) = InformationalChannel::default().split();
-            let early = |status| InformationalResponse { status, headers: Headers::new() };
-            let answer = async {
-                listener.queue_response(early(StatusCode::PROCESSING));
-                listener.queue_response(early(StatusCode::EARLY_HINTS));
+            let (mut receiver, sender) = InformationalChannel::default().split();
+            let response = |status| InformationalResponse { status, headers: Headers::new() };
+            let final_response = async {
+                sender.queue_response(response(StatusCode::PROCESSING));
+                sender.queue_response(response(StatusCode::EARLY_HINTS));
                 "answer"
             };
             let passed = RefCell::new(Vec::new());
-            let answer = heads.until(answer, |early| passed.borrow_mut().push(early.status.as_u16())).await;
-            assert_eq!((answer, passed.take()), ("answer", vec![102, 103]));
+            let final_response = receiver
+                .until(final_response, |response| passed.borrow_mut().push(response.status.as_u16()))
+                .await;
+            assert_eq!((final_response, passed.take()), ("answer", vec![102, 103]));
         });
     }
 }

@@ -97,7 +97,7 @@ pub struct Client {
     /// The result of the TLS handshake, if the connection uses TLS.
     pub secured: Option<Rc<TlsInfo>>,
     /// Sends informational responses, if the connection supports them.
-    pub early: Option<InformationalWriter>,
+    pub informational: Option<InformationalWriter>,
 }
 
 /// The result of a client's TLS handshake.
@@ -112,10 +112,9 @@ pub struct TlsInfo {
 /// A listener for clients, and the protocols that its connections begin with.
 #[derive(Debug)]
 pub struct ListenerConfig {
-    /// Accepts the connections.
     pub listener: Box<dyn Listener>,
     /// The networks of load balancers, whose connections begin with a PROXY header.
-    pub announcing: Arc<[IpNet]>,
+    pub proxy_protocol_networks: Arc<[IpNet]>,
     /// The TLS configuration, if connections begin with a TLS handshake.
     pub tls: Option<Arc<ServerConfigs>>,
 }
@@ -127,20 +126,21 @@ pub async fn run<H: Handler>(
     listeners: Vec<ListenerConfig>,
     limits: IngressLimits,
     handler: Rc<H>,
-    (open, mut phase): (InFlight, watch::Receiver<Phase>),
+    open: InFlight,
+    mut phase: watch::Receiver<Phase>,
 ) {
     let listening = open.try_enter(u32::MAX);
     let slots = Arc::new(Semaphore::new(limits.client.connections_max as usize));
-    let closing = ShutdownSignal::default();
-    let server = Rc::new(Server::new(limits, handler, closing.clone()));
-    let acceptor = Acceptor { listeners, turn: Cell::new(0), slots, server, open, closing };
+    let shutdown = ShutdownSignal::default();
+    let server = Rc::new(Server::new(limits, handler, shutdown.clone()));
+    let acceptor = Acceptor { listeners, turn: Cell::new(0), slots, server, open, shutdown };
     tokio::select! {
         biased;
         // An error means that the node has been dropped.
         _ = phase.wait_for(|phase| *phase != Phase::Serving) => {}
         () = acceptor.accept() => {}
     }
-    acceptor.closing.begin();
+    acceptor.shutdown.begin();
     acceptor.accept_queued().await;
     drop((acceptor, listening));
     // A task that completes is treated as a failure.
@@ -150,7 +150,7 @@ pub async fn run<H: Handler>(
 /// A connection that was just accepted.
 struct Accepted {
     arrival: IncomingConnection,
-    is_announced: bool,
+    has_proxy_header: bool,
     tls: Option<Arc<ServerConfigs>>,
 }
 
@@ -162,7 +162,7 @@ struct Acceptor<H> {
     slots: Arc<Semaphore>,
     server: Rc<Server<H>>,
     open: InFlight,
-    closing: ShutdownSignal,
+    shutdown: ShutdownSignal,
 }
 
 impl<H: Handler> Acceptor<H> {
@@ -197,15 +197,15 @@ impl<H: Handler> Acceptor<H> {
         self.turn.set(self.turn.get().wrapping_add(1));
         let first = self.turn.get() % self.listeners.len().max(1);
         let (after, before) = self.listeners.split_at(first);
-        for ListenerConfig { listener, announcing, tls } in before.iter().chain(after) {
+        for ListenerConfig { listener, proxy_protocol_networks, tls } in before.iter().chain(after) {
             if let Poll::Ready(accepted) = listener.poll_accept(cx) {
-                let passed_on_by = |peer: SocketAddr| {
+                let is_load_balancer = |peer: SocketAddr| {
                     let address = peer.ip().to_canonical();
-                    announcing.iter().any(|network| network.contains(&address))
+                    proxy_protocol_networks.iter().any(|network| network.contains(&address))
                 };
                 return Poll::Ready(accepted.map(|arrival| {
-                    let is_announced = passed_on_by(arrival.peer);
-                    Accepted { arrival, is_announced, tls: tls.clone() }
+                    let has_proxy_header = is_load_balancer(arrival.peer);
+                    Accepted { arrival, has_proxy_header, tls: tls.clone() }
                 }));
             }
         }

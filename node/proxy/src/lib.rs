@@ -7,6 +7,7 @@ mod http2;
 pub mod informational;
 pub mod ingress;
 pub mod message;
+mod pipeline;
 pub mod relay;
 pub mod response_body;
 pub mod upstream;

@@ -9,24 +9,20 @@ use http::{Method, StatusCode, Version};
 /// A request as a client has sent it. It is large, so it is boxed where it is moved.
 #[derive(Debug)]
 pub struct ClientRequest<B> {
-    /// The method.
     pub method: Method,
     /// The target, in any form.
     pub target: uri::Parts,
     /// The version that the client uses.
     pub version: Version,
-    /// All headers.
     pub headers: Headers,
     /// The protocol of an extended `CONNECT` (RFC 8441).
     pub protocol: Option<h2::ext::Protocol>,
-    /// The body.
     pub body: B,
 }
 
 /// The head of a request in the form in which it is sent to backends and peers.
 #[derive(Debug, Clone)]
 pub struct UpstreamRequest {
-    /// The method.
     pub method: Method,
     /// The path and query.
     pub target: PathAndQuery,
@@ -50,7 +46,6 @@ impl UpstreamRequest {
     }
 }
 
-/// A response with its body.
 #[derive(Debug)]
 pub struct Response<B> {
     status: StatusCode,
@@ -64,42 +59,34 @@ impl<B> Response<B> {
         Self::from_parts(StatusCode::OK, Headers::new(), body)
     }
 
-    /// Creates a response from its parts.
     pub(crate) fn from_parts(status: StatusCode, headers: Headers, body: B) -> Self {
         Self { status, headers, body }
     }
 
-    /// Returns the status, the headers and the body.
     pub fn into_parts(self) -> (StatusCode, Headers, B) {
         (self.status, self.headers, self.body)
     }
 
-    /// Returns the status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
 
-    /// Returns a mutable reference to the status.
     pub fn status_mut(&mut self) -> &mut StatusCode {
         &mut self.status
     }
 
-    /// Returns the headers.
     pub fn headers(&self) -> &Headers {
         &self.headers
     }
 
-    /// Returns a mutable reference to the headers.
     pub fn headers_mut(&mut self) -> &mut Headers {
         &mut self.headers
     }
 
-    /// Returns the body.
     pub fn body(&self) -> &B {
         &self.body
     }
 
-    /// Returns a mutable reference to the body.
     pub fn body_mut(&mut self) -> &mut B {
         &mut self.body
     }
@@ -119,6 +106,7 @@ impl<B> Response<B> {
 pub(crate) fn as_http<B>(response: Response<B>) -> http::Response<B> {
     let (status, headers, body) = response.into_parts();
     let mut response = http::Response::new(body);
-    (*response.status_mut(), *response.headers_mut()) = (status, http::HeaderMap::from(&headers));
+    *response.status_mut() = status;
+    *response.headers_mut() = http::HeaderMap::from(&headers);
     response
 }

@@ -5,14 +5,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
-use graticule_node_base::Moment;
+use graticule_node_base::{BodyError, Moment};
 use graticule_node_policy::policy::Encoding;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
-
-#[cfg(test)]
-use crate::body::BoxedBody;
-use graticule_node_base::BodyError;
 
 use crate::body::{self, UpgradeInput};
 use crate::upstream::PooledBody;
@@ -33,7 +29,7 @@ pub struct ResponseBody {
 /// Observes a response body as it passes. Dropped when the body has ended or its consumer is gone.
 pub trait BodyObserver: fmt::Debug {
     /// Called each time the consumer polls for more of the body, before the body is polled.
-    fn asked(&mut self, _cx: &Context<'_>) {}
+    fn polled(&mut self, _cx: &Context<'_>) {}
 
     /// Called after `bytes` more bytes of the body have passed.
     fn passed(&mut self, bytes: usize);
@@ -48,14 +44,20 @@ pub trait RelayedBody: Body<Data = Bytes, Error = BodyError> {
     fn accepted(&self) -> Option<Moment>;
 }
 
-/// Small, because responses are moved several times.
+/// A body of any other kind, which usually transforms another one.
+trait DynBody: Body<Data = Bytes, Error = BodyError> {
+    /// Returns when a peer accepted the request, if the data comes from one.
+    fn accepted(&self) -> Option<Moment> {
+        None
+    }
+}
+
+/// Small, because responses are moved several times. The three usual kinds have variants of their own.
 enum Kind {
     Own(Box<Full<Bytes>>),
     Backend(PooledBody),
     Tunnel(Pin<Box<dyn RelayedBody>>),
-    Compressed(Box<CompressedBody>),
-    #[cfg(test)]
-    Test(BoxedBody),
+    Boxed(Pin<Box<dyn DynBody>>),
 }
 
 impl fmt::Debug for Kind {
@@ -64,9 +66,7 @@ impl fmt::Debug for Kind {
             Self::Own(_) => "Own",
             Self::Backend(_) => "Backend",
             Self::Tunnel(_) => "Tunnel",
-            Self::Compressed(_) => "Compressed",
-            #[cfg(test)]
-            Self::Test(_) => "Test",
+            Self::Boxed(_) => "Boxed",
         })
     }
 }
@@ -87,19 +87,10 @@ impl ResponseBody {
         Self { kind: Kind::Tunnel(body), observer: None, input: None }
     }
 
-    /// Wraps any body.
-    #[cfg(test)]
-    pub fn test<B>(body: B) -> Self
-    where
-        B: Body<Data = Bytes, Error: Into<BodyError>> + Send + 'static,
-    {
-        Self { kind: Kind::Test(body::boxed(body)), observer: None, input: None }
-    }
-
     /// Compresses the body from now on. An observer that is set later counts the compressed bytes.
     pub fn compress(&mut self, encoding: Encoding, slot: EncoderSlot) {
         let source = std::mem::replace(self, Self::own(Bytes::new()));
-        self.kind = Kind::Compressed(Box::new(CompressedBody::new(source, encoding, slot)));
+        self.kind = Kind::Boxed(Box::pin(CompressedBody::new(source, encoding, slot)));
     }
 
     /// Drops the body, and returns its length. If that is unknown, returns the length of what has arrived.
@@ -125,7 +116,6 @@ impl ResponseBody {
         self.input.take()
     }
 
-    /// Sets the observer of the body.
     pub fn watch(&mut self, mut observer: Box<dyn BodyObserver>) {
         if self.is_end_stream() {
             observer.ended();
@@ -137,7 +127,7 @@ impl ResponseBody {
     pub fn accepted(&self) -> Option<Moment> {
         match &self.kind {
             Kind::Tunnel(body) => body.accepted(),
-            Kind::Compressed(body) => body.accepted(),
+            Kind::Boxed(body) => body.accepted(),
             _ => None,
         }
     }
@@ -152,9 +142,7 @@ impl ResponseBody {
                 Poll::Ready(frame.map(|frame| frame.map(body::strip_unsafe_trailers)))
             }
             Kind::Tunnel(body) => body.as_mut().poll_frame(cx),
-            Kind::Compressed(body) => body.poll_frame(cx),
-            #[cfg(test)]
-            Kind::Test(body) => body.as_mut().poll_frame(cx),
+            Kind::Boxed(body) => body.as_mut().poll_frame(cx),
         }
     }
 }
@@ -169,7 +157,7 @@ impl Body for ResponseBody {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let body = self.get_mut();
         if let Some(observer) = &mut body.observer {
-            observer.asked(cx);
+            observer.polled(cx);
         }
         let frame = ready!(body.poll_kind(cx));
         if let Some(observer) = &mut body.observer {
@@ -194,9 +182,7 @@ impl Body for ResponseBody {
             Kind::Own(body) => body.is_end_stream(),
             Kind::Backend(body) => body.is_end_stream(),
             Kind::Tunnel(body) => body.is_end_stream(),
-            Kind::Compressed(body) => body.is_end_stream(),
-            #[cfg(test)]
-            Kind::Test(body) => body.is_end_stream(),
+            Kind::Boxed(body) => body.is_end_stream(),
         }
     }
 
@@ -205,9 +191,7 @@ impl Body for ResponseBody {
             Kind::Own(body) => body.size_hint(),
             Kind::Backend(body) => body.size_hint(),
             Kind::Tunnel(body) => body.size_hint(),
-            Kind::Compressed(_) => SizeHint::default(),
-            #[cfg(test)]
-            Kind::Test(body) => body.size_hint(),
+            Kind::Boxed(body) => body.size_hint(),
         }
     }
 }

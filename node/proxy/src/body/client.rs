@@ -105,7 +105,6 @@ impl<U: ?Sized> ClientBody<U> {
         self.left = bytes_max;
     }
 
-    /// Removes all trailers.
     pub(super) fn drop_trailers(&mut self) {
         self.drops_trailers = true;
     }
@@ -165,9 +164,9 @@ impl<U: ClientUpload + ?Sized> Body for ClientBody<U> {
 /// head.
 pub fn strip_unsafe_trailers(mut frame: Frame<Bytes>) -> Frame<Bytes> {
     if let Some(trailers) = frame.trailers_mut() {
-        let mut kept = Headers::from(&*trailers);
-        headers::strip_trailers(&mut kept);
-        *trailers = HeaderMap::from(&kept);
+        let mut allowed = Headers::from(&*trailers);
+        headers::strip_trailers(&mut allowed);
+        *trailers = HeaderMap::from(&allowed);
     }
     frame
 }

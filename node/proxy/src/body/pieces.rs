@@ -6,32 +6,32 @@ use bytes::{Bytes, BytesMut};
 #[derive(Debug)]
 pub struct AdaptiveBuffer {
     buffer: BytesMut,
-    room: usize,
+    read_bytes: usize,
 }
 
 impl Default for AdaptiveBuffer {
     fn default() -> Self {
-        Self { buffer: BytesMut::new(), room: ROOM_BYTES_MIN }
+        Self { buffer: BytesMut::new(), read_bytes: READ_BYTES_MIN }
     }
 }
 
 impl AdaptiveBuffer {
     /// Returns the buffer for the next read.
-    pub fn room(&mut self) -> &mut BytesMut {
-        self.buffer.reserve(self.room);
+    pub fn read_buffer(&mut self) -> &mut BytesMut {
+        self.buffer.reserve(self.read_bytes);
         &mut self.buffer
     }
 
     /// Returns the data that has been read.
     pub fn take(&mut self) -> Bytes {
-        self.room = if self.buffer.len() < ROOM_BYTES_MIN { ROOM_BYTES_MIN } else { ROOM_BYTES_MAX };
+        self.read_bytes = if self.buffer.len() < READ_BYTES_MIN { READ_BYTES_MIN } else { READ_BYTES_MAX };
         self.buffer.split().freeze()
     }
 }
 
 /// The space for one read on a quiet connection, and on a busy one.
-const ROOM_BYTES_MIN: usize = 2 * 1024;
-const ROOM_BYTES_MAX: usize = 16 * 1024;
+const READ_BYTES_MIN: usize = 2 * 1024;
+const READ_BYTES_MAX: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -40,12 +40,12 @@ mod tests {
     #[test]
     fn room_grows_with_traffic_and_shrinks_on_a_quiet_connection() {
         let mut buffer = AdaptiveBuffer::default();
-        assert!(buffer.room().capacity() < ROOM_BYTES_MAX);
-        buffer.room().extend_from_slice(&[7; ROOM_BYTES_MIN]);
-        assert_eq!(buffer.take().len(), ROOM_BYTES_MIN);
-        assert!(buffer.room().capacity() >= ROOM_BYTES_MAX);
-        buffer.room().extend_from_slice(b"x");
+        assert!(buffer.read_buffer().capacity() < READ_BYTES_MAX);
+        buffer.read_buffer().extend_from_slice(&[7; READ_BYTES_MIN]);
+        assert_eq!(buffer.take().len(), READ_BYTES_MIN);
+        assert!(buffer.read_buffer().capacity() >= READ_BYTES_MAX);
+        buffer.read_buffer().extend_from_slice(b"x");
         assert_eq!(&buffer.take()[..], b"x");
-        assert_eq!(buffer.room, ROOM_BYTES_MIN);
+        assert_eq!(buffer.read_bytes, READ_BYTES_MIN);
     }
 }

@@ -123,8 +123,9 @@ impl RequestBody {
 
     /// Returns whether there is nothing to send.
     pub fn is_empty(&self) -> bool {
-        let has_kept = |body: &State| body.kept.borrow().as_ref().is_some_and(|kept| kept.frames() > 0);
-        self.0.as_ref().is_none_or(|body| !has_kept(body) && body.rest.borrow().is_end_stream())
+        let has_buffered =
+            |body: &State| body.buffer.borrow().as_ref().is_some_and(|buffer| buffer.frames() > 0);
+        self.0.as_ref().is_none_or(|body| !has_buffered(body) && body.rest.borrow().is_end_stream())
     }
 
     /// Returns the length of the body; `None` if it is unknown.
@@ -176,26 +177,30 @@ impl RequestBody {
     pub fn accept(&self) {
         if let Some(body) = &self.0 {
             body.change_rule(ReplayRetention::Repeatable);
-            body.paused.take().into_iter().for_each(Waker::wake);
+            if let Some(waker) = body.paused.take() {
+                waker.wake();
+            }
         }
     }
 
     /// Stops keeping what is read, because there is a response.
     pub(crate) fn stop_keeping(&self) {
-        self.0.iter().for_each(|body| body.change_rule(ReplayRetention::Nothing));
+        if let Some(body) = &self.0 {
+            body.change_rule(ReplayRetention::Nothing);
+        }
     }
 
     /// Returns whether the whole body can be sent again.
     pub fn is_whole(&self) -> bool {
-        self.0.as_ref().is_none_or(|body| body.kept.borrow().is_some())
+        self.0.as_ref().is_none_or(|body| body.buffer.borrow().is_some())
     }
 
     /// Returns after which failures a request with this body can be sent again. A long body is not sent
     /// again if a backend may have processed the request.
     pub fn replay(&self, is_idempotent: bool) -> Replay {
-        let kept = self.0.as_ref().map(|body| body.kept.borrow());
-        let kept_bytes = kept.map_or(Some(0), |kept| kept.as_ref().map(|kept| kept.bytes));
-        match kept_bytes {
+        let buffer = self.0.as_ref().map(|body| body.buffer.borrow());
+        let buffered_bytes = buffer.map_or(Some(0), |buffer| buffer.as_ref().map(|buffer| buffer.bytes));
+        match buffered_bytes {
             None => Replay::Never,
             Some(bytes) if is_idempotent && bytes <= REPLAY_BYTES_MAX => Replay::Always,
             Some(_) => Replay::IfUnprocessed,
@@ -223,7 +228,7 @@ impl Body for Reader {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.next_kept().is_none() && self.body.rest.borrow().is_end_stream()
+        self.body.next_buffered().is_none() && self.body.rest.borrow().is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {

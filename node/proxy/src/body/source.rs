@@ -17,7 +17,6 @@ pub(super) type NextFrame = Option<Result<Frame<Bytes>, BodyError>>;
 pub(super) enum Source {
     /// The client's connection.
     Client(Box<ClientBody<dyn ClientUpload>>),
-    /// A tunnel.
     Tunnel(BoxedBody),
     /// The client's connection after an upgrade.
     Upgrade(UpgradeBody),

@@ -20,7 +20,7 @@ mod counters;
 mod uploads;
 
 use counters::Counters;
-use uploads::Uploads;
+use uploads::MeteredUploads;
 
 /// The counts of one worker that the rest of the node does not have yet.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub struct Meter {
     queue: Option<Arc<UsageQueue>>,
     finished: RefCell<Counters<ConsumerRequests>>,
     usage: RefCell<Counters<Amounts>>,
-    uploads: RefCell<Uploads>,
+    uploads: RefCell<MeteredUploads>,
     /// Whether [`Meter::run`] waits for `used`. A meter without counts sets no timer.
     is_idle: Cell<bool>,
     used: Notify,
@@ -42,7 +42,7 @@ pub struct Meter {
 #[derive(Debug)]
 pub(super) struct MeteredRequest {
     amounts: Rc<Cell<Amounts>>,
-    /// The position in [`Uploads`], if the request has a body.
+    /// The position in [`MeteredUploads`], if the request has a body.
     upload: Option<u32>,
     /// Whether the client gets another body than the backend's, whose bytes [`BackendBytes`] counts.
     is_body_changed: bool,
@@ -66,7 +66,6 @@ impl Meter {
         }
     }
 
-    /// Returns whether usage is recorded.
     pub(super) fn records_usage(&self) -> bool {
         self.queue.is_some()
     }

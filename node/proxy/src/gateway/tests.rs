@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_base::Reason;
 use graticule_node_config::config;
 use graticule_node_http::headers::ClientAddressHeader;
 use graticule_node_link::node_state::{PeerTarget, Phase};
@@ -14,7 +15,8 @@ use graticule_node_link::testing::{
     tenant,
 };
 use graticule_node_mesh::mesh::PeerId;
-use graticule_node_policy::policy::Policy;
+use graticule_node_policy::policy::{Policy, TenantIndex};
+use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::RequestCounters;
 use graticule_node_runtime::task::{self, Task};
 use http::{Request, Response};
@@ -87,13 +89,8 @@ impl TestNode {
         };
         let backends = Connections::new(&world, crate::upstream::testing::links());
         let tunnels = Rc::new(Tunnels::new(backlog()));
-        let gateway = Gateway::new(
-            Arc::new(shared),
-            world.clone(),
-            (backends, tunnels),
-            settings,
-            (in_flight, recorders),
-        );
+        let gateway =
+            Gateway::new(Arc::new(shared), world.clone(), backends, tunnels, settings, in_flight, recorders);
         let gateway = Rc::new(gateway);
         let listener = world.net.listen(LOOPBACK, false).unwrap();
         let address = listener.local_address().unwrap();
@@ -112,10 +109,11 @@ impl TestNode {
         let limits = IngressLimits { client, http2: config::Http2Limits::unconfigured().unwrap() };
         let (phase, phases) = watch::channel(Phase::Serving);
         let serving = ingress::run(
-            vec![ListenerConfig { listener, announcing: Arc::default(), tls: None }],
+            vec![ListenerConfig { listener, proxy_protocol_networks: Arc::default(), tls: None }],
             limits,
             Rc::clone(&gateway),
-            (connections, phases),
+            connections,
+            phases,
         );
         Self { address, gateway, tasks: vec![task::spawn("ingress", serving)], refusals, _phase: phase }
     }
@@ -392,7 +390,7 @@ fn random_data_from_a_peer_does_not_affect_requests() {
         let answer = fleet.edge.get("/after", "").await;
         assert_eq!(status(&answer), 200, "{answer}");
         assert_eq!(backend.seen.requests.get(), 1, "nothing else reached the backend");
-        eventually("none is in flight", || fleet.node.gateway.in_flight.count() == 0).await;
+        eventually("none is in flight", || fleet.node.gateway.slots.in_flight.count() == 0).await;
     });
 }
 
@@ -526,7 +524,7 @@ fn request_is_refused_at_the_limit() {
         };
         let (first, ()) = tokio::join!(site.get("/", ""), refused);
         assert_eq!(body(&first), "done");
-        eventually("no request is in flight", || site.gateway.in_flight.count() == 0).await;
+        eventually("no request is in flight", || site.gateway.slots.in_flight.count() == 0).await;
     });
 }
 
@@ -540,6 +538,6 @@ fn client_disconnect_closes_backend_connection_and_frees_the_slot() {
             () = eventually("the request arrives", || backend.seen.open.get() == 1) => {}
         }
         eventually("the backend connection is closed", || backend.seen.open.get() == 0).await;
-        eventually("no request is in flight", || site.gateway.in_flight.count() == 0).await;
+        eventually("no request is in flight", || site.gateway.slots.in_flight.count() == 0).await;
     });
 }

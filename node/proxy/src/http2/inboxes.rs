@@ -14,7 +14,7 @@ use h2::RecvStream;
 /// The inboxes of a connection's streams. Their places are reused, so that a stream needs no allocation.
 #[derive(Debug, Default)]
 pub(super) struct Inboxes {
-    places: Vec<Option<Inbox>>,
+    entries: Vec<Option<Inbox>>,
     free: Vec<usize>,
 }
 
@@ -29,30 +29,30 @@ pub(super) struct Inbox {
 }
 
 impl Inboxes {
-    /// Adds a stream, and returns its place.
+    /// Adds a stream, and returns its index.
     pub(super) fn insert(&mut self, stream: RecvStream) -> usize {
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.places.push(None);
-            self.places.len() - 1
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.entries.push(None);
+            self.entries.len() - 1
         });
-        self.places[place] = Some(Inbox { stream, blocks: VecDeque::new(), bytes: 0 });
-        place
+        self.entries[index] = Some(Inbox { stream, blocks: VecDeque::new(), bytes: 0 });
+        index
     }
 
-    /// Returns the inbox at a place; `None` if it was removed.
-    pub(super) fn get(&mut self, place: usize) -> Option<&mut Inbox> {
-        self.places.get_mut(place)?.as_mut()
+    /// Returns the inbox at an index; `None` if it was removed.
+    pub(super) fn get(&mut self, index: usize) -> Option<&mut Inbox> {
+        self.entries.get_mut(index)?.as_mut()
     }
 
-    /// Drops the stream at a place.
-    pub(super) fn remove(&mut self, place: usize) {
-        self.places[place] = None;
-        self.free.push(place);
+    /// Drops the stream at an index.
+    pub(super) fn remove(&mut self, index: usize) {
+        self.entries[index] = None;
+        self.free.push(index);
     }
 
     /// Takes all unread frames from the HTTP library.
     pub(super) fn join_frames(&mut self) {
-        self.places.iter_mut().flatten().for_each(Inbox::join_frames);
+        self.entries.iter_mut().flatten().for_each(Inbox::join_frames);
     }
 }
 

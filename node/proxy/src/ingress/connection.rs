@@ -36,14 +36,14 @@ impl<H: Handler> Server<H> {
     pub(super) async fn serve(self: Rc<Self>, accepted: Accepted) {
         let Accepted {
             arrival: IncomingConnection { mut stream, peer, reset, close_mode },
-            is_announced,
+            has_proxy_header,
             tls,
         } = accepted;
         let _watching = abort_on_reset(reset, peer).await;
-        let watch = ConnectionMonitor::new(&self.ticker, self.deadlines, self.closing.clone());
-        let mut client = Client { address: peer.ip(), secured: None, early: None };
-        if is_announced {
-            match self.read_proxy_header(&mut stream, &watch).await {
+        let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, self.shutdown.clone());
+        let mut client = Client { address: peer.ip(), secured: None, informational: None };
+        if has_proxy_header {
+            match self.read_proxy_header(&mut stream, &monitor).await {
                 Some(Announcement::Client(address)) => client.address = address.unwrap_or(client.address),
                 Some(Announcement::Check { is_head, path }) => {
                     let Some(is_ready) = self.handler.readiness(&path).filter(|_| tls.is_none()) else {
@@ -59,24 +59,24 @@ impl<H: Handler> Server<H> {
             }
         }
         if let Some(tls) = tls {
-            let Some(shaken) = self.secure(stream, &tls, &watch).await else { return };
-            client.secured = Some(Rc::new(shaken.secured));
-            stream = shaken.stream;
-            if shaken.is_http2 {
-                return Box::pin(self.serve_2((Opening::default(), stream), watch, client)).await;
+            let Some(connection) = self.secure(stream, &tls, &monitor).await else { return };
+            client.secured = Some(Rc::new(connection.secured));
+            stream = connection.stream;
+            if connection.is_http2 {
+                return Box::pin(self.serve_http2(Opening::default(), stream, monitor, client)).await;
             }
         }
-        self.serve_by_first_bytes(stream, close_mode, watch, client).await;
+        self.serve_by_first_bytes(stream, close_mode, monitor, client).await;
     }
 
     /// Returns `None` if the connection is rejected.
     async fn read_proxy_header(
         &self,
         stream: &mut Stream,
-        watch: &ConnectionMonitor,
+        monitor: &ConnectionMonitor,
     ) -> Option<Announcement> {
-        watch.await_proxy_header();
-        match self.in_time(watch, proxy_header::read(stream)).await {
+        monitor.await_proxy_header();
+        match self.in_time(monitor, proxy_header::read(stream)).await {
             Some(Ok(announcement)) => return Some(announcement),
             Some(Err(error)) => {
                 self.reject(proxy_header::rejection(&error));
@@ -92,12 +92,12 @@ impl<H: Handler> Server<H> {
         &self,
         stream: Stream,
         tls: &ServerConfigs,
-        watch: &ConnectionMonitor,
+        monitor: &ConnectionMonitor,
     ) -> Option<handshake::TlsConnection> {
-        watch.await_handshake();
+        monitor.await_handshake();
         let authorities = |name: Option<&str>| self.handler.client_authorities(name);
-        match self.in_time(watch, Box::pin(handshake::make(stream, tls, authorities))).await {
-            Some(Ok(shaken)) => return Some(shaken),
+        match self.in_time(monitor, Box::pin(handshake::make(stream, tls, authorities))).await {
+            Some(Ok(connection)) => return Some(connection),
             Some(Err(error)) => self.reject(handshake::rejection(&error)),
             None => self.reject_late(Rejection::TlsTimeout),
         }
@@ -109,19 +109,19 @@ impl<H: Handler> Server<H> {
         self: Rc<Self>,
         mut stream: Stream,
         close_mode: Arc<dyn CloseMode>,
-        watch: Rc<ConnectionMonitor>,
+        monitor: Rc<ConnectionMonitor>,
         client: Client,
     ) {
-        watch.sniff();
-        match self.in_time(&watch, sniff(&mut stream)).await {
+        monitor.sniff();
+        match self.in_time(&monitor, sniff(&mut stream)).await {
             // Boxed separately, so that an HTTP/1 connection is not as large as an HTTP/2 one.
             Some(Ok((Version::Http2, opening))) if client.secured.is_none() => {
-                Box::pin(self.serve_2((opening, stream), watch, client)).await;
+                Box::pin(self.serve_http2(opening, stream, monitor, client)).await;
             }
             // Over TLS, HTTP/2 must be negotiated in the handshake. Without that, its preface is an
             // invalid request.
             Some(Ok((Version::Http1 | Version::Http2, opening))) => {
-                Box::pin(self.serve_1((opening, stream), close_mode, watch, client)).await;
+                Box::pin(self.serve_http1(opening, stream, close_mode, monitor, client)).await;
             }
             Some(Ok((Version::Neither, _))) => {
                 self.reject(Some(Rejection::NotHttp));
@@ -140,35 +140,39 @@ impl<H: Handler> Server<H> {
 
     /// Reports a timeout, unless it is due to the shutdown of the node.
     fn reject_late(&self, rejection: Rejection) {
-        self.reject((!self.closing.has_begun()).then_some(rejection));
+        self.reject((!self.shutdown.has_started()).then_some(rejection));
     }
 
     /// Returns the output of `opening`, which precedes the first request; `None` if the client takes too
     /// long or the node shuts down.
-    async fn in_time<T>(&self, watch: &ConnectionMonitor, opening: impl Future<Output = T>) -> Option<T> {
+    async fn in_time<T>(&self, monitor: &ConnectionMonitor, opening: impl Future<Output = T>) -> Option<T> {
         let mut opening = pin!(opening);
         tokio::select! {
             biased;
             opened = &mut opening => Some(opened),
-            () = self.closing.begun() => timeout(LAST_REQUEST_GRACE, opening).await.ok(),
-            _ = watch.expired() => None,
+            () = self.shutdown.started() => timeout(LAST_REQUEST_GRACE, opening).await.ok(),
+            _ = monitor.expired() => None,
         }
     }
 
-    async fn serve_1(
+    async fn serve_http1(
         self: Rc<Self>,
-        stream: (Opening, Stream),
+        opening: Opening,
+        stream: Stream,
         close_mode: Arc<dyn CloseMode>,
-        watch: Rc<ConnectionMonitor>,
+        monitor: Rc<ConnectionMonitor>,
         mut client: Client,
     ) {
-        watch.open();
-        let io = ClientIo::new(ClientStream::new(self.taking(stream), Rc::clone(&watch)), close_mode);
-        client.early = Some(InformationalWriter::Http1(watch.early().clone()));
+        monitor.open();
+        let io = ClientIo::new(
+            ClientStream::new(opening, self.with_write_timeout(stream), Rc::clone(&monitor)),
+            close_mode,
+        );
+        client.informational = Some(InformationalWriter::Http1(monitor.informational().clone()));
         let end = tokio::select! {
             biased;
-            end = self.serve_requests(&io, &watch, &client) => end,
-            phase = watch.expired() => {
+            end = self.serve_requests(&io, &monitor, &client) => end,
+            phase = monitor.expired() => {
                 let is_late = phase == Phase::Head;
                 if is_late {
                     self.handler.refused(HttpVersion::HTTP_11, Reason::RequestTimeout);
@@ -176,14 +180,14 @@ impl<H: Handler> Server<H> {
                 return send_and_close(io, if is_late { REQUEST_TIMEOUT } else { b"" }).await;
             }
         };
-        self.close_1(end, io, &watch).await;
+        self.close_http1(end, io, &monitor).await;
     }
 
     /// Ends an HTTP/1 connection, or carries the protocol that it was upgraded to.
-    async fn close_1(&self, end: End, io: ClientIo, watch: &Rc<ConnectionMonitor>) {
+    async fn close_http1(&self, end: End, io: ClientIo, monitor: &Rc<ConnectionMonitor>) {
         let idle_max = match end {
             End::Upgrade(takeover) => {
-                let _activity = watch.upgrade();
+                let _activity = monitor.upgrade();
                 let opening = io.take_input();
                 return Box::pin(takeover.carry(io, opening, self.limits.client.upgrade_timeout)).await;
             }
@@ -204,15 +208,15 @@ impl<H: Handler> Server<H> {
             End::Reset(error) => {
                 return tracing::debug!(%error, "response broke off; resetting the connection");
             }
-            End::Close if watch.closes_during_upload() => UPLOAD_LINGER_TIMEOUT,
+            End::Close if monitor.closes_during_upload() => UPLOAD_LINGER_TIMEOUT,
             End::Close => LINGER_TIMEOUT,
         };
         Box::pin(linger(io, idle_max)).await;
     }
 
     /// Limits how long writes may wait for the client to read.
-    fn taking(&self, (opening, stream): (Opening, Stream)) -> (Opening, WriteTimeoutStream) {
-        (opening, WriteTimeoutStream::new(stream, self.limits.client.body_timeout))
+    fn with_write_timeout(&self, stream: Stream) -> WriteTimeoutStream {
+        WriteTimeoutStream::new(stream, self.limits.client.body_timeout)
     }
 }
 
@@ -228,15 +232,19 @@ async fn abort_on_reset(reset: impl Future<Output = ()> + 'static, peer: SocketA
 }
 
 /// Sends the last bytes of a connection, if there are any, and closes it.
-async fn send_and_close(stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8]) {
-    send_and_linger(stream, word, LINGER_TIMEOUT).await;
+async fn send_and_close(stream: impl AsyncRead + AsyncWrite + Unpin, response: &[u8]) {
+    send_and_linger(stream, response, LINGER_TIMEOUT).await;
 }
 
 /// Like [`send_and_close`], for a client that may send nothing for `idle_max` before the connection is
 /// closed.
-async fn send_and_linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: &[u8], idle_max: Duration) {
+async fn send_and_linger(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    response: &[u8],
+    idle_max: Duration,
+) {
     let sent = timeout(LINGER_TIMEOUT, async {
-        stream.write_all(word).await?;
+        stream.write_all(response).await?;
         stream.shutdown().await
     });
     // The client may have disconnected.
@@ -250,8 +258,8 @@ async fn send_and_linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, word: 
 async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, idle_max: Duration) {
     // After a complete response, the sending side is already closed.
     let _ = timeout(LINGER_TIMEOUT, stream.shutdown()).await;
-    let mut parting = LingeringClose::new(idle_max);
-    poll_fn(|cx| parting.poll(&mut stream, cx)).await;
+    let mut linger = LingeringClose::new(idle_max);
+    poll_fn(|cx| linger.poll(&mut stream, cx)).await;
 }
 
 const REQUEST_TIMEOUT: &[u8] =
@@ -272,11 +280,11 @@ mod tests {
     async fn linger_closes_sending_side_immediately() {
         let (mut client, mut stream) = tokio::io::duplex(64);
         stream.write_all(b"half").await.unwrap();
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let reading = async {
             let mut response = Vec::new();
             client.read_to_end(&mut response).await.unwrap();
-            assert_eq!((&response[..], begun.elapsed()), (&b"half"[..], Duration::ZERO));
+            assert_eq!((&response[..], started_at.elapsed()), (&b"half"[..], Duration::ZERO));
             client
         };
         tokio::join!(reading, linger(stream, LINGER_TIMEOUT));

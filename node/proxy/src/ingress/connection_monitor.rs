@@ -17,7 +17,7 @@ use super::upgraded_connection::UpgradeTarget;
 pub(super) struct ConnectionMonitor {
     alarm: Alarm,
     deadlines: Deadlines,
-    closing: ShutdownSignal,
+    shutdown: ShutdownSignal,
     /// Whether the first byte on an idle connection begins a request head. This is not so in HTTP/2.
     heads: Cell<bool>,
     phase: Cell<Phase>,
@@ -34,7 +34,7 @@ pub(super) struct ConnectionMonitor {
     closes_during_upload: Cell<bool>,
     /// The second in which bytes were last read.
     last_read: Cell<u32>,
-    early: InformationalQueue,
+    informational: InformationalQueue,
     /// The flood of frames for which the client is disconnected.
     flood: Cell<Option<Flood>>,
     /// Whether GOAWAY is sent to the HTTP/2 client without an error.
@@ -73,12 +73,12 @@ impl fmt::Debug for ConnectionMonitor {
 
 impl ConnectionMonitor {
     /// Creates the state of a connection that was just accepted.
-    pub(super) fn new(ticker: &Ticker, deadlines: Deadlines, closing: ShutdownSignal) -> Rc<Self> {
+    pub(super) fn new(ticker: &Ticker, deadlines: Deadlines, shutdown: ShutdownSignal) -> Rc<Self> {
         let alarm = ticker.alarm();
         Rc::new(Self {
             alarm,
             deadlines,
-            closing,
+            shutdown,
             heads: Cell::default(),
             phase: Cell::new(Phase::Opening),
             requests: Cell::default(),
@@ -88,7 +88,7 @@ impl ConnectionMonitor {
             is_last: Cell::default(),
             closes_during_upload: Cell::default(),
             last_read: Cell::default(),
-            early: InformationalQueue::default(),
+            informational: InformationalQueue::default(),
             flood: Cell::default(),
             goaway_sent: Cell::default(),
             goaway_while_idle: Cell::default(),
@@ -96,12 +96,10 @@ impl ConnectionMonitor {
         })
     }
 
-    /// Starts waiting for a PROXY header.
     pub(super) fn await_proxy_header(&self) {
         self.alarm.set(self.deadlines.proxy);
     }
 
-    /// Starts waiting for a TLS handshake.
     pub(super) fn await_handshake(&self) {
         self.alarm.set(self.deadlines.handshake);
     }
@@ -117,7 +115,6 @@ impl ConnectionMonitor {
         self.rest();
     }
 
-    /// Starts waiting for the HTTP/2 preface.
     pub(super) fn await_preface(&self) {
         self.alarm.set(self.deadlines.sniff.min(self.deadlines.idle));
     }
@@ -146,7 +143,7 @@ impl ConnectionMonitor {
     /// informational responses, or to detect that the client disconnects. Most responses are ready before
     /// it is worth the time to check for that.
     pub(super) fn needs_flush(&self) -> bool {
-        self.is_response_late.get() || self.early.is_waiting()
+        self.is_response_late.get() || self.informational.is_waiting()
     }
 
     /// Returns whether the body of an HTTP/1 request is being read.
@@ -239,18 +236,17 @@ impl ConnectionMonitor {
         self.goaway_sent.set(true);
         if self.requests.get() == 0 {
             self.goaway_while_idle.set(true);
-            self.alarm.set(self.deadlines.parting);
+            self.alarm.set(self.deadlines.linger);
         }
     }
 
-    /// Returns whether GOAWAY has been sent.
     pub(super) fn has_sent_goaway(&self) -> bool {
         self.goaway_sent.get()
     }
 
     /// Returns the informational responses that wait to be sent.
-    pub(super) fn early(&self) -> &InformationalQueue {
-        &self.early
+    pub(super) fn informational(&self) -> &InformationalQueue {
+        &self.informational
     }
 
     /// Sets the upstream side of an upgrade, which takes effect when HTTP has ended on the connection.
@@ -293,8 +289,7 @@ impl ConnectionMonitor {
 }
 
 impl Activity {
-    /// Returns the state of the connection.
-    pub(super) fn watch(&self) -> &ConnectionMonitor {
+    pub(super) fn monitor(&self) -> &ConnectionMonitor {
         &self.0
     }
 
@@ -305,7 +300,7 @@ impl Activity {
 
     /// Returns whether the node is shutting down, so that this is the connection's last request.
     pub(super) fn is_last(&self) -> bool {
-        self.0.closing.has_begun()
+        self.0.shutdown.has_started()
     }
 }
 

@@ -39,8 +39,8 @@ pub(super) async fn make(
         };
         hello.into_stream(config).await
     };
-    let made = accept.await;
-    let stream = made.inspect_err(|error| tracing::debug!(%error, "TLS handshake with a client failed"))?;
+    let result = accept.await;
+    let stream = result.inspect_err(|error| tracing::debug!(%error, "TLS handshake with a client failed"))?;
     let (_, connection) = stream.get_ref();
     let server_name = connection.server_name().map(host);
     let certificate = connection.peer_certificates().map(|chain| Box::new(ClientCertificate::new(chain)));

@@ -58,24 +58,24 @@ impl<H: Handler> Server<H> {
     pub(super) async fn serve_requests(
         &self,
         io: &ClientIo,
-        watch: &Rc<ConnectionMonitor>,
+        monitor: &Rc<ConnectionMonitor>,
         client: &Client,
     ) -> End {
         let mut closed = pin!(async {
-            self.closing.begun().await;
+            self.shutdown.started().await;
             // A request may already be on its way. Its response announces that the connection closes.
             sleep(LAST_REQUEST_GRACE).await;
         });
         loop {
             let served = match self.next_request(io, closed.as_mut()).await {
-                Ok(Some(received)) => self.exchange(received, io, watch, client).await,
+                Ok(Some(received)) => self.exchange(received, io, monitor, client).await,
                 Ok(None) => return End::Close,
                 Err(error) => return End::Unreadable(error),
             };
             if let Err(end) = served {
                 return end;
             }
-            io.parse(|next| watch.has_read(next));
+            io.parse(|next| monitor.has_read(next));
             io.release_buffer();
         }
     }
@@ -131,23 +131,24 @@ impl<H: Handler> Server<H> {
         &self,
         received: ReceivedRequest,
         io: &ClientIo,
-        watch: &Rc<ConnectionMonitor>,
+        monitor: &Rc<ConnectionMonitor>,
         client: &Client,
     ) -> Result<(), End> {
         let ReceivedRequest { mut request, framing: upload, keep_alive } = received;
         let version = request.version;
         let is_head = request.method == Method::HEAD;
-        let activity = watch.begin(version == Version::HTTP_10 || !keep_alive);
+        let activity = monitor.begin(version == Version::HTTP_10 || !keep_alive);
         let _until_request_is_read = activity.share();
         let sends_trailers = accepts_trailers(&request.headers);
-        let remainder = remainder(&request, upload, io, watch);
+        let remainder = remainder(&request, upload, io, monitor);
         request.body = Upload::http1(remainder.clone());
 
-        let answer = Rc::clone(&self.handler).handle(request, client);
+        let response_future = Rc::clone(&self.handler).handle(request, client);
         let info = RequestInfo { version, is_head, remainder: remainder.clone() };
-        let response = await_response(PendingResponse::new(Some(answer), activity, info), io, watch).await?;
+        let response =
+            await_response(PendingResponse::new(Some(response_future), activity, info), io, monitor).await?;
         let (status, mut fields, mut body) = response.into_parts();
-        let framing = framing(status, (version, is_head), &body);
+        let framing = framing(status, version, is_head, &body);
         let closes =
             !keep_alive || framing == Some(Framing::UntilClose) || fields.get("connection") == Some(b"close");
         set_connection_option(status, &mut fields, version, closes);
@@ -173,7 +174,7 @@ impl<H: Handler> Server<H> {
             if written.is_ready() {
                 return written;
             }
-            if let Some(remainder) = remainder.as_ref().filter(|_| watch.is_uploading()) {
+            if let Some(remainder) = remainder.as_ref().filter(|_| monitor.is_uploading()) {
                 remainder.wake_at_end(cx);
                 presence = Presence::Uploading;
             } else {
@@ -190,7 +191,7 @@ impl<H: Handler> Server<H> {
         buffers::give_back(writer.into_buffer());
         drop(body);
 
-        check_end(watch, closes)?;
+        check_end(monitor, closes)?;
         if let Some(remainder) = remainder.filter(|remainder| !remainder.has_ended()) {
             discard(&remainder).await?;
         }
@@ -209,8 +210,8 @@ impl From<RequestHead> for ReceivedRequest {
 
 /// Fails if no further request is read after the response that was just written.
 #[inline]
-fn check_end(watch: &ConnectionMonitor, closes: bool) -> Result<(), End> {
-    match watch.take_upgrade_target() {
+fn check_end(monitor: &ConnectionMonitor, closes: bool) -> Result<(), End> {
+    match monitor.take_upgrade_target() {
         Some(takeover) => Err(End::Upgrade(Box::new(takeover))),
         None if closes => Err(End::Close),
         None => Ok(()),
@@ -228,32 +229,32 @@ fn remainder(
     request: &ClientRequest<Upload>,
     framing: Framing,
     io: &ClientIo,
-    watch: &Rc<ConnectionMonitor>,
+    monitor: &Rc<ConnectionMonitor>,
 ) -> Option<Rc<Remainder>> {
     let has_body = framing != Framing::Length(0);
-    watch.set_uploading(has_body);
+    monitor.set_uploading(has_body);
     has_body.then(|| {
         let expected = request.headers.get("expect");
         // HTTP/1.0 has no informational responses.
         let expects_continue = request.version == Version::HTTP_11
             && expected.is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
-        Remainder::new(io.clone(), framing, expects_continue, watch)
+        Remainder::new(io.clone(), framing, expects_continue, monitor)
     })
 }
 
 /// Waits for the response. Meanwhile, sends informational responses, and fails if the client
 /// disconnects.
 async fn await_response(
-    answering: PendingResponse<impl Future<Output = Response<ResponseBody>>>,
+    pending_response: PendingResponse<impl Future<Output = Response<ResponseBody>>>,
     io: &ClientIo,
-    watch: &ConnectionMonitor,
+    monitor: &ConnectionMonitor,
 ) -> Result<Response<TrackedBody>, End> {
-    let mut answering = pin!(answering);
+    let mut pending_response = pin!(pending_response);
     poll_fn(|cx| {
-        if let Poll::Ready(response) = answering.as_mut().poll(cx) {
+        if let Poll::Ready(response) = pending_response.as_mut().poll(cx) {
             return Poll::Ready(Ok(response));
         }
-        if !watch.needs_flush() {
+        if !monitor.needs_flush() {
             return Poll::Pending;
         }
         match Pin::new(&mut io.clone()).poll_flush(cx) {
@@ -266,7 +267,7 @@ async fn await_response(
 
 /// Determines how the end of a response's body is found; `None` if it has no body (RFC 9112, section
 /// 6.3).
-fn framing(status: StatusCode, (version, is_head): (Version, bool), body: &TrackedBody) -> Option<Framing> {
+fn framing(status: StatusCode, version: Version, is_head: bool, body: &TrackedBody) -> Option<Framing> {
     if is_head || !has_body(status) {
         return None;
     }

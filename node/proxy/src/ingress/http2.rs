@@ -42,7 +42,7 @@ impl<'a, F: FnMut(Request<RecvStream>, Responder) + Unpin> Requests<'a, F> {
     }
 
     /// Polls the connection. Returns `None` if it should be shut down to free its windows for others.
-    pub(super) fn poll_while_wanted(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(), h2::Error>>> {
+    pub(super) fn poll_while_open(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<(), h2::Error>>> {
         match Pin::new(&mut *self).poll(cx) {
             Poll::Pending if self.windows.should_close() => Poll::Ready(None),
             polled => polled.map(Some),

@@ -35,7 +35,7 @@ struct State {
     /// Whether any bytes are queued, as a flag that is cheap to check.
     waiting: Cell<bool>,
     /// Whether the bytes have been written in part, so that the rest must follow before anything else.
-    begun: Cell<bool>,
+    is_partly_written: Cell<bool>,
     bytes: RefCell<BytesMut>,
     /// Wakes the task that waits until all bytes are written.
     waiter: Cell<Option<Waker>>,
@@ -95,7 +95,7 @@ impl InformationalQueue {
     where
         S: AsyncWrite,
     {
-        if self.0.begun.get() { self.poll_write_queued(stream, cx) } else { Poll::Ready(Ok(())) }
+        if self.0.is_partly_written.get() { self.poll_write_queued(stream, cx) } else { Poll::Ready(Ok(())) }
     }
 
     /// Writes all queued bytes. Call this only between other messages.
@@ -116,12 +116,14 @@ impl InformationalQueue {
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.0.begun.set(true);
+            self.0.is_partly_written.set(true);
             bytes.advance(written);
         }
-        self.0.begun.set(false);
+        self.0.is_partly_written.set(false);
         self.0.waiting.set(false);
-        self.0.waiter.take().into_iter().for_each(Waker::wake);
+        if let Some(waker) = self.0.waiter.take() {
+            waker.wake();
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -142,26 +144,26 @@ mod tests {
 
     use super::*;
 
-    fn queue_early_hints(early: &InformationalQueue, value: &'static str) {
+    fn queue_early_hints(informational: &InformationalQueue, value: &'static str) {
         let mut headers = Headers::new();
         headers.insert("link", value);
-        early.queue(Version::HTTP_11, StatusCode::from_u16(103).unwrap(), &headers);
+        informational.queue(Version::HTTP_11, StatusCode::from_u16(103).unwrap(), &headers);
     }
 
     #[test]
     fn partially_written_response_is_completed_before_final_one() {
         run(async {
             let (mut client, mut server) = duplex(16);
-            let early = InformationalQueue::default();
-            queue_early_hints(&early, "</a.css>");
+            let informational = InformationalQueue::default();
+            queue_early_hints(&informational, "</a.css>");
             let mut cx = Context::from_waker(Waker::noop());
             // Only a part fits into the buffer.
-            assert!(early.poll_write_queued(Pin::new(&mut server), &mut cx).is_pending());
-            assert!(early.poll_written(&mut cx).is_pending());
+            assert!(informational.poll_write_queued(Pin::new(&mut server), &mut cx).is_pending());
+            assert!(informational.poll_written(&mut cx).is_pending());
             let expected = b"HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n";
             let mut seen = vec![0; expected.len()];
-            let sending = poll_fn(|cx| early.poll_finish_partial(Pin::new(&mut server), cx));
-            let gone = poll_fn(|cx| early.poll_written(cx));
+            let sending = poll_fn(|cx| informational.poll_finish_partial(Pin::new(&mut server), cx));
+            let gone = poll_fn(|cx| informational.poll_written(cx));
             let (sent, (), read) = tokio::join!(sending, gone, client.read_exact(&mut seen));
             assert!(sent.is_ok() && read.is_ok());
             assert_eq!(seen, expected);
@@ -172,10 +174,10 @@ mod tests {
     fn queued_response_is_not_written_within_other_messages() {
         run(async {
             let (client, mut server) = duplex(64);
-            let early = InformationalQueue::default();
-            queue_early_hints(&early, "</a.css>");
+            let informational = InformationalQueue::default();
+            queue_early_hints(&informational, "</a.css>");
             // While another message is written, only a partially written response is completed.
-            assert!(poll_fn(|cx| early.poll_finish_partial(Pin::new(&mut server), cx)).await.is_ok());
+            assert!(poll_fn(|cx| informational.poll_finish_partial(Pin::new(&mut server), cx)).await.is_ok());
             drop(server);
             let mut client = client;
             let mut seen = Vec::new();
@@ -186,12 +188,12 @@ mod tests {
 
     #[test]
     fn http_1_0_gets_no_informational_response_and_queue_is_limited() {
-        let early = InformationalQueue::default();
-        early.queue(Version::HTTP_10, StatusCode::PROCESSING, &Headers::new());
-        assert!(!early.0.waiting.get());
+        let informational = InformationalQueue::default();
+        informational.queue(Version::HTTP_10, StatusCode::PROCESSING, &Headers::new());
+        assert!(!informational.0.waiting.get());
         for _ in 0..10_000 {
-            queue_early_hints(&early, "</a.css>");
+            queue_early_hints(&informational, "</a.css>");
         }
-        assert!(early.0.bytes.borrow().len() <= WAITING_BYTES_MAX + 1_024);
+        assert!(informational.0.bytes.borrow().len() <= WAITING_BYTES_MAX + 1_024);
     }
 }

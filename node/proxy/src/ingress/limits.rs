@@ -25,7 +25,7 @@ pub(super) struct Deadlines {
     pub(super) handshake: Ticks,
     pub(super) head: Ticks,
     pub(super) idle: Ticks,
-    pub(super) parting: Ticks,
+    pub(super) linger: Ticks,
 }
 
 impl IngressLimits {
@@ -36,7 +36,7 @@ impl IngressLimits {
             handshake: Ticks::at_least(self.client.handshake_timeout),
             head: Ticks::at_least(self.client.header_timeout),
             idle: Ticks::at_least(self.client.idle_timeout),
-            parting: Ticks::at_least(LINGER_TIMEOUT),
+            linger: Ticks::at_least(LINGER_TIMEOUT),
         }
     }
 

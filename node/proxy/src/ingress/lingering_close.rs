@@ -34,7 +34,7 @@ impl Default for LingeringClose {
 
 impl fmt::Debug for LingeringClose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LingeringClose").field("begun", &self.has_begun()).finish()
+        f.debug_struct("LingeringClose").field("begun", &self.has_started()).finish()
     }
 }
 
@@ -45,7 +45,7 @@ impl LingeringClose {
     }
 
     /// Returns whether it has been polled.
-    pub(super) fn has_begun(&self) -> bool {
+    pub(super) fn has_started(&self) -> bool {
         self.timers.is_some()
     }
 
@@ -56,11 +56,11 @@ impl LingeringClose {
             alarm: Box::pin(sleep(idle_max)),
             end: Instant::now() + LINGER_TIME_MAX,
         });
-        let mut unwanted = [0; 8_192];
+        let mut discarded = [0; 8_192];
         // The alarm is checked before each read, so that a client that never pauses cannot keep the
         // connection open.
         while alarm.as_mut().poll(cx).is_pending() {
-            let mut buffer = ReadBuf::new(&mut unwanted);
+            let mut buffer = ReadBuf::new(&mut discarded);
             match Pin::new(&mut *stream).poll_read(cx, &mut buffer) {
                 Poll::Ready(Ok(())) if !buffer.filled().is_empty() => {
                     alarm.as_mut().reset((Instant::now() + idle_max).min(*end));
@@ -92,10 +92,10 @@ mod tests {
 
     #[tokio::test(flavor = "local", start_paused = true)]
     async fn lingering_close_ends_when_client_closes_or_times_out() {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for closes in [true, false] {
             let (mut client, mut stream) = tokio::io::duplex(64);
-            let mut parting = LingeringClose::default();
+            let mut linger = LingeringClose::default();
             let sending = async {
                 // More than the buffer between both ends holds, so it must be read.
                 client.write_all(&[7; 10_000]).await.unwrap();
@@ -105,9 +105,9 @@ mod tests {
                 }
                 Some(client)
             };
-            let (_client, ()) = tokio::join!(sending, poll_fn(|cx| parting.poll(&mut stream, cx)));
+            let (_client, ()) = tokio::join!(sending, poll_fn(|cx| linger.poll(&mut stream, cx)));
             let expected = if closes { Duration::ZERO } else { LINGER_TIMEOUT };
-            assert!(begun.elapsed() >= expected && begun.elapsed() < expected + LINGER_TIMEOUT);
+            assert!(started_at.elapsed() >= expected && started_at.elapsed() < expected + LINGER_TIMEOUT);
         }
     }
 }

@@ -23,7 +23,7 @@ pin_project! {
     /// future twice.
     pub(super) struct PendingResponse<F> {
         #[pin]
-        answer: Option<F>,
+        response_future: Option<F>,
         activity: Option<Activity>,
         info: RequestInfo,
         // A response that waits until the informational responses before it have been sent.
@@ -55,9 +55,9 @@ pub(super) struct TrackedBody {
 }
 
 impl<F> PendingResponse<F> {
-    /// Creates the response to one request. `answer` is `None` if the request's head exceeds a limit.
-    pub(super) fn new(answer: Option<F>, activity: Activity, info: RequestInfo) -> Self {
-        Self { answer, activity: Some(activity), info, waiting: None }
+    /// Creates the response to one request. `response_future` is `None` if the request's head exceeds a limit.
+    pub(super) fn new(response_future: Option<F>, activity: Activity, info: RequestInfo) -> Self {
+        Self { response_future, activity: Some(activity), info, waiting: None }
     }
 }
 
@@ -77,7 +77,7 @@ fn switch(
         }
         (Some(takeover), Some(activity)) => {
             fields.insert("connection", "upgrade");
-            activity.watch().set_upgrade_target(takeover);
+            activity.monitor().set_upgrade_target(takeover);
         }
         // The client did not request an upgrade. The gateway forwards no such response.
         _ => status = StatusCode::BAD_GATEWAY,
@@ -91,11 +91,12 @@ fn switch(
 fn announce_close(response: &mut Response<ResponseBody>, info: &RequestInfo, activity: &Activity) {
     // A client that sends no further request, or was too slow, does not need the connection to stay
     // open.
-    let keep_alive = !activity.watch().is_last_request() && response.status() != StatusCode::REQUEST_TIMEOUT;
+    let keep_alive =
+        !activity.monitor().is_last_request() && response.status() != StatusCode::REQUEST_TIMEOUT;
     if info.remainder.as_ref().is_some_and(|remainder| remainder.decide_close(keep_alive)) {
-        activity.watch().set_closes_during_upload();
+        activity.monitor().set_closes_during_upload();
     }
-    if activity.watch().closes_during_upload() || activity.is_last() {
+    if activity.monitor().closes_during_upload() || activity.is_last() {
         response.headers_mut().insert("connection", "close");
     }
 }
@@ -114,13 +115,13 @@ impl<F: Future<Output = Response<ResponseBody>>> Future for PendingResponse<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let mut response = match (this.waiting.take(), this.answer.as_pin_mut()) {
+        let mut response = match (this.waiting.take(), this.response_future.as_pin_mut()) {
             (Some(response), _) => *response,
-            (None, Some(answer)) => ready!(answer.poll(cx)),
+            (None, Some(response_future)) => ready!(response_future.poll(cx)),
             (None, None) => head_too_large(),
         };
-        let early = this.activity.as_ref().map(|activity| activity.watch().early());
-        if early.is_some_and(|early| early.poll_written(cx).is_pending()) {
+        let informational = this.activity.as_ref().map(|activity| activity.monitor().informational());
+        if informational.is_some_and(|informational| informational.poll_written(cx).is_pending()) {
             *this.waiting = Some(Box::new(response));
             return Poll::Pending;
         }

@@ -27,7 +27,7 @@ use super::informational::InformationalWriter;
 pub(super) struct Remainder {
     io: ClientIo,
     decoder: RefCell<BodyDecoder>,
-    watch: Rc<ConnectionMonitor>,
+    monitor: Rc<ConnectionMonitor>,
     /// Whether the client may be waiting for 100 Continue before it sends the body.
     expects_continue: Cell<bool>,
     /// Whether the reader has dropped the body.
@@ -48,12 +48,12 @@ impl Remainder {
         io: ClientIo,
         framing: Framing,
         expects_continue: bool,
-        watch: &Rc<ConnectionMonitor>,
+        monitor: &Rc<ConnectionMonitor>,
     ) -> Rc<Self> {
         Rc::new(Self {
             io,
             decoder: RefCell::new(BodyDecoder::new(framing)),
-            watch: Rc::clone(watch),
+            monitor: Rc::clone(monitor),
             expects_continue: Cell::new(expects_continue),
             is_abandoned: Cell::default(),
             connection: Cell::default(),
@@ -63,15 +63,17 @@ impl Remainder {
     /// Reads the next part of the body.
     pub(super) fn poll_frame(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if self.expects_continue.replace(false) {
-            let early = InformationalWriter::Http1(self.watch.early().clone());
-            early.send(Version::HTTP_11, StatusCode::CONTINUE, &Headers::new());
+            let informational = InformationalWriter::Http1(self.monitor.informational().clone());
+            informational.send(Version::HTTP_11, StatusCode::CONTINUE, &Headers::new());
             // What cannot be written now is written with the response.
             let _ = Pin::new(&mut self.io.clone()).poll_flush(cx);
         }
         let polled = self.poll_next(cx);
         if self.has_ended() || matches!(polled, Poll::Ready(Some(Err(_)))) {
-            self.watch.set_uploading(false);
-            self.connection.take().into_iter().for_each(Waker::wake);
+            self.monitor.set_uploading(false);
+            if let Some(waker) = self.connection.take() {
+                waker.wake();
+            }
         }
         polled
     }
@@ -105,9 +107,11 @@ impl Remainder {
 
     /// Records that the body will not be read any further by its reader.
     pub(super) fn abandon(&self) {
-        self.watch.set_uploading(false);
+        self.monitor.set_uploading(false);
         self.is_abandoned.set(true);
-        self.connection.take().into_iter().for_each(Waker::wake);
+        if let Some(waker) = self.connection.take() {
+            waker.wake();
+        }
     }
 
     /// Decides, when the response begins, whether the connection must close after it: because too much

@@ -19,15 +19,15 @@ pub(super) struct Server<H> {
     pub(super) window_budget: SharedBudget,
     pub(super) handler: Rc<H>,
     pub(super) ticker: Ticker,
-    pub(super) closing: ShutdownSignal,
+    pub(super) shutdown: ShutdownSignal,
 }
 
 impl<H: Handler> Server<H> {
-    pub(super) fn new(limits: IngressLimits, handler: Rc<H>, closing: ShutdownSignal) -> Self {
+    pub(super) fn new(limits: IngressLimits, handler: Rc<H>, shutdown: ShutdownSignal) -> Self {
         let deadlines = limits.deadlines();
         let http2 = limits.http2();
         let window_budget = SharedBudget::default();
-        Self { limits, deadlines, http2, window_budget, handler, ticker: Ticker::default(), closing }
+        Self { limits, deadlines, http2, window_budget, handler, ticker: Ticker::default(), shutdown }
     }
 }
 

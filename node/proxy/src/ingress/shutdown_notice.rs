@@ -13,7 +13,7 @@ pub(super) struct ShutdownSignal(Rc<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    begun: Cell<bool>,
+    started: Cell<bool>,
     /// The wakers of waiting connections by number, so that each can remove its own.
     waiting: RefCell<BTreeMap<u64, Waker>>,
     numbered: Cell<u64>,
@@ -22,30 +22,28 @@ struct State {
 /// Completes when the worker begins to shut down.
 #[derive(Debug)]
 pub(super) struct ShutdownStarted {
-    closing: ShutdownSignal,
+    shutdown: ShutdownSignal,
     number: u64,
     /// The waker that is registered in the table.
     waker: Option<Waker>,
 }
 
 impl ShutdownSignal {
-    /// Begins the shutdown.
     pub(super) fn begin(&self) {
-        self.0.begun.set(true);
+        self.0.started.set(true);
         let waiting = self.0.waiting.take();
         waiting.into_values().for_each(Waker::wake);
     }
 
-    /// Returns whether the shutdown has begun.
-    pub(super) fn has_begun(&self) -> bool {
-        self.0.begun.get()
+    pub(super) fn has_started(&self) -> bool {
+        self.0.started.get()
     }
 
     /// Returns a future that completes when the shutdown begins.
-    pub(super) fn begun(&self) -> ShutdownStarted {
+    pub(super) fn started(&self) -> ShutdownStarted {
         let number = self.0.numbered.get() + 1;
         self.0.numbered.set(number);
-        ShutdownStarted { closing: self.clone(), number, waker: None }
+        ShutdownStarted { shutdown: self.clone(), number, waker: None }
     }
 }
 
@@ -53,12 +51,12 @@ impl Future for ShutdownStarted {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if self.closing.has_begun() {
+        if self.shutdown.has_started() {
             return Poll::Ready(());
         }
         if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
             self.waker = Some(cx.waker().clone());
-            self.closing.0.waiting.borrow_mut().insert(self.number, cx.waker().clone());
+            self.shutdown.0.waiting.borrow_mut().insert(self.number, cx.waker().clone());
         }
         Poll::Pending
     }
@@ -67,7 +65,7 @@ impl Future for ShutdownStarted {
 impl Drop for ShutdownStarted {
     fn drop(&mut self) {
         if self.waker.is_some() {
-            self.closing.0.waiting.borrow_mut().remove(&self.number);
+            self.shutdown.0.waiting.borrow_mut().remove(&self.number);
         }
     }
 }
@@ -81,26 +79,26 @@ mod tests {
     #[test]
     fn all_waiters_are_woken_and_removed() {
         run(async {
-            let closing = ShutdownSignal::default();
-            let waiting: Vec<_> = (0..3).map(|_| closing.begun()).collect();
+            let shutdown = ShutdownSignal::default();
+            let waiting: Vec<_> = (0..3).map(|_| shutdown.started()).collect();
             let gone = async {
-                let begun = closing.begun();
-                tokio::time::timeout(std::time::Duration::from_millis(1), begun).await
+                let started = shutdown.started();
+                tokio::time::timeout(std::time::Duration::from_millis(1), started).await
             };
             assert!(gone.await.is_err());
             let all = async {
-                for begun in waiting {
-                    begun.await;
+                for started in waiting {
+                    started.await;
                 }
             };
             let telling = async {
                 tokio::task::yield_now().await;
-                assert_eq!(closing.0.waiting.borrow().len(), 1, "the futures are awaited in turn");
-                closing.begin();
+                assert_eq!(shutdown.0.waiting.borrow().len(), 1, "the futures are awaited in turn");
+                shutdown.begin();
             };
             tokio::join!(all, telling);
-            closing.begun().await;
-            assert!(closing.0.waiting.borrow().is_empty());
+            shutdown.started().await;
+            assert!(shutdown.0.waiting.borrow().is_empty());
         });
     }
 }

@@ -58,13 +58,13 @@ pub(super) async fn sniff(stream: &mut Stream) -> io::Result<(Version, Opening)>
 fn is_not_http(opening: &[u8]) -> bool {
     // Empty lines before a request are allowed.
     let from = opening.iter().position(|byte| !b"\r\n".contains(byte)).unwrap_or(opening.len());
-    let mut words = opening[from..].split(|byte| *byte == b' ');
-    let method = words.next().unwrap_or_default();
+    let mut parts = opening[from..].split(|byte| *byte == b' ');
+    let method = parts.next().unwrap_or_default();
     let is_control = |byte: &u8| !byte.is_ascii() || (byte.is_ascii_control() && !b"\r\n".contains(byte));
-    let target = words.next().filter(|target| !target.is_empty());
+    let target = parts.next().filter(|target| !target.is_empty());
     // The version may be incomplete.
     let foreign_version =
-        words.next().is_some_and(|version| !version.iter().zip(HTTP_1).all(|(a, b)| a == b));
+        parts.next().is_some_and(|version| !version.iter().zip(HTTP_1).all(|(a, b)| a == b));
     let is_target = |target: &[u8]| target.iter().any(|byte| b"/*:".contains(byte));
     method.iter().any(is_control) || target.is_some_and(|target| foreign_version && !is_target(target))
 }
@@ -79,10 +79,10 @@ pub(super) struct ClientStream {
     /// Whether the client has closed its sending side.
     is_half_closed: bool,
     stream: ProbedStream,
-    watch: Rc<ConnectionMonitor>,
+    monitor: Rc<ConnectionMonitor>,
     /// `None` unless the connection uses HTTP/2.
     metering: Option<Box<Metering>>,
-    parting: LingeringClose,
+    linger: LingeringClose,
 }
 
 /// What observes the frames of an HTTP/2 connection.
@@ -114,17 +114,14 @@ impl Metering {
 
 impl ClientStream {
     /// Creates a stream from which `opening` has already been read.
-    pub(super) fn new(
-        (opening, stream): (Opening, WriteTimeoutStream),
-        watch: Rc<ConnectionMonitor>,
-    ) -> Self {
+    pub(super) fn new(opening: Opening, stream: WriteTimeoutStream, monitor: Rc<ConnectionMonitor>) -> Self {
         Self {
             opening,
             is_half_closed: false,
             stream: ProbedStream::new(stream),
-            watch,
+            monitor,
             metering: None,
-            parting: LingeringClose::default(),
+            linger: LingeringClose::default(),
         }
     }
 
@@ -134,12 +131,12 @@ impl ClientStream {
         Self { metering: Some(Box::new(metering)), ..self }
     }
 
-    fn poll_early(
+    fn poll_informational(
         &mut self,
         cx: &mut Context<'_>,
         poll: fn(&InformationalQueue, Pin<&mut ProbedStream>, &mut Context<'_>) -> Poll<io::Result<()>>,
     ) -> Poll<io::Result<()>> {
-        poll(self.watch.early(), Pin::new(&mut self.stream), cx)
+        poll(self.monitor.informational(), Pin::new(&mut self.stream), cx)
     }
 
     fn poll_bytes(&mut self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
@@ -156,7 +153,7 @@ impl ClientStream {
     /// Records that the first `bytes` of `pieces` were written.
     #[inline]
     fn record_write(&mut self, pieces: &[IoSlice<'_>], bytes: usize) {
-        self.watch.has_written(bytes);
+        self.monitor.has_written(bytes);
         if let Some(metering) = &mut self.metering {
             metering.write(pieces, bytes);
         }
@@ -180,7 +177,8 @@ impl ClientStream {
         if !self.is_half_closed && from == to {
             let mut buffer = ReadBuf::new(bytes);
             let read = Pin::new(&mut self.stream).poll_read(cx, &mut buffer)?;
-            (*from, *to) = (0, buffer.filled().len());
+            *from = 0;
+            *to = buffer.filled().len();
             self.is_half_closed = read.is_ready() && *to == 0;
         }
         Ok(self.is_half_closed)
@@ -194,7 +192,7 @@ impl AsyncRead for ClientStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if let Some(metering) = &self.metering {
-            ready!(metering.windows.poll_room(cx));
+            ready!(metering.windows.poll_buffer_space(cx));
         }
         let before = buffer.filled().len();
         ready!(self.poll_bytes(cx, buffer))?;
@@ -202,11 +200,11 @@ impl AsyncRead for ClientStream {
         if read.is_empty() {
             return Poll::Ready(Ok(()));
         }
-        let Self { watch, metering, .. } = &mut *self;
-        watch.has_read(read);
+        let Self { monitor, metering, .. } = &mut *self;
+        monitor.has_read(read);
         if let Some(metering) = metering {
-            let metered = metering.read(read, watch.second());
-            metered.inspect_err(|flood| watch.record_flood(*flood)).map_err(io::Error::other)?;
+            let metered = metering.read(read, monitor.second());
+            metered.inspect_err(|flood| monitor.record_flood(*flood)).map_err(io::Error::other)?;
         }
         Poll::Ready(Ok(()))
     }
@@ -214,7 +212,7 @@ impl AsyncRead for ClientStream {
 
 impl AsyncWrite for ClientStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_early(cx, InformationalQueue::poll_finish_partial))?;
+        ready!(self.poll_informational(cx, InformationalQueue::poll_finish_partial))?;
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes));
         self.record_write(&[IoSlice::new(bytes)], *written.as_ref().unwrap_or(&0));
         Poll::Ready(written)
@@ -225,7 +223,7 @@ impl AsyncWrite for ClientStream {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_early(cx, InformationalQueue::poll_finish_partial))?;
+        ready!(self.poll_informational(cx, InformationalQueue::poll_finish_partial))?;
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, pieces));
         self.record_write(pieces, *written.as_ref().unwrap_or(&0));
         Poll::Ready(written)
@@ -236,10 +234,10 @@ impl AsyncWrite for ClientStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.poll_early(cx, InformationalQueue::poll_write_queued))?;
+        ready!(self.poll_informational(cx, InformationalQueue::poll_write_queued))?;
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         // An HTTP/1 connection is flushed whenever it is polled while it waits for the response.
-        Poll::Ready(match self.watch.probe_delay() {
+        Poll::Ready(match self.monitor.probe_delay() {
             Some(probe_delay) => self.detect_disconnect(probe_delay, cx),
             None => Ok(()),
         })
@@ -249,11 +247,11 @@ impl AsyncWrite for ClientStream {
     /// opened streams in the meantime, and nothing else reads from the connection after the library has
     /// finished.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, watch, parting, .. } = &mut *self;
-        if !parting.has_begun() {
+        let Self { stream, monitor, linger, .. } = &mut *self;
+        if !linger.has_started() {
             ready!(Pin::new(&mut *stream).poll_shutdown(cx))?;
         }
-        if watch.has_sent_goaway() { parting.poll(stream, cx).map(Ok) } else { Poll::Ready(Ok(())) }
+        if monitor.has_sent_goaway() { linger.poll(stream, cx).map(Ok) } else { Poll::Ready(Ok(())) }
     }
 }
 
@@ -276,8 +274,8 @@ mod tests {
             }
             drop(client);
         };
-        let (told, ()) = tokio::join!(sniff(&mut server), sending);
-        let (version, opening) = told.unwrap();
+        let (detected, ()) = tokio::join!(sniff(&mut server), sending);
+        let (version, opening) = detected.unwrap();
         let mut all = opening.bytes[..opening.to].to_vec();
         server.read_to_end(&mut all).await.unwrap();
         (version, all)
@@ -316,8 +314,8 @@ mod tests {
                 b"GET /",
                 &almost,
             ] {
-                let told = detect_version(&[bytes]).await;
-                assert_eq!(told, (Version::Http1, bytes.to_vec()), "{}", bytes.escape_ascii());
+                let detected = detect_version(&[bytes]).await;
+                assert_eq!(detected, (Version::Http1, bytes.to_vec()), "{}", bytes.escape_ascii());
             }
         });
     }

@@ -133,31 +133,36 @@ fn start(limits: IngressLimits) -> (SocketAddr, Rc<Sizes>, Running) {
 }
 
 /// Starts an ingress behind load balancers of these networks.
-fn start_behind(limits: IngressLimits, announcing: &[&str]) -> (SocketAddr, Rc<Sizes>, Running) {
-    start_secured(limits, announcing, None)
+fn start_behind(limits: IngressLimits, proxy_protocol_networks: &[&str]) -> (SocketAddr, Rc<Sizes>, Running) {
+    start_secured(limits, proxy_protocol_networks, None)
 }
 
 fn start_secured(
     limits: IngressLimits,
-    announcing: &[&str],
+    proxy_protocol_networks: &[&str],
     tls: Option<Arc<ServerConfig>>,
 ) -> (SocketAddr, Rc<Sizes>, Running) {
     let handler = Rc::new(Sizes::default());
-    let (address, running) = serve_secured(&handler, limits, announcing, tls);
+    let (address, running) = serve_secured(&handler, limits, proxy_protocol_networks, tls);
     (address, handler, running)
 }
 
-fn serve<H: Handler>(handler: &Rc<H>, limits: IngressLimits, announcing: &[&str]) -> (SocketAddr, Running) {
-    serve_secured(handler, limits, announcing, None)
+fn serve<H: Handler>(
+    handler: &Rc<H>,
+    limits: IngressLimits,
+    proxy_protocol_networks: &[&str],
+) -> (SocketAddr, Running) {
+    serve_secured(handler, limits, proxy_protocol_networks, None)
 }
 
 fn serve_secured<H: Handler>(
     handler: &Rc<H>,
     limits: IngressLimits,
-    announcing: &[&str],
+    proxy_protocol_networks: &[&str],
     tls: Option<Arc<ServerConfig>>,
 ) -> (SocketAddr, Running) {
-    let announcing = announcing.iter().map(|network| network.parse().unwrap()).collect();
+    let proxy_protocol_networks =
+        proxy_protocol_networks.iter().map(|network| network.parse().unwrap()).collect();
     let listener = World::system().net.listen(LOOPBACK, false).unwrap();
     let address = listener.local_address().unwrap();
     let (phase, phases) = watch::channel(Phase::Serving);
@@ -166,10 +171,10 @@ fn serve_secured<H: Handler>(
         Arc::new(graticule_node_tls::certificates::ServerConfigs { anonymous: Arc::clone(&tls), mutual: tls })
     });
     let serving = super::run(
-        vec![ListenerConfig { listener, announcing, tls }],
+        vec![ListenerConfig { listener, proxy_protocol_networks, tls }],
         limits,
         Rc::clone(handler),
-        (open.clone(), phases),
+        open.clone(), phases,
     );
     (address, Running { phase, open, _task: task::spawn("ingress", serving) })
 }
@@ -497,11 +502,11 @@ fn hello() -> Vec<u8> {
 /// Returns why connections that begin with each of `openings` are closed. Their clients send nothing
 /// more, and do not close them.
 async fn rejections(
-    announcing: &[&str],
+    proxy_protocol_networks: &[&str],
     tls: Option<Arc<ServerConfig>>,
     openings: &[&[u8]],
 ) -> Vec<&'static str> {
-    let (address, handler, _running) = start_secured(limits(), announcing, tls);
+    let (address, handler, _running) = start_secured(limits(), proxy_protocol_networks, tls);
     for opening in openings {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(opening).await.unwrap();

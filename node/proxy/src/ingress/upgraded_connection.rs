@@ -66,12 +66,12 @@ async fn receive<T: AsyncRead>(
     input: UpgradeInput,
     moved: &Cell<bool>,
 ) -> std::io::Result<()> {
-    let mut is_wanted = input.pass_on(opening).await;
+    let mut is_accepting = input.pass_on(opening).await;
     let mut pieces = AdaptiveBuffer::default();
-    while reader.read_buf(pieces.room()).await? > 0 {
+    while reader.read_buf(pieces.read_buffer()).await? > 0 {
         moved.set(true);
         let piece = pieces.take();
-        is_wanted = is_wanted && input.pass_on(piece).await;
+        is_accepting = is_accepting && input.pass_on(piece).await;
     }
     input.finish().await;
     Ok(())

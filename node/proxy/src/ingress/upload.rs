@@ -79,7 +79,6 @@ impl UploadCounter {
 }
 
 impl Upload {
-    /// Returns an empty body.
     pub(super) fn empty() -> Self {
         Self(Source::Empty)
     }

@@ -72,7 +72,7 @@ impl Source {
         loop {
             let part = match self {
                 Self::Request(reader) => ready!(reader.poll_next(cx))?.map(request_part),
-                Self::Answer(reader) => ready!(reader.poll_next(cx))?.map(answer_part),
+                Self::Answer(reader) => ready!(reader.poll_next(cx))?.map(response_part),
             };
             match part {
                 None => return Poll::Ready(Ok(None)),
@@ -92,7 +92,7 @@ fn request_part(frame: RequestFrame) -> Option<Part> {
     }
 }
 
-fn answer_part(frame: ResponseFrame) -> Option<Part> {
+fn response_part(frame: ResponseFrame) -> Option<Part> {
     match frame {
         ResponseFrame::Data(chunk) => Some(Part::Data(chunk)),
         ResponseFrame::Trailers(trailers) => Some(Part::Trailers(HeaderMap::from(&trailers))),

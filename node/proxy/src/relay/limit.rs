@@ -90,9 +90,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn future_in_time_returns_its_output() {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         assert_eq!(within(Duration::ZERO, ready(7)).await, Some(7));
-        assert_eq!(begun.elapsed(), Duration::ZERO);
+        assert_eq!(started_at.elapsed(), Duration::ZERO);
         let late = async {
             sleep(LIMIT * 9 / 10).await;
             7
@@ -105,22 +105,22 @@ mod tests {
         let timers = SpareTimers::default();
         for (wait, limit) in [(90, 100), (110, 120), (70, 60), (10, 20), (300, 200)] {
             let [wait, limit] = [wait, limit].map(Duration::from_millis);
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let output = timers.within(limit, sleep(wait)).await;
             assert_eq!(output.is_some(), wait < limit);
-            assert!(begun.elapsed() < wait.min(limit) + Duration::from_millis(5));
+            assert!(started_at.elapsed() < wait.min(limit) + Duration::from_millis(5));
             assert_eq!(timers.0.borrow().len(), 1);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn late_future_times_out() {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         assert_eq!(within(LIMIT, pending::<u8>()).await, None);
         assert!(
-            (LIMIT..LIMIT + Duration::from_millis(5)).contains(&begun.elapsed()),
+            (LIMIT..LIMIT + Duration::from_millis(5)).contains(&started_at.elapsed()),
             "{:?}",
-            begun.elapsed()
+            started_at.elapsed()
         );
     }
 }

@@ -31,9 +31,7 @@ use crate::message::Response;
 /// A request to send through a tunnel.
 #[derive(Debug)]
 pub struct TunnelRequest<'a, M> {
-    /// The request's head.
     pub head: RequestHeadRef<'a>,
-    /// Its body.
     pub body: &'a RequestBody,
     /// Returns whether the request could and should be sent elsewhere if this peer does not respond.
     pub may_leave: M,
@@ -42,7 +40,7 @@ pub struct TunnelRequest<'a, M> {
     /// The client that sent it.
     pub client: ClientKey,
     /// Receives the backend's informational responses, if they are passed on.
-    pub listener: Option<&'a InformationalSender>,
+    pub informational: Option<&'a InformationalSender>,
     /// Receives the cookies of an authorizer's approval, which the peer sends ahead with status 100.
     pub cookies: Option<&'a RefCell<ApprovalCookies>>,
 }
@@ -83,7 +81,7 @@ pub async fn send<M: Fn() -> bool>(
     tunnel.answered(sent, accepted);
     session.received();
     let head = exchange.head().await?;
-    Ok(answer(head, client, &session, exchange.reader, accepted, (guard, uploading)))
+    Ok(tunnel_response(head, client, &session, exchange.reader, accepted, (guard, uploading)))
 }
 
 /// Returns the tunnel's session. Waits for a connection that is being made only if the request can go nowhere
@@ -129,19 +127,19 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
             frame
         } else {
             suspect();
-            let late = Failure::not_sent(Reason::TunnelTimeout);
+            let timed_out = Failure::not_sent(Reason::TunnelTimeout);
             let replay = self.request.body.replay(self.request.head.method.is_idempotent());
             if replay != Replay::Always {
-                Box::pin(self.late_frame(clock)).await.ok_or(late)?
+                Box::pin(self.late_frame(clock)).await.ok_or(timed_out)?
             } else if (self.request.may_leave)() {
-                return Err(late);
+                return Err(timed_out);
             } else {
                 // There is no alternative, and the peer may only be slow. The request fails once the
                 // peer has been suspect for a while.
                 tokio::select! {
                     biased;
                     frame = self.reader.next() => frame,
-                    () = Box::pin(self.tunnel.given_up(clock)) => return Err(late),
+                    () = Box::pin(self.tunnel.given_up(clock)) => return Err(timed_out),
                 }
             }
         };
@@ -162,14 +160,14 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
     /// long enough to be dead, or takes far too long. A request without an alternative waits until the peer is given up.
     async fn late_frame(&mut self, clock: &dyn Clock) -> Option<Result<Option<ResponseFrame>, ReadError>> {
         let deadline = Instant::now() + LATE_FRAME_TIMEOUT;
-        let heard =
+        let received =
             |tunnel: &Tunnel| tunnel.connection().map(|connection| connection.stats().udp_rx.datagrams);
         loop {
-            let before = heard(self.tunnel);
+            let before = received(self.tunnel);
             if let Ok(frame) = timeout(SILENCE_MIN, self.reader.next()).await {
                 return Some(frame);
             }
-            let is_silent = self.tunnel.is_suspect() && heard(self.tunnel) == before;
+            let is_silent = self.tunnel.is_suspect() && received(self.tunnel) == before;
             let gives_up = is_silent && (self.tunnel.is_given_up(clock.now()) || (self.request.may_leave)());
             if gives_up || Instant::now() >= deadline {
                 return None;
@@ -205,8 +203,8 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
                         if let Some(cookies) = self.request.cookies {
                             cookies.borrow_mut().collect(&headers);
                         }
-                    } else if let Some(listener) = self.request.listener {
-                        listener.queue_response(InformationalResponse { status, headers });
+                    } else if let Some(informational) = self.request.informational {
+                        informational.queue_response(InformationalResponse { status, headers });
                     }
                 }
                 Ok(Some(ResponseFrame::Refused(reason))) => {
@@ -229,19 +227,19 @@ async fn leave<M: Fn() -> bool>(tunnel: &Tunnel, request: &TunnelRequest<'_, M>)
     }
 }
 
-fn answer(
+fn tunnel_response(
     head: ResponseHead,
     client: ClientKey,
     session: &Rc<Session>,
     reader: FrameReader<ResponseProtocol>,
     accepted: Moment,
-    kept: (TunnelGuard, Option<Task>),
+    guards: (TunnelGuard, Option<Task>),
 ) -> Response<Box<TunnelBody>> {
     let is_upgrade = head.status == StatusCode::SWITCHING_PROTOCOLS;
     let length = if is_upgrade { BodyLength::Unknown } else { head.body };
     let reader =
-        reader.watched_by(kept.0.backlog(), session, WatchedBody { client, length, is_response: true });
-    let body = TunnelBody::answer(reader, length, accepted, kept);
+        reader.watched_by(guards.0.backlog(), session, WatchedBody { client, length, is_response: true });
+    let body = TunnelBody::answer(reader, length, accepted, guards);
     Response::from_parts(head.status, head.headers, Box::new(body))
 }
 

@@ -52,7 +52,7 @@ pub trait RelayHandler: 'static {
         admission: Self::Admission,
         head: RequestHead,
         body: RequestBody,
-        listener: Option<InformationalSender>,
+        informational: Option<InformationalSender>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>>;
 
     /// Returns whether informational responses of backends are passed on.
@@ -61,7 +61,7 @@ pub trait RelayHandler: 'static {
 
 /// The state that the requests of one tunnel share.
 struct ServedTunnel<S> {
-    server: Rc<S>,
+    handler: Rc<S>,
     session: Rc<Session>,
     address: IpAddr,
     /// Tracks the readers of request bodies.
@@ -72,48 +72,50 @@ struct ServedTunnel<S> {
 
 /// Serves every request of one tunnel until its connection ends. `backlog` tracks the readers of their
 /// bodies.
-pub async fn serve_connection<S: RelayHandler>(connection: Connection, server: Rc<S>, backlog: Backlog) {
-    let room = StreamLimit::default();
+pub async fn serve_connection<S: RelayHandler>(connection: Connection, handler: Rc<S>, backlog: Backlog) {
+    let stream_limit = StreamLimit::default();
     let address = connection.remote_address().ip();
     let ticker = Ticker::new(RESPONSE_TICK);
     let session = Session::start(connection.clone());
-    let edge = Rc::new(ServedTunnel { server, session, address, backlog, ticker });
-    while let Ok(stream) = connection.accept_bi().await {
-        let place = room.take(&connection);
+    let edge = Rc::new(ServedTunnel { handler, session, address, backlog, ticker });
+    while let Ok((sender, receiver)) = connection.accept_bi().await {
+        let permit = stream_limit.take(&connection);
         // Boxed, because the runtime moves the future several times, and it has a few thousand bytes.
-        let serving = pinned_in_place(|| serve(Rc::clone(&edge), stream));
+        let serving = pinned_in_place(|| serve(Rc::clone(&edge), sender, receiver));
         task::spawn_detached("relayed request", async move {
             if let Err(error) = serving.await {
                 tracing::debug!(%error, "relayed request ended early");
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
 
 async fn serve<S: RelayHandler>(
     edge: Rc<ServedTunnel<S>>,
-    (sender, receiver): (SendStream, RecvStream),
+    sender: SendStream,
+    receiver: RecvStream,
 ) -> Result<(), BodyError> {
-    let server = &edge.server;
+    let handler = &edge.handler;
     let mut writer = FrameWriter::new(Rc::clone(&edge.session), sender, FrameWriter::buffer());
     let (admission, head, body) = match begin(&edge, &mut writer, receiver).await? {
-        Ok(begun) => begun,
+        Ok(admitted) => admitted,
         Err(reason) => return Ok(writer.refused(reason).await?),
     };
     let alarm = edge.ticker.alarm();
     alarm.set(Ticks::ONE);
     let mut slow = Some(alarm);
     let mut stopped = pin!(writer.stopped());
-    let hints = server.passes_on_informational(&admission).then(|| InformationalChannel::default().split());
-    let (mut said_early, listener) = hints.unzip();
+    let channel =
+        handler.passes_on_informational(&admission).then(|| InformationalChannel::default().split());
+    let (mut informational_receiver, informational) = channel.unzip();
     let tenant = head.tenant.clone();
-    let mut forwarding = pin!(Rc::clone(server).forward(admission, *head, body, listener));
-    let answer = loop {
+    let mut forwarding = pin!(Rc::clone(handler).forward(admission, *head, body, informational));
+    let response = loop {
         tokio::select! {
             biased;
-            early = next(&mut said_early) => writer.informational(early.status, &early.headers).await?,
-            answer = &mut forwarding => break answer,
+            head = next(&mut informational_receiver) => writer.informational(head.status, &head.headers).await?,
+            response = &mut forwarding => break response,
             // Watched only during slow responses, which is cheaper and soon enough.
             () = &mut stopped, if slow.is_none() => return Ok(()),
             () = due(slow.as_ref()) => {
@@ -125,24 +127,24 @@ async fn serve<S: RelayHandler>(
     };
     drop(slow);
     // Informational responses may have arrived together with the response.
-    while let Some(early) = said_early.as_mut().and_then(InformationalReceiver::take_next) {
-        writer.informational(early.status, &early.headers).await?;
+    while let Some(head) = informational_receiver.as_mut().and_then(InformationalReceiver::take_next) {
+        writer.informational(head.status, &head.headers).await?;
     }
-    match answer {
+    match response {
         Err(reason) => Ok(writer.refused(reason).await?),
-        Ok(answer) => {
-            let (status, mut headers, mut body) = answer.into_parts();
+        Ok(response) => {
+            let (status, mut headers, mut body) = response.into_parts();
             if status == StatusCode::UPGRADE_REQUIRED && !edge.session.version().has_all_upgrades() {
                 headers.remove("upgrade");
             }
             tokio::select! {
                 biased;
-                sent = pass_on(writer, &tenant, (status, &headers), &mut body) => sent?,
+                sent = pass_on(writer, &tenant, status, &headers, &mut body) => sent?,
                 () = &mut stopped => return Ok(()),
             }
             // Closing the tunnel would lose a response in transit, so the body, which counts as in
             // flight, is kept.
-            if server.is_leaving() {
+            if handler.is_leaving() {
                 stopped.await;
             }
             Ok(())
@@ -150,10 +152,10 @@ async fn serve<S: RelayHandler>(
     }
 }
 
-/// Returns the next informational response. Never completes without `heads`.
-async fn next(heads: &mut Option<InformationalReceiver>) -> Box<InformationalResponse> {
-    match heads {
-        Some(heads) => heads.next().await,
+/// Returns the next informational response. Never completes without `receiver`.
+async fn next(receiver: &mut Option<InformationalReceiver>) -> Box<InformationalResponse> {
+    match receiver {
+        Some(receiver) => receiver.next().await,
         None => std::future::pending().await,
     }
 }
@@ -180,7 +182,7 @@ async fn begin<S: RelayHandler>(
     let head = within(HEAD_TIMEOUT, read_head(receiver)).await;
     let (head, reader) = head.ok_or("a stream was opened, but no head arrived in time")??;
     edge.session.received();
-    let admission = match edge.server.admit(&head, edge.address) {
+    let admission = match edge.handler.admit(&head, edge.address) {
         Ok(admission) => admission,
         Err(reason) => return Ok(Err(reason)),
     };
@@ -194,7 +196,7 @@ async fn begin<S: RelayHandler>(
     if length == BodyLength::None {
         return Ok(Ok((admission, head, RequestBody::default())));
     }
-    let client = edge.server.client(&admission);
+    let client = edge.handler.client(&admission);
     let reader =
         reader.watched_by(&edge.backlog, &edge.session, WatchedBody { client, length, is_response: false });
     let body = RequestBody::tunnel(Box::pin(TunnelBody::request(reader, length)), is_idempotent);
@@ -218,7 +220,8 @@ async fn read_head(
 async fn pass_on(
     mut writer: FrameWriter,
     tenant: &TenantId,
-    (status, headers): (StatusCode, &Headers),
+    status: StatusCode,
+    headers: &Headers,
     body: &mut ResponseBody,
 ) -> Result<(), BodyError> {
     let is_upgrade = status == StatusCode::SWITCHING_PROTOCOLS;
@@ -244,7 +247,11 @@ async fn pass_on(
                 return Ok(());
             }
             Ok(Ok(chunk)) => writer.data(tenant, chunk).await?,
-            Ok(Err(frame)) => frame.into_trailers().iter().for_each(|trailers| writer.trailers(trailers)),
+            Ok(Err(frame)) => {
+                if let Ok(trailers) = frame.into_trailers() {
+                    writer.trailers(&trailers);
+                }
+            }
         }
     }
     Ok(writer.finish().await?)

@@ -52,7 +52,6 @@ impl Tunnel {
         }
     }
 
-    /// Returns the connection, if there is one.
     pub fn connection(&self) -> Option<Connection> {
         self.session().map(|session| session.connection().clone())
     }
@@ -115,7 +114,6 @@ impl Tunnel {
         &self.timers
     }
 
-    /// Returns whether the peer is suspect.
     pub(crate) fn is_suspect(&self) -> bool {
         self.awaited_until.get().is_some()
     }

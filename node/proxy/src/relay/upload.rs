@@ -19,7 +19,9 @@ pub(super) async fn send(tenant: TenantId, mut body: Reader, mut writer: FrameWr
             }
             Ok(Ok(chunk)) => writer.data(&tenant, chunk).await,
             Ok(Err(frame)) => {
-                frame.into_trailers().iter().for_each(|trailers| writer.trailers(trailers));
+                if let Ok(trailers) = frame.into_trailers() {
+                    writer.trailers(&trailers);
+                }
                 Ok(())
             }
         };

@@ -12,7 +12,7 @@ use graticule_node_policy::compression::DIGESTS;
 use graticule_node_policy::policy::Encoding;
 use http_body::{Body, Frame};
 
-use super::ResponseBody;
+use super::{DynBody, ResponseBody};
 
 /// Limits the number of responses that one worker compresses at once, and so the memory of its encoders.
 #[derive(Debug, Default)]
@@ -69,37 +69,6 @@ impl CompressedBody {
         }
     }
 
-    pub(super) fn accepted(&self) -> Option<Moment> {
-        self.source.accepted()
-    }
-
-    pub(super) fn is_end_stream(&self) -> bool {
-        matches!(self.state, State::Ended(None))
-    }
-
-    pub(super) fn poll_frame(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        loop {
-            if let State::Ended(last) = &mut self.state {
-                return Poll::Ready(last.take());
-            }
-            if self.turn_bytes >= TURN_BYTES_MAX {
-                self.turn_bytes = 0;
-                // Unlike a plain wake-up, this lets the runtime poll its sockets before the task continues.
-                if pin!(tokio::task::yield_now()).poll(cx).is_pending() {
-                    return Poll::Pending;
-                }
-            }
-            match std::task::ready!(self.poll_output(cx)) {
-                Ok(output) if output.is_empty() => {}
-                Ok(output) => return Poll::Ready(Some(Ok(Frame::data(output)))),
-                Err(error) => self.state = State::Ended(Some(Err(error.into()))),
-            }
-        }
-    }
-
     /// Makes one step, and returns its output, which may be empty.
     fn poll_output(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
         if !self.input.is_empty() {
@@ -128,7 +97,8 @@ impl CompressedBody {
             // The stream is not finished, so that a truncated body cannot pass for a complete one.
             Poll::Ready(Some(Err(error))) => {
                 let output = self.flush();
-                (self.state, self.encoder) = (State::Ended(Some(Err(error))), None);
+                self.state = State::Ended(Some(Err(error)));
+                self.encoder = None;
                 output
             }
         })
@@ -161,6 +131,44 @@ impl CompressedBody {
         }
         self.state = State::Ended(trailers.map(Ok));
         self.encoder.take().map_or_else(|| Encoder::new(self.encoding, None), Ok)?.finish()
+    }
+}
+
+impl DynBody for CompressedBody {
+    fn accepted(&self) -> Option<Moment> {
+        self.source.accepted()
+    }
+}
+
+impl Body for CompressedBody {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn is_end_stream(&self) -> bool {
+        matches!(self.state, State::Ended(None))
+    }
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        loop {
+            if let State::Ended(last) = &mut self.state {
+                return Poll::Ready(last.take());
+            }
+            if self.turn_bytes >= TURN_BYTES_MAX {
+                self.turn_bytes = 0;
+                // Unlike a plain wake-up, this lets the runtime poll its sockets before the task continues.
+                if pin!(tokio::task::yield_now()).poll(cx).is_pending() {
+                    return Poll::Pending;
+                }
+            }
+            match std::task::ready!(self.poll_output(cx)) {
+                Ok(output) if output.is_empty() => {}
+                Ok(output) => return Poll::Ready(Some(Ok(Frame::data(output)))),
+                Err(error) => self.state = State::Ended(Some(Err(error.into()))),
+            }
+        }
     }
 }
 

@@ -7,6 +7,18 @@ use graticule_node_link::testing::{collect, frames, run};
 
 use super::*;
 
+impl DynBody for body::BoxedBody {}
+
+impl ResponseBody {
+    /// Wraps any body.
+    pub(crate) fn test<B>(body: B) -> Self
+    where
+        B: Body<Data = Bytes, Error: Into<BodyError>> + 'static,
+    {
+        Self { kind: Kind::Boxed(Box::pin(body::boxed(body))), observer: None, input: None }
+    }
+}
+
 #[test]
 fn generated_body_has_a_known_length() {
     let body = ResponseBody::own(Bytes::from("four"));

@@ -35,7 +35,6 @@ use tasks::{Report, Tasks};
 /// backends.
 #[derive(Debug, Clone)]
 pub struct CheckedPolicy {
-    /// The policy.
     pub policy: Arc<Policy>,
     /// The region's pools under it.
     pub pools: Arc<PoolStates>,
@@ -315,7 +314,6 @@ impl Driver {
 
 /// The maximum number of concurrent checks, each of which has a connection.
 const CHECKS_IN_FLIGHT_MAX: usize = 1_024;
-/// The maximum number of concurrent lookups.
 const LOOKUPS_IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of reports that are handled before other events.
 const REPORTS_AT_ONCE_MAX: usize = 256;

@@ -19,7 +19,6 @@ use rustls::sign::CertifiedKey;
 pub struct ClientCertificateStore {
     /// The directory with a subdirectory for each tenant, if one is configured.
     pub directory: Option<PathBuf>,
-    /// The node's region.
     pub region: RegionName,
 }
 

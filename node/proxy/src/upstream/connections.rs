@@ -95,7 +95,6 @@ pub struct TargetPool<'a> {
     pub pool: &'a Pool,
     /// The state of its backends.
     pub state: &'a Arc<PoolState>,
-    /// The tenant's retry budget.
     pub budget: &'a RetryBudget,
     /// The client's address, for pools that select backends by it.
     pub client: Option<IpAddr>,
@@ -111,7 +110,6 @@ pub type LastAttempt = Cell<Option<BackendAttempt>>;
 pub struct BackendAttempt {
     /// The index of the backend's pool within the tenant.
     pub pool: PoolIndex,
-    /// The address of the backend.
     pub backend: SocketAddr,
     /// The number of attempts so far, including this one.
     pub attempts: u8,
@@ -120,21 +118,20 @@ pub struct BackendAttempt {
 /// A request to send to a backend.
 #[derive(Debug, Clone, Copy)]
 pub struct OutgoingRequest<'r> {
-    /// The head of the request.
     pub request: &'r UpstreamRequest,
     /// The body, or what is sent after an upgrade.
     pub body: &'r RequestBody,
     /// Receives informational responses; `None` if they are not wanted.
-    pub listener: Option<&'r InformationalSender>,
+    pub informational: Option<&'r InformationalSender>,
 }
 
 /// The result of sending a request to one backend, or to a pool.
-type Sent = Result<Response<PooledBody>, Failure>;
+type SendResult = Result<Response<PooledBody>, Failure>;
 
 impl TargetPool<'_> {
-    fn note(&self, backend: SocketAddr) {
+    fn record_attempt(&self, backend: SocketAddr) {
         let Some(last_attempt) = self.last_attempt else { return };
-        let before = last_attempt.get().map_or(0, |visit| visit.attempts);
+        let before = last_attempt.get().map_or(0, |attempt| attempt.attempts);
         last_attempt.set(Some(BackendAttempt {
             pool: self.index,
             backend,
@@ -152,15 +149,15 @@ impl OutgoingRequest<'_> {
 
 impl Connections {
     /// Creates an empty set of connections. Must be called on the runtime that will use them.
-    pub fn new(world: &World, links: PoolContext) -> Self {
+    pub fn new(world: &World, context: PoolContext) -> Self {
         let backends = Rc::new(Backends::default());
-        let handles = Rc::new(PoolHandles::new(links.failing));
+        let handles = Rc::new(PoolHandles::new(context.failing));
         // The sweep polls every idle connection, which exceeds tokio's default budget for a task.
         let sweeping = unconstrained(sweeper::run(Rc::clone(&backends), Rc::clone(&handles)));
         let sweeper = task::spawn("backend connections", sweeping);
         Self {
             world: world.clone(),
-            trust: links.trust,
+            trust: context.trust,
             backends,
             handles,
             window_budget: SharedBudget::default(),
@@ -189,7 +186,7 @@ impl Connections {
     /// request and response carry the new protocol.
     pub async fn send(
         &self,
-        asked: &TargetPool<'_>,
+        target: &TargetPool<'_>,
         random: u32,
         outgoing: OutgoingRequest<'_>,
     ) -> Result<Response<PooledBody>, Failure> {
@@ -199,45 +196,45 @@ impl Connections {
             return Err(Failure::not_sent(Reason::NtlmNotSupported));
         }
         if outgoing.body.length().is_none() {
-            if asked.pool.protocol == Protocol::Http2 && !outgoing.request.upgrade_body.is_empty() {
-                return Box::pin(self.send_without_upgrade(asked, random, outgoing)).await;
+            if target.pool.protocol == Protocol::Http2 && !outgoing.request.upgrade_body.is_empty() {
+                return Box::pin(self.send_without_upgrade(target, random, outgoing)).await;
             }
-            Box::pin(find_length(&outgoing, asked.pool)).await.map_err(Failure::not_sent)?;
+            Box::pin(find_length(&outgoing, target.pool)).await.map_err(Failure::not_sent)?;
         }
-        let handle = self.handles.get(asked, &self.backends);
-        let key = request_key(asked.pool, &outgoing.request.headers, asked.client);
+        let handle = self.handles.get(target, &self.backends);
+        let key = request_key(target.pool, &outgoing.request.headers, target.client);
         let now = self.world.clock.now();
-        let ask = SelectionContext { tried: &[], key, turn: handle.next_turn(), random, now };
-        let Some(member) = handle.choose(&ask) else {
+        let context = SelectionContext { tried: &[], key, turn: handle.next_turn(), random, now };
+        let Some(member) = handle.choose(&context) else {
             return Err(Failure::not_sent(Reason::BackendUnreachable));
         };
-        let sending = PoolRequest { connections: self, asked, handle: &handle, outgoing, auth };
-        let first = sending.send_to(member, now).await;
+        let pool_request = PoolRequest { connections: self, target, handle: &handle, outgoing, auth };
+        let first = pool_request.send_to(member, now).await;
         let mut attempts = Attempts::new(member, random);
-        match attempts.next_step(&sending, &first) {
-            Step::Stop => attempts.finish(&sending, first),
+        match attempts.next_step(&pool_request, &first) {
+            Step::Stop => attempts.finish(&pool_request, first),
             // Boxed, because retries are rare and would enlarge the future of every request.
-            step @ Step::Retry { .. } => Box::pin(sending.retry(attempts, first, step)).await,
+            step @ Step::Retry { .. } => Box::pin(pool_request.retry(attempts, first, step)).await,
         }
     }
 
     /// Sends a request for an upgrade as an ordinary one, because an upgrade has no body in HTTP/2.
     async fn send_without_upgrade(
         &self,
-        asked: &TargetPool<'_>,
+        target: &TargetPool<'_>,
         random: u32,
         outgoing: OutgoingRequest<'_>,
-    ) -> Sent {
+    ) -> SendResult {
         let mut request = outgoing.request.clone();
         let body = RequestBody::whole(request.ignore_upgrade(), request.method.is_idempotent());
-        self.send(asked, random, OutgoingRequest { request: &request, body: &body, ..outgoing }).await
+        self.send(target, random, OutgoingRequest { request: &request, body: &body, ..outgoing }).await
     }
 }
 
 /// A request that is being sent to the backends of one pool.
 struct PoolRequest<'a> {
     connections: &'a Connections,
-    asked: &'a TargetPool<'a>,
+    target: &'a TargetPool<'a>,
     handle: &'a Rc<PoolHandle>,
     outgoing: OutgoingRequest<'a>,
     auth: ConnectionAuth,
@@ -245,8 +242,8 @@ struct PoolRequest<'a> {
 
 impl PoolRequest<'_> {
     /// Sends the request to one backend, and records the outcome and latency.
-    async fn send_to(&self, member: usize, begun: Moment) -> Sent {
-        self.handle.begin(member, begun);
+    async fn send_to(&self, member: usize, started_at: Moment) -> SendResult {
+        self.handle.begin(member, started_at);
         let result = self.exchange_with(member).await;
         let fault = match &result {
             Ok(response) => Fault::of_status(response.status().as_u16()),
@@ -257,31 +254,31 @@ impl PoolRequest<'_> {
             },
         };
         let now = self.connections.world.clock.now();
-        self.handle.report(member, fault, now.since(begun), now);
+        self.handle.report(member, fault, now.since(started_at), now);
         result
     }
 
     /// Sends the request to one backend: on an open connection if there is one, and on a new one if
     /// there is none, the backend closed the open one before it processed the request, or it was stale.
-    async fn exchange_with(&self, member: usize) -> Sent {
-        let Self { connections, asked, handle, outgoing, auth } = self;
+    async fn exchange_with(&self, member: usize) -> SendResult {
+        let Self { connections, target, handle, outgoing, auth } = self;
         let in_flight = connections.enter(handle, member)?;
         let address = in_flight.backend().endpoint.address;
-        asked.note(address);
+        target.record_attempt(address);
         let load = RequestContent::of(outgoing, *auth);
         let Some(connection) = connections.find_open_connection(in_flight.backend(), load, outgoing).await
         else {
             return Box::pin(self.exchange_on_new_connection(in_flight, load)).await;
         };
         let exchange = Exchange::new(in_flight, connection, *auth);
-        let may_be_processed = match exchange.run(outgoing, asked.pool).await {
+        let may_be_processed = match exchange.run(outgoing, target.pool).await {
             Err(ExchangeError::Failed(failure)) if failure.is_unprocessed() => false,
             done if is_stale(&done) && outgoing.replay() == Replay::Always => true,
             done => return done.map_err(Failure::from),
         };
         outgoing.body.end_reader();
         if may_be_processed {
-            asked.note(address);
+            target.record_attempt(address);
         }
         let again = async { self.exchange_on_new_connection(connections.enter(handle, member)?, load).await };
         match Box::pin(again).await {
@@ -290,11 +287,11 @@ impl PoolRequest<'_> {
         }
     }
 
-    async fn exchange_on_new_connection(&self, in_flight: InFlight, load: RequestContent) -> Sent {
-        let Self { connections, asked, handle, outgoing, auth } = self;
-        let connection = connections.open(handle, asked.pool, in_flight.backend(), load).await;
+    async fn exchange_on_new_connection(&self, in_flight: InFlight, load: RequestContent) -> SendResult {
+        let Self { connections, target, handle, outgoing, auth } = self;
+        let connection = connections.open(handle, target.pool, in_flight.backend(), load).await;
         let exchange = Exchange::new(in_flight, connection.map_err(Failure::not_sent)?, *auth);
-        exchange.run(outgoing, asked.pool).await.map_err(Failure::from)
+        exchange.run(outgoing, target.pool).await.map_err(Failure::from)
     }
 }
 

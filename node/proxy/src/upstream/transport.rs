@@ -26,7 +26,6 @@ pub(super) struct Endpoint {
 pub(super) enum ConnectError {
     /// The address does not accept connections.
     Unreachable(io::Error),
-    /// The timeout has expired.
     TimedOut,
     /// The server did not prove the name that the pool expects, or uses another protocol.
     Untrusted(io::Error),

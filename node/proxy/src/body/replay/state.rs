@@ -18,7 +18,7 @@ use crate::body::source::{NextFrame, Source};
 pub(super) struct State {
     pub(super) rest: RefCell<Coalesced>,
     /// What was read; `None` once a part of it was not kept, or the body has failed.
-    pub(super) kept: RefCell<Option<ReplayBuffer>>,
+    pub(super) buffer: RefCell<Option<ReplayBuffer>>,
     pub(super) rule: Cell<ReplayRetention>,
     is_idempotent: bool,
     /// The number of kept frames that the current reader has received.
@@ -45,7 +45,7 @@ impl State {
     pub(super) fn new(source: Source, traffic: Traffic, is_idempotent: bool) -> Self {
         Self {
             rest: RefCell::new(Coalesced::new(source, traffic.clone())),
-            kept: RefCell::new(Some(ReplayBuffer::default())),
+            buffer: RefCell::new(Some(ReplayBuffer::default())),
             rule: Cell::new(ReplayRetention::Repeatable),
             is_idempotent,
             passed: Cell::default(),
@@ -58,11 +58,11 @@ impl State {
 
     /// Keeps a frame that was read, if the rule says so.
     fn keep(&self, next: &NextFrame) {
-        let mut kept = self.kept.borrow_mut();
-        let is_kept = match (next, &mut *kept) {
-            (Some(Ok(frame)), Some(kept)) => {
-                kept.push(frame);
-                self.allows(kept.bytes)
+        let mut buffer = self.buffer.borrow_mut();
+        let is_buffered = match (next, &mut *buffer) {
+            (Some(Ok(frame)), Some(buffer)) => {
+                buffer.push(frame);
+                self.allows(buffer.bytes)
             }
             // After an error, a body looks as if it had ended, so what was read must not pass for the
             // whole body.
@@ -72,8 +72,8 @@ impl State {
             }
             (None, _) | (_, None) => return,
         };
-        if !is_kept {
-            *kept = None;
+        if !is_buffered {
+            *buffer = None;
         }
     }
 
@@ -88,44 +88,44 @@ impl State {
 
     pub(super) fn change_rule(&self, rule: ReplayRetention) {
         self.rule.set(rule);
-        let mut kept = self.kept.borrow_mut();
+        let mut buffer = self.buffer.borrow_mut();
         // The current reader still needs the frames that it has not received.
-        kept.take_if(|kept| {
-            kept.frames() > 0 && self.passed.get() >= kept.frames() && !self.allows(kept.bytes)
+        buffer.take_if(|buffer| {
+            buffer.frames() > 0 && self.passed.get() >= buffer.frames() && !self.allows(buffer.bytes)
         });
     }
 
     /// Returns the next frame that was read before and that the current reader has not received.
-    pub(super) fn next_kept(&self) -> Option<Frame<Bytes>> {
-        let kept = self.kept.borrow();
+    pub(super) fn next_buffered(&self) -> Option<Frame<Bytes>> {
+        let buffer = self.buffer.borrow();
         let passed = self.passed.get();
-        let kept = kept.as_ref()?;
-        match kept.chunks.get(passed) {
+        let buffer = buffer.as_ref()?;
+        match buffer.chunks.get(passed) {
             Some(chunk) => Some(Frame::data(Bytes::clone(chunk))),
-            None if passed == kept.chunks.len() => kept.trailers.clone().map(Frame::trailers),
+            None if passed == buffer.chunks.len() => buffer.trailers.clone().map(Frame::trailers),
             None => None,
         }
     }
 
     /// Returns the size of what a reader that has received `passed` frames will still get.
     pub(super) fn size_hint(&self, passed: usize) -> SizeHint {
-        let kept = self.kept.borrow();
-        if kept.as_ref().is_some_and(|kept| kept.trailers.is_some()) {
+        let buffer = self.buffer.borrow();
+        if buffer.as_ref().is_some_and(|buffer| buffer.trailers.is_some()) {
             // A message with a declared length has no trailers.
             return SizeHint::new();
         }
-        let left = kept.iter().flat_map(|kept| kept.chunks.iter().skip(passed));
+        let left = buffer.iter().flat_map(|buffer| buffer.chunks.iter().skip(passed));
         hint_with(left.map(|chunk| chunk.len() as u64).sum(), &self.rest.borrow().size_hint())
     }
 
     pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<NextFrame> {
-        if let Some(frame) = self.next_kept() {
+        if let Some(frame) = self.next_buffered() {
             self.passed.set(self.passed.get() + 1);
             return Poll::Ready(Some(Ok(frame)));
         }
         let rule = self.rule.get();
-        let kept_bytes = self.kept.borrow().as_ref().map_or(0, |kept| kept.bytes);
-        if rule == ReplayRetention::UntilAccepted && kept_bytes >= REPLAY_BYTES_MAX {
+        let buffered_bytes = self.buffer.borrow().as_ref().map_or(0, |buffer| buffer.bytes);
+        if rule == ReplayRetention::UntilAccepted && buffered_bytes >= REPLAY_BYTES_MAX {
             self.paused.set(Some(cx.waker().clone()));
             return Poll::Pending;
         }

@@ -9,27 +9,28 @@ use crate::body::Traffic;
 
 /// The request bodies of one worker; at most one for each of its request slots.
 #[derive(Debug, Default)]
-pub(super) struct Uploads {
-    entries: Vec<Option<Upload>>,
+pub(super) struct MeteredUploads {
+    entries: Vec<Option<MeteredUpload>>,
     /// The positions of the empty entries.
     free: Vec<u32>,
 }
 
 #[derive(Debug)]
-struct Upload {
+struct MeteredUpload {
     traffic: Traffic,
     counted_bytes: u64,
     amounts: Rc<Cell<Amounts>>,
 }
 
-impl Uploads {
+impl MeteredUploads {
     /// Begins to add the bytes of a body to `amounts`, from its first byte on. Returns its position.
     pub(super) fn insert(&mut self, traffic: &Traffic, amounts: &Rc<Cell<Amounts>>) -> u32 {
         let position = self.free.pop().unwrap_or_else(|| {
             self.entries.push(None);
             self.entries.len() as u32 - 1
         });
-        let upload = Upload { traffic: traffic.clone(), counted_bytes: 0, amounts: Rc::clone(amounts) };
+        let upload =
+            MeteredUpload { traffic: traffic.clone(), counted_bytes: 0, amounts: Rc::clone(amounts) };
         self.entries[position as usize] = Some(upload);
         position
     }
@@ -44,11 +45,11 @@ impl Uploads {
 
     /// Counts the new bytes of all bodies.
     pub(super) fn count(&mut self) {
-        self.entries.iter_mut().flatten().for_each(Upload::count);
+        self.entries.iter_mut().flatten().for_each(MeteredUpload::count);
     }
 }
 
-impl Upload {
+impl MeteredUpload {
     fn count(&mut self) {
         let bytes_up = self.traffic.up() - self.counted_bytes;
         self.counted_bytes += bytes_up;

@@ -12,7 +12,7 @@ use super::Slots;
 
 /// One request that may be evicted.
 #[derive(Debug)]
-pub(in crate::gateway) struct Eviction {
+pub(crate) struct Eviction {
     slots: Rc<Slots>,
     id: RequestId,
 }
@@ -20,8 +20,8 @@ pub(in crate::gateway) struct Eviction {
 pin_project! {
     /// The future of [`Eviction::unless_evicted`]. Not an async block, which would hold `response`
     /// twice.
-    pub(in crate::gateway) struct UnlessEvicted<'e, F> {
-        eviction: &'e Eviction,
+    pub(crate) struct UnlessEvicted<'e, F> {
+        eviction: Option<&'e Eviction>,
         #[pin]
         response: F,
     }
@@ -33,8 +33,15 @@ impl Eviction {
     }
 
     /// Completes with the output of `response`, or with `None` if the request is evicted first.
-    pub(in crate::gateway) fn unless_evicted<F: Future>(&self, response: F) -> UnlessEvicted<'_, F> {
-        UnlessEvicted { eviction: self, response }
+    pub(crate) fn unless_evicted<F: Future>(&self, response: F) -> UnlessEvicted<'_, F> {
+        UnlessEvicted::new(Some(self), response)
+    }
+}
+
+impl<'e, F> UnlessEvicted<'e, F> {
+    /// Without an `eviction`, the future only waits for `response`.
+    pub(crate) fn new(eviction: Option<&'e Eviction>, response: F) -> Self {
+        Self { eviction, response }
     }
 }
 
@@ -43,7 +50,7 @@ impl<F: Future> Future for UnlessEvicted<'_, F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<F::Output>> {
         let this = self.project();
-        let Eviction { slots, id } = this.eviction;
+        let Some(Eviction { slots, id }) = this.eviction else { return this.response.poll(cx).map(Some) };
         if slots.requests.borrow().is_evicted(*id) {
             return Poll::Ready(None);
         }

@@ -48,7 +48,6 @@ impl Flow {
         self.response = Some(ResponseProgress::default());
     }
 
-    /// Returns whether the request has a response.
     pub(super) fn has_response(&self) -> bool {
         self.response.is_some()
     }

@@ -4,7 +4,7 @@
 use std::cell::RefCell;
 
 use graticule_node_base::outcome::Role;
-use graticule_node_link::node_state::{LogMessage, Span};
+use graticule_node_link::node_state::{AccessLogBuffer, LogMessage, Span, SpanSender};
 use graticule_node_routing::request_counters::Totals;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
@@ -438,7 +438,7 @@ fn request_over_the_span_limit_keeps_the_clients_span_as_parent() {
             }
         }
         assert_eq!(passed_on, 1, "all of {spans} had a span");
-        let traces = logged.site.gateway.recorders.traces.as_ref().unwrap();
+        let traces = logged.site.gateway.recorder.traces().unwrap();
         assert_eq!(traces.counts().results()[3], ("limited", 1));
     });
 }

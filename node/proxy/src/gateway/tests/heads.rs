@@ -1,7 +1,9 @@
 //! Request heads that servers interpret in different ways.
 
+use graticule_node_http::headers::Headers;
+
 use super::*;
-use crate::gateway::answer::ErrorFormat;
+use crate::pipeline::responses::ErrorFormat;
 
 #[test]
 fn path_parameters_and_escapes_are_forwarded_unchanged() {

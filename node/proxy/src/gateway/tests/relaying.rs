@@ -23,7 +23,7 @@ fn request_is_relayed_to_the_region_that_may_serve_it() {
         assert!(seen.starts_with("POST /x?y\n") && seen.ends_with("\n\nbody"), "{seen}");
         assert!(seen.contains("host: acme.example\n"));
         assert!(seen.contains("via: 1.1 edge-1\nvia: 1.1 node-1\n"), "{seen}");
-        eventually("no request is in flight", || fleet.node.gateway.in_flight.count() == 0).await;
+        eventually("no request is in flight", || fleet.node.gateway.slots.in_flight.count() == 0).await;
     });
 }
 
@@ -258,7 +258,7 @@ fn request_waits_for_the_only_region_while_it_is_briefly_suspect() {
         let fleet = Fleet::new(policy(), policy()).await;
         set_awaited(&fleet.edge, Some(Duration::from_mins(1)));
         let recovering = async {
-            eventually("the request waits", || fleet.edge.gateway.in_flight.count() == 1).await;
+            eventually("the request waits", || fleet.edge.gateway.slots.in_flight.count() == 1).await;
             set_awaited(&fleet.edge, None);
         };
         let (answer, ()) =

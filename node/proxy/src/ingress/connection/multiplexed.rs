@@ -26,32 +26,34 @@ use crate::ingress::{Client, Handler};
 use crate::message::ClientRequest;
 
 impl<H: Handler> Server<H> {
-    pub(super) async fn serve_2(
+    pub(super) async fn serve_http2(
         self: Rc<Self>,
-        stream: (Opening, Stream),
-        watch: Rc<ConnectionMonitor>,
+        opening: Opening,
+        stream: Stream,
+        monitor: Rc<ConnectionMonitor>,
         client: Client,
     ) {
-        watch.await_preface();
+        monitor.await_preface();
         let frames = self.limits.http2.frames;
         let windows = ReceiveWindows::new(self.limits.http2.windows(), &self.window_budget);
         windows.register_driver().await;
-        let stream = ClientStream::new(self.taking(stream), Rc::clone(&watch)).metered(frames, &windows);
-        let mut connection = match self.in_time(&watch, self.http2.handshake(stream)).await {
+        let stream = ClientStream::new(opening, self.with_write_timeout(stream), Rc::clone(&monitor))
+            .metered(frames, &windows);
+        let mut connection = match self.in_time(&monitor, self.http2.handshake(stream)).await {
             Some(Ok(connection)) => connection,
             Some(Err(error)) => return tracing::debug!(%error, "HTTP/2 handshake with a client failed"),
             None => return self.reject_late(Rejection::FirstBytesTimeout),
         };
-        watch.await_settings();
+        monitor.await_settings();
         let times = PingTimes::of(&self.limits.http2);
-        let keep_alive = KeepAlive::new(&watch, times, self.ticker.alarm(), connection.ping_pong());
-        let accept = |request, responder| self.handle_http2(request, responder, &watch, &windows, &client);
+        let keep_alive = KeepAlive::new(&monitor, times, self.ticker.alarm(), connection.ping_pong());
+        let accept = |request, responder| self.handle_http2(request, responder, &monitor, &windows, &client);
         let mut requests = http2::Requests::new(connection, keep_alive, &windows, accept);
         let ended = tokio::select! {
             biased;
-            ended = poll_fn(|cx| requests.poll_while_wanted(cx)) => ended,
-            () = self.closing.begun() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
-            phase = watch.expired() => {
+            ended = poll_fn(|cx| requests.poll_while_open(cx)) => ended,
+            () = self.shutdown.started() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
+            phase = monitor.expired() => {
                 if phase == Phase::Settings {
                     return self.reject_late(Rejection::FirstBytesTimeout);
                 }
@@ -61,23 +63,23 @@ impl<H: Handler> Server<H> {
         let ended = if let Some(ended) = ended {
             ended
         } else {
-            watch.start_goaway();
+            monitor.start_goaway();
             requests.shut_down();
             // Requests that were sent before the client received GOAWAY still get a response. A client
             // that ignores GOAWAY is disconnected after a timeout.
             tokio::select! {
                 biased;
                 ended = requests => ended,
-                _ = watch.expired() => return,
+                _ = monitor.expired() => return,
             }
         };
         if let Err(error) = ended {
-            self.report_failure(&error, &watch);
+            self.report_failure(&error, &monitor);
         }
     }
 
-    fn report_failure(&self, error: &h2::Error, watch: &ConnectionMonitor) {
-        let flood = watch.flood().or(is_library_flood(error).then_some(Flood::Library));
+    fn report_failure(&self, error: &h2::Error, monitor: &ConnectionMonitor) {
+        let flood = monitor.flood().or(is_library_flood(error).then_some(Flood::Library));
         if let Some(flood) = flood {
             self.handler.flooded(flood);
         }
@@ -89,17 +91,17 @@ impl<H: Handler> Server<H> {
         &self,
         request: Request<RecvStream>,
         responder: Responder,
-        watch: &Rc<ConnectionMonitor>,
+        monitor: &Rc<ConnectionMonitor>,
         windows: &Rc<ReceiveWindows>,
         client: &Client,
     ) {
-        let activity = watch.begin(false);
-        let early = InformationalWriter::Http2(responder.clone());
+        let activity = monitor.begin(false);
+        let informational = InformationalWriter::Http2(responder.clone());
         let (mut parts, stream) = request.into_parts();
         let method = parts.method;
         let version = parts.version;
         let fields = Headers::from(&parts.headers);
-        let continue_writer = fields.contains("expect").then(|| early.clone());
+        let continue_writer = fields.contains("expect").then(|| informational.clone());
         let ((body, upload), input) = if method == Method::CONNECT {
             ((Upload::empty(), None), Some(Box::new(MeteredStream::new(stream, windows))))
         } else {
@@ -111,16 +113,17 @@ impl<H: Handler> Server<H> {
         if !fits {
             self.handler.refused(version, Reason::HeadersTooLarge);
         }
-        let client = Client { early: Some(early), ..client.clone() };
+        let client = Client { informational: Some(informational), ..client.clone() };
         let target = parts.uri.into_parts();
         let protocol = parts.extensions.remove();
         let request = Box::new(ClientRequest { method, target, version, headers: fields, protocol, body });
-        let answer = fits.then(|| Rc::clone(&self.handler).handle(request, &client));
-        let answering = PendingResponse::new(answer, activity, info);
+        let response_future = fits.then(|| Rc::clone(&self.handler).handle(request, &client));
+        let pending_response = PendingResponse::new(response_future, activity, info);
         let limits = &self.limits.client;
         let timeouts = http2::StreamTimeouts { body: limits.body_timeout, upgrade: limits.upgrade_timeout };
         // Boxed, because the runtime moves a spawned future several times.
-        let responding = pinned_in_place(|| http2::respond(answering, responder, input, upload, timeouts));
+        let responding =
+            pinned_in_place(|| http2::respond(pending_response, responder, input, upload, timeouts));
         task::spawn_detached("client stream", responding);
     }
 }

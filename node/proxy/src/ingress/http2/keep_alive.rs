@@ -26,7 +26,7 @@ impl PingTimes {
 /// Sends a PING when nothing has been read for the configured interval. Any bytes that are read
 /// afterwards prove that the client is alive.
 pub(in crate::ingress) struct KeepAlive {
-    watch: Rc<ConnectionMonitor>,
+    monitor: Rc<ConnectionMonitor>,
     times: PingTimes,
     alarm: Alarm,
     pings: Option<PingPong>,
@@ -35,22 +35,22 @@ pub(in crate::ingress) struct KeepAlive {
 }
 
 impl KeepAlive {
-    /// Starts the keep-alive of a connection whose reads are recorded in `watch`.
+    /// Starts the keep-alive of a connection whose reads are recorded in `monitor`.
     pub(in crate::ingress) fn new(
-        watch: &Rc<ConnectionMonitor>,
+        monitor: &Rc<ConnectionMonitor>,
         times: PingTimes,
         alarm: Alarm,
         pings: Option<PingPong>,
     ) -> Self {
         alarm.set(Ticks::at_least(times.interval));
-        Self { watch: Rc::clone(watch), times, alarm, pings, pinged_at: None }
+        Self { monitor: Rc::clone(monitor), times, alarm, pings, pinged_at: None }
     }
 
     /// Ready when the client has not responded to a PING in time.
     pub(super) fn poll_timeout(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while self.alarm.poll_due(cx).is_ready() {
-            let last_read = self.watch.last_read();
-            let now = self.watch.second();
+            let last_read = self.monitor.last_read();
+            let now = self.monitor.second();
             let idle = Duration::from_secs(now.saturating_sub(last_read).into());
             if self.pinged_at.take().is_some_and(|pinged_at| last_read < pinged_at) {
                 return Poll::Ready(());

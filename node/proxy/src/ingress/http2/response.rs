@@ -83,7 +83,8 @@ pub(in crate::ingress) async fn respond(
 #[inline]
 fn head(status: StatusCode, fields: &Headers, length: Option<u64>) -> http::Response<()> {
     let mut head = http::Response::new(());
-    (*head.status_mut(), *head.headers_mut()) = (status, HeaderMap::from(fields));
+    *head.status_mut() = status;
+    *head.headers_mut() = HeaderMap::from(fields);
     if let Some(length) = length {
         head.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| HeaderValue::from(length));
     }

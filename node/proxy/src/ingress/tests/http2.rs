@@ -214,8 +214,8 @@ fn expect_100_continue_gets_informational_response() {
 #[test]
 fn client_can_finish_its_upload_after_an_early_response() {
     run(async {
-        let early = |_| async { Response::new(ResponseBody::own(Bytes::from_static(b"no"))) };
-        let (address, _running) = serve(&Rc::new(HandlerFn(early)), limits(), &[]);
+        let informational = |_| async { Response::new(ResponseBody::own(Bytes::from_static(b"no"))) };
+        let (address, _running) = serve(&Rc::new(HandlerFn(informational)), limits(), &[]);
         let (mut sender, _driver) = h2_client(address).await;
         let head = http::Request::post("http://a.example/").body(()).unwrap();
         let (response, mut upload) = sender.send_request(head, false).unwrap();

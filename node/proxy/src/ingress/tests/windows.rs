@@ -35,7 +35,7 @@ impl Ingress {
         let limits = IngressLimits { http2, ..limits };
         let server = Rc::new(Server::new(limits, Rc::new(handler), ShutdownSignal::default()));
         let connect = move |arrival| {
-            let accepted = Accepted { arrival, is_announced: false, tls: None };
+            let accepted = Accepted { arrival, has_proxy_header: false, tls: None };
             task::spawn_detached("served", Box::pin(Rc::clone(&server).serve(accepted)));
         };
         Self { connect: Box::new(connect), bodies }

@@ -160,7 +160,7 @@ impl Edge {
             may_leave: || self.may_leave,
             open_timeout: OPEN_TIMEOUT,
             client: ClientKey::of(std::net::Ipv4Addr::LOCALHOST.into()),
-            listener: None,
+            informational: None,
             cookies: None,
         };
         let suspect = |_| self.suspected.set(self.suspected.get() + 1);

@@ -14,21 +14,21 @@ pub(super) fn event(event: &PoolEvent, counts: &PoolEventCounts) {
         PoolEvent::BackendFailed { target, askers, failure } => {
             tracing::warn!(
                 tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
-                address = %target.address, check = asked(target), reason = %failure,
+                address = %target.address, check = check_label(target), reason = %failure,
                 "a backend fails its check and gets no more requests"
             );
         }
         PoolEvent::BackendRecovered { target, askers } => {
             tracing::info!(
                 tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
-                address = %target.address, check = asked(target),
+                address = %target.address, check = check_label(target),
                 "backend passed its health check and receives requests again"
             );
         }
         PoolEvent::BackendAdmitted { target, askers } => {
             tracing::info!(
                 tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
-                address = %target.address, check = asked(target),
+                address = %target.address, check = check_label(target),
                 "new backend passed its first health check and receives requests"
             );
         }
@@ -93,7 +93,7 @@ pub(super) fn name(event: NameEvent, name: &str, names: &Names, error: Option<&i
 }
 
 /// Returns a short description of a check.
-fn asked(target: &CheckTarget) -> String {
+fn check_label(target: &CheckTarget) -> String {
     let host = target.check.kind.host(target.address).unwrap_or_default();
     match &target.check.kind {
         CheckKind::Http { path, .. } => format!("GET {path} of {host}"),

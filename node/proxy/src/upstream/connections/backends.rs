@@ -64,8 +64,8 @@ impl Backend {
     }
 
     /// Records why an attempt to connect failed.
-    pub(super) fn set_unreachable(&self, why: Fault) {
-        self.unreachable.set(why);
+    pub(super) fn set_unreachable(&self, fault: Fault) {
+        self.unreachable.set(fault);
     }
 
     /// Counts one more request.
@@ -142,8 +142,8 @@ impl Backends {
     /// allow it.
     pub(super) fn keep(&self, backend: &Backend, mut connection: Connection) {
         let mut idle = backend.idle.borrow_mut();
-        let room = idle.len() < IDLE_PER_BACKEND_MAX && self.idle.get() < IDLE_MAX;
-        if room && connection.is_reusable() {
+        let has_capacity = idle.len() < IDLE_PER_BACKEND_MAX && self.idle.get() < IDLE_MAX;
+        if has_capacity && connection.is_reusable() {
             connection.release_buffer();
             idle.push(Idle { connection, since: self.ticks.get() });
             self.idle.set(self.idle.get() + 1);

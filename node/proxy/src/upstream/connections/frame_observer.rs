@@ -22,7 +22,7 @@ pub(super) struct FrameObserver {
     scanner: FrameScanner,
     /// The number of frames whose headers have been read.
     frames: u64,
-    greeting: Option<oneshot::Sender<()>>,
+    first_frame: Option<oneshot::Sender<()>>,
     has_settings_ack: bool,
 }
 
@@ -39,7 +39,7 @@ impl FrameObserver {
         let (sender, receiver) = oneshot::channel();
         let scanner = FrameScanner::default();
         (
-            Self { stream, state, scanner, frames: 0, greeting: Some(sender), has_settings_ack: false },
+            Self { stream, state, scanner, frames: 0, first_frame: Some(sender), has_settings_ack: false },
             receiver,
         )
     }
@@ -56,9 +56,9 @@ impl FrameObserver {
             }
         }
         let has_whole_frame = self.frames > u64::from(self.scanner.is_in_payload());
-        if let Some(greeting) = self.greeting.take_if(|_| has_whole_frame) {
+        if let Some(first_frame) = self.first_frame.take_if(|_| has_whole_frame) {
             // The receiver may have been dropped.
-            let _ = greeting.send(());
+            let _ = first_frame.send(());
         }
     }
 }
@@ -69,7 +69,7 @@ impl AsyncRead for FrameObserver {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(self.state.windows.poll_room(cx));
+        ready!(self.state.windows.poll_buffer_space(cx));
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
@@ -133,19 +133,23 @@ mod tests {
         run(async {
             for piece in [1, 4, HEAD_BYTES, SETTINGS_BYTES - 1, SETTINGS_BYTES, FRAMES.len()] {
                 let (here, mut there) = tokio::io::duplex(64);
-                let (mut greeted, mut told) = FrameObserver::listen(Box::new(here), state());
+                let (mut observer, mut first_frame) = FrameObserver::listen(Box::new(here), state());
                 let mut read = 0;
                 for bytes in FRAMES.chunks(piece) {
                     if read < SETTINGS_BYTES {
-                        assert_eq!(told.try_recv(), Err(TryRecvError::Empty), "{read}, {piece} at a time");
+                        assert_eq!(
+                            first_frame.try_recv(),
+                            Err(TryRecvError::Empty),
+                            "{read}, {piece} at a time"
+                        );
                     }
                     there.write_all(bytes).await.unwrap();
-                    let mut room = vec![0; bytes.len()];
-                    greeted.read_exact(&mut room).await.unwrap();
-                    assert_eq!(room, bytes);
+                    let mut buffer = vec![0; bytes.len()];
+                    observer.read_exact(&mut buffer).await.unwrap();
+                    assert_eq!(buffer, bytes);
                     read += bytes.len();
                 }
-                assert_eq!(told.await, Ok(()), "{piece}");
+                assert_eq!(first_frame.await, Ok(()), "{piece}");
             }
         });
     }
@@ -154,12 +158,12 @@ mod tests {
     fn connection_that_ends_early_reports_no_settings() {
         run(async {
             let (here, mut there) = tokio::io::duplex(64);
-            let (mut greeted, told) = FrameObserver::listen(Box::new(here), state());
+            let (mut observer, first_frame) = FrameObserver::listen(Box::new(here), state());
             there.write_all(&FRAMES[..HEAD_BYTES]).await.unwrap();
             drop(there);
-            greeted.read_to_end(&mut Vec::new()).await.unwrap();
-            drop(greeted);
-            assert!(told.await.is_err());
+            observer.read_to_end(&mut Vec::new()).await.unwrap();
+            drop(observer);
+            assert!(first_frame.await.is_err());
         });
     }
 }

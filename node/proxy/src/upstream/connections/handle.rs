@@ -47,19 +47,19 @@ impl PoolHandles {
     }
 
     /// Returns the handle for a pool in its current state.
-    pub(super) fn get(&self, asked: &TargetPool<'_>, backends: &Backends) -> Rc<PoolHandle> {
-        let TenantIndex(tenant) = asked.tenant;
-        let PoolIndex(index) = asked.index;
+    pub(super) fn get(&self, target: &TargetPool<'_>, backends: &Backends) -> Rc<PoolHandle> {
+        let TenantIndex(tenant) = target.tenant;
+        let PoolIndex(index) = target.index;
         let tenant = tenant as usize;
         let index = usize::from(index);
         let mut pools = self.pools.borrow_mut();
         let known = pools.get(tenant).and_then(|pools| pools.get(index)?.as_ref());
-        if let Some(handle) = known.filter(|handle| Arc::ptr_eq(&handle.state, asked.state)) {
+        if let Some(handle) = known.filter(|handle| Arc::ptr_eq(&handle.state, target.state)) {
             handle.used.set(backends.ticks());
             return Rc::clone(handle);
         }
         let turn = known.map_or(0, |handle| handle.turn.get());
-        let handle = Rc::new(PoolHandle::new(asked, turn, backends, self.failing.clone()));
+        let handle = Rc::new(PoolHandle::new(target, turn, backends, self.failing.clone()));
         if pools.len() <= tenant {
             pools.resize(tenant + 1, Vec::new());
         }
@@ -80,25 +80,25 @@ impl PoolHandles {
 
 impl PoolHandle {
     fn new(
-        asked: &TargetPool<'_>,
+        target: &TargetPool<'_>,
         turn: u32,
         backends: &Backends,
         failing: mpsc::Sender<(MemberId, StreakEvent)>,
     ) -> Self {
-        let Pool { limits, protocol, tls, ejection, idle_timeout, .. } = asked.pool;
+        let Pool { limits, protocol, tls, ejection, idle_timeout, .. } = target.pool;
         let endpoint = |member: &graticule_node_routing::pool::Member| Endpoint {
             address: member.address,
             protocol: *protocol,
             tls: tls.clone(),
         };
         Self {
-            members: asked
+            members: target
                 .state
                 .members()
                 .iter()
                 .map(|member| backends.get(endpoint(member), *idle_timeout))
                 .collect(),
-            state: Arc::clone(asked.state),
+            state: Arc::clone(target.state),
             requests_max: limits.requests_max,
             connecting_max: limits.connecting_max,
             failures: ejection.map_or(u32::MAX, |rule| rule.failures),
@@ -114,11 +114,10 @@ impl PoolHandle {
     }
 
     /// Selects the member for a request; `None` if the request has tried all that are usable.
-    pub(super) fn choose(&self, ask: &SelectionContext<'_>) -> Option<usize> {
-        self.state.choose(ask, self)
+    pub(super) fn choose(&self, context: &SelectionContext<'_>) -> Option<usize> {
+        self.state.choose(context, self)
     }
 
-    /// Returns a member's backend.
     pub(super) fn backend(&self, member: usize) -> Option<&Rc<Backend>> {
         self.members.get(member)
     }

@@ -25,7 +25,7 @@ use super::OutgoingRequest;
 use super::idle_timer::IdleTimer;
 use super::response_timeout::{Alarm, ResponseTimeout};
 use super::upgraded::end_without_close_notify;
-use super::upload::Upload;
+use super::upload::BackendUpload;
 use crate::http1::{MessageWriter, WriteError};
 
 mod request;
@@ -159,7 +159,7 @@ impl Http1 {
     pub(super) async fn send(
         &mut self,
         outgoing: &OutgoingRequest<'_>,
-        upload: Upload,
+        upload: BackendUpload,
         is_last: bool,
         pool: &Pool,
     ) -> Result<ResponseHead, SendError> {
@@ -184,8 +184,8 @@ impl Http1 {
             if !head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS {
                 break head;
             }
-            if let Some(listener) = outgoing.listener {
-                listener.receive(head.status, head.headers);
+            if let Some(informational) = outgoing.informational {
+                informational.receive(head.status, head.headers);
             }
         };
         self.alarm = Some(timeout.into_alarm());
@@ -198,7 +198,7 @@ impl Http1 {
 
     /// Continues or abandons the rest of a request whose response has begun.
     #[inline]
-    fn settle_upload(&mut self, upload: MessageWriter<Upload>) {
+    fn settle_upload(&mut self, upload: MessageWriter<BackendUpload>) {
         if upload.is_pending() && self.body.has_ended() {
             // The backend has responded without the rest of the request, so the rest is not sent.
             self.keep_alive = false;
@@ -212,7 +212,7 @@ impl Http1 {
     /// Sends as much of the request as possible, and completes with the next response head.
     fn poll_exchange(
         &mut self,
-        upload: &mut MessageWriter<Upload>,
+        upload: &mut MessageWriter<BackendUpload>,
         reader: &mut HeadReader,
         expected: ExpectedHead,
         cx: &mut Context<'_>,
@@ -306,7 +306,7 @@ impl Http1 {
 
     /// Sends the rest of a request in a separate task, so that the upload continues while the client
     /// does not read the response.
-    fn continue_upload(&mut self, mut upload: MessageWriter<Upload>) {
+    fn continue_upload(&mut self, mut upload: MessageWriter<BackendUpload>) {
         let Io::Open(stream) = std::mem::replace(&mut self.io, Io::Taken) else { return };
         let (reader, mut sender) = tokio::io::split(stream);
         let writer = Rc::<Cell<_>>::default();

@@ -24,7 +24,7 @@ use super::OutgoingRequest;
 use super::frame_observer::FrameObserver;
 use super::http2_state::ConnectionState;
 use super::idle_timer::IdleTimer;
-use super::upload::Upload;
+use super::upload::BackendUpload;
 use super::uploads::ConnectionUploads;
 use crate::http2::{DATA_FRAME_BUDGET, MeteredStream, ReceiveWindows, SharedBudget};
 use crate::message::UpstreamRequest;
@@ -120,7 +120,7 @@ impl Http2Connections {
         let mut open = self.open.borrow_mut();
         open.retain(|shared| shared.is_usable());
         let fits = |shared: &&Rc<SharedConnection>| {
-            shared.has_room()
+            shared.has_capacity()
                 && shared.state.windows.is_initial()
                 && (load == RequestContent::Head || !shared.uploads.is_blocked())
         };
@@ -160,7 +160,7 @@ impl Http2Connections {
     /// Reserves a stream on the connection with the fewest streams, preferably one with initial windows.
     fn least_used(&self) -> Option<StreamPermit> {
         let open = self.open.borrow();
-        let mut ready: Vec<_> = open.iter().filter(|shared| shared.has_room()).collect();
+        let mut ready: Vec<_> = open.iter().filter(|shared| shared.has_capacity()).collect();
         ready.sort_by_key(|shared| (!shared.state.windows.is_initial(), shared.state.streams.get()));
         ready.into_iter().find_map(StreamPermit::on)
     }
@@ -199,7 +199,7 @@ impl SharedConnection {
 
     /// Returns whether the backend allows another stream. An excess request might wait for hours behind
     /// upgrades.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         let streams = self.state.streams.get();
         streams < STREAMS_MAX && (streams as usize) < self.sender.borrow().current_max_send_streams()
     }
@@ -214,13 +214,13 @@ async fn handshake(
 ) -> Result<Rc<SharedConnection>, ConnectError> {
     let windows = ReceiveWindows::new(ConnectionWindows::of_backend(INITIAL_WINDOWS, may_grow), budget);
     let state = ConnectionState::new(windows);
-    let (stream, greeting) = FrameObserver::listen(stream, Rc::clone(&state));
+    let (stream, first_frame) = FrameObserver::listen(stream, Rc::clone(&state));
     let refused = |error| ConnectError::Untrusted(io::Error::other(error));
     let (sender, connection) = builder().handshake(stream).await.map_err(refused)?;
     let driver = task::spawn("backend connection", driver::drive(connection, Rc::clone(&state)));
     // Fails if the backend does not use HTTP/2 or is about to shut down, because it has sent no
     // settings.
-    greeting.await.map_err(|_| ConnectError::Unreachable(io::ErrorKind::UnexpectedEof.into()))?;
+    first_frame.await.map_err(|_| ConnectError::Unreachable(io::ErrorKind::UnexpectedEof.into()))?;
     Ok(Rc::new(SharedConnection {
         sender: RefCell::new(sender),
         state,
@@ -273,7 +273,7 @@ impl StreamPermit {
     }
 
     /// Sends a request's body, or the data of an upgraded stream, until this is dropped.
-    pub(super) fn send_body(&mut self, stream: SendStream<Bytes>, upload: Upload, is_upgraded: bool) {
+    pub(super) fn send_body(&mut self, stream: SendStream<Bytes>, upload: BackendUpload, is_upgraded: bool) {
         let progress = upload.progress();
         let mut sending = SendBody::new(stream, upload, is_upgraded);
         // Most bodies are sent at once, and need no task.

@@ -47,8 +47,7 @@ impl PooledBody {
 
     fn new(source: Source, exchange: Exchange) -> Self {
         let mut body = Self { source, exchange: Some(Box::new(exchange)) };
-        if body.is_end_stream() {
-            body.exchange.take().into_iter().for_each(|exchange| exchange.finish());
+        if body.is_end_stream() && let Some(exchange) = body.exchange.take() { exchange.finish();
         }
         body
     }

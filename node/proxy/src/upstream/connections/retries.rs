@@ -5,7 +5,7 @@ use graticule_node_routing::pool::SelectionContext;
 use graticule_node_routing::retry::{Alternative, Attempt, Retries, Step, Target};
 use smallvec::SmallVec;
 
-use super::{PoolRequest, Sent};
+use super::{PoolRequest, SendResult};
 
 /// The attempts to send one request to the backends of a pool.
 pub(super) struct Attempts {
@@ -22,27 +22,28 @@ impl Attempts {
     }
 
     /// Returns the step that follows the last attempt, and the member to send the request to.
-    pub(super) fn next_step(&mut self, sending: &PoolRequest<'_>, last: &Sent) -> Step<usize> {
+    pub(super) fn next_step(&mut self, pool_request: &PoolRequest<'_>, last: &SendResult) -> Step<usize> {
         let Self { retries, tried, random } = self;
         let attempt = Attempt {
-            target: Target::Backend(&sending.asked.pool.retry),
+            target: Target::Backend(&pool_request.target.pool.retry),
             outcome: last.as_ref().map(|response| response.status().as_u16()).map_err(|failure| *failure),
-            replay: sending.outgoing.replay(),
+            replay: pool_request.outgoing.replay(),
         };
-        retries.handle_outcome(&attempt, Some(sending.asked.budget), |alternative, _| {
+        retries.handle_outcome(&attempt, Some(pool_request.target.budget), |alternative, _| {
             *random = random.rotate_left(1).wrapping_mul(MIXER);
-            let ask = SelectionContext { tried, key: None, turn: 0, random: *random, now: sending.now() };
+            let context =
+                SelectionContext { tried, key: None, turn: 0, random: *random, now: pool_request.now() };
             let last = tried.last().filter(|_| alternative == Alternative::AnyBackend);
-            let member = sending.handle.choose(&ask).or(last.map(|last| usize::from(*last)))?;
+            let member = pool_request.handle.choose(&context).or(last.map(|last| usize::from(*last)))?;
             tried.push(member as u16);
             Some(member)
         })
     }
 
     /// Returns the result of all attempts.
-    pub(super) fn finish(&self, sending: &PoolRequest<'_>, result: Sent) -> Sent {
+    pub(super) fn finish(&self, pool_request: &PoolRequest<'_>, result: SendResult) -> SendResult {
         if result.is_ok() {
-            sending.outgoing.body.stop_keeping();
+            pool_request.outgoing.body.stop_keeping();
         }
         result.map_err(|failure| self.retries.pool_failure(failure))
     }
@@ -53,9 +54,9 @@ impl PoolRequest<'_> {
     pub(super) async fn retry(
         &self,
         mut attempts: Attempts,
-        mut result: Sent,
+        mut result: SendResult,
         mut step: Step<usize>,
-    ) -> Sent {
+    ) -> SendResult {
         while let Step::Retry { to: member, pause } = step {
             // The last attempt may still read the body, of which nothing must be missing after the
             // pause.

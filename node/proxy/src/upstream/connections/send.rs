@@ -18,7 +18,7 @@ use super::http1::SendError;
 use super::response_body::PooledBody;
 use super::response_timeout::ResponseTimeout;
 use super::upgraded::Upgraded;
-use super::upload::Upload;
+use super::upload::BackendUpload;
 use super::{OutgoingRequest, http2};
 use crate::body::{self, ReplayRetention};
 use crate::message::Response;
@@ -59,7 +59,7 @@ impl Exchange {
         let Connection::Http1(connection) = &mut self.connection else {
             return Box::pin(self.run_http2(outgoing, pool.response_timeout())).await;
         };
-        let upload = Upload::begin(outgoing, ReplayRetention::Repeatable);
+        let upload = BackendUpload::begin(outgoing, ReplayRetention::Repeatable);
         let head = match connection.send(outgoing, upload, is_last, pool).await {
             Ok(head) => head,
             Err(error) => return Err(self.failed_http1(&error)),
@@ -87,17 +87,17 @@ impl Exchange {
     async fn run_http2(mut self, outgoing: &OutgoingRequest<'_>, limit: Duration) -> Exchanged {
         let tls = self.in_flight.backend().endpoint.tls.is_some();
         let Connection::Http2(permit) = &mut self.connection else { return Err(BROKEN.into()) };
-        let asked = http2::upgrade(outgoing.request, permit).transpose().map_err(Failure::sent)?;
-        let upload = Upload::begin(outgoing, ReplayRetention::UntilProcessed);
+        let conversion = http2::upgrade(outgoing.request, permit).transpose().map_err(Failure::sent)?;
+        let upload = BackendUpload::begin(outgoing, ReplayRetention::UntilProcessed);
         let mut timeout = ResponseTimeout::new(limit, upload.progress(), None);
-        let request = http2::request(outgoing, asked.as_ref(), &upload, tls);
-        let end_of_stream = asked.is_none() && upload.is_end_stream();
+        let request = http2::request(outgoing, conversion.as_ref(), &upload, tls);
+        let end_of_stream = conversion.is_none() && upload.is_end_stream();
         let (mut response, stream) = match permit.send_head(request, end_of_stream) {
             Ok(sent) => sent,
             Err(error) => return Err(self.failed_http2(&error, outgoing)),
         };
         let mut upgrade = None;
-        match asked {
+        match conversion {
             Some(conversion) => upgrade = Some((conversion, stream)),
             None if end_of_stream => drop((stream, upload)),
             None => permit.send_body(stream, upload, false),
@@ -124,7 +124,7 @@ impl Exchange {
             None if status == StatusCode::SWITCHING_PROTOCOLS => Err(BROKEN.into()),
             Some((conversion, stream)) if status == StatusCode::OK && body.size_hint().lower() == 0 => {
                 let input = outgoing.body.reader(ReplayRetention::Nothing).ok_or(BROKEN)?;
-                permit.send_body(stream, Upload::streaming(input), true);
+                permit.send_body(stream, BackendUpload::streaming(input), true);
                 conversion.answer(&mut status, &mut headers);
                 Ok(Response::from_parts(status, headers, PooledBody::upgraded_http2(body, self)))
             }

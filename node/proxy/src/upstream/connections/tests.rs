@@ -75,7 +75,7 @@ where
         upgrade_body: Bytes::new(),
         headers,
     };
-    let outgoing = OutgoingRequest { request: &request, body: &body, listener: None };
+    let outgoing = OutgoingRequest { request: &request, body: &body, informational: None };
     match connections.send(&pool.asked(), random, outgoing).await {
         Ok(response) => Ok(as_http(response)),
         Err(failure) => {

@@ -48,7 +48,8 @@ impl Upgraded {
         if !self.opening.is_empty() {
             return Poll::Ready(Ok(std::mem::take(&mut self.opening)));
         }
-        ready!(pin!(self.reader.read_buf(self.pieces.room())).poll(cx)).or_else(end_without_close_notify)?;
+        ready!(pin!(self.reader.read_buf(self.pieces.read_buffer())).poll(cx))
+            .or_else(end_without_close_notify)?;
         Poll::Ready(Ok(self.pieces.take()))
     }
 }

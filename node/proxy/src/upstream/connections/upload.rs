@@ -14,14 +14,14 @@ use super::uploads::{UploadHandle, UploadProgress};
 use crate::body::{Reader, ReplayRetention};
 
 /// The body that one attempt sends. An empty one costs no allocation.
-pub(super) enum Upload {
+pub(super) enum BackendUpload {
     /// No body.
     Empty,
     /// A body that is sent as it arrives.
     Streaming(Reader, UploadHandle),
 }
 
-impl Upload {
+impl BackendUpload {
     /// Starts reading the body of a request from its beginning. If the request asks for an upgrade,
     /// nothing is sent until the backend has switched protocols.
     pub(super) fn begin(outgoing: &OutgoingRequest<'_>, keep: ReplayRetention) -> Self {
@@ -43,7 +43,7 @@ impl Upload {
     }
 }
 
-impl Body for Upload {
+impl Body for BackendUpload {
     type Data = Bytes;
     type Error = BodyError;
 

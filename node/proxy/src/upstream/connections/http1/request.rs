@@ -9,16 +9,16 @@ use http_body::Body;
 use crate::http1::MessageWriter;
 use crate::message::UpstreamRequest;
 use crate::upstream::connections::OutgoingRequest;
-use crate::upstream::connections::upload::{Upload, anticipates_content};
+use crate::upstream::connections::upload::{BackendUpload, anticipates_content};
 
 /// Returns a writer of the whole request.
 pub(super) fn writer(
     outgoing: &OutgoingRequest<'_>,
-    upload: Upload,
+    upload: BackendUpload,
     is_last: bool,
     case: HeaderCase,
     mut head: BytesMut,
-) -> MessageWriter<Upload> {
+) -> MessageWriter<BackendUpload> {
     let UpstreamRequest { method, target, headers, upgrade_body, .. } = outgoing.request;
     let framing = if !upload.is_end_stream() {
         Some(upload.size_hint().exact().map_or(Framing::Chunked, Framing::Length))

@@ -11,12 +11,12 @@ use h2::{Reason, SendStream};
 use http_body::{Body, Frame, SizeHint};
 
 use crate::http2::{MeteredStream, poll_send_capacity, reset_reason};
-use crate::upstream::connections::upload::Upload;
+use crate::upstream::connections::upload::BackendUpload;
 
 /// Sends the body of a request, or the client's data after an upgrade, as flow control permits.
 pub(super) struct SendBody {
     stream: SendStream<Bytes>,
-    upload: Upload,
+    upload: BackendUpload,
     /// The next piece, which waits for flow-control capacity, and whether it is the last.
     pending: Option<(Bytes, bool)>,
     is_upgraded: bool,
@@ -32,7 +32,7 @@ pub(in crate::upstream::connections) struct ReceiveBody {
 }
 
 impl SendBody {
-    pub(super) fn new(stream: SendStream<Bytes>, upload: Upload, is_upgraded: bool) -> Self {
+    pub(super) fn new(stream: SendStream<Bytes>, upload: BackendUpload, is_upgraded: bool) -> Self {
         Self { stream, upload, pending: None, is_upgraded }
     }
 

@@ -9,25 +9,26 @@ use http_body::Body;
 
 use crate::message::UpstreamRequest;
 use crate::upstream::connections::OutgoingRequest;
-use crate::upstream::connections::upload::{Upload, anticipates_content};
+use crate::upstream::connections::upload::{BackendUpload, anticipates_content};
 
 /// Builds the request for the HTTP library. Its URI contains the host.
 pub(in crate::upstream::connections) fn request(
     outgoing: &OutgoingRequest<'_>,
-    asked: Option<&UpgradeConversion>,
-    upload: &Upload,
+    conversion: Option<&UpgradeConversion>,
+    upload: &BackendUpload,
     tls: bool,
 ) -> Request<()> {
     let UpstreamRequest { method, target, authority, headers, .. } = outgoing.request;
     let mut request = Request::new(());
     *request.version_mut() = Version::HTTP_2;
-    *request.method_mut() = if asked.is_some() { Method::CONNECT } else { method.clone() };
+    *request.method_mut() = if conversion.is_some() { Method::CONNECT } else { method.clone() };
     let mut uri = uri::Parts::default();
     uri.scheme = Some(if tls { uri::Scheme::HTTPS } else { uri::Scheme::HTTP });
-    (uri.authority, uri.path_and_query) = (Some(authority.clone()), Some(target.clone()));
+    uri.authority = Some(authority.clone());
+    uri.path_and_query = Some(target.clone());
     *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
     let is_sent = |name: &[u8], value: &[u8]| {
-        !is_connection_specific(name, value) && (asked.is_none() || UpgradeConversion::has_header(name))
+        !is_connection_specific(name, value) && (conversion.is_none() || UpgradeConversion::has_header(name))
     };
     for (name, value) in headers.iter().filter(|(name, value)| is_sent(name, value)) {
         // Both are valid in all headers.
@@ -36,8 +37,8 @@ pub(in crate::upstream::connections) fn request(
         }
     }
     gateway_mark::add(request.headers_mut());
-    if let Some(asked) = asked {
-        request.extensions_mut().insert(Protocol::from(asked.protocol()));
+    if let Some(conversion) = conversion {
+        request.extensions_mut().insert(Protocol::from(conversion.protocol()));
     } else if let Some(length) = upload.size_hint().exact()
         && (length > 0 || anticipates_content(method))
     {
@@ -85,9 +86,13 @@ mod tests {
             is_upgrade: false,
             upgrade_body: bytes::Bytes::new(),
         };
-        let outgoing = OutgoingRequest { request: &head, body: &RequestBody::default(), listener: None };
-        let sent =
-            request(&outgoing, None, &Upload::begin(&outgoing, ReplayRetention::UntilProcessed), false);
+        let outgoing = OutgoingRequest { request: &head, body: &RequestBody::default(), informational: None };
+        let sent = request(
+            &outgoing,
+            None,
+            &BackendUpload::begin(&outgoing, ReplayRetention::UntilProcessed),
+            false,
+        );
         assert_eq!(sent.headers().get_all("x-graticule-gateway").iter().collect::<Vec<_>>(), ["1"]);
     }
 }

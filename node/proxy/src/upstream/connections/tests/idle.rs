@@ -27,7 +27,7 @@ async fn connections_after(
     counts
 }
 
-fn announcing(net: &MemoryNet, keep_alive: &'static str) -> Backend {
+fn proxy_protocol_networks(net: &MemoryNet, keep_alive: &'static str) -> Backend {
     Backend::in_memory(net, move |_| async move {
         Response::builder().header("keep-alive", keep_alive).body(full("ok")).unwrap()
     })
@@ -36,14 +36,14 @@ fn announcing(net: &MemoryNet, keep_alive: &'static str) -> Backend {
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn connection_is_given_up_before_the_announced_timeout() {
     let net = Arc::new(MemoryNet::default());
-    let backend = announcing(&net, "timeout=5, max=100");
+    let backend = proxy_protocol_networks(&net, "timeout=5, max=100");
     assert_eq!(connections_after(&net, &backend, &pool(), &[0, 3_900, 3_900, 4_100]).await, [1, 1, 1, 2]);
 }
 
 #[tokio::test(flavor = "local", start_paused = true)]
 async fn announced_timeout_runs_while_a_slow_client_reads() {
     let net = Arc::new(MemoryNet::default());
-    let backend = announcing(&net, "timeout=5");
+    let backend = proxy_protocol_networks(&net, "timeout=5");
     let connections = Connections::new(&net.world(), links());
     let response = send(&connections, &[backend.address], &pool(), 0, get()).await.unwrap();
     sleep(Duration::from_millis(4_500)).await;
@@ -60,7 +60,7 @@ async fn idle_timeout_of_the_pool_applies_to_both_protocols() {
         let net = Arc::new(MemoryNet::default());
         let idle_timeout = Duration::from_millis(idle_ms);
         for (backend, pool) in [
-            (announcing(&net, "timeout=600"), pool()),
+            (proxy_protocol_networks(&net, "timeout=600"), pool()),
             (Backend::of_http2(&net, Http2::new(LocalExecutor), ok), pool_of_http2()),
         ] {
             let pool = Pool { idle_timeout, ..pool };

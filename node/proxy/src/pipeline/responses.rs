@@ -1,20 +1,21 @@
 //! Responses to clients: headers for those of backends, and the responses that this node generates.
 
 use bytes::Bytes;
-use graticule_node_base::Reason;
-use graticule_node_http::headers::{self, Headers, KnownName, NodeHeaders};
+use graticule_node_base::{Reason, RegionIndex};
+use graticule_node_http::headers::{self, Headers, KnownName};
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::budget::Exceeded;
+use graticule_node_routing::decide::Snapshot;
 use http::StatusCode;
-use http::uri::PathAndQuery;
 
-use super::GatewaySettings;
+use super::parse::RequestFacts;
+use crate::gateway::{Gateway, GatewaySettings};
 use crate::message::Response;
 use crate::response_body::ResponseBody;
+use crate::upstream::PooledBody;
 
-/// The format of an error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ErrorFormat {
+pub(crate) enum ErrorFormat {
     /// An HTTP status with a problem document.
     Http,
     /// A gRPC response that consists only of trailers.
@@ -24,8 +25,8 @@ pub(super) enum ErrorFormat {
 impl ErrorFormat {
     /// Returns the format for requests with these headers. gRPC-Web, whose type continues with `-web`,
     /// counts as HTTP.
-    pub(super) fn of(fields: &Headers) -> Self {
-        let kind = fields.get("content-type").and_then(|kind| kind.split_at_checked(GRPC.len()));
+    pub(crate) fn of(headers: &Headers) -> Self {
+        let kind = headers.get("content-type").and_then(|kind| kind.split_at_checked(GRPC.len()));
         match kind {
             Some((kind, [] | [b'+' | b';' | b' ', ..])) if kind.eq_ignore_ascii_case(GRPC) => Self::Grpc,
             _ => Self::Http,
@@ -45,13 +46,13 @@ pub(super) fn refusal(
         ErrorFormat::Http => problem(reason, request_id),
         ErrorFormat::Grpc => trailers_only(reason),
     };
-    let fields = response.headers_mut();
+    let headers = response.headers_mut();
     if let Some(id) = request_id {
-        fields.insert(headers::X_REQUEST_ID, id);
+        headers.insert(headers::X_REQUEST_ID, id);
     }
     let status =
         [settings.name.as_str(), "; error=", row.proxy_error, "; details=\"", row.label, "\""].concat();
-    fields.insert(PROXY_STATUS, status);
+    headers.insert(PROXY_STATUS, status);
     response
 }
 
@@ -73,30 +74,30 @@ fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> 
     let mut response = Response::new(ResponseBody::own(Bytes::from(body)));
     *response.headers_mut() = Headers::with_capacity(PROBLEM_HEADERS_USUAL, PROBLEM_BYTES_USUAL);
     *response.status_mut() = status;
-    let fields = response.headers_mut();
-    fields.insert("content-type", "application/problem+json");
+    let headers = response.headers_mut();
+    headers.insert("content-type", "application/problem+json");
     if let Some(wait) = row.retry_after {
-        fields.insert("retry-after", wait.as_secs().max(1).to_string());
+        headers.insert("retry-after", wait.as_secs().max(1).to_string());
     }
     response
 }
 
 /// Tells a client which budget it has exceeded, and when to try again.
-pub(super) fn add_rate_limit_headers(fields: &mut Headers, exceeded: &Exceeded<'_>) {
+pub(super) fn add_rate_limit_headers(headers: &mut Headers, exceeded: &Exceeded<'_>) {
     let seconds = &exceeded.retry_after_seconds().to_string();
-    fields.append("retry-after", seconds);
-    fields.append("ratelimit", ["\"", &exceeded.limiter.budget.name, "\";r=0;t=", seconds].concat());
-    fields.append("ratelimit-policy", &*exceeded.limiter.policy_header);
+    headers.append("retry-after", seconds);
+    headers.append("ratelimit", ["\"", &exceeded.limiter.budget.name, "\";r=0;t=", seconds].concat());
+    headers.append("ratelimit-policy", &*exceeded.limiter.policy_header);
 }
 
 /// Returns a gRPC response without messages: a success whose headers are the trailers.
 fn trailers_only(reason: Reason) -> Response<ResponseBody> {
     let row = reason.row();
     let mut response = Response::new(ResponseBody::own(Bytes::new()));
-    let fields = response.headers_mut();
-    fields.insert("content-type", "application/grpc");
-    fields.insert("grpc-status", reason.grpc_status().to_string());
-    fields.insert("grpc-message", format!("{}: {}", row.label, row.title));
+    let headers = response.headers_mut();
+    headers.insert("content-type", "application/grpc");
+    headers.insert("grpc-status", reason.grpc_status().to_string());
+    headers.insert("grpc-message", format!("{}: {}", row.label, row.title));
     response
 }
 
@@ -120,37 +121,44 @@ pub(super) fn readiness(is_ready: bool) -> Response<ResponseBody> {
         if is_ready { (StatusCode::OK, "ready\n") } else { (StatusCode::SERVICE_UNAVAILABLE, "not ready\n") };
     let mut response = Response::new(ResponseBody::own(Bytes::from_static(text.as_bytes())));
     *response.status_mut() = status;
-    let fields = response.headers_mut();
-    fields.insert("content-type", "text/plain");
-    fields.insert("cache-control", "no-store");
+    let headers = response.headers_mut();
+    headers.insert("content-type", "text/plain");
+    headers.insert("cache-control", "no-store");
     response
 }
 
 /// Redirects a client to HTTPS with the same method and body (308).
-pub(super) fn redirect(
-    settings: &GatewaySettings,
-    (host, target): (&str, &PathAndQuery),
-    request_id: Option<&[u8]>,
-) -> Response<ResponseBody> {
+pub(super) fn redirect(settings: &GatewaySettings, facts: &RequestFacts) -> Response<ResponseBody> {
+    let host = facts.host();
+    let target = &facts.request.target;
     let port = settings.https_port.map_or_else(String::new, |port| format!(":{port}"));
     let mut response = Response::new(ResponseBody::own(Bytes::new()));
     *response.status_mut() = StatusCode::PERMANENT_REDIRECT;
     // `OPTIONS *` is about the whole server, whose URI has no path (RFC 9112, section 3.2.4).
     let target = if target.as_str() == "*" { "" } else { target.as_str() };
     response.headers_mut().insert("location", format!("https://{host}{port}{target}"));
-    if let Some(id) = request_id {
+    if let Some(id) = facts.request_id() {
         response.headers_mut().insert(headers::X_REQUEST_ID, id);
     }
     response
 }
 
+/// Returns a success without a body.
+pub(super) fn empty(request_id: Option<&[u8]>) -> Response<ResponseBody> {
+    let headers = request_id.map(|id| (headers::X_REQUEST_ID, id)).into_iter().collect();
+    Response::from_parts(StatusCode::OK, headers, ResponseBody::own(Bytes::new()))
+}
+
 /// Prepares a backend's response for forwarding. Called by the node that sent the request to the
 /// backend.
-pub(super) fn strip_backend_headers<B>(response: &mut Response<B>) {
+#[inline]
+pub(super) fn from_backend(response: Response<PooledBody>) -> Response<ResponseBody> {
+    let mut response = response.map(ResponseBody::backend);
     let names_protocol =
         matches!(response.status(), StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED);
     headers::strip_hop_by_hop(response.headers_mut(), names_protocol);
     response.headers_mut().remove(REGION.name());
+    response
 }
 
 /// Tells the edge that a response is an authorizer's. The mark is in `x-graticule-region`, which nodes of all releases
@@ -164,18 +172,19 @@ pub(super) fn is_marked_as_rejection(response: &Headers) -> bool {
     response.get(REGION.name()) == Some(REJECTION_MARK)
 }
 
-/// Adds the headers of the edge to a response.
-pub(super) fn add_edge_headers<B>(
-    own_lines: &NodeHeaders,
-    response: &mut Response<B>,
+/// Adds the headers of the edge to a response from `region`.
+pub(super) fn add_edge_headers(
+    gateway: &Gateway,
+    snapshot: &Snapshot,
     tenant: &Tenant,
-    region: Option<&str>,
+    region: RegionIndex,
+    response: &mut Response<ResponseBody>,
 ) {
-    let fields = response.headers_mut();
-    fields.append_all(own_lines.response());
-    match region.filter(|_| tenant.expose_region) {
-        Some(region) => fields.insert_known(REGION, region),
-        None => fields.remove(REGION.name()),
+    let headers = response.headers_mut();
+    headers.append_all(gateway.node_headers.response());
+    match snapshot.policy.fleet.region(region).filter(|_| tenant.expose_region) {
+        Some(region) => headers.insert_known(REGION, region.name.as_str()),
+        None => headers.remove(REGION.name()),
     }
 }
 

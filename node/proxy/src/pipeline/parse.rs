@@ -1,4 +1,4 @@
-//! Checks the head of a client's request, and rewrites it for backends and peers.
+//! Checks the head of a request, and rewrites it for backends and peers.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -6,17 +6,18 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use graticule_node_base::Reason;
+use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::{self, Headers, HostName, NewTrace, TraceContext};
 use graticule_node_http::http1::TARGET_BYTES_MAX;
 use graticule_node_http::path;
+use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::Content;
 use graticule_node_routing::decide::ClientTransport;
 use http::uri::PathAndQuery;
 use http::{Method, Version};
 use http_body::Body;
 
-use super::Gateway;
-use super::account::LoggedHead;
+use crate::gateway::{Gateway, GatewaySettings, LoggedHead};
 use crate::ingress::{Client, ClientCertificate, InformationalWriter, TlsInfo, Upload};
 use crate::message::{ClientRequest, UpstreamRequest};
 
@@ -32,18 +33,17 @@ pub(super) struct RequestFacts {
     pub(super) alternatives: Vec<String>,
     host: HostName,
     /// Sends informational responses to the client, which uses this version.
-    pub(super) early: Option<(InformationalWriter, Version)>,
+    pub(super) informational: Option<(InformationalWriter, Version)>,
     /// The upgrade that the client requests, if any.
     pub(super) upgrade: Option<Upgrade>,
     /// What the edge owes the client before it forwards the request, if anything.
     pub(super) duty: Option<EdgeDuty>,
     /// The results of the TLS handshake, if the connection uses TLS.
-    secured: Option<Rc<TlsInfo>>,
+    tls: Option<Rc<TlsInfo>>,
     /// Whether the client of a trusted proxy used TLS, if the proxy reports it.
     behind_tls: Option<bool>,
     /// The client's address, if it is known.
     pub(super) client: Option<IpAddr>,
-    /// The trace context of the request.
     trace: TraceContext,
     /// The random ID of this node's span.
     span: u64,
@@ -74,13 +74,12 @@ pub(super) enum EdgeDuty {
 
 impl RequestFacts {
     /// Returns the part of the request that is logged and traced.
-    pub(super) fn for_account(&self) -> LoggedHead {
+    pub(super) fn logged_head(&self) -> LoggedHead {
         let trace = Some(self.trace);
         let request = Rc::clone(&self.request);
         LoggedHead { request, client: self.client, trace, span: self.span }
     }
 
-    /// Returns the requested host name.
     pub(super) fn host(&self) -> &str {
         self.host.of(&self.request.authority)
     }
@@ -96,23 +95,27 @@ impl RequestFacts {
         Content { method, path: self.path(), query: target.query().unwrap_or_default(), headers }
     }
 
+    pub(super) fn request_id(&self) -> Option<&[u8]> {
+        self.request.headers.get(headers::X_REQUEST_ID.as_str())
+    }
+
     /// Returns the certificate that the client has presented in the TLS handshake.
     pub(super) fn client_certificate(&self) -> Option<&ClientCertificate> {
-        self.secured.as_ref()?.certificate.as_deref()
+        self.tls.as_ref()?.certificate.as_deref()
     }
 
     /// Returns whether the client used TLS, and the server name that it requested.
-    pub(super) fn arrival(&self) -> ClientTransport<'_> {
-        match (self.behind_tls, &self.secured) {
+    pub(super) fn transport(&self) -> ClientTransport<'_> {
+        match (self.behind_tls, &self.tls) {
             (Some(false), _) | (None, None) => ClientTransport::Cleartext,
-            (_, Some(secured)) => ClientTransport::Secured { server_name: secured.server_name.as_deref() },
+            (_, Some(tls)) => ClientTransport::Secured { server_name: tls.server_name.as_deref() },
             (Some(true), None) => ClientTransport::Secured { server_name: None },
         }
     }
 }
 
 /// Checks and rewrites the head of a request from `client`, and returns it with the body.
-pub(super) fn read(
+pub(super) fn client_request(
     gateway: &Gateway,
     mut request: Box<ClientRequest<Upload>>,
     client: &Client,
@@ -126,27 +129,25 @@ pub(super) fn read(
     }
     let upgrade = upgrade(&mut request, gateway)?;
     let duty = duty(&mut request, upgrade.is_some());
-    let ClientRequest { method, target, version, headers: fields, .. } = &mut *request;
+    let ClientRequest { method, target, version, headers, .. } = &mut *request;
     let version = *version;
     let (authority, host) =
-        headers::request_host(method, target, version, fields, &gateway.hosts)?.into_parts();
-    if headers::has_unsupported_coding(fields) {
+        headers::request_host(method, target, version, headers, &gateway.hosts)?.into_parts();
+    if headers::has_unsupported_coding(headers) {
         return Err(Reason::NotSupported);
     }
-    // Otherwise, the authority is the value of `host`.
-    let is_host_replaced = target.authority.is_some() || version != Version::HTTP_11;
     let target = to_origin_form(target.path_and_query.take())?;
     let (matched_path, alternatives) = matched_paths(&target)?;
-    if headers::is_loop(fields, gateway.settings.name.as_str()) {
+    if headers::is_loop(headers, gateway.settings.name.as_str()) {
         return Err(Reason::BadRequest);
     }
-    let address = headers::client_address(fields, client.address, &gateway.settings.client_address);
-    strip_for_next_hop(fields, upgrade.is_some());
-    let behind_tls = gateway.add_forwarded(fields, client);
-    let (trace, span) = gateway.add_ids(fields);
-    fields.append_all(gateway.own_lines.via(version));
-    if is_host_replaced && fields.host() != Some(authority.as_str().as_bytes()) {
-        fields.insert("host", authority.as_str());
+    let address = headers::client_address(headers, client.address, &gateway.settings.client_address);
+    strip_for_next_hop(headers, upgrade.is_some());
+    let behind_tls = add_forwarded(gateway, headers, client);
+    let (trace, span) = add_ids(gateway, headers);
+    headers.append_all(gateway.node_headers.via(version));
+    if headers.host() != Some(authority.as_str().as_bytes()) {
+        headers.insert("host", authority.as_str());
     }
     let ClientRequest { method, headers, body, .. } = *request;
     let facts = RequestFacts {
@@ -158,10 +159,10 @@ pub(super) fn read(
             is_upgrade: upgrade.is_some(),
             upgrade_body: Bytes::new(),
         }),
-        early: client.early.clone().map(|early| (early, version)),
+        informational: client.informational.clone().map(|informational| (informational, version)),
         upgrade,
         duty,
-        secured: client.secured.clone(),
+        tls: client.secured.clone(),
         behind_tls,
         matched_path,
         alternatives,
@@ -171,6 +172,28 @@ pub(super) fn read(
         span,
     };
     Ok((facts, body))
+}
+
+/// Converts the head of a relayed request, which the edge has checked.
+#[inline]
+pub(super) fn relayed_request(gateway: &Gateway, head: RequestHead) -> Rc<UpstreamRequest> {
+    let RequestHead { method, target, mut headers, authority, upgrade: is_upgrade, upgrade_body, .. } = head;
+    headers.append_all(gateway.node_headers.via(Version::HTTP_11));
+    headers.insert("host", authority.as_str());
+    Rc::new(UpstreamRequest { method, target, authority, headers, is_upgrade, upgrade_body })
+}
+
+pub(super) fn is_readiness_check(settings: &GatewaySettings, request: &ClientRequest<Upload>) -> bool {
+    let Some(ready_path) = settings.ready_path.as_deref() else { return false };
+    let path = request.target.path_and_query.as_ref().map(PathAndQuery::path);
+    path == Some(ready_path) && matches!(request.method, Method::GET | Method::HEAD)
+}
+
+/// Returns the client that a request is counted for: the one that a trusted proxy names, or the
+/// connected peer.
+pub(super) fn client_key(settings: &GatewaySettings, headers: &Headers, client: &Client) -> ClientKey {
+    let address = headers::client_address(headers, client.address, &settings.client_address);
+    ClientKey::of(address.unwrap_or(client.address))
 }
 
 /// Returns the form of the path that rules match, unless the path has it already, and the other paths
@@ -190,63 +213,64 @@ fn matched_paths(target: &PathAndQuery) -> Result<(Option<String>, Vec<String>),
 
 #[inline]
 fn duty(request: &mut ClientRequest<Upload>, is_upgrade: bool) -> Option<EdgeDuty> {
-    let ClientRequest { method, headers: fields, body, .. } = request;
-    if !headers::count_forward(method, fields) {
+    let ClientRequest { method, headers, body, .. } = request;
+    if !headers::count_forward(method, headers) {
         Some(EdgeDuty::Respond)
     } else if is_upgrade && !body.is_end_stream() {
         Some(EdgeDuty::ReadBody)
     } else {
-        let expects = fields.get("expect").is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
+        let expects = headers.get("expect").is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
         (expects && body.is_end_stream()).then_some(EdgeDuty::Continue)
     }
 }
 
 /// Removes what concerns only the connection to the client.
 #[inline]
-fn strip_for_next_hop(fields: &mut Headers, is_upgrade: bool) {
-    headers::strip_hop_by_hop(fields, is_upgrade);
-    headers::join_cookies(fields);
+fn strip_for_next_hop(headers: &mut Headers, is_upgrade: bool) {
+    headers::strip_hop_by_hop(headers, is_upgrade);
+    headers::join_cookies(headers);
     // The client has already received status 100, or receives it when its body is read.
-    fields.remove("expect");
+    headers.remove("expect");
 }
 
-impl Gateway {
-    /// Adds the client's address and protocol. Returns whether the client of a trusted proxy used TLS, if
-    /// the proxy reports it.
-    #[inline]
-    fn add_forwarded(&self, fields: &mut Headers, client: &Client) -> Option<bool> {
-        let rule = &self.settings.client_address;
-        let behind_tls = headers::client_used_tls(fields, client.address, rule);
-        headers::forward_client_address(fields, rule, client.address);
-        if behind_tls.unwrap_or(client.secured.is_some()) && !headers::forwarded_proto_is_tls(fields) {
-            fields.insert(headers::X_FORWARDED_PROTO, "https");
-        }
-        behind_tls
+/// Adds the client's address and protocol. Returns whether the client of a trusted proxy used TLS, if
+/// the proxy reports it.
+#[inline]
+fn add_forwarded(gateway: &Gateway, headers: &mut Headers, client: &Client) -> Option<bool> {
+    let rule = &gateway.settings.client_address;
+    let behind_tls = headers::client_used_tls(headers, client.address, rule);
+    headers::forward_client_address(headers, rule, client.address);
+    if behind_tls.unwrap_or(client.secured.is_some()) && !headers::forwarded_proto_is_tls(headers) {
+        headers.insert(headers::X_FORWARDED_PROTO, "https");
     }
+    behind_tls
+}
 
-    /// Adds a trace context and a request ID, unless there are any. Returns the context, and the ID of this
-    /// node's span.
-    #[inline]
-    fn add_ids(&self, fields: &mut Headers) -> (TraceContext, u64) {
-        let span = self.chance_bits() as u64;
-        let new = NewTrace { trace: self.chance_bits(), parent: span, sampled: self.begins_trace() };
-        let trace = headers::ensure_trace_context(fields, new);
-        headers::request_id(fields, self.chance_bits());
-        (trace, span)
-    }
+/// Adds a trace context and a request ID, unless there are any. Returns the context, and the ID of this
+/// node's span.
+#[inline]
+fn add_ids(gateway: &Gateway, headers: &mut Headers) -> (TraceContext, u64) {
+    let span = gateway.random.next_u128() as u64;
+    let trace = gateway.random.next_u128();
+    let sampled = gateway.recorder.traces().is_some_and(|traces| traces.samples(gateway.random.next_u32()));
+    let new = NewTrace { trace, parent: span, sampled };
+    let trace = headers::ensure_trace_context(headers, new);
+    headers::request_id(headers, gateway.random.next_u128());
+    (trace, span)
 }
 
 /// Returns the requested upgrade, and converts the request to the form of HTTP/1.1.
 fn upgrade(request: &mut ClientRequest<Upload>, gateway: &Gateway) -> Result<Option<Upgrade>, Reason> {
-    let ClientRequest { method, headers: fields, version, protocol, .. } = request;
+    let ClientRequest { method, headers, version, protocol, .. } = request;
     if *method == Method::CONNECT {
         // Without a protocol, it would open a tunnel to any destination that the client names.
         let protocol = protocol.as_ref().ok_or(Reason::NotSupported)?;
-        let key = headers::connect_to_upgrade(method, fields, protocol.as_str(), gateway.chance_bits())?;
+        let key =
+            headers::connect_to_upgrade(method, headers, protocol.as_str(), gateway.random.next_u128())?;
         return Ok(Some(Upgrade::Connect { key }));
     }
-    let asked = *version == Version::HTTP_11 && headers::has_forwardable_upgrade(fields);
-    Ok(asked.then_some(Upgrade::Header))
+    let is_upgrade = *version == Version::HTTP_11 && headers::has_forwardable_upgrade(headers);
+    Ok(is_upgrade.then_some(Upgrade::Header))
 }
 
 /// Returns path and query in origin form. A target in absolute form may lack its path.

@@ -1,41 +1,50 @@
 //! Verifies the credentials of a request with this node's keys, and waits for a key that is being fetched.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_node_link::node_state::Issuer;
+use graticule_node_link::node_state::{Issuer, NodeState};
 use graticule_node_policy::gate::issuer::{IssuerState, MissingKeyOutcome};
 use graticule_node_policy::gate::{
-    Caller, CertificateRefusal, Credentials, Denial, Fingerprint, MissingKey, TokenError, VerifiedToken,
-    WantedKey, authorize, verify_token,
+    Caller, CertificateRefusal, CredentialCache, Credentials, Denial, Fingerprint, MissingKey, TokenError,
+    VerifiedToken, WantedKey, authorize, verify_token,
 };
 use graticule_node_policy::policy::{
     CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes,
 };
+use graticule_node_runtime::world::Clock;
 use tokio::time::{Instant, timeout_at};
 
-use super::Gateway;
 use crate::ingress::ClientCertificate;
 use crate::message::UpstreamRequest;
 
+/// One worker's verifier of credentials, with the results that it has cached.
+#[derive(Debug)]
+pub(crate) struct Authenticator {
+    shared: Arc<NodeState>,
+    clock: Arc<dyn Clock>,
+    tokens: RefCell<CredentialCache<Rc<VerifiedToken>>>,
+    /// The positions of the consumers of API keys.
+    api_keys: RefCell<CredentialCache<usize>>,
+}
+
 /// What is known about a client apart from the headers of its request.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Evidence<'a> {
+pub(crate) enum Evidence<'a> {
     /// This node is the edge, and the client has presented this certificate, if any.
     Connection(Option<&'a ClientCertificate>),
     /// The edge has verified the client's credential.
     Attested {
         /// The keys or authorities that it has used.
         verifier: Fingerprint,
-        /// The subject that it has found.
         subject: &'a str,
     },
 }
 
 /// Why a request cannot pass now.
 #[derive(Debug)]
-pub(super) enum NotAuthorized {
-    /// It is refused.
+pub(crate) enum NotAuthorized {
     Denied(Denial),
     /// A key is being fetched. The request is authorized again afterwards.
     AwaitsKey(Box<KeyWait>),
@@ -43,23 +52,27 @@ pub(super) enum NotAuthorized {
 
 /// The source of a missing key, with the state in which its issuer was found.
 #[derive(Debug)]
-pub(super) struct KeyWait {
+pub(crate) struct KeyWait {
     source: Arc<KeySource>,
-    seen: Option<(Arc<Issuer>, Arc<IssuerState>)>,
+    issuer: Option<(Arc<Issuer>, Arc<IssuerState>)>,
 }
 
 struct Verifier<'a> {
-    gateway: &'a Gateway,
+    authenticator: &'a Authenticator,
     evidence: Evidence<'a>,
     /// The states of the issuers whose keys were used.
-    seen: Vec<(Arc<KeySource>, Arc<Issuer>, Arc<IssuerState>)>,
+    used_issuers: Vec<(Arc<KeySource>, Arc<Issuer>, Arc<IssuerState>)>,
     /// The last key that a token has lacked.
     missing: Option<MissingKey>,
 }
 
-impl Gateway {
+impl Authenticator {
+    pub(super) fn new(shared: Arc<NodeState>, clock: Arc<dyn Clock>) -> Self {
+        Self { shared, clock, tokens: RefCell::default(), api_keys: RefCell::default() }
+    }
+
     /// Identifies the caller of a request and checks the access rules. After `key_deadline`, it does not wait for a key.
-    pub(super) fn authorize(
+    pub(crate) fn authorize(
         &self,
         gate: &Gate,
         routes: &MatchedRoutes,
@@ -67,7 +80,8 @@ impl Gateway {
         evidence: Evidence<'_>,
         key_deadline: Option<Instant>,
     ) -> Result<Option<Caller>, NotAuthorized> {
-        let mut verifier = Verifier { gateway: self, evidence, seen: Vec::new(), missing: None };
+        let mut verifier =
+            Verifier { authenticator: self, evidence, used_issuers: Vec::new(), missing: None };
         let may_wait = || key_deadline.is_none_or(|deadline| Instant::now() < deadline);
         match authorize(gate, routes, &request.method, &request.headers, &mut verifier) {
             Ok(None) => match &verifier.missing {
@@ -83,24 +97,24 @@ impl Gateway {
         }
     }
 
-    /// Waits until there is news about a missing key, or until `deadline`, which the first wait of a request sets.
-    pub(super) async fn await_key(&self, wait: Box<KeyWait>, deadline: &mut Option<Instant>) {
-        let news = async {
-            match &wait.seen {
+    /// Waits until the issuer of a missing key has changed, or until `deadline`, which the first wait of a request sets.
+    pub(crate) async fn await_key(&self, wait: Box<KeyWait>, deadline: &mut Option<Instant>) {
+        let change = async {
+            match &wait.issuer {
                 Some((issuer, state)) => issuer.changed_from(state).await,
                 None => self.shared.issuers.added(&wait.source).await,
             }
         };
         // Either way, the next authorization decides.
         let _ =
-            timeout_at(*deadline.get_or_insert_with(|| Instant::now() + IssuerState::WAIT_MAX), news).await;
+            timeout_at(*deadline.get_or_insert_with(|| Instant::now() + IssuerState::WAIT_MAX), change).await;
     }
 }
 
 impl Verifier<'_> {
     /// Returns the issuer of a missing key, and the state in which the key was found missing.
-    fn seen(&self, key: &MissingKey) -> Option<(&Arc<Issuer>, &Arc<IssuerState>)> {
-        self.seen
+    fn issuer_of(&self, key: &MissingKey) -> Option<(&Arc<Issuer>, &Arc<IssuerState>)> {
+        self.used_issuers
             .iter()
             .rev()
             .find(|(source, ..)| *source == key.source)
@@ -108,8 +122,8 @@ impl Verifier<'_> {
     }
 
     fn outcome(&self, key: &MissingKey) -> MissingKeyOutcome {
-        let now = self.gateway.world.clock.now();
-        self.seen(key).map_or(MissingKeyOutcome::Wait, |(_, state)| state.missing_key(key.key, now))
+        let now = self.authenticator.clock.now();
+        self.issuer_of(key).map_or(MissingKeyOutcome::Wait, |(_, state)| state.missing_key(key.key, now))
     }
 
     /// Returns whether a request that may pass anonymously waits for the key that would identify its consumer. Neither
@@ -117,20 +131,20 @@ impl Verifier<'_> {
     fn is_worth_waiting_for(&self, key: &MissingKey) -> bool {
         key.key != WantedKey::Replacement
             && self.outcome(key) == MissingKeyOutcome::Wait
-            && self.seen(key).is_none_or(|(_, state)| !state.is_failing())
+            && self.issuer_of(key).is_none_or(|(_, state)| !state.is_failing())
     }
 
     fn wait_for(&self, key: &MissingKey) -> NotAuthorized {
-        let seen = self.seen(key).map(|(issuer, state)| (Arc::clone(issuer), Arc::clone(state)));
-        NotAuthorized::AwaitsKey(Box::new(KeyWait { source: Arc::clone(&key.source), seen }))
+        let issuer = self.issuer_of(key).map(|(issuer, state)| (Arc::clone(issuer), Arc::clone(state)));
+        NotAuthorized::AwaitsKey(Box::new(KeyWait { source: Arc::clone(&key.source), issuer }))
     }
 
     /// Asks for a fetch that may return a missing key.
-    fn want(&self, key: &MissingKey) {
-        let Some((issuer, state)) = self.seen(key) else { return };
+    fn request_fetch(&self, key: &MissingKey) {
+        let Some((issuer, state)) = self.issuer_of(key) else { return };
         match key.key {
             WantedKey::Named(id) => issuer.want(id),
-            WantedKey::Replacement if state.may_fetch_replacement(self.gateway.world.clock.now()) => {
+            WantedKey::Replacement if state.may_fetch_replacement(self.authenticator.clock.now()) => {
                 issuer.want_replacement();
             }
             WantedKey::Replacement | WantedKey::Any => {}
@@ -146,7 +160,7 @@ impl Credentials for Verifier<'_> {
     ) -> Option<Result<Rc<str>, CertificateRefusal>> {
         match self.evidence {
             Evidence::Connection(certificate) => {
-                Some(certificate?.subject(consumer.verifier, authorities, self.gateway.world.clock.wall()))
+                Some(certificate?.subject(consumer.verifier, authorities, self.authenticator.clock.wall()))
             }
             Evidence::Attested { verifier, subject } => (verifier == Fingerprint::of(consumer.verifier)
                 && authorities.accepts(subject))
@@ -156,7 +170,7 @@ impl Credentials for Verifier<'_> {
 
     fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
         let verify = || gate.consumers.with_key(key).ok_or(());
-        self.gateway.api_keys.borrow_mut().get_or_verify(gate, 0, key, verify).ok()
+        self.authenticator.api_keys.borrow_mut().get_or_verify(gate, 0, key, verify).ok()
     }
 
     fn token(
@@ -165,32 +179,32 @@ impl Credentials for Verifier<'_> {
         token: &[u8],
         place: Option<&CredentialPlace>,
     ) -> Result<Rc<VerifiedToken>, TokenError> {
-        let issuers = &self.gateway.shared.issuers;
+        let issuers = &self.authenticator.shared.issuers;
         let keys = |source: &Arc<KeySource>| {
             let issuer = issuers.get(source)?;
             let state = issuer.state();
             let keys = state.keys().cloned();
-            self.seen.push((Arc::clone(source), issuer, state));
+            self.used_issuers.push((Arc::clone(source), issuer, state));
             keys
         };
         let verified = match self.evidence {
-            // The edge's word counts for this request only, so the result is not cached.
+            // The edge's attestation counts for this request only, so the result is not cached.
             Evidence::Attested { verifier, .. } => {
                 verify_token(gate, token, Some(verifier.toggled_by(place)), keys).map(Rc::new)
             }
             Evidence::Connection(_) => {
                 let verify = || verify_token(gate, token, None, keys).map(Rc::new);
-                self.gateway.tokens.borrow_mut().get_or_verify(gate, issuers.version(), token, verify)
+                self.authenticator.tokens.borrow_mut().get_or_verify(gate, issuers.version(), token, verify)
             }
         };
         if let Err(TokenError::MissingKey(key)) = &verified {
-            self.want(key);
+            self.request_fetch(key);
             self.missing = Some(key.clone());
         }
         verified
     }
 
     fn unix_time(&self) -> u64 {
-        self.gateway.world.clock.wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs()
+        self.authenticator.clock.wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_secs()
     }
 }

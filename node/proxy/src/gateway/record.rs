@@ -1,0 +1,436 @@
+//! Records the outcome of a request in counters, logs and traces, once the response has ended.
+
+use std::fmt::Debug;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Context;
+use std::time::UNIX_EPOCH;
+
+use graticule_node_base::outcome::{Outcome, Protocol};
+use graticule_node_base::{Moment, Reason, RegionIndex};
+use graticule_node_http::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
+use graticule_node_http::path;
+use graticule_node_link::node_state::{Span, parent_span};
+use graticule_node_policy::gate::Denial;
+use graticule_node_policy::policy::{
+    AddressMask, ClientCountry, ConsumerName, Gate, PoolName, Region, Tenant, TenantIndex,
+};
+use graticule_node_routing::budget::Permits;
+use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot};
+use graticule_node_runtime::boxed_in_place;
+use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
+
+use super::meter::{BackendBytes, MeteredRequest};
+use super::recorder::{REFUSED, RequestRecorder};
+use super::slots::Slot;
+use super::snapshots::ActivePolicy;
+use crate::body::Traffic;
+use crate::message::{Response, UpstreamRequest};
+use crate::response_body::{BodyObserver, ResponseBody};
+use crate::upstream::{BackendAttempt, LastAttempt};
+
+/// The record of one request. It is written when this is dropped: with the response body, or earlier if
+/// there is no response.
+pub(crate) struct RequestRecord {
+    recorder: Rc<RequestRecorder>,
+    /// Counts the request as in flight until the record is written.
+    slot: Slot,
+    /// Counts the request against the tenant's budgets until the record is written.
+    pub(crate) permits: Permits,
+    /// The authenticated consumer, if there is one.
+    pub(crate) consumer: Option<ConsumerName>,
+    /// The label of what is wrong with the request's credentials, if they are rejected.
+    consumer_fault: Option<&'static str>,
+    protocol: Protocol,
+    started_at: Moment,
+    accepted: Option<Moment>,
+    /// Known only if the request is logged or traced.
+    first_byte: Option<Moment>,
+    /// The last decision, and the part of the snapshot that it is based on.
+    decision: Option<(Rc<ActivePolicy>, DecisionSummary)>,
+    traffic: Option<Traffic>,
+    /// Set once a backend has responded, if usage is recorded.
+    usage: Option<MeteredRequest>,
+    outcome: Outcome,
+    /// The last attempt to send the request to a backend.
+    last_attempt: LastAttempt,
+    /// Known only if the request is logged, traced or watched.
+    head: Option<LoggedHead>,
+    /// Whether the request gets a span; `None` until this is decided.
+    has_span: Option<bool>,
+}
+
+/// The part of a request that is logged and traced.
+#[derive(Debug)]
+pub(crate) struct LoggedHead {
+    pub(crate) request: Rc<UpstreamRequest>,
+    pub(crate) client: Option<IpAddr>,
+    pub(crate) trace: Option<TraceContext>,
+    /// The random ID of this node's span.
+    pub(crate) span: u64,
+}
+
+impl RequestRecord {
+    /// Starts the record of a request that holds `slot`. The request's duration is measured from now.
+    pub(crate) fn begin(recorder: &Rc<RequestRecorder>, protocol: Protocol, slot: Slot) -> Box<Self> {
+        let outcome = Outcome {
+            role: protocol.role(),
+            status: None,
+            reason: None,
+            attempts: 0,
+            bytes_up: 0,
+            bytes_down: 0,
+            complete: false,
+            served_here: false,
+            total: std::time::Duration::ZERO,
+        };
+        let started_at = recorder.clock.now();
+        let recorder = Rc::clone(recorder);
+        boxed_in_place(|| Self {
+            recorder,
+            slot,
+            permits: Permits::new(),
+            consumer: None,
+            consumer_fault: None,
+            protocol,
+            started_at,
+            accepted: None,
+            first_byte: None,
+            decision: None,
+            traffic: None,
+            usage: None,
+            outcome,
+            last_attempt: LastAttempt::default(),
+            head: None,
+            has_span: None,
+        })
+    }
+
+    /// Stores the head of the request, if it is logged, traced or watched.
+    pub(crate) fn describe(&mut self, head: impl FnOnce() -> LoggedHead) {
+        if self.recorder.traces().is_some() || self.recorder.is_recording(self.started_at) {
+            self.head = Some(head());
+        }
+    }
+
+    /// Returns the slots that the request holds until this is dropped.
+    pub(crate) fn slot(&self) -> &Slot {
+        &self.slot
+    }
+
+    /// Sets the counter of the bytes of the request body and of the response body.
+    pub(crate) fn set_traffic(&mut self, traffic: Option<&Traffic>) {
+        if let Some(traffic) = traffic {
+            self.slot.set_upload(traffic.clone());
+            self.traffic = Some(traffic.clone());
+        }
+    }
+
+    /// Returns the cell that records the last attempt to send the request to a backend.
+    pub(crate) fn last_attempt(&self) -> &LastAttempt {
+        &self.last_attempt
+    }
+
+    /// Records a decision, and counts the attempt that follows from it.
+    pub(crate) fn begin_attempt(&mut self, snapshot: &Snapshot, summary: DecisionSummary) {
+        self.last_attempt.set(None);
+        self.decision = Some((self.recorder.snapshots.active(snapshot), summary));
+        if summary.region.is_some() {
+            self.outcome.attempts = self.outcome.attempts.saturating_add(1);
+        }
+    }
+
+    /// Returns the tenant, and the mask for the client's address, if personal data may be recorded here.
+    /// Both the policy of the decision and the current one must allow it.
+    fn recorded(&self) -> Option<(&Tenant, AddressMask)> {
+        let (active, summary) = self.decision.as_ref().filter(|(_, summary)| summary.record)?;
+        let tenant = active.policy.tenant(summary.tenant?)?;
+        let newest = self.recorder.snapshots.newest();
+        if Arc::ptr_eq(&newest.policy, &active.policy) {
+            return Some((tenant, tenant.addresses));
+        }
+        let path = path::read(self.head.as_ref()?.request.target.path()).ok()?;
+        let addresses = decide::recorded(&newest, &tenant.id, &path, summary.client)?;
+        Some((tenant, addresses.max(tenant.addresses)))
+    }
+
+    /// Records that the request is refused, or got no response.
+    pub(crate) fn refused(&mut self, reason: Reason) {
+        self.outcome.reason = Some(reason);
+        self.outcome.status = Some(reason.row().status);
+        // A response that this node generates is complete.
+        self.outcome.complete = true;
+    }
+
+    /// Records why a request is not authorized, and returns the reason for its refusal.
+    pub(crate) fn denied(&mut self, gate: &Gate, denial: &Denial) -> Reason {
+        self.consumer = denial.consumer().map(|at| gate.consumers.all()[at].name.clone());
+        self.consumer_fault = denial.fault();
+        denial.reason()
+    }
+
+    /// Records the start of the response. The record is written when the response body has ended.
+    pub(crate) fn attach_to(mut self: Box<Self>, response: &mut Response<ResponseBody>) {
+        self.first_byte = self.head.as_ref().map(|_| self.recorder.clock.now());
+        // A refusal in the format of gRPC has status 200, so the status of the reason is kept.
+        if self.outcome.reason.is_none() {
+            self.outcome.status = Some(response.status().as_u16());
+        }
+        self.accepted = response.body().accepted();
+        self.slot.start_response();
+        if self.recorder.meter.records_usage() && self.usage.is_none() {
+            self.usage = self.begin_usage();
+        }
+        response.body_mut().watch(self);
+    }
+
+    /// Counts the bytes of a body that is about to be compressed as usage, as a serving node does.
+    pub(crate) fn meter_uncompressed(&mut self, body: &mut ResponseBody) {
+        if let Some(counter) = self.begin_usage_of_changed_body() {
+            body.watch(Box::new(counter));
+        }
+    }
+
+    /// Counts the bytes of a body that a page has replaced as usage, as a serving node does.
+    pub(crate) fn meter_replaced(&mut self, body: ResponseBody) {
+        if let Some(counter) = self.begin_usage_of_changed_body() {
+            counter.count(body.discard());
+        }
+    }
+
+    /// Returns `None` if the request is no usage, or if the backend's body has been replaced before.
+    fn begin_usage_of_changed_body(&mut self) -> Option<BackendBytes> {
+        if !self.recorder.meter.records_usage() || self.usage.is_some() {
+            return None;
+        }
+        self.usage = self.begin_usage();
+        self.usage.as_mut().map(MeteredRequest::backend_bytes)
+    }
+
+    /// Counts the request as usage if the response comes from a backend that this node has sent it to. So
+    /// the two ends of a tunnel do not both count it, and it is recorded where it may be served.
+    fn begin_usage(&self) -> Option<MeteredRequest> {
+        let is_from_backend = self.outcome.reason.is_none() && self.last_attempt.get().is_some();
+        let tenant = self.tenant().filter(|_| is_from_backend)?;
+        Some(self.recorder.meter.begin(&tenant.id, self.consumer.as_ref(), self.traffic.as_ref()))
+    }
+
+    /// Counts the request for its consumer, whose name is personal data.
+    fn count_consumer(&self, outcome: &Outcome) {
+        if let Some(consumer) = &self.consumer
+            && let Some(tenant) = self.tenant()
+        {
+            self.recorder.meter.count_finished(&tenant.id, self.recorded().map(|_| consumer), outcome);
+        }
+    }
+
+    fn tenant(&self) -> Option<&Tenant> {
+        let (active, summary) = self.decision.as_ref()?;
+        active.policy.tenant(summary.tenant?).map(Arc::as_ref)
+    }
+
+    /// Returns the region that the request was last sent to.
+    fn region(&self) -> Option<&Region> {
+        let (active, summary) = self.decision.as_ref()?;
+        active.policy.fleet.region(summary.region?)
+    }
+
+    /// Returns the outcome of a request that has ended at `now`.
+    fn final_outcome(&self, now: Moment) -> Outcome {
+        let bytes_up = self.traffic.as_ref().map_or(0, Traffic::up);
+        let served_here = self.outcome.reason.is_none()
+            && self.decision.as_ref().is_some_and(|(active, summary)| summary.region == Some(active.region));
+        Outcome { bytes_up, served_here, total: now.since(self.started_at), ..self.outcome }
+    }
+
+    fn count(&self, outcome: &Outcome) {
+        // Indexes of tenants are valid only in the policy of the decision.
+        match &self.decision {
+            Some((active, summary)) => self.recorder.count(active, summary.tenant, outcome),
+            None => self.recorder.count(
+                &self.recorder.snapshots.active(&self.recorder.snapshots.newest()),
+                None,
+                outcome,
+            ),
+        }
+        if let Some(usage) = &self.usage {
+            self.recorder.meter.end(usage);
+        }
+        self.count_consumer(outcome);
+    }
+
+    /// Returns the ID of this node's span, if it records one. Backends and peers receive it as the
+    /// parent span.
+    pub(crate) fn span(&mut self) -> Option<u64> {
+        let span = self.traced().map(|(head, ..)| head.span.max(1))?;
+        let traces = self.recorder.traces()?;
+        self.has_span.get_or_insert_with(|| traces.admits(self.started_at)).then_some(span)
+    }
+
+    /// Returns the data of a span, if the request is traced and the tenant's rules allow recording it
+    /// here.
+    fn traced(&self) -> Option<(&LoggedHead, TraceContext, &Tenant, AddressMask)> {
+        self.recorder.traces()?;
+        let head = self.head.as_ref()?;
+        let context = head.trace.filter(|context| context.sampled)?;
+        let (tenant, addresses) = self.recorded()?;
+        Some((head, context, tenant, addresses))
+    }
+
+    fn trace(&self, outcome: Outcome) {
+        let (Some(traces), Some((head, context, tenant, addresses))) =
+            (self.recorder.traces(), self.traced())
+        else {
+            return;
+        };
+        // A span that was not admitted has no children.
+        if self.has_span != Some(true) {
+            return;
+        }
+        traces.push(Span {
+            trace: context.trace,
+            parent: parent_span(context, head.span),
+            id: head.span.max(1),
+            ended: self.recorder.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default(),
+            outcome,
+            accepted: self.accepted.map(|accepted| accepted.since(self.started_at)),
+            protocol: self.protocol,
+            tenant: tenant.id.clone(),
+            region: self.region().map(|region| region.name.clone()),
+            client: head.client.map(|client| (client, addresses)),
+            method: head.request.method.to_string(),
+            host: head.request.authority.host().to_owned(),
+            path: head.request.target.path().to_owned(),
+        });
+    }
+
+    fn last_backend<'a>(&self, tenant: &'a Tenant) -> Option<LastBackend<'a>> {
+        let BackendAttempt { pool, backend: address, attempts } = self.last_attempt.get()?;
+        let pool = tenant.pool_name(pool).map_or("default", PoolName::as_str);
+        Some(LastBackend { pool, address, attempts })
+    }
+
+    fn personal_data(&self, addresses: AddressMask) -> Option<PersonalData<'_>> {
+        let head = self.head.as_ref()?;
+        let UpstreamRequest { method, target, authority, headers, .. } = &*head.request;
+        Some(PersonalData {
+            client: head.client,
+            addresses,
+            method: method.as_str(),
+            host: without_port(authority),
+            path: target.path(),
+            request_id: headers.get(X_REQUEST_ID.as_str()),
+            trace_id: head.trace.map(TraceId::of),
+            consumer: self.consumer.as_ref().map(ConsumerName::as_str),
+            consumer_fault: self.consumer_fault,
+        })
+    }
+
+    fn log(&self, outcome: &Outcome, now: Moment) {
+        if !self.recorder.is_recording(now) {
+            return;
+        }
+        let Some((active, summary)) = &self.decision else {
+            let active = self.recorder.snapshots.active(&self.recorder.snapshots.newest());
+            return self.recorder.write(&self.recorder.anonymous_entry(&active, self.protocol, outcome), now);
+        };
+        let recorded = self.recorded();
+        // Where a tenant's requests must not be recorded, they are only counted.
+        if recorded.is_none() && summary.tenant.is_some() {
+            return;
+        }
+        let since = |moment: Option<Moment>| moment.map(|moment| moment.since(self.started_at));
+        let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
+        entry.regions[1] = self.region().map(|region| region.name.as_str());
+        entry.decision = summary.label;
+        entry.accepted = since(self.accepted);
+        entry.first_byte = since(self.first_byte);
+        // Without a tenant, there are no rules that allow the rest.
+        if let Some((tenant, mask)) = recorded {
+            entry.tenant = Some(tenant.id.as_str());
+            entry.backend = self.last_backend(tenant);
+            entry.personal = self.personal_data(mask);
+        }
+        self.recorder.write(&entry, now);
+    }
+}
+
+impl BodyObserver for RequestRecord {
+    fn polled(&mut self, cx: &Context<'_>) {
+        self.slot.record_response_poll(cx);
+    }
+
+    fn passed(&mut self, bytes: usize) {
+        self.outcome.bytes_down += bytes as u64;
+        if let Some(traffic) = &self.traffic {
+            traffic.count_down(bytes);
+        }
+        if let Some(usage) = &self.usage {
+            usage.count_down(bytes);
+        }
+        self.slot.record_response_bytes(bytes);
+    }
+
+    fn ended(&mut self) {
+        self.outcome.complete = true;
+    }
+}
+
+impl Drop for RequestRecord {
+    fn drop(&mut self) {
+        if self.outcome.reason.is_none() && self.slot.is_evicted() {
+            self.outcome.reason = Some(Reason::Overloaded);
+            self.outcome.complete = false;
+        }
+        let now = self.recorder.clock.now();
+        let outcome = self.final_outcome(now);
+        self.count(&outcome);
+        self.log(&outcome, now);
+        self.trace(outcome);
+    }
+}
+
+impl Debug for RequestRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RequestRecord").field("outcome", &self.outcome).finish_non_exhaustive()
+    }
+}
+
+/// A summary of the last routing decision.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DecisionSummary {
+    label: &'static str,
+    tenant: Option<TenantIndex>,
+    /// The region that the request is sent to, unless it is refused.
+    region: Option<RegionIndex>,
+    /// Whether this node may record personal data.
+    record: bool,
+    /// The client's country, if rules depend on it.
+    client: ClientCountry,
+}
+
+impl DecisionSummary {
+    /// Summarizes `routed` for a node in region `here`.
+    pub(crate) fn of(routed: &ExplainedDecision, here: RegionIndex) -> Self {
+        let region = match routed.decision {
+            Decision::Local { .. } => Some(here),
+            Decision::Relay { region, .. } => Some(region),
+            Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => None,
+        };
+        let rationale = &routed.rationale;
+        let tenant = rationale.tenant;
+        let record = rationale.record_here;
+        Self { label: routed.decision.label(), tenant, region, record, client: rationale.client }
+    }
+
+    /// Returns the summary for a relayed request. A node that may serve a request may also record it.
+    pub(crate) fn served(tenant: TenantIndex, here: RegionIndex, client: ClientCountry) -> Self {
+        Self { label: "serve", tenant: Some(tenant), region: Some(here), record: true, client }
+    }
+
+    /// Returns the summary for a request that is refused before it is sent anywhere.
+    pub(crate) fn refused(self) -> Self {
+        Self { label: REFUSED, region: None, ..self }
+    }
+}

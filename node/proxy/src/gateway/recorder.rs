@@ -1,0 +1,131 @@
+//! Where one worker's finished requests go: counters, the access log, request tails and traces.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_base::outcome::{Outcome, Protocol, Role};
+use graticule_node_base::{Moment, Reason};
+use graticule_node_link::node_state::{AccessLogBuffer, NodeState, SpanSender};
+use graticule_node_policy::policy::TenantIndex;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::world::Clock;
+use graticule_node_telemetry::access_log::Entry;
+
+use super::GatewaySettings;
+use super::meter::Meter;
+use super::snapshots::{ActivePolicy, SnapshotCache};
+
+/// Outputs for one worker's finished requests, in addition to counters.
+#[derive(Debug, Default)]
+pub struct Recorders {
+    /// The access log, if it is enabled.
+    pub access_log: Option<AccessLogBuffer>,
+    /// The exported spans, if tracing is enabled.
+    pub traces: Option<SpanSender>,
+}
+
+/// What the records of all requests of a worker share.
+#[derive(Debug)]
+pub(crate) struct RequestRecorder {
+    shared: Arc<NodeState>,
+    node: NodeName,
+    worker: usize,
+    outputs: Recorders,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) snapshots: Rc<SnapshotCache>,
+    pub(super) meter: Rc<Meter>,
+}
+
+impl RequestRecorder {
+    pub(super) fn new(
+        shared: Arc<NodeState>,
+        clock: Arc<dyn Clock>,
+        settings: &GatewaySettings,
+        snapshots: Rc<SnapshotCache>,
+        meter: Rc<Meter>,
+        outputs: Recorders,
+    ) -> Self {
+        Self {
+            shared,
+            node: settings.name.clone(),
+            worker: settings.worker,
+            outputs,
+            clock,
+            snapshots,
+            meter,
+        }
+    }
+
+    pub(super) fn access_log(&self) -> Option<&AccessLogBuffer> {
+        self.outputs.access_log.as_ref()
+    }
+
+    pub(crate) fn traces(&self) -> Option<&SpanSender> {
+        self.outputs.traces.as_ref()
+    }
+
+    /// Returns whether requests that end at `now` are logged or watched.
+    pub(super) fn is_recording(&self, now: Moment) -> bool {
+        self.outputs.access_log.is_some() || self.shared.request_tails.is_watched(now)
+    }
+
+    /// Writes an entry to the access log, and to the consumers that watch requests.
+    pub(super) fn write(&self, entry: &Entry<'_>, now: Moment) {
+        if let Some(buffer) = &self.outputs.access_log {
+            buffer.write(entry);
+        }
+        self.shared.request_tails.record(entry, now);
+    }
+
+    pub(super) fn count(&self, active: &ActivePolicy, tenant: Option<TenantIndex>, outcome: &Outcome) {
+        active.request_counters.count(tenant, self.worker, outcome);
+    }
+
+    /// Records a request that is refused before it has a `RequestRecord`. Only counters contain its tenant,
+    /// if that is known.
+    pub(crate) fn record_early_refusal(
+        &self,
+        protocol: Protocol,
+        tenant: impl FnOnce(&Snapshot) -> Option<TenantIndex>,
+        reason: Reason,
+    ) {
+        let snapshot = self.snapshots.newest();
+        let outcome = Outcome::refused(protocol.role(), reason);
+        let active = self.snapshots.active(&snapshot);
+        self.count(&active, tenant(&snapshot), &outcome);
+        let now = self.clock.now();
+        if self.is_recording(now) {
+            self.write(&self.anonymous_entry(&active, protocol, &outcome), now);
+        }
+    }
+
+    /// Returns the log entry of a refused request of which nothing else is known, or may be recorded.
+    pub(super) fn anonymous_entry<'a>(
+        &'a self,
+        active: &'a ActivePolicy,
+        protocol: Protocol,
+        outcome: &'a Outcome,
+    ) -> Entry<'a> {
+        let wall = self.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let here = active.policy.fleet.region(active.region);
+        let edge = here.filter(|_| outcome.role == Role::Edge).map(|region| region.name.as_str());
+        Entry {
+            ended_us: wall.as_micros() as u64,
+            node: self.node.as_str(),
+            outcome,
+            protocol,
+            tenant: None,
+            regions: [edge, None],
+            decision: REFUSED,
+            backend: None,
+            accepted: None,
+            first_byte: None,
+            personal: None,
+        }
+    }
+}
+
+/// The label of refusals, as in `Decision::label`.
+pub(super) const REFUSED: &str = "refuse";

@@ -1,0 +1,584 @@
+//! The path of a request through a worker, as named phases.
+//!
+//! ```text
+//! edge:    parse -> route -> authenticate -> admit -+-> serve_in_region -+-> finish -> record
+//!                     ^                             +-> relay -----------+
+//!                     +------------------ fail over ---------------------+
+//!
+//! relayed: check residency -> admit -> authenticate -> serve_in_region -> finish -> record
+//!
+//! serve_in_region: authorize externally -> rewrite request -> pool -> rewrite response
+//! ```
+//!
+//! This file has the order of the phases, and the modules below it have their details. What outlives a request
+//! belongs to the [`Gateway`].
+
+use std::future::Future;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use graticule_node_base::Reason;
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::outcome::Protocol;
+use graticule_node_base::shared::{InFlightGuard, Rejection};
+use graticule_node_http::frame_meter::Flood;
+use graticule_node_http::headers::{self, Headers};
+use graticule_node_mesh::framing::RequestHead;
+use graticule_node_policy::gate;
+use graticule_node_policy::policy::{AuthorityNames, PoolIndex, TenantIndex};
+use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot};
+use graticule_node_routing::retry::{Failure, Step};
+use graticule_node_routing::slots::Admission as SlotAdmission;
+use graticule_node_runtime::pinned_in_place;
+use http::{Method, StatusCode, Version};
+use tokio::time::{Instant, timeout_at};
+
+use crate::body::RequestBody;
+use crate::gateway::{DecisionSummary, Gateway, LoggedHead, RequestRecord};
+use crate::informational::{InformationalChannel, InformationalResponse, InformationalSender};
+use crate::ingress::{Client, Handler, Upload};
+use crate::message::{ClientRequest, Response};
+use crate::relay::RelayHandler;
+use crate::response_body::ResponseBody;
+use crate::upstream::OutgoingRequest;
+
+mod admit;
+mod authorizer;
+mod edge_body;
+mod edge_gate;
+mod failover;
+mod parse;
+mod pool;
+mod regional;
+mod relay;
+mod relayed_gate;
+pub(crate) mod responses;
+
+use admit::AdmittedRelay;
+use edge_body::EdgeBody;
+use edge_gate::{EdgeGate, GateStop};
+use failover::Failover;
+use parse::{EdgeDuty, RequestFacts};
+use regional::{RegionalHead, RegionalRequest};
+use relay::RelayAttempt;
+use responses::ErrorFormat;
+
+/// A response that is being prepared. Boxed, because it has more than a thousand bytes and would be
+/// moved several times.
+type FutureResponse = Pin<Box<dyn Future<Output = Response<ResponseBody>>>>;
+
+/// The result of sending a request to a pool or another node.
+type AttemptResult = Result<Response<ResponseBody>, Failure>;
+
+impl Handler for Gateway {
+    /// Takes one of the worker's request slots, or queues the request, or refuses it.
+    fn handle(
+        self: Rc<Self>,
+        request: Box<ClientRequest<Upload>>,
+        client: &Client,
+    ) -> impl Future<Output = Response<ResponseBody>> + use<> {
+        if parse::is_readiness_check(&self.settings, &request) {
+            // It takes no request slot, so that a full node responds too.
+            return respond_now(&self, responses::readiness(self.shared.is_ready()));
+        }
+        match self.slots.acquire(|| parse::client_key(&self.settings, &request.headers, client)) {
+            Ok(guard) => serve_at_edge(self, request, client, guard),
+            Err(SlotAdmission::Queue) => Box::pin(serve_queued(self, request, client.clone())),
+            Err(_) => refuse_overloaded(&self, &request),
+        }
+    }
+
+    fn refused(&self, version: Version, reason: Reason) {
+        self.recorder.record_early_refusal(Protocol::of(version), |_| None, reason);
+    }
+
+    fn flooded(&self, flood: Flood) {
+        self.shared.counters.floods.count(flood);
+    }
+
+    fn rejected(&self, rejection: Rejection) {
+        self.shared.counters.rejections.count(rejection);
+    }
+
+    fn readiness(&self, path: &str) -> Option<bool> {
+        (self.settings.ready_path.as_deref() == Some(path)).then(|| self.shared.is_ready())
+    }
+
+    fn wants_spellings(&self) -> bool {
+        self.snapshots.active(&self.snapshot()).preserves_header_case
+    }
+
+    fn client_authorities(&self, server_name: Option<&str>) -> Option<AuthorityNames> {
+        let policy = &self.snapshot().policy;
+        policy.client_authorities.for_server_name(&policy.claims, server_name.unwrap_or_default())
+    }
+}
+
+async fn serve_queued(
+    gateway: Rc<Gateway>,
+    request: Box<ClientRequest<Upload>>,
+    client: Client,
+) -> Response<ResponseBody> {
+    let key = parse::client_key(&gateway.settings, &request.headers, &client);
+    match gateway.slots.queue_for_worker(key).await {
+        Some(guard) => serve_at_edge(gateway, request, &client, guard).await,
+        None => refuse_overloaded(&gateway, &request).await,
+    }
+}
+
+fn refuse_overloaded(gateway: &Gateway, request: &ClientRequest<Upload>) -> FutureResponse {
+    gateway.refused(request.version, Reason::Overloaded);
+    let error_format = ErrorFormat::of(&request.headers);
+    respond_now(gateway, responses::refuse_unread(&gateway.settings, error_format, Reason::Overloaded))
+}
+
+fn respond_now(gateway: &Gateway, mut response: Response<ResponseBody>) -> FutureResponse {
+    gateway.add_date(&mut response);
+    Box::pin(std::future::ready(response))
+}
+
+/// Serves a client's request that has a slot, from its head to the head of its response. Only the returned
+/// future waits.
+fn serve_at_edge(
+    gateway: Rc<Gateway>,
+    request: Box<ClientRequest<Upload>>,
+    client: &Client,
+    guard: InFlightGuard,
+) -> FutureResponse {
+    let protocol = Protocol::of(request.version);
+    let error_format = ErrorFormat::of(&request.headers);
+    let parsed = parse::client_request(&gateway, request, client);
+    let address = parsed.as_ref().ok().and_then(|(facts, _)| facts.client).unwrap_or(client.address);
+    let slot = gateway.slots.take(ClientKey::of(address), guard);
+    let eviction = slot.eviction();
+    let mut record = RequestRecord::begin(&gateway.recorder, protocol, slot);
+    let (facts, upload) = match parsed {
+        Ok(parsed) => parsed,
+        Err(reason) => {
+            let mut response = responses::refuse_unread(&gateway.settings, error_format, reason);
+            record.refused(reason);
+            record.attach_to(&mut response);
+            return respond_now(&gateway, response);
+        }
+    };
+    let body = EdgeBody::new(upload, &facts, gateway.settings.body_timeout);
+    record.set_traffic(body.stream.traffic());
+    record.describe(|| facts.logged_head());
+    let failover = Failover::new(gateway.random.next_u32());
+    let mut edge = EdgeRequest {
+        gateway,
+        facts,
+        body,
+        gate: EdgeGate::default(),
+        failover,
+        record,
+        error_format,
+        deadline: None,
+        is_admitted: false,
+    };
+    pinned_in_place(move || async move {
+        let response = eviction.unless_evicted(edge.dispatch()).await;
+        let mut response = response.unwrap_or_else(|| edge.refuse(Reason::RequestTimeout));
+        edge.gate.finish(&edge.gateway.encoders, &edge.facts, &mut edge.record, &mut response);
+        edge.record.attach_to(&mut response);
+        edge.gateway.add_date(&mut response);
+        response
+    })
+}
+
+/// A client's request that has no response yet.
+struct EdgeRequest {
+    gateway: Rc<Gateway>,
+    facts: RequestFacts,
+    body: EdgeBody,
+    gate: EdgeGate,
+    failover: Failover,
+    record: Box<RequestRecord>,
+    error_format: ErrorFormat,
+    /// When the request must have a response.
+    deadline: Option<Instant>,
+    /// Whether the tenant's limits and budgets have been applied.
+    is_admitted: bool,
+}
+
+impl EdgeRequest {
+    /// Decides where the request goes and sends it there, until there is a response or it must not be
+    /// sent again.
+    async fn dispatch(&mut self) -> Response<ResponseBody> {
+        loop {
+            // Route.
+            let snapshot = self.gateway.snapshot();
+            let routed = self.failover.route(&snapshot, &self.facts);
+            if routed.decision == Decision::Refuse(Reason::NoCompliantRegion) {
+                if self.failover.has_backend_failure() {
+                    // The record keeps the attempt that failed.
+                    return self.refuse(self.failover.refusal(Reason::NoCompliantRegion));
+                }
+                if let Some(until) = self.failover.await_suspect_until(
+                    &self.gateway,
+                    &snapshot,
+                    &self.facts,
+                    &routed,
+                    self.deadline,
+                ) {
+                    Box::pin(self.gateway.snapshots.replaced(&snapshot, until)).await;
+                    continue;
+                }
+            }
+
+            // Authenticate.
+            if let Err(stop) = self.gate.authenticate(
+                &self.gateway,
+                &snapshot,
+                &routed,
+                &mut self.facts,
+                &self.body.stream,
+                &mut self.record,
+            ) {
+                self.record_decision(&snapshot, &routed, false);
+                match stop {
+                    GateStop::Refuse(reason) => return self.refuse(reason),
+                    GateStop::AwaitKey(wait) => {
+                        Box::pin(self.gate.await_key(&self.gateway.authenticator, wait)).await;
+                        continue;
+                    }
+                }
+            }
+
+            // Admit.
+            if !self.is_admitted {
+                self.is_admitted = true;
+                if let Some(refusal) = self.admit(&snapshot, &routed) {
+                    self.record_decision(&snapshot, &routed, false);
+                    return refusal;
+                }
+            }
+            if let Some(duty) = self.facts.duty.take_if(|_| failover::is_forwarded(routed.decision))
+                && let Some(response) = Box::pin(self.fulfil(duty)).await
+            {
+                self.record_decision(&snapshot, &routed, false);
+                return response;
+            }
+
+            // Serve in this region, or relay.
+            self.record_decision(&snapshot, &routed, true);
+            let tenant = routed.rationale.tenant.and_then(|tenant| snapshot.policy.tenant(tenant));
+            let passes_on_informational =
+                tenant.is_some_and(|tenant| tenant.informational) && self.facts.informational.is_some();
+            let result = if self.deadline.is_none() && !passes_on_informational {
+                self.attempt(&snapshot, &routed, None).await
+            } else {
+                // Boxed, because these options are rare and would enlarge the future of every request.
+                Box::pin(self.attempt_with_options(&snapshot, &routed, passes_on_informational)).await
+            };
+
+            // Fail over.
+            let slot = self.record.slot();
+            let body = &self.body.stream;
+            let step = self.failover.next_step(
+                &self.gateway,
+                &snapshot,
+                &self.facts,
+                body,
+                routed.decision,
+                &result,
+            );
+            if let Step::Retry { .. } = step {
+                body.end_reader();
+                if let Decision::Local { .. } = routed.decision {
+                    slot.leave_pool();
+                }
+            }
+            match (result, step) {
+                (Ok(mut response), _) => {
+                    return match self.body.complete_upgrade(self.facts.upgrade.as_ref(), &mut response) {
+                        Ok(()) => response,
+                        Err(reason) => self.refuse(reason),
+                    };
+                }
+                (Err(failure), Step::Stop) => return self.refuse(self.failover.refusal(failure.reason)),
+                (Err(_), Step::Retry { pause: None, .. }) => {}
+                (Err(_), Step::Retry { pause: Some(pause), .. }) => {
+                    Box::pin(tokio::time::sleep(pause.draw(self.gateway.random.next_u32()))).await;
+                }
+            }
+        }
+    }
+
+    /// Applies the tenant's limits and budgets. Returns the refusal, if there is one.
+    fn admit(&mut self, snapshot: &Snapshot, routed: &ExplainedDecision) -> Option<Response<ResponseBody>> {
+        let index = routed.rationale.tenant?;
+        let tenant = snapshot.policy.tenant(index)?;
+        let route_limits = self.gate.applied().and_then(|gate| gate.route().limits.as_ref());
+        let limits = route_limits.map_or(tenant.limits, |limits| limits.table);
+        self.deadline = limits
+            .request_timeout
+            .map(|timeout| self.failover.waiting_since().unwrap_or_else(Instant::now) + timeout);
+        let limited = self.body.limit(limits.body_bytes_max);
+        if let Err(reason) = limited.and_then(|()| self.record.slot().assign(snapshot, index)) {
+            return Some(self.refuse(reason));
+        }
+        // Requests that are not forwarded use up no budget.
+        if tenant.budgets.is_empty() || !failover::is_forwarded(routed.decision) {
+            return None;
+        }
+        let exceeded =
+            admit::charge_budgets(&self.gateway, snapshot, index, &self.facts, &mut self.record).err()?;
+        let mut refusal = self.refuse(exceeded.reason());
+        responses::add_rate_limit_headers(refusal.headers_mut(), &exceeded);
+        Some(refusal)
+    }
+
+    /// Does what the edge owes a request before it is forwarded. Returns the response if the request ends here.
+    async fn fulfil(&mut self, duty: EdgeDuty) -> Option<Response<ResponseBody>> {
+        match duty {
+            EdgeDuty::Continue => {
+                let (informational, version) = self.facts.informational.as_ref()?;
+                informational.send(*version, StatusCode::CONTINUE, &Headers::new());
+                None
+            }
+            EdgeDuty::ReadBody => {
+                let reason = self.body.read_before_upgrade(&mut self.facts, self.deadline).await.err()?;
+                Some(self.refuse(reason))
+            }
+            // Reflecting the request would show scripts the credentials that their browser has added.
+            EdgeDuty::Respond if self.facts.request.method == Method::TRACE => {
+                Some(self.refuse(Reason::NotSupported))
+            }
+            EdgeDuty::Respond => Some(responses::empty(self.facts.request_id())),
+        }
+    }
+
+    /// Makes an attempt that has a deadline, or whose informational responses are passed on.
+    async fn attempt_with_options(
+        &mut self,
+        snapshot: &Snapshot,
+        routed: &ExplainedDecision,
+        passes_on_informational: bool,
+    ) -> AttemptResult {
+        let deadline = self.deadline;
+        let writer = self.facts.informational.clone().filter(|_| passes_on_informational);
+        let attempt = async {
+            let Some((writer, version)) = &writer else {
+                return self.attempt(snapshot, routed, None).await;
+            };
+            let (mut receiver, sender) = InformationalChannel::default().split();
+            let pass_on = |head: &InformationalResponse| writer.send(*version, head.status, &head.headers);
+            receiver.until(self.attempt(snapshot, routed, Some(&sender)), pass_on).await
+        };
+        match deadline {
+            None => attempt.await,
+            Some(deadline) => timeout_at(deadline, attempt)
+                .await
+                .unwrap_or_else(|_| Err(Failure::sent(Reason::DeadlineExceeded))),
+        }
+    }
+
+    async fn attempt(
+        &mut self,
+        snapshot: &Snapshot,
+        routed: &ExplainedDecision,
+        informational: Option<&InformationalSender>,
+    ) -> AttemptResult {
+        match routed.decision {
+            Decision::Refuse(reason) => Err(Failure::not_sent(reason)),
+            Decision::Redirect { .. } => Ok(responses::redirect(&self.gateway.settings, &self.facts)),
+            Decision::Respond { answer, .. } => {
+                self.gate.own_response(answer, &self.facts).ok_or(Failure::not_sent(Reason::UnknownTenant))
+            }
+            Decision::Local { tenant, pool } => self.serve_here(snapshot, tenant, pool, informational).await,
+            Decision::Relay { region, .. } => {
+                let attempt = RelayAttempt {
+                    gateway: &self.gateway,
+                    facts: &mut self.facts,
+                    body: &mut self.body.stream,
+                    failover: &mut self.failover,
+                    gate: &self.gate,
+                    client: self.record.slot().client(),
+                };
+                // Boxed, because it would enlarge the future of every request.
+                pinned_in_place(move || attempt.send(snapshot, &routed.rationale, region, informational))
+                    .await
+            }
+        }
+    }
+
+    async fn serve_here(
+        &self,
+        snapshot: &Snapshot,
+        tenant: TenantIndex,
+        pool: PoolIndex,
+        informational: Option<&InformationalSender>,
+    ) -> AttemptResult {
+        let Some(target) = pool::target(&self.gateway, snapshot, tenant, pool, &self.facts.request.headers)
+        else {
+            return Err(Failure::not_sent(Reason::NoCompliantRegion));
+        };
+        let regional = RegionalRequest::new(
+            &self.gateway,
+            snapshot,
+            target,
+            &self.record,
+            &self.body.stream,
+            informational,
+        );
+        let mut copy = None;
+        let head = self.gate.regional_head(&self.facts.request, &mut copy);
+        let may_wait = || !self.failover.has_other_region(&self.gateway, &self.facts, snapshot.here.region);
+        let mut response = serve_in_region(&regional, head, may_wait).await?;
+        if let Some(tenant) = snapshot.policy.tenant(regional.target.tenant) {
+            responses::add_edge_headers(&self.gateway, snapshot, tenant, snapshot.here.region, &mut response);
+        }
+        Ok(response)
+    }
+
+    /// Records a decision, and adds this node's span, if there is one, to the trace headers for the next
+    /// recipient.
+    fn record_decision(&mut self, snapshot: &Snapshot, routed: &ExplainedDecision, is_attempted: bool) {
+        let summary = DecisionSummary::of(routed, snapshot.here.region);
+        self.record.begin_attempt(snapshot, if is_attempted { summary } else { summary.refused() });
+        if let Some(span) = self.record.span() {
+            headers::set_trace_parent(&mut Rc::make_mut(&mut self.facts.request).headers, span);
+        }
+    }
+
+    fn refuse(&mut self, reason: Reason) -> Response<ResponseBody> {
+        self.record.refused(reason);
+        let mut response =
+            responses::refusal(&self.gateway.settings, self.error_format, reason, self.facts.request_id());
+        if self.error_format == ErrorFormat::Http {
+            self.gate.add_challenge(reason, &self.facts.request, &mut response);
+        }
+        response
+    }
+}
+
+impl RelayHandler for Gateway {
+    type Admission = AdmittedRelay;
+
+    /// Checks residency again, and takes one of the worker's request slots.
+    fn admit(self: &Rc<Self>, head: &RequestHead, edge: IpAddr) -> Result<AdmittedRelay, Reason> {
+        admit::relayed(self, head, edge).inspect_err(|reason| {
+            let tenant = |snapshot: &Snapshot| snapshot.policy.tenant_by_id(&head.tenant);
+            self.recorder.record_early_refusal(Protocol::Tunnel, tenant, *reason);
+        })
+    }
+
+    fn forward(
+        self: Rc<Self>,
+        admission: AdmittedRelay,
+        head: RequestHead,
+        body: RequestBody,
+        informational: Option<InformationalSender>,
+    ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>> {
+        let AdmittedRelay { snapshot, tenant, pool, client, gate, mut record } = admission;
+        record.set_traffic(body.traffic());
+        let mut request = parse::relayed_request(&self, head);
+        record.describe(|| LoggedHead {
+            request: Rc::clone(&request),
+            client,
+            trace: headers::read_trace_context(&request.headers),
+            span: self.random.next_u128() as u64,
+        });
+        if let Some(span) = record.span() {
+            headers::set_trace_parent(&mut Rc::make_mut(&mut request).headers, span);
+        }
+        async move {
+            let result = 'served: {
+                let snapshot: &Snapshot = &snapshot;
+                let Some(target) = pool::target(&self, snapshot, tenant, pool, &request.headers) else {
+                    break 'served Err(Reason::NoCompliantRegion);
+                };
+
+                // Authenticate.
+                let head = match &gate {
+                    None => RegionalHead::Plain(&request),
+                    Some(gate) => {
+                        let request = Rc::make_mut(&mut request);
+                        // Boxed, because it would enlarge the future of every request.
+                        let authenticating =
+                            Box::pin(gate.authenticate(&self.authenticator, snapshot, request, &mut record));
+                        if let Err(reason) = authenticating.await {
+                            break 'served Err(reason);
+                        }
+                        gate.regional_head(snapshot, request, informational.as_ref())
+                    }
+                };
+
+                // Serve in this region. The request has nowhere else to go, so it may wait for the pool.
+                let informational = informational
+                    .as_ref()
+                    .filter(|_| snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.informational));
+                let eviction = record.slot().eviction();
+                let mut regional =
+                    RegionalRequest::new(&self, snapshot, target, &record, &body, informational);
+                regional.eviction = Some(&eviction);
+                serve_in_region(&regional, head, || true).await.map_err(|failure| failure.reason)
+            };
+
+            // Finish and record.
+            let mut response = result.inspect_err(|reason| record.refused(*reason))?;
+            response.headers_mut().append_all(self.node_headers.via(Version::HTTP_11));
+            record.attach_to(&mut response);
+            if let Some(gate) = &gate {
+                gate.finish(response.headers_mut());
+            }
+            Ok(response)
+        }
+    }
+
+    fn client(&self, admission: &AdmittedRelay) -> ClientKey {
+        admission.record.slot().client()
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.shared.drain.is_draining()
+    }
+
+    fn passes_on_informational(&self, admission: &AdmittedRelay) -> bool {
+        let tenant = admission.snapshot.policy.tenant(admission.tenant);
+        tenant.is_some_and(|tenant| tenant.informational)
+            || admission.gate.as_ref().is_some_and(|gate| gate.has_authorizer())
+    }
+}
+
+/// Serves an authenticated and admitted request, of a client or of another node, with a pool of this region. The
+/// response is a backend's, or that of an authorizer which rejects the request.
+///
+/// `may_wait` is called if the pool is full, and returns whether the request queues for it.
+async fn serve_in_region(
+    regional: &RegionalRequest<'_>,
+    head: RegionalHead<'_>,
+    may_wait: impl FnOnce() -> bool,
+) -> AttemptResult {
+    let (request, route) = match head {
+        RegionalHead::Plain(request) => (request, None),
+        RegionalHead::Gated(request, stages) => {
+            // Authorize externally. Boxed, because it would enlarge the future of every request.
+            if let Some(ask) = stages.authorizer
+                && let Some(rejection) = Box::pin(authorizer::authorize(regional, ask, stages, request))
+                    .await
+                    .map_err(Failure::not_sent)?
+            {
+                return Ok(responses::from_backend(rejection));
+            }
+
+            // Rewrite the request.
+            gate::prepare_for_backend(stages.route, &mut request.target, &mut request.headers);
+            (&*request, Some(stages.route))
+        }
+    };
+
+    // Enter the pool, and send.
+    let outgoing = OutgoingRequest { request, body: regional.body, informational: regional.informational };
+    let mut response =
+        pool::send(regional.gateway, regional.slot, &regional.target, outgoing, may_wait, regional.eviction)
+            .await?;
+
+    // Rewrite the response.
+    if let Some(route) = route {
+        gate::rewrite_response(route, &request.authority, response.headers_mut());
+    }
+    Ok(responses::from_backend(response))
+}

@@ -1,0 +1,311 @@
+//! Applies a tenant's request policies at the edge: authentication, own responses, and the last changes to a response.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use graticule_node_base::Reason;
+use graticule_node_http::headers;
+use graticule_node_policy::compression::{Negotiation, forbids_transformation, restore_entity_tags};
+use graticule_node_policy::gate::{self, Answer, Attestation, Caller, RequestUrl, ask};
+use graticule_node_policy::policy::{
+    Compression, ConsumerName, Encoding, Gate, GateRoute, MatchedRoutes, TenantIndex,
+};
+use graticule_node_routing::decide::{ClientTransport, ExplainedDecision, Snapshot};
+use http::{Method, StatusCode};
+use http_body::Body;
+use tokio::time::Instant;
+
+use super::failover::is_forwarded;
+use super::parse::RequestFacts;
+use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
+use crate::body::RequestBody;
+use crate::gateway::{ActivePolicy, Authenticator, Evidence, Gateway, KeyWait, NotAuthorized, RequestRecord};
+use crate::message::{Response, UpstreamRequest};
+use crate::response_body::{EncoderSlot, EncoderSlots, ResponseBody};
+
+/// The state of the request policies for one request; empty if its tenant has none.
+#[derive(Default)]
+pub(super) struct EdgeGate(Option<Box<GateState>>);
+
+/// A request under one version of its tenant's gate.
+struct GateState {
+    /// Holds the gate with a count of this worker's own, so that workers do not contend for the gate's.
+    active: Rc<ActivePolicy>,
+    tenant: TenantIndex,
+    routes: MatchedRoutes,
+    /// The client, if it is authenticated.
+    caller: Option<Caller>,
+    /// Whether the request has passed the access rules.
+    is_authorized: bool,
+    /// Until when the request waits for the keys of an issuer.
+    key_deadline: Option<Instant>,
+    outcome: AuthorizerOutcome,
+}
+
+/// A gate with the results for one request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct AppliedGate<'g> {
+    gate: &'g Gate,
+    routes: &'g MatchedRoutes,
+    caller: Option<&'g Caller>,
+}
+
+/// Why a request cannot be forwarded now.
+pub(super) enum GateStop {
+    Refuse(Reason),
+    AwaitKey(Box<KeyWait>),
+}
+
+impl EdgeGate {
+    /// Authorizes a request that is to be forwarded: once, and again only if the documents change between attempts.
+    #[inline]
+    pub(super) fn authenticate(
+        &mut self,
+        gateway: &Gateway,
+        snapshot: &Snapshot,
+        routed: &ExplainedDecision,
+        facts: &mut RequestFacts,
+        body: &RequestBody,
+        record: &mut RequestRecord,
+    ) -> Result<(), GateStop> {
+        let tenant = routed
+            .rationale
+            .tenant
+            .and_then(|index| Some((index, snapshot.policy.tenant(index)?.gate.as_deref()?)));
+        let Some((tenant, gate)) = tenant else {
+            self.0 = None;
+            return Ok(());
+        };
+        let outdated = self.0.take_if(|state| !Arc::ptr_eq(&state.active.policy, &snapshot.policy));
+        let state = self.0.get_or_insert_with(|| {
+            let cookies = outdated.map(|outdated| outdated.outcome.cookies.take()).unwrap_or_default();
+            Box::new(GateState {
+                active: gateway.snapshots.active(snapshot),
+                tenant,
+                routes: gate.match_routes(facts.path()),
+                caller: None,
+                is_authorized: false,
+                key_deadline: None,
+                outcome: AuthorizerOutcome { cookies: RefCell::new(cookies), is_rejected: false.into() },
+            })
+        });
+        let cookies = state.outcome.cookies.get_mut();
+        if cookies.lines().is_some() {
+            let request = Rc::make_mut(&mut facts.request);
+            cookies.renew(request.target.path(), &mut request.headers);
+        }
+        if state.is_authorized || !is_forwarded(routed.decision) {
+            return Ok(());
+        }
+        let evidence = Evidence::Connection(facts.client_certificate());
+        match gateway.authenticator.authorize(
+            gate,
+            &state.routes,
+            &facts.request,
+            evidence,
+            state.key_deadline,
+        ) {
+            Ok(caller) => state.caller = caller,
+            Err(NotAuthorized::Denied(denial)) => return Err(GateStop::Refuse(record.denied(gate, &denial))),
+            Err(NotAuthorized::AwaitsKey(wait)) => return Err(GateStop::AwaitKey(wait)),
+        }
+        state.is_authorized = true;
+        // Backends may merge trailers into the head.
+        if gate.controls_request_headers(&state.routes) {
+            body.drop_trailers();
+        }
+        record.consumer = self.applied().and_then(AppliedGate::consumer);
+        Ok(())
+    }
+
+    /// Waits for the key that [`authenticate`](Self::authenticate) has missed.
+    pub(super) async fn await_key(&mut self, authenticator: &Authenticator, wait: Box<KeyWait>) {
+        if let Some(state) = &mut self.0 {
+            authenticator.await_key(wait, &mut state.key_deadline).await;
+        }
+    }
+
+    /// Returns the gate of the request's tenant, if it has one.
+    pub(super) fn applied(&self) -> Option<AppliedGate<'_>> {
+        let state = self.0.as_ref()?;
+        let gate = state.active.policy.tenant(state.tenant)?.gate.as_deref()?;
+        Some(AppliedGate { gate, routes: &state.routes, caller: state.caller.as_ref() })
+    }
+
+    pub(super) fn authorizer_outcome(&self) -> Option<&AuthorizerOutcome> {
+        self.0.as_ref().map(|state| &state.outcome)
+    }
+
+    /// Returns the head for a pool of this region. Policies change a copy, which is stored in `copy`, because
+    /// other attempts need the original.
+    #[inline]
+    pub(super) fn regional_head<'a>(
+        &'a self,
+        request: &'a UpstreamRequest,
+        copy: &'a mut Option<UpstreamRequest>,
+    ) -> RegionalHead<'a> {
+        let Some((applied, outcome)) = self.applied().zip(self.authorizer_outcome()) else {
+            return RegionalHead::Plain(request);
+        };
+        let authorizer = applied.gate.ask(applied.routes);
+        let stages = RegionalStages { route: applied.route(), authorizer, outcome, edge: None };
+        RegionalHead::Gated(copy.insert(applied.for_this_region(request)), stages)
+    }
+
+    /// Returns a response that needs no backend.
+    pub(super) fn own_response(
+        &self,
+        answer: Answer,
+        facts: &RequestFacts,
+    ) -> Option<Response<ResponseBody>> {
+        let mut own =
+            gate::own_response(self.applied()?.gate, answer, requested_url(facts), &facts.request.headers);
+        if let Some(id) = facts.request_id() {
+            own.headers.append(headers::X_REQUEST_ID, id);
+        }
+        Some(Response::from_parts(own.status, own.headers, ResponseBody::own(own.body)))
+    }
+
+    /// Adds `WWW-Authenticate` to a refusal that is about credentials.
+    pub(super) fn add_challenge(
+        &self,
+        reason: Reason,
+        request: &UpstreamRequest,
+        response: &mut Response<ResponseBody>,
+    ) {
+        let gate = self.applied().map(|applied| (applied.gate, applied.routes));
+        if let Some(challenge) = gate::challenge(reason, gate, &request.method, &request.headers) {
+            response.headers_mut().insert("www-authenticate", &*challenge);
+        }
+    }
+
+    /// Applies the last stages to any response: cookies of approvals, error pages, header rules and compression.
+    pub(super) fn finish(
+        &self,
+        encoders: &EncoderSlots,
+        facts: &RequestFacts,
+        record: &mut RequestRecord,
+        response: &mut Response<ResponseBody>,
+    ) {
+        let Some(outcome) = self.authorizer_outcome() else { return };
+        let Some(applied) = self.applied() else { return };
+        let request = &facts.request;
+        let url = requested_url(facts);
+        outcome.cookies.borrow().add_to(response.headers_mut());
+        if let Some(body) = applied.replace_error(request, url, outcome.is_rejected.get(), response) {
+            record.meter_replaced(std::mem::replace(response.body_mut(), ResponseBody::own(body)));
+        }
+        // Before the header rules, which can replace `cache-control`.
+        let compression =
+            applied.gate.compression(applied.routes).filter(|_| !forbids_transformation(response.headers()));
+        gate::finish_response(applied.route(), &request.headers, url.is_secure, response.headers_mut());
+        if let Some(settings) = compression
+            && let Some((encoding, slot)) = negotiate_encoding(encoders, settings, request, response)
+        {
+            record.meter_uncompressed(response.body_mut());
+            response.body_mut().compress(encoding, slot);
+        }
+    }
+}
+
+impl<'g> AppliedGate<'g> {
+    /// Returns the route whose tables change the request and its response.
+    pub(super) fn route(self) -> &'g GateRoute {
+        self.gate.route(self.routes.exact)
+    }
+
+    /// Returns the name of the caller's consumer.
+    fn consumer(self) -> Option<ConsumerName> {
+        self.caller.map(|caller| self.gate.consumers.all()[caller.consumer].name.clone())
+    }
+
+    /// Returns a copy of the request with the caller's identity. The original stays as it is, for other attempts.
+    fn identified(self, request: &UpstreamRequest) -> UpstreamRequest {
+        let UpstreamRequest { method, target, authority, headers, is_upgrade, upgrade_body } = request;
+        let mut headers = headers.copy_with_room();
+        gate::add_identity(self.gate, self.caller, &mut headers);
+        // A write may have the tag of a response from another route, or from before a change of the document.
+        if self.route().compression.is_some() || !method.is_safe() {
+            restore_entity_tags(&mut headers);
+        }
+        UpstreamRequest {
+            method: method.clone(),
+            target: target.clone(),
+            authority: authority.clone(),
+            headers,
+            is_upgrade: *is_upgrade,
+            upgrade_body: upgrade_body.clone(),
+        }
+    }
+
+    /// Returns the request as `serve_in_region` receives it.
+    fn for_this_region(self, request: &UpstreamRequest) -> UpstreamRequest {
+        let mut request = self.identified(request);
+        gate::remove_api_keys(self.gate, self.caller, &mut request.headers);
+        request
+    }
+
+    /// Returns the request as the serving node receives it.
+    pub(super) fn for_tunnel(self, request: &UpstreamRequest) -> UpstreamRequest {
+        let mut request = self.identified(request);
+        Attestation::of(self.gate, self.routes, self.caller, &request.headers).write(&mut request.headers);
+        Attestation::enclose_keys(self.gate, &mut request.headers);
+        request
+    }
+
+    /// Adapts the head of an error response that browsers get a page or a redirect for, and returns the new body.
+    /// `is_rejected` says whether the response is an authorizer's.
+    fn replace_error(
+        self,
+        request: &UpstreamRequest,
+        url: RequestUrl<'_>,
+        is_rejected: bool,
+        response: &mut Response<ResponseBody>,
+    ) -> Option<Bytes> {
+        let status = response.status();
+        if is_rejected {
+            if status == StatusCode::UNAUTHORIZED
+                && let Some(sign_in) = self.gate.ask(self.routes).and_then(|ask| ask.sign_in.as_deref())
+                && let Some(redirect) = ask::redirect_to_sign_in(
+                    sign_in,
+                    &request.method,
+                    url,
+                    &request.headers,
+                    response.headers_mut(),
+                )
+            {
+                *response.status_mut() = redirect;
+                return Some(Bytes::new());
+            }
+            // The body may be a form to sign in.
+            if !response.body().is_end_stream() {
+                return None;
+            }
+        }
+        gate::error_page(self.route(), &request.headers, status, response.headers_mut())
+    }
+}
+
+/// Adapts the headers of `response` to the client's `request`. Returns how its body must be compressed, if at all.
+fn negotiate_encoding(
+    encoders: &EncoderSlots,
+    settings: &Compression,
+    request: &UpstreamRequest,
+    response: &mut Response<ResponseBody>,
+) -> Option<(Encoding, EncoderSlot)> {
+    let negotiation = Negotiation::new(settings, &request.headers);
+    let slot = encoders.take();
+    let negotiation = if slot.is_some() { negotiation } else { negotiation.without_encoding() };
+    // A backend's response to `HEAD` has an empty body, whatever the length of the content.
+    let is_omitted = request.method == Method::HEAD && response.body().is_end_stream();
+    let body_bytes = response.body().size_hint().exact().filter(|_| !is_omitted);
+    let encoding = negotiation.apply(settings, response.status(), response.headers_mut(), body_bytes);
+    encoding.zip(slot).filter(|_| !is_omitted)
+}
+
+fn requested_url(facts: &RequestFacts) -> RequestUrl<'_> {
+    let is_secure = facts.transport() != ClientTransport::Cleartext;
+    RequestUrl { is_secure, authority: &facts.request.authority, target: &facts.request.target }
+}

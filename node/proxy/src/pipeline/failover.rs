@@ -1,0 +1,171 @@
+//! Routes a request around what it has already tried, and finds out what follows a failed attempt.
+
+use graticule_node_base::{Reason, RegionIndex, RegionSet};
+use graticule_node_mesh::mesh::{PeerId, SUSPECT_WAIT_MAX, TenantLookup};
+use graticule_node_policy::policy::Tenant;
+use graticule_node_routing::decide::{Decision, ExplainedDecision, Request, Snapshot, awaited_until, decide};
+use graticule_node_routing::retry::{Alternative, Attempt, Cost, Retries, Step, Target};
+use smallvec::SmallVec;
+use tokio::time::Instant;
+
+use super::AttemptResult;
+use super::parse::RequestFacts;
+use crate::body::RequestBody;
+use crate::gateway::Gateway;
+
+/// The attempts of one request at the edge.
+pub(super) struct Failover {
+    /// The regions that are not tried again.
+    tried_regions: RegionSet,
+    /// The nodes of other regions that the request was sent to.
+    tried_peers: SmallVec<[PeerId; 4]>,
+    retries: Retries,
+    /// The same number for all decisions about the request.
+    random: u32,
+    /// When the request began to wait for a suspect node, if it has.
+    waiting_since: Option<Instant>,
+}
+
+impl Failover {
+    pub(super) fn new(random: u32) -> Self {
+        Self {
+            tried_regions: RegionSet::EMPTY,
+            tried_peers: SmallVec::new(),
+            retries: Retries::default(),
+            random,
+            waiting_since: None,
+        }
+    }
+
+    /// Decides where the next attempt goes.
+    pub(super) fn route(&self, snapshot: &Snapshot, facts: &RequestFacts) -> ExplainedDecision {
+        decide(snapshot, &self.request(facts, self.tried_regions))
+    }
+
+    /// Returns the step that follows an attempt, and excludes what has failed from the next decision.
+    pub(super) fn next_step(
+        &mut self,
+        gateway: &Gateway,
+        snapshot: &Snapshot,
+        facts: &RequestFacts,
+        body: &RequestBody,
+        decision: Decision,
+        result: &AttemptResult,
+    ) -> Step<Alternative> {
+        let (target, index, region) = match decision {
+            Decision::Local { tenant, .. } => (Target::Pool, tenant, snapshot.here.region),
+            Decision::Relay { tenant, region } => (Target::Node, tenant, region),
+            Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => return Step::Stop,
+        };
+        let attempt = Attempt {
+            target,
+            outcome: result.as_ref().map(|response| response.status().as_u16()).map_err(|failure| *failure),
+            replay: body.replay(facts.request.method.is_idempotent()),
+        };
+        let tenant = snapshot.policy.tenant(index);
+        let budget = snapshot.pools.of(index).map(|pools| &*pools.budget);
+        let mut retries = self.retries;
+        let step = retries.handle_outcome(&attempt, budget, |alternative, cost| {
+            // The next decision finds the alternative, if any. It must be known before only if the retry
+            // is paid for.
+            let is_possible = cost == Cost::Free
+                || alternative == Alternative::OtherNode
+                    && tenant.is_some_and(|tenant| self.has_other_node(gateway, tenant, region))
+                || self.has_other_region(gateway, facts, region);
+            is_possible.then_some(alternative)
+        });
+        self.retries = retries;
+        if let Step::Retry { to, .. } = step
+            && to != Alternative::OtherNode
+        {
+            self.tried_regions.insert(region);
+        }
+        step
+    }
+
+    /// Returns until when a request without a usable region waits for a suspect node; `None` if it is refused now.
+    pub(super) fn await_suspect_until(
+        &mut self,
+        gateway: &Gateway,
+        snapshot: &Snapshot,
+        facts: &RequestFacts,
+        routed: &ExplainedDecision,
+        deadline: Option<Instant>,
+    ) -> Option<Instant> {
+        let tenant = snapshot.policy.tenant(routed.rationale.tenant?)?;
+        let moment = gateway.world.clock.now();
+        let request = self.request(facts, self.tried_regions);
+        let awaited_until = awaited_until(snapshot, &request, &self.tried_peers, moment)?;
+        let now = Instant::now();
+        let wait_max =
+            tenant.limits.request_timeout.map_or(SUSPECT_WAIT_MAX, |timeout| timeout.min(SUSPECT_WAIT_MAX));
+        let own_limit = *self.waiting_since.get_or_insert(now) + wait_max;
+        let until = own_limit.min(now + awaited_until.since(moment));
+        Some(deadline.map_or(until, |deadline| deadline.min(until))).filter(|until| *until > now)
+    }
+
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        self.waiting_since
+    }
+
+    pub(super) fn has_backend_failure(&self) -> bool {
+        self.retries.has_backend_failure()
+    }
+
+    /// Returns the reason that the client gets if the last attempt has failed for `reason`.
+    pub(super) fn refusal(&self, reason: Reason) -> Reason {
+        self.retries.refusal(reason)
+    }
+
+    pub(super) fn tried_peers(&self) -> &[PeerId] {
+        &self.tried_peers
+    }
+
+    pub(super) fn add_tried_peer(&mut self, peer: PeerId) {
+        self.tried_peers.push(peer);
+    }
+
+    /// Returns whether `region` currently has a node that can serve the request and that it was not sent
+    /// to.
+    pub(super) fn has_other_node(&self, gateway: &Gateway, tenant: &Tenant, region: RegionIndex) -> bool {
+        let snapshot = gateway.snapshot();
+        let lookup = TenantLookup::new(&tenant.id);
+        snapshot.mesh.regions.get(region.position()).is_some_and(|state| {
+            let mut peers = state.peers.iter().filter(|peer| peer.can_serve(&lookup));
+            peers.any(|peer| !self.tried_peers.contains(&peer.id))
+        })
+    }
+
+    /// Returns whether the request could currently be sent to a region other than `region`.
+    pub(super) fn has_other_region(
+        &self,
+        gateway: &Gateway,
+        facts: &RequestFacts,
+        region: RegionIndex,
+    ) -> bool {
+        let mut tried = self.tried_regions;
+        tried.insert(region);
+        let routed = decide(&gateway.snapshot(), &self.request(facts, tried));
+        !matches!(routed.decision, Decision::Refuse(_))
+    }
+
+    fn request<'f>(&self, facts: &'f RequestFacts, tried: RegionSet) -> Request<'f> {
+        Request {
+            host: facts.host(),
+            method: &facts.request.method,
+            path: facts.path(),
+            alternatives: &facts.alternatives,
+            query: facts.request.target.query().unwrap_or_default(),
+            headers: &facts.request.headers,
+            arrival: facts.transport(),
+            client: facts.client,
+            tried,
+            random: self.random,
+        }
+    }
+}
+
+/// Returns whether the request is sent to a backend or to another node.
+pub(super) fn is_forwarded(decision: Decision) -> bool {
+    matches!(decision, Decision::Local { .. } | Decision::Relay { .. })
+}

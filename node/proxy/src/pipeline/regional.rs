@@ -1,0 +1,70 @@
+//! The form in which the edge and the serving node hand a request to `serve_in_region`.
+
+use std::cell::{Cell, RefCell};
+
+use graticule_node_policy::gate::ask::ApprovalCookies;
+use graticule_node_policy::policy::{Ask, GateRoute};
+use graticule_node_routing::decide::Snapshot;
+
+use crate::body::RequestBody;
+use crate::gateway::{Eviction, Gateway, RequestRecord, Slot};
+use crate::informational::InformationalSender;
+use crate::message::UpstreamRequest;
+use crate::upstream::TargetPool;
+
+/// A request that is served in this region, without its head.
+pub(super) struct RegionalRequest<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) target: TargetPool<'a>,
+    pub(super) slot: &'a Slot,
+    pub(super) body: &'a RequestBody,
+    /// Receives the backend's informational responses, if they are passed on.
+    pub(super) informational: Option<&'a InformationalSender>,
+    /// Ends the wait for the backend if the request is evicted; `None` if the caller watches for that itself.
+    pub(super) eviction: Option<&'a Eviction>,
+}
+
+/// The head of a request that is served in this region.
+pub(super) enum RegionalHead<'a> {
+    /// The tenant has no request policies, so the head is sent as it is.
+    Plain(&'a UpstreamRequest),
+    /// The tenant's request policies may change the head.
+    Gated(&'a mut UpstreamRequest, RegionalStages<'a>),
+}
+
+/// The request policies that the node applies which contacts a backend.
+#[derive(Clone, Copy)]
+pub(super) struct RegionalStages<'a> {
+    pub(super) route: &'a GateRoute,
+    pub(super) authorizer: Option<&'a Ask>,
+    pub(super) outcome: &'a AuthorizerOutcome,
+    /// For a relayed request, gets the cookies of an approval ahead of the response, so that the edge has them if
+    /// none follows.
+    pub(super) edge: Option<&'a InformationalSender>,
+}
+
+/// What external authorizers have responded to one request.
+#[derive(Debug, Default)]
+pub(super) struct AuthorizerOutcome {
+    /// The cookies that approvals have set, in all attempts.
+    pub(super) cookies: RefCell<ApprovalCookies>,
+    /// Whether the response is that of an authorizer, which has rejected the request.
+    pub(super) is_rejected: Cell<bool>,
+}
+
+impl<'a> RegionalRequest<'a> {
+    /// Creates a request whose attempts are noted in `record`.
+    #[inline]
+    pub(super) fn new(
+        gateway: &'a Gateway,
+        snapshot: &'a Snapshot,
+        target: TargetPool<'a>,
+        record: &'a RequestRecord,
+        body: &'a RequestBody,
+        informational: Option<&'a InformationalSender>,
+    ) -> Self {
+        let target = TargetPool { last_attempt: Some(record.last_attempt()), ..target };
+        Self { gateway, snapshot, target, slot: record.slot(), body, informational, eviction: None }
+    }
+}

@@ -1,0 +1,145 @@
+//! Sends a client's request to a node of another region.
+
+use std::rc::Rc;
+
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::{Reason, RegionIndex};
+use graticule_node_mesh::framing::{BodyLength, RequestHeadRef};
+use graticule_node_mesh::mesh::PeerId;
+use graticule_node_policy::policy::{ClientCountry, Tenant};
+use graticule_node_routing::decide::{Rationale, Snapshot, peers};
+use graticule_node_routing::retry::Failure;
+
+use super::edge_gate::EdgeGate;
+use super::failover::Failover;
+use super::parse::RequestFacts;
+use super::{AttemptResult, responses};
+use crate::body::RequestBody;
+use crate::gateway::Gateway;
+use crate::informational::InformationalSender;
+use crate::message::UpstreamRequest;
+use crate::relay::{self, Tunnel, TunnelRequest};
+use crate::response_body::ResponseBody;
+
+/// The parts of a request that one attempt through a tunnel needs.
+pub(super) struct RelayAttempt<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) facts: &'a mut RequestFacts,
+    pub(super) body: &'a mut RequestBody,
+    pub(super) failover: &'a mut Failover,
+    pub(super) gate: &'a EdgeGate,
+    /// The client that the request is counted for.
+    pub(super) client: ClientKey,
+}
+
+impl RelayAttempt<'_> {
+    /// Sends the request to a node of `region`.
+    pub(super) async fn send(
+        mut self,
+        snapshot: &Snapshot,
+        rationale: &Rationale,
+        region: RegionIndex,
+        informational: Option<&InformationalSender>,
+    ) -> AttemptResult {
+        let tenant = rationale.tenant.and_then(|tenant| snapshot.policy.tenant(tenant));
+        let tenant = tenant.ok_or(Failure::not_sent(Reason::UnknownTenant))?;
+        let tunnel =
+            self.tunnel(snapshot, tenant, region).ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+        self.adapt_to(&tunnel, tenant);
+        let gateway = self.gateway;
+        let peer = tunnel.target.id;
+        self.failover.add_tried_peer(peer);
+        let attested = self.gate.applied().map(|gate| gate.for_tunnel(&self.facts.request));
+        let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
+        if let Some(attested) = &attested {
+            head.headers = &attested.headers;
+        }
+        let outcome = self.gate.authorizer_outcome();
+        let request = TunnelRequest {
+            head,
+            body: &*self.body,
+            may_leave: || {
+                self.failover.has_other_node(gateway, tenant, region)
+                    || self.failover.has_other_region(gateway, self.facts, region)
+            },
+            open_timeout: gateway.settings.open_timeout,
+            client: self.client,
+            informational,
+            cookies: outcome.map(|outcome| &outcome.cookies),
+        };
+        let result =
+            relay::send(&gateway.world, &tunnel, request, |at| gateway.shared.peers.suspect(peer, at)).await;
+        let response = result.map_err(|failure| self.handle_failure(failure, peer, tenant))?;
+        let mut response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
+        if let Some(outcome) = outcome
+            && responses::is_marked_as_rejection(response.headers())
+        {
+            outcome.is_rejected.set(true);
+        }
+        responses::add_edge_headers(gateway, snapshot, tenant, region, &mut response);
+        Ok(response)
+    }
+
+    /// Returns a tunnel to a node of `region` that the request was not sent to.
+    fn tunnel(&self, snapshot: &Snapshot, tenant: &Tenant, region: RegionIndex) -> Option<Rc<Tunnel>> {
+        let tunnels = &self.gateway.tunnels;
+        let state = snapshot.mesh.regions.get(region.position())?;
+        let in_flight = |peer| tunnels.in_flight(peer);
+        let random = self.gateway.random.next_u32();
+        let peer = peers::choose(state, &tenant.id, self.failover.tried_peers(), in_flight, random)?;
+        tunnels.get(peer.id)
+    }
+
+    /// Removes what the peer cannot receive, or does not need.
+    fn adapt_to(&mut self, tunnel: &Tunnel, tenant: &Tenant) {
+        let request = &mut self.facts.request;
+        if request.headers.has_spellings() && !tenant.preserves_header_case() {
+            Rc::make_mut(request).headers.forget_spellings();
+        }
+        let is_older = || tunnel.session().is_some_and(|session| !session.version().has_all_upgrades());
+        if !request.upgrade_body.is_empty() && is_older() {
+            *self.body =
+                RequestBody::whole(Rc::make_mut(request).ignore_upgrade(), request.method.is_idempotent());
+            self.facts.upgrade = None;
+        }
+    }
+
+    fn tunnel_head<'a>(
+        &'a self,
+        snapshot: &Snapshot,
+        tenant: &'a Tenant,
+        client: ClientCountry,
+    ) -> RequestHeadRef<'a> {
+        let UpstreamRequest { method, authority, target, headers, upgrade_body, .. } = &*self.facts.request;
+        let upgrade = self.facts.upgrade.is_some();
+        let body = if upgrade || self.body.is_empty() {
+            BodyLength::None
+        } else {
+            self.body.length().map_or(BodyLength::Unknown, BodyLength::Known)
+        };
+        RequestHeadRef {
+            tenant: &tenant.id,
+            tenant_version: tenant.version.0,
+            fleet_version: snapshot.policy.fleet.version.0,
+            client,
+            method,
+            authority,
+            target,
+            headers,
+            body,
+            upgrade,
+            upgrade_body,
+        }
+    }
+
+    /// Remembers a peer that has no backends for the tenant, and returns the cause of the failure.
+    fn handle_failure(&self, failure: Failure, peer: PeerId, tenant: &Tenant) -> Failure {
+        // The refusal concerns one pool. If the tenant has several, the node may be able to serve the
+        // others.
+        if failure == Failure::unprocessed(Reason::NoCompliantRegion) && tenant.content.is_empty() {
+            self.gateway.shared.peers.refused(peer, &tenant.id);
+        }
+        // If the client's body ended early, that is the cause, whatever the node reports.
+        self.body.fault().map_or(failure, Failure::sent)
+    }
+}

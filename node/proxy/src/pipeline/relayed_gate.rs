@@ -1,0 +1,179 @@
+//! Applies a tenant's gate to a relayed request. Of the documents of the two nodes, the newer one decides about access.
+
+use graticule_node_base::Reason;
+use graticule_node_http::headers::Headers;
+use graticule_node_http::path::NormalizedPath;
+use graticule_node_mesh::framing::RequestHead;
+use graticule_node_policy::gate::{
+    self, Attestation, CONSUMER, Caller, Denial, SUBJECT, must_authorize_again,
+};
+use graticule_node_policy::policy::{CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex};
+use graticule_node_routing::decide::Snapshot;
+
+use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
+use super::responses;
+use crate::gateway::{Authenticator, Evidence, NotAuthorized, RequestRecord};
+use crate::informational::InformationalSender;
+use crate::message::UpstreamRequest;
+
+/// What the serving node has to do for a request of which it or the edge has a gate.
+#[derive(Debug)]
+pub(super) struct RelayedGate {
+    tenant: TenantIndex,
+    attestation: Option<Attestation>,
+    /// The routes of this node's gate, if it has one.
+    routes: Option<MatchedRoutes>,
+    must_authorize: bool,
+    /// Whether this node calls an external authorizer.
+    has_authorizer: bool,
+    outcome: AuthorizerOutcome,
+}
+
+impl RelayedGate {
+    /// Returns `None` if neither node has a gate for the tenant.
+    #[inline]
+    pub(super) fn of(
+        snapshot: &Snapshot,
+        index: TenantIndex,
+        head: &RequestHead,
+        path: &NormalizedPath<'_>,
+    ) -> Result<Option<Box<Self>>, Reason> {
+        let tenant = snapshot.policy.tenant(index).ok_or(Reason::PolicySkew)?;
+        let gate = tenant.gate.as_deref();
+        let attestation = Attestation::read(&head.headers);
+        if gate.is_none() && attestation.is_none() {
+            return Ok(None);
+        }
+        let routes = gate
+            .map(|gate| gate.unambiguous_routes(&path.path, &path.alternatives).ok_or(Reason::PolicySkew));
+        let routes = routes.transpose()?;
+        let ask = gate.zip(routes.as_ref()).and_then(|(gate, routes)| gate.ask(routes));
+        let must_authorize =
+            must_authorize_again(attestation, tenant.version.0.cmp(&head.tenant_version), ask)?;
+        let has_authorizer = ask.is_some();
+        Ok(Some(Box::new(Self {
+            tenant: index,
+            attestation,
+            routes,
+            must_authorize,
+            has_authorizer,
+            outcome: AuthorizerOutcome::default(),
+        })))
+    }
+
+    pub(super) fn has_authorizer(&self) -> bool {
+        self.has_authorizer
+    }
+
+    /// Authorizes the request again if the edge's attestation is not enough, and replaces that by the caller's identity.
+    pub(super) async fn authenticate(
+        &self,
+        authenticator: &Authenticator,
+        snapshot: &Snapshot,
+        request: &mut UpstreamRequest,
+        record: &mut RequestRecord,
+    ) -> Result<(), Reason> {
+        match self.own(snapshot) {
+            Some((gate, routes)) if self.must_authorize => {
+                Attestation::restore_keys(gate, &mut request.headers);
+                let authorized =
+                    authorize_again(authenticator, gate, routes, self.attestation, request).await;
+                let caller = authorized.map_err(|denial| refusal(record, gate, &denial))?;
+                gate::add_identity(gate, caller.as_ref(), &mut request.headers);
+                gate::remove_api_keys(gate, caller.as_ref(), &mut request.headers);
+            }
+            Some((gate, _)) if self.attestation.is_none() => {
+                gate::add_identity(gate, None, &mut request.headers);
+                gate::remove_api_keys(gate, None, &mut request.headers);
+            }
+            Some((gate, _)) => gate::remove_reserved_headers(gate, &mut request.headers),
+            None => {}
+        }
+        record.consumer = header_text(request, CONSUMER.name()).and_then(|name| name.parse().ok());
+        if let Some(attestation) = self.attestation {
+            attestation.remove_with_keys(&mut request.headers);
+        }
+        Ok(())
+    }
+
+    /// Returns the head for a pool of this region. `edge` carries informational responses to the edge.
+    pub(super) fn regional_head<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
+        request: &'a mut UpstreamRequest,
+        edge: Option<&'a InformationalSender>,
+    ) -> RegionalHead<'a> {
+        let Some((gate, routes)) = self.own(snapshot) else { return RegionalHead::Plain(request) };
+        let route = gate.route(routes.exact);
+        RegionalHead::Gated(
+            request,
+            RegionalStages { route, authorizer: gate.ask(routes), outcome: &self.outcome, edge },
+        )
+    }
+
+    /// Prepares the headers of a response for the edge.
+    pub(super) fn finish(&self, response: &mut Headers) {
+        if self.outcome.is_rejected.get() {
+            responses::mark_as_rejection(response);
+        } else {
+            // Edges of release 0.2.0, and those without a gate for the tenant, ignore the cookies that were sent ahead.
+            self.outcome.cookies.borrow().add_to(response);
+        }
+    }
+
+    /// Returns this node's gate and its routes, if it has one.
+    fn own<'g>(&'g self, snapshot: &'g Snapshot) -> Option<(&'g Gate, &'g MatchedRoutes)> {
+        snapshot.policy.tenant(self.tenant)?.gate.as_deref().zip(self.routes.as_ref())
+    }
+
+    /// Returns the headers with the keys that the edge has enclosed in its attestation, if a content rule matches one.
+    pub(super) fn headers_with_keys(&self, snapshot: &Snapshot, head: &RequestHead) -> Option<Headers> {
+        let tenant = snapshot.policy.tenant(self.tenant)?;
+        let gate = tenant.gate.as_deref()?;
+        let is_matched = |place: &CredentialPlace| {
+            let mut matched = tenant.content.iter().filter_map(|rule| rule.condition.header.as_ref());
+            place.kind == PlaceKind::KeyHeader && matched.any(|header| header.name == *place.name)
+        };
+        gate.consumers.places().iter().any(is_matched).then(|| {
+            let mut headers = head.headers.copy_with_room();
+            Attestation::restore_keys(gate, &mut headers);
+            headers
+        })
+    }
+}
+
+async fn authorize_again(
+    authenticator: &Authenticator,
+    gate: &Gate,
+    routes: &MatchedRoutes,
+    attestation: Option<Attestation>,
+    request: &UpstreamRequest,
+) -> Result<Option<Caller>, Denial> {
+    let evidence = match attestation.and_then(|attestation| attestation.verifier) {
+        Some(verifier) => {
+            Evidence::Attested { verifier, subject: header_text(request, SUBJECT.name()).unwrap_or_default() }
+        }
+        None => Evidence::Connection(None),
+    };
+    let mut deadline = None;
+    loop {
+        match authenticator.authorize(gate, routes, request, evidence, deadline) {
+            Ok(caller) => return Ok(caller),
+            Err(NotAuthorized::Denied(denial)) => return Err(denial),
+            Err(NotAuthorized::AwaitsKey(wait)) => authenticator.await_key(wait, &mut deadline).await,
+        }
+    }
+}
+
+/// Returns the reason for a denial. The client may have a certificate that only the edge has seen; then it can try
+/// again when the edge has the new document.
+fn refusal(record: &mut RequestRecord, gate: &Gate, denial: &Denial) -> Reason {
+    let reason = record.denied(gate, denial);
+    let may_have_certificate =
+        denial.lacks_credentials() && gate.consumers.with_certificates().next().is_some();
+    if may_have_certificate { Reason::PolicySkew } else { reason }
+}
+
+fn header_text<'r>(request: &'r UpstreamRequest, name: &str) -> Option<&'r str> {
+    str::from_utf8(request.headers.get(name)?).ok()
+}
