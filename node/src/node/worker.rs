@@ -102,12 +102,13 @@ pub(super) struct ClientAddresses {
 impl ClientListeners {
     fn bind(self, world: &World) -> Result<(Vec<ListenerConfig>, ClientAddresses), StartError> {
         let (listener, http) = listen(world, self.http, true)?;
-        let plain = ListenerConfig { listener, announcing: Arc::clone(&self.announcing), tls: None };
+        let plain =
+            ListenerConfig { listener, proxy_protocol_networks: Arc::clone(&self.announcing), tls: None };
         let Some((https, tls)) = self.https else {
             return Ok((vec![plain], ClientAddresses { http, https: None }));
         };
         let (listener, https) = listen(world, https, true)?;
-        let secured = ListenerConfig { listener, announcing: self.announcing, tls: Some(tls) };
+        let secured = ListenerConfig { listener, proxy_protocol_networks: self.announcing, tls: Some(tls) };
         Ok((vec![plain, secured], ClientAddresses { http, https: Some(https) }))
     }
 }
@@ -145,21 +146,23 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         tunnel::bind(&world, mesh, (server, &identity.tunnel_secret()), TunnelPurpose::Requests(congestion))?;
     let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.counters.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
-    let upstreams = (Connections::new(&world, links), Rc::clone(&tunnels));
+    let backends = Connections::new(&world, links);
     let in_flight = gauge(&shared.capacity.in_flight, index)?;
     let open = gauge(&shared.capacity.connections, index)?;
     let gateway = Rc::new(Gateway::new(
         Arc::clone(&shared),
         world.clone(),
-        upstreams,
+        backends,
+        Rc::clone(&tunnels),
         settings,
-        (in_flight, recorders),
+        in_flight,
+        recorders,
     ));
     let is_inherited = listeners.iter().any(|config| config.listener.is_inherited());
     // A node stays joining for as long as it is outdated.
     let waiting =
         if is_inherited { &shared.readiness.joining } else { &shared.readiness.outdated }.subscribe();
-    let serving = ingress::run(listeners, limits, Rc::clone(&gateway), (open, phase.clone()));
+    let serving = ingress::run(listeners, limits, Rc::clone(&gateway), open, phase.clone());
     let parting = EndpointGuard::new(endpoint.clone());
     let meter = Rc::clone(&gateway.meter);
     let endpoint =
