@@ -174,7 +174,8 @@ fn serve_secured<H: Handler>(
         vec![ListenerConfig { listener, proxy_protocol_networks, tls }],
         limits,
         Rc::clone(handler),
-        open.clone(), phases,
+        open.clone(),
+        phases,
     );
     (address, Running { phase, open, _task: task::spawn("ingress", serving) })
 }

@@ -47,7 +47,10 @@ impl PooledBody {
 
     fn new(source: Source, exchange: Exchange) -> Self {
         let mut body = Self { source, exchange: Some(Box::new(exchange)) };
-        if body.is_end_stream() && let Some(exchange) = body.exchange.take() { exchange.finish();
+        if body.is_end_stream()
+            && let Some(exchange) = body.exchange.take()
+        {
+            exchange.finish();
         }
         body
     }
