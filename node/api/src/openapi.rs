@@ -1,24 +1,10 @@
 //! Describes the admin API in `OpenAPI` 3.1, generated from the table of routes and the types.
 
 use schemars::generate::{SchemaGenerator, SchemaSettings};
-use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
 use crate::Route;
-use crate::budgets::{Budget, BudgetQuery};
-use crate::drain::{DrainQuery, Drained};
-use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
-use crate::forecast::{Forecast, ForecastQuery};
-use crate::history::{
-    Committed, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange, NewHistory,
-    NewRecovery, VoterQuery,
-};
-use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
-use crate::types::{Change, Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
-use crate::usage::{
-    UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
-};
-use crate::why::{Why, WhyQuery};
+use crate::types::Problem;
 
 /// Returns the description of the API. `version` is the version of the software.
 pub fn openapi(version: &str) -> Value {
@@ -54,16 +40,17 @@ fn operation(route: Route, schemas: &mut SchemaGenerator) -> Value {
         "responses": responses,
         "security": security,
     });
-    if let Some(body) = body(route, schemas) {
-        let content = json!({ "application/json": { "schema": body } });
+    if let Some(body) = route.types().body {
+        let content = json!({ "application/json": { "schema": body(schemas) } });
         operation["requestBody"] = json!({ "required": true, "content": content });
     }
     operation
 }
 
 fn responses(route: Route, schemas: &mut SchemaGenerator) -> Map<String, Value> {
-    let (kind, answer) = answer(route, schemas);
-    let content = json!({ kind: { "schema": answer } });
+    let types = route.types();
+    let schema = (types.response)(schemas);
+    let content = json!({ types.media_type: { "schema": schema } });
     let mut responses = Map::new();
     responses.insert("200".to_owned(), json!({ "description": route.summary(), "content": content }));
     if route == Route::Ready {
@@ -74,90 +61,11 @@ fn responses(route: Route, schemas: &mut SchemaGenerator) -> Map<String, Value> 
     responses
 }
 
-fn body(route: Route, schemas: &mut SchemaGenerator) -> Option<Schema> {
-    match route {
-        Route::HistoryFound => Some(schemas.subschema_for::<NewHistory>()),
-        Route::HistoryChanges => Some(schemas.subschema_for::<NewChange>()),
-        Route::HistoryRecover => Some(schemas.subschema_for::<NewRecovery>()),
-        _ => None,
-    }
-}
-
-fn answer(route: Route, schemas: &mut SchemaGenerator) -> (&'static str, Schema) {
-    let json = "application/json";
-    match route {
-        Route::Health => (json, schemas.subschema_for::<Health>()),
-        Route::Ready => (json, schemas.subschema_for::<Ready>()),
-        Route::Nodes => (json, schemas.subschema_for::<Vec<Node>>()),
-        Route::Regions => (json, schemas.subschema_for::<Vec<Region>>()),
-        Route::Tenants => (json, schemas.subschema_for::<Vec<Tenant>>()),
-        Route::Pools => (json, schemas.subschema_for::<Vec<Pool>>()),
-        Route::Tunnels => (json, schemas.subschema_for::<Vec<Tunnel>>()),
-        Route::Reloads => (json, schemas.subschema_for::<Vec<Reload>>()),
-        Route::Why => (json, schemas.subschema_for::<Why>()),
-        // The data of each event is of this type.
-        Route::Events => ("text/event-stream", schemas.subschema_for::<Change>()),
-        Route::Watch => ("text/event-stream", updates(schemas)),
-        Route::Forecast => (json, schemas.subschema_for::<Forecast>()),
-        Route::Budgets => (json, schemas.subschema_for::<Vec<Reported<Budget>>>()),
-        Route::Usage => (json, schemas.subschema_for::<UsageTotals>()),
-        Route::UsageRecords => (json, schemas.subschema_for::<UsagePage>()),
-        Route::UsageAcknowledge => (json, schemas.subschema_for::<UsageAcknowledged>()),
-        Route::Session => (json, schemas.subschema_for::<Session>()),
-        Route::Drain | Route::Undrain => (json, schemas.subschema_for::<Vec<Drained>>()),
-        Route::History => (json, schemas.subschema_for::<History>()),
-        Route::HistoryDocuments => (json, schemas.subschema_for::<Vec<HistoryDocument>>()),
-        Route::HistoryFound
-        | Route::HistoryRecover
-        | Route::HistoryChanges
-        | Route::HistoryVoters
-        | Route::HistoryHalt => (json, schemas.subschema_for::<Committed>()),
-        Route::Metrics => ("text/plain", schemas.subschema_for::<String>()),
-        Route::OpenApi => (json, Schema::from(true)),
-    }
-}
-
-/// Returns the schema for the data of the events of `/v1/watch`.
-fn updates(schemas: &mut SchemaGenerator) -> Schema {
-    let updates = [
-        schemas.subschema_for::<Update<Node>>(),
-        schemas.subschema_for::<Update<Region>>(),
-        schemas.subschema_for::<Update<Tenant>>(),
-        schemas.subschema_for::<Update<HistoryChange>>(),
-        schemas.subschema_for::<Update<Reported<Status>>>(),
-        schemas.subschema_for::<Update<Reported<Tunnel>>>(),
-        schemas.subschema_for::<Update<Reported<Pool>>>(),
-        schemas.subschema_for::<Update<Reported<Reload>>>(),
-        schemas.subschema_for::<Update<Reported<Traffic>>>(),
-        schemas.subschema_for::<Update<Reported<Budget>>>(),
-        schemas.subschema_for::<Update<Reported<Event>>>(),
-        schemas.subschema_for::<Update<Reported<LoggedRequest>>>(),
-        schemas.subschema_for::<WatchEnd>(),
-    ];
-    schemars::json_schema!({ "anyOf": updates })
-}
-
+/// Returns one parameter for each field of the type of a route's query.
 fn parameters(route: Route) -> Vec<Value> {
-    match route {
-        Route::Why => query::<WhyQuery>(),
-        Route::Watch => query::<WatchQuery>(),
-        Route::Budgets => query::<BudgetQuery>(),
-        Route::Usage => query::<UsageQuery>(),
-        Route::UsageRecords => query::<UsagePageQuery>(),
-        Route::UsageAcknowledge => query::<UsageAcknowledgeQuery>(),
-        Route::Forecast => query::<ForecastQuery>(),
-        Route::Drain | Route::Undrain => query::<DrainQuery>(),
-        Route::History => query::<HistoryQuery>(),
-        Route::HistoryVoters => query::<VoterQuery>(),
-        Route::HistoryHalt => query::<HaltQuery>(),
-        _ => Vec::new(),
-    }
-}
-
-/// Returns one parameter for each field of a query's type.
-fn query<T: JsonSchema>() -> Vec<Value> {
+    let Some(query) = route.types().query else { return Vec::new() };
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    let schema = settings.into_generator().into_root_schema_for::<T>();
+    let schema = query(settings.into_generator());
     let required = |name: &str| {
         let names = schema.get("required").and_then(Value::as_array);
         names.is_some_and(|names| names.iter().any(|known| known == name))

@@ -1,8 +1,32 @@
 //! The table of routes of the admin API, from which the server and the API description are built.
 
-/// Declares [`Route`]: for each route its path and a one-line description for users of the API.
+use std::marker::PhantomData;
+
+use schemars::generate::SchemaGenerator;
+use schemars::{JsonSchema, Schema};
+
+use crate::budgets::{Budget, BudgetQuery};
+use crate::drain::{DrainQuery, Drained};
+use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
+use crate::forecast::{Forecast, ForecastQuery};
+use crate::history::{
+    Committed, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange, NewHistory,
+    NewRecovery, VoterQuery,
+};
+use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
+use crate::types::{Change, Health, Node, Pool, Ready, Region, Reload, Tenant, Tunnel};
+use crate::usage::{
+    UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
+};
+use crate::why::{Why, WhyQuery};
+
+/// Declares [`Route`]: for each route its path, a one-line description for users of the API, the types of its query
+/// and of its JSON body if it has them, and the [`Content`] of its response.
 macro_rules! routes {
-    ($($name:ident: $path:literal, $summary:literal;)*) => {
+    ($(
+        $name:ident: $path:literal, $summary:literal,
+        $(query: $query:ty,)? $(body: $body:ty,)? response: $response:ty;
+    )*) => {
         /// A route of the admin API.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Route {
@@ -26,39 +50,80 @@ macro_rules! routes {
                     $(Self::$name => $summary,)*
                 }
             }
+
+            pub(crate) fn types(self) -> RouteTypes {
+                match self {
+                    $(Self::$name => RouteTypes {
+                        query: routes!(@optional $(SchemaGenerator::into_root_schema_for::<$query>)?),
+                        body: routes!(@optional $(SchemaGenerator::subschema_for::<$body>)?),
+                        media_type: <$response>::MEDIA_TYPE,
+                        response: <$response>::schema,
+                    },)*
+                }
+            }
         }
     };
+    (@optional) => { None };
+    (@optional $value:expr) => { Some($value) };
 }
 
 routes! {
-    Health: "/v1/health", "The node's name, region and version";
-    Ready: "/v1/ready", "Whether the node is ready for requests: 200 if so, else 503 with the same type";
-    Nodes: "/v1/nodes", "Every node that this one knows by gossip, by name";
-    Regions: "/v1/regions", "Every region of the fleet document, by name";
-    Tenants: "/v1/tenants", "Every tenant, by id";
-    Pools: "/v1/pools", "The pools of this node's region";
-    Tunnels: "/v1/tunnels", "The peers that this node keeps control tunnels to";
-    Reloads: "/v1/reloads", "Whether the node uses the current version of its files, and why not";
-    Why: "/v1/why", "The routing decision for a request, with all candidate regions";
-    Events: "/v1/events", "Changes at this node from now on, as server-sent events";
-    Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events";
-    Forecast: "/v1/forecast", "The estimated effect of nodes leaving";
-    Budgets: "/v1/budgets", "The budgets of tenants at every node";
-    Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer";
-    UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first";
-    UsageAcknowledge: "/v1/usage/acknowledge", "Removes the usage records up to a cursor, after their export";
-    Session: "/v1/session", "The name and role of the caller's token";
-    Drain: "/v1/drain", "Drains nodes without losing requests";
-    Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections";
-    History: "/v1/history", "The history of the fleet's documents: changes, voters and leader";
-    HistoryDocuments: "/v1/history/documents", "The documents of the history, with their texts";
-    HistoryFound: "/v1/history/found", "Begins the history of a fleet";
-    HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter";
-    HistoryChanges: "/v1/history/changes", "Publishes signed documents";
-    HistoryVoters: "/v1/history/voters", "Adds or removes a voter";
-    HistoryHalt: "/v1/history/halt", "Halts the rollout of a change";
-    Metrics: "/metrics", "The node's metrics, in Prometheus's text format";
-    OpenApi: "/openapi.json", "This description";
+    Health: "/v1/health", "The node's name, region and version",
+        response: Json<Health>;
+    Ready: "/v1/ready", "Whether the node is ready for requests: 200 if so, else 503 with the same type",
+        response: Json<Ready>;
+    Nodes: "/v1/nodes", "Every node that this one knows by gossip, by name",
+        response: Json<Vec<Node>>;
+    Regions: "/v1/regions", "Every region of the fleet document, by name",
+        response: Json<Vec<Region>>;
+    Tenants: "/v1/tenants", "Every tenant, by id",
+        response: Json<Vec<Tenant>>;
+    Pools: "/v1/pools", "The pools of this node's region",
+        response: Json<Vec<Pool>>;
+    Tunnels: "/v1/tunnels", "The peers that this node keeps control tunnels to",
+        response: Json<Vec<Tunnel>>;
+    Reloads: "/v1/reloads", "Whether the node uses the current version of its files, and why not",
+        response: Json<Vec<Reload>>;
+    Why: "/v1/why", "The routing decision for a request, with all candidate regions",
+        query: WhyQuery, response: Json<Why>;
+    Events: "/v1/events", "Changes at this node from now on, as server-sent events",
+        response: Events<Change>;
+    Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events",
+        query: WatchQuery, response: Updates;
+    Forecast: "/v1/forecast", "The estimated effect of nodes leaving",
+        query: ForecastQuery, response: Json<Forecast>;
+    Budgets: "/v1/budgets", "The budgets of tenants at every node",
+        query: BudgetQuery, response: Json<Vec<Reported<Budget>>>;
+    Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer",
+        query: UsageQuery, response: Json<UsageTotals>;
+    UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first",
+        query: UsagePageQuery, response: Json<UsagePage>;
+    UsageAcknowledge: "/v1/usage/acknowledge", "Removes the usage records up to a cursor, after their export",
+        query: UsageAcknowledgeQuery, response: Json<UsageAcknowledged>;
+    Session: "/v1/session", "The name and role of the caller's token",
+        response: Json<Session>;
+    Drain: "/v1/drain", "Drains nodes without losing requests",
+        query: DrainQuery, response: Json<Vec<Drained>>;
+    Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections",
+        query: DrainQuery, response: Json<Vec<Drained>>;
+    History: "/v1/history", "The history of the fleet's documents: changes, voters and leader",
+        query: HistoryQuery, response: Json<History>;
+    HistoryDocuments: "/v1/history/documents", "The documents of the history, with their texts",
+        response: Json<Vec<HistoryDocument>>;
+    HistoryFound: "/v1/history/found", "Begins the history of a fleet",
+        body: NewHistory, response: Json<Committed>;
+    HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter",
+        body: NewRecovery, response: Json<Committed>;
+    HistoryChanges: "/v1/history/changes", "Publishes signed documents",
+        body: NewChange, response: Json<Committed>;
+    HistoryVoters: "/v1/history/voters", "Adds or removes a voter",
+        query: VoterQuery, response: Json<Committed>;
+    HistoryHalt: "/v1/history/halt", "Halts the rollout of a change",
+        query: HaltQuery, response: Json<Committed>;
+    Metrics: "/metrics", "The node's metrics, in Prometheus's text format",
+        response: Text;
+    OpenApi: "/openapi.json", "This description",
+        response: AnyJson;
 }
 
 impl Route {
@@ -86,6 +151,84 @@ impl Route {
     /// content that is the same for all callers.
     pub const fn is_open(self) -> bool {
         matches!(self, Self::Health | Self::Ready | Self::OpenApi)
+    }
+}
+
+/// The functions that generate the schemas of a route.
+pub(crate) struct RouteTypes {
+    pub(crate) query: Option<fn(SchemaGenerator) -> Schema>,
+    pub(crate) body: Option<fn(&mut SchemaGenerator) -> Schema>,
+    pub(crate) media_type: &'static str,
+    pub(crate) response: fn(&mut SchemaGenerator) -> Schema,
+}
+
+/// The content of a successful response.
+trait Content {
+    const MEDIA_TYPE: &'static str;
+
+    fn schema(schemas: &mut SchemaGenerator) -> Schema;
+}
+
+struct Json<T>(PhantomData<T>);
+struct AnyJson;
+struct Text;
+/// Server-sent events, each with data of type `T`.
+struct Events<T>(PhantomData<T>);
+/// Server-sent events with the updates of lists.
+struct Updates;
+
+impl<T: JsonSchema> Content for Json<T> {
+    const MEDIA_TYPE: &'static str = "application/json";
+
+    fn schema(schemas: &mut SchemaGenerator) -> Schema {
+        schemas.subschema_for::<T>()
+    }
+}
+
+impl Content for AnyJson {
+    const MEDIA_TYPE: &'static str = "application/json";
+
+    fn schema(_: &mut SchemaGenerator) -> Schema {
+        Schema::from(true)
+    }
+}
+
+impl Content for Text {
+    const MEDIA_TYPE: &'static str = "text/plain";
+
+    fn schema(schemas: &mut SchemaGenerator) -> Schema {
+        schemas.subschema_for::<String>()
+    }
+}
+
+impl<T: JsonSchema> Content for Events<T> {
+    const MEDIA_TYPE: &'static str = "text/event-stream";
+
+    fn schema(schemas: &mut SchemaGenerator) -> Schema {
+        schemas.subschema_for::<T>()
+    }
+}
+
+impl Content for Updates {
+    const MEDIA_TYPE: &'static str = "text/event-stream";
+
+    fn schema(schemas: &mut SchemaGenerator) -> Schema {
+        let updates = [
+            schemas.subschema_for::<Update<Node>>(),
+            schemas.subschema_for::<Update<Region>>(),
+            schemas.subschema_for::<Update<Tenant>>(),
+            schemas.subschema_for::<Update<HistoryChange>>(),
+            schemas.subschema_for::<Update<Reported<Status>>>(),
+            schemas.subschema_for::<Update<Reported<Tunnel>>>(),
+            schemas.subschema_for::<Update<Reported<Pool>>>(),
+            schemas.subschema_for::<Update<Reported<Reload>>>(),
+            schemas.subschema_for::<Update<Reported<Traffic>>>(),
+            schemas.subschema_for::<Update<Reported<Budget>>>(),
+            schemas.subschema_for::<Update<Reported<Event>>>(),
+            schemas.subschema_for::<Update<Reported<LoggedRequest>>>(),
+            schemas.subschema_for::<WatchEnd>(),
+        ];
+        schemars::json_schema!({ "anyOf": updates })
     }
 }
 
