@@ -39,7 +39,6 @@ mod problems;
 mod remote;
 mod responses;
 mod server;
-mod tls;
 mod usage;
 mod why;
 mod why_gate;
@@ -63,11 +62,9 @@ pub struct AdminState {
     pub tunnels: watch::Receiver<Arc<Vec<TunnelStatus>>>,
     /// Carries calls to other nodes.
     pub remote: mpsc::Sender<RemoteCall>,
-    /// The name of this node.
     pub node: NodeName,
     /// The region in this node's certificate.
     pub region: RegionName,
-    /// The node's clock.
     pub clock: Arc<dyn Clock>,
     /// The address of the HTTP listener.
     pub http: SocketAddr,
@@ -77,7 +74,6 @@ pub struct AdminState {
     pub metrics: MetricsPage,
     /// Authorizes callers and limits their rate.
     pub access: Arc<Access>,
-    /// The subscribers to events.
     pub subscribers: Arc<Subscribers>,
     /// Lists of this node's own state.
     pub own_lists: Arc<OwnLists>,
@@ -98,7 +94,6 @@ pub struct AdminState {
 pub struct RemoteCall {
     /// The node that the call is for.
     pub node: NodeName,
-    /// The call.
     pub call: AdminCall,
     /// Whether another node of its region may forward the call, if there is no tunnel to it.
     pub may_pass_on: bool,

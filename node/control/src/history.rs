@@ -8,6 +8,7 @@ use bytes::Bytes;
 use graticule_gossip_core::{MeshName, NodeName};
 use graticule_node_api::history::HistoryConflict;
 use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::replication::Transfer;
 use graticule_node_consensus::history::{
     Catalogue, ChangeReport, DocumentsInForce, Entry, Notice, Progress, RecoveryProof, RejectedDocument,
     Relation, Request, Response, RootSigners, SignedDocument, SignerRights, SubmitError,
@@ -67,7 +68,6 @@ pub struct HistoryStatus {
     pub leader: Option<NodeName>,
     /// The voters that do not respond to the leader.
     pub silent_voters: Vec<String>,
-    /// The conflicts between nodes.
     pub conflicts: Vec<HistoryConflict>,
     /// The nodes that cannot save the history.
     pub failing_disks: Vec<String>,
@@ -97,27 +97,23 @@ pub(crate) enum HistoryCall {
     Progress { from: NodeName, progress: Box<Progress> },
     /// A request. One that only the leader can fulfil is forwarded to it, unless another node has already
     /// forwarded it.
-    Request { request: Request, is_forwarded: bool, answer: oneshot::Sender<Response> },
+    Request { request: Request, is_forwarded: bool, reply: oneshot::Sender<Response> },
     /// Begins a history with these documents.
-    Found { documents: Vec<SignedDocument>, answer: oneshot::Sender<Response> },
+    Found { documents: Vec<SignedDocument>, reply: oneshot::Sender<Response> },
     /// Continues the history with this node as the only voter, after the others were lost.
-    Recover { proof: Box<RecoveryProof>, answer: oneshot::Sender<Response> },
+    Recover { proof: Box<RecoveryProof>, reply: oneshot::Sender<Response> },
     /// What another node has responded to a request for missing records.
     Fetched(Box<Fetched>),
     /// What `node` reports about the rollout of a change.
     Reported { change: u64, node: NodeName, report: ChangeReport },
     /// The number by which `node` can become a voter.
-    Identified { node: NodeName, identity: Result<u64, SubmitError>, answer: oneshot::Sender<Response> },
+    Identified { node: NodeName, identity: Result<u64, SubmitError>, reply: oneshot::Sender<Response> },
 }
 
 /// The response to a request for records.
 #[derive(Debug)]
-pub struct Fetched {
-    pub from: NodeName,
-    /// What that node had announced.
-    pub(crate) progress: Progress,
-    /// The index after which records were requested.
-    pub(crate) since: u64,
+pub(crate) struct Fetched {
+    pub(crate) transfer: Transfer,
     pub(crate) response: Result<Bytes, String>,
 }
 
@@ -126,7 +122,6 @@ pub struct Fetched {
 pub(crate) struct TrustedKeys {
     /// The mesh that documents are signed for.
     pub mesh: MeshName,
-    /// The name of this node.
     pub node: NodeName,
     /// The keys of the root signers.
     pub(crate) root: Vec<SignerKey>,
@@ -142,7 +137,7 @@ impl HistoryState {
 impl TrustedKeys {
     /// Returns the documents of `catalogue` that are in force on this node.
     pub(crate) fn in_force(&self, catalogue: &Catalogue, previous: &DocumentsInForce) -> DocumentsInForce {
-        DocumentsInForce::of(catalogue, &self.node, (&self.mesh, &self.root), previous)
+        DocumentsInForce::of(catalogue, &self.node, self.root_signers(), previous)
     }
 
     pub(crate) fn root_signers(&self) -> RootSigners<'_> {
@@ -159,9 +154,9 @@ impl HistoryHandle {
     pub fn new(background: Arc<Background>) -> (Self, HistoryChannels) {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         let (consensus_sender, consensus_calls) = mpsc::channel(CALLS_MAX);
-        let (state, seen) = watch::channel(Arc::default());
+        let (state, receiver) = watch::channel(Arc::default());
         let channels = HistoryChannels { sender: sender.downgrade(), calls, consensus_calls, state };
-        (Self { calls: sender, consensus_calls: consensus_sender, state: seen, background }, channels)
+        (Self { calls: sender, consensus_calls: consensus_sender, state: receiver, background }, channels)
     }
 
     /// Waits until this node has asked the reachable nodes for newer documents, and has copied those.
@@ -195,13 +190,12 @@ impl HistoryHandle {
 
     /// Returns the encoded response to a request of another node.
     pub(crate) async fn respond(&self, request: Request) -> Bytes {
-        let response = self.call(|answer| HistoryCall::Request { request, is_forwarded: true, answer }).await;
+        let response = self.call(|reply| HistoryCall::Request { request, is_forwarded: true, reply }).await;
         // All documents of a fleet take long to encode.
         let encoded = self.background.run(move || Bytes::from(response.encode())).await;
         encoded.unwrap_or_default()
     }
 
-    /// Returns the current state.
     pub fn state(&self) -> Arc<HistoryState> {
         Arc::clone(&self.state.borrow())
     }
@@ -221,13 +215,13 @@ impl HistoryHandle {
 
     /// Returns the leader's response to a request. If there is no leader, it waits for an election.
     pub(crate) async fn request(&self, request: Request) -> Response {
-        let asking = async {
-            let mut begun = Instant::now();
+        let attempts = async {
+            let mut started_at = Instant::now();
             loop {
                 match self.ask_leader(&request).await {
-                    None => begun = Instant::now(),
+                    None => started_at = Instant::now(),
                     Some(Response::Refused(SubmitError::NotLeader { .. }))
-                        if begun.elapsed() < ELECTION_TIME_MAX =>
+                        if started_at.elapsed() < ELECTION_TIME_MAX =>
                     {
                         sleep(ELECTION_POLL_INTERVAL).await;
                     }
@@ -236,7 +230,7 @@ impl HistoryHandle {
                 }
             }
         };
-        timeout(REQUEST_TIME_MAX, asking).await.ok().flatten().unwrap_or_else(|| {
+        timeout(REQUEST_TIME_MAX, attempts).await.ok().flatten().unwrap_or_else(|| {
             let doubt = "; if a leader has received the change, it may still take effect, see `graticule history show`";
             let doubt = if request == Request::Confirm { "" } else { doubt };
             Response::Refused(SubmitError::Unavailable(format!("no voter can be reached, or they have no leader{doubt}")))
@@ -252,7 +246,7 @@ impl HistoryHandle {
         let request = request.clone();
         tokio::select! {
             biased;
-            response = self.call(|answer| HistoryCall::Request { request, is_forwarded: false, answer }) => Some(response),
+            response = self.call(|reply| HistoryCall::Request { request, is_forwarded: false, reply }) => Some(response),
             () = self.until(has_other_leader), if is_repeatable => None,
         }
     }
@@ -277,21 +271,21 @@ impl HistoryHandle {
 
     /// Begins a history with `documents`.
     pub async fn found(&self, documents: Vec<SignedDocument>) -> Response {
-        self.call(|answer| HistoryCall::Found { documents, answer }).await
+        self.call(|reply| HistoryCall::Found { documents, reply }).await
     }
 
     /// Continues the history with this node as the only voter. `proof` is the operator's signature.
     pub(crate) async fn recover(&self, proof: RecoveryProof) -> Response {
         // Voters that are alive make a recovery needless, and other nodes may have later changes.
         self.started().await;
-        self.call(|answer| HistoryCall::Recover { proof: Box::new(proof), answer }).await
+        self.call(|reply| HistoryCall::Recover { proof: Box::new(proof), reply }).await
     }
 
     async fn call(&self, call: impl FnOnce(oneshot::Sender<Response>) -> HistoryCall) -> Response {
-        let (answer, answered) = oneshot::channel();
-        let sent = self.calls.send(call(answer)).await.is_ok();
+        let (reply, response) = oneshot::channel();
+        let sent = self.calls.send(call(reply)).await.is_ok();
         let stopped = || Response::Refused(SubmitError::Unavailable("this node is stopping".to_owned()));
-        if sent { answered.await.unwrap_or_else(|_| stopped()) } else { stopped() }
+        if sent { response.await.unwrap_or_else(|_| stopped()) } else { stopped() }
     }
 }
 

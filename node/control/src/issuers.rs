@@ -82,32 +82,32 @@ impl Fetcher {
         let clock = &self.dialer.world().clock;
         let issuers = &self.shared.issuers;
         let mut state = IssuerState::clone(&issuer.state());
-        let mut wanted = Vec::new();
+        let mut missing_keys = Vec::new();
         let mut last_error = None;
         loop {
-            collect_wanted(&issuer, &state, &mut wanted);
+            collect_missing_keys(&issuer, &state, &mut missing_keys);
             if issuer.take_replacement_wanted() {
                 state.want_replacement(clock.now());
             }
-            let pause = state.next_fetch(&wanted).since(clock.now());
+            let pause = state.next_fetch(&missing_keys).since(clock.now());
             if !pause.is_zero() {
                 if timeout(pause, issuer.key_wanted.notified()).await.is_ok() {
-                    sleep(WANTED_PAUSE).await;
+                    sleep(MISSING_KEY_PAUSE).await;
                 }
                 continue;
             }
-            state.begin_fetch(&wanted, clock.now());
+            state.begin_fetch(&missing_keys, clock.now());
             issuers.publish(&issuer, &state);
             let keys = self.fetch(&source, &mut last_error).await;
             if let Some(keys) = &keys {
                 log_unusable_keys(&source, state.keys().map(|before| &**before), keys);
             }
             let has_failed = keys.is_none();
-            state.end_fetch(&wanted, keys, clock.now());
+            state.end_fetch(&missing_keys, keys, clock.now());
             if !has_failed {
                 // Requests have gone on naming the keys that this fetch was about.
-                let answered = std::mem::take(&mut wanted);
-                wanted.extend(issuer.take_wanted().filter(|id| !answered.contains(id)));
+                let requested = std::mem::take(&mut missing_keys);
+                missing_keys.extend(issuer.take_wanted().filter(|id| !requested.contains(id)));
             }
             issuers.publish(&issuer, &state);
         }
@@ -145,20 +145,20 @@ fn log_unusable_keys(source: &KeySource, before: Option<&KeySet>, keys: &KeySet)
     }
 }
 
-/// Adds the keys that workers have asked for to `wanted`, and removes those that are known by now.
-fn collect_wanted(issuer: &Issuer, state: &IssuerState, wanted: &mut Vec<KeyId>) {
+/// Adds the keys that workers have asked for to `missing_keys`, and removes those that are known by now.
+fn collect_missing_keys(issuer: &Issuer, state: &IssuerState, missing_keys: &mut Vec<KeyId>) {
     for id in issuer.take_wanted() {
-        if !wanted.contains(&id) {
-            wanted.push(id);
+        if !missing_keys.contains(&id) {
+            missing_keys.push(id);
         }
     }
-    wanted.retain(|id| !state.has_key(*id));
-    wanted.drain(..wanted.len().saturating_sub(WANTED_KEYS_MAX));
+    missing_keys.retain(|id| !state.has_key(*id));
+    missing_keys.drain(..missing_keys.len().saturating_sub(MISSING_KEYS_MAX));
 }
 
 const FETCHES_MAX: usize = 64;
 const SOURCES_PER_POLL: usize = 256;
 /// The maximum number of missing keys that one fetch answers for.
-const WANTED_KEYS_MAX: usize = 64;
+const MISSING_KEYS_MAX: usize = 64;
 /// Keeps a flood of tokens with unknown keys from occupying the control runtime.
-const WANTED_PAUSE: Duration = Duration::from_millis(10);
+const MISSING_KEY_PAUSE: Duration = Duration::from_millis(10);

@@ -146,7 +146,6 @@ impl Mesh {
         self.history.as_ref().map(|history| history.state().voters()).unwrap_or_default()
     }
 
-    /// Returns the control tunnels.
     pub fn links(&self) -> &Links {
         &self.links
     }

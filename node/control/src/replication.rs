@@ -1,67 +1,41 @@
 //! Replicates the history of the fleet's documents: one task for each node that takes part.
 //!
-//! The task has three loops, so that none waits for another: [`consensus`] exchanges messages with the voters,
-//! [`saving`] waits for the disk, and the [`Driver`] for computations about documents.
+//! The task has three loops, so that none waits for another: one exchanges messages with the voters, one waits for
+//! the disk (both in [`consensus`]), and the [`Driver`] waits for computations about documents. They execute what
+//! the state machines in [`graticule_node_consensus::history::replication`] decide.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_node_base::Moment;
 use graticule_node_consensus::history::replica::Replica;
-use graticule_node_consensus::history::{Catalogue, DocumentsInForce, Response, Rollouts, SubmitError};
+use graticule_node_consensus::history::replication::{CatchUp, Consensus};
+use graticule_node_consensus::history::{Catalogue, DocumentsInForce};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::history::documents_disk::DocumentsDisk;
 use crate::history::file::HistoryFile;
-use crate::history::{HistoryCall, HistoryChannels, HistoryState, TrustedKeys};
+use crate::history::{HistoryChannels, TrustedKeys};
 use crate::peers::Mesh;
 
-mod applying;
-mod attendance;
 mod consensus;
-mod fetching;
+mod context;
+mod documents;
+mod driver;
+mod fetcher;
 mod founding;
-mod pending;
+mod publisher;
 mod requests;
 mod rollouts;
 mod seeds;
 mod start;
-mod startup;
-mod task;
-mod voter_change;
 
-use consensus::SharedConsensus;
-use consensus::saving::{self, SaveQueue};
-use fetching::Fetching;
-use pending::PendingRequests;
+use consensus::{SaveQueue, SharedConsensus};
+use context::Context;
+use documents::Documents;
+use driver::Driver;
 pub use start::open;
-use startup::Startup;
-use voter_change::PendingVoterChange;
-
-/// Maintains the documents of the history on this node.
-struct Driver {
-    world: World,
-    background: Arc<Background>,
-    keys: Arc<TrustedKeys>,
-    /// The same as that of the consensus.
-    catalogue: Arc<Catalogue>,
-    in_force: Arc<DocumentsInForce>,
-    disk: Arc<DocumentsDisk>,
-    consensus: Rc<SharedConsensus>,
-    mesh: Rc<Mesh>,
-    /// For messages that other tasks send back to this one.
-    calls: mpsc::WeakSender<HistoryCall>,
-    pending: PendingRequests,
-    fetching: Fetching,
-    startup: Startup,
-    rollouts: Rollouts,
-    voter_change: PendingVoterChange,
-    /// Requests that documents be read again.
-    reload: mpsc::Sender<oneshot::Sender<()>>,
-    state: watch::Sender<Arc<HistoryState>>,
-}
 
 /// The state of the history when the node starts.
 #[derive(Debug)]
@@ -113,52 +87,16 @@ pub async fn run(
         has_seeds,
     } = *parts;
     let clock = Arc::clone(&world.clock);
-    let consensus = SharedConsensus::new(keys.node.clone(), replica, Arc::clone(&catalogue), saves);
-    let driver = Box::new(Driver {
-        startup: Startup::new(&catalogue, &keys.node, has_seeds, clock.now()),
-        world,
-        background,
-        keys,
-        catalogue,
-        in_force,
-        disk,
-        consensus: Rc::clone(&consensus),
-        mesh: Rc::clone(&mesh),
-        calls: channels.sender,
-        pending: PendingRequests::default(),
-        fetching: Fetching::default(),
-        rollouts: Rollouts::default(),
-        voter_change: PendingVoterChange::default(),
-        reload,
-        state: channels.state,
-    });
+    let catch_up = CatchUp::new(&catalogue, &keys.node, has_seeds, clock.now());
+    let consensus = Consensus::new(keys.node.clone(), replica, Arc::clone(&catalogue));
+    let consensus = SharedConsensus::new(consensus, saves, Rc::clone(&mesh));
+    let context = Rc::new(Context { world, background, keys, consensus, mesh, calls: channels.sender });
+    let documents = Documents::new(Rc::clone(&context), catalogue, in_force, disk, reload);
+    let driver = Box::new(Driver::new(Rc::clone(&context), documents, catch_up, channels.state));
     tokio::select! {
         biased;
-        () = consensus.run(channels.consensus_calls, &mesh, &*clock) => {}
-        () = saving::run(&consensus, file, &disk_thread, &*clock) => {}
+        () = context.consensus.run(channels.consensus_calls, &*clock) => {}
+        () = context.consensus.run_saves(file, &disk_thread, &*clock) => {}
         () = Box::pin(driver.run(channels.calls)) => {}
     }
-}
-
-impl Driver {
-    fn now(&self) -> Moment {
-        self.world.clock.now()
-    }
-
-    fn is_leader(&self) -> bool {
-        self.consensus.read(|consensus| consensus.replica.role().is_leader())
-    }
-}
-
-fn unavailable(why: &str) -> Response {
-    Response::Refused(SubmitError::Unavailable(why.to_owned()))
-}
-
-fn rejected(why: &(impl ToString + ?Sized)) -> Response {
-    Response::Refused(SubmitError::Rejected(why.to_string()))
-}
-
-/// The response that makes the caller ask the leader again.
-fn ask_again() -> Response {
-    Response::Refused(SubmitError::NotLeader { leader: None })
 }

@@ -13,19 +13,18 @@ use std::task::{Context, Poll};
 use http_body::{Body, Frame, SizeHint};
 use tokio::sync::Notify;
 
-/// The slots for connections.
 #[derive(Debug)]
 pub(super) struct ConnectionSlots {
     connections_max: usize,
     per_address_max: usize,
-    seats: RefCell<SlotTable>,
+    table: RefCell<SlotTable>,
     freed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct SlotTable {
     /// The slots in use, by connection number. Numbers only increase.
-    taken: BTreeMap<u64, SlotEntry>,
+    occupied: BTreeMap<u64, SlotEntry>,
     next: u64,
 }
 
@@ -35,15 +34,15 @@ struct SlotEntry {
     /// The order in which connections began to wait for a complete request head; `None` while a request
     /// is processed.
     waiting: Option<u64>,
-    gone: Rc<Notify>,
+    eviction: Rc<Notify>,
 }
 
 /// The slot of a connection, which is released when this is dropped.
 #[derive(Debug)]
 pub(super) struct ConnectionSlot {
-    places: Rc<ConnectionSlots>,
+    slots: Rc<ConnectionSlots>,
     number: u64,
-    gone: Rc<Notify>,
+    eviction: Rc<Notify>,
 }
 
 /// The result of acquiring a slot for a new connection.
@@ -59,7 +58,7 @@ pub(super) enum SlotOutcome {
 
 impl ConnectionSlots {
     pub(super) fn new(connections_max: usize, per_address_max: usize) -> Rc<Self> {
-        Rc::new(Self { connections_max, per_address_max, seats: RefCell::default(), freed: Notify::new() })
+        Rc::new(Self { connections_max, per_address_max, table: RefCell::default(), freed: Notify::new() })
     }
 
     /// Acquires a slot for a connection from `address`. Waits while all connections are processing
@@ -67,13 +66,13 @@ impl ConnectionSlots {
     pub(super) async fn take(self: &Rc<Self>, address: IpAddr) -> SlotOutcome {
         loop {
             let freed = self.freed.notified();
-            let (own, all) = self.seats.borrow().counts(address);
+            let (own, all) = self.table.borrow().counts(address);
             let limit = if own >= self.per_address_max { Some(address) } else { None };
             if limit.is_none() && all < self.connections_max {
-                return SlotOutcome::Free(self.seat(address));
+                return SlotOutcome::Free(self.slot_entry(address));
             }
-            if self.seats.borrow_mut().dismiss(limit) {
-                return SlotOutcome::Instead(self.seat(address));
+            if self.table.borrow_mut().evict(limit) {
+                return SlotOutcome::Instead(self.slot_entry(address));
             }
             if limit.is_some() {
                 return SlotOutcome::Refused;
@@ -82,13 +81,13 @@ impl ConnectionSlots {
         }
     }
 
-    fn seat(self: &Rc<Self>, address: IpAddr) -> ConnectionSlot {
-        let mut seats = self.seats.borrow_mut();
-        let number = seats.turn();
-        let gone = Rc::new(Notify::new());
-        let seat = SlotEntry { address, waiting: Some(number), gone: Rc::clone(&gone) };
-        seats.taken.insert(number, seat);
-        ConnectionSlot { places: Rc::clone(self), number, gone }
+    fn slot_entry(self: &Rc<Self>, address: IpAddr) -> ConnectionSlot {
+        let mut table = self.table.borrow_mut();
+        let number = table.turn();
+        let eviction = Rc::new(Notify::new());
+        let slot_entry = SlotEntry { address, waiting: Some(number), eviction: Rc::clone(&eviction) };
+        table.occupied.insert(number, slot_entry);
+        ConnectionSlot { slots: Rc::clone(self), number, eviction }
     }
 }
 
@@ -100,22 +99,28 @@ impl SlotTable {
 
     /// Returns the number of connections from `address`, and of all connections.
     fn counts(&self, address: IpAddr) -> (usize, usize) {
-        (self.taken.values().filter(|seat| seat.address == address).count(), self.taken.len())
+        (
+            self.occupied.values().filter(|slot_entry| slot_entry.address == address).count(),
+            self.occupied.len(),
+        )
     }
 
     /// Closes the connection that has been idle longest, of those from `address` if there is one.
     /// Returns whether any was idle.
-    fn dismiss(&mut self, address: Option<IpAddr>) -> bool {
-        let waiting = self.taken.iter().filter(|(_, seat)| address.is_none_or(|from| from == seat.address));
-        let longest = waiting.filter_map(|(number, seat)| Some((seat.waiting?, *number))).min();
-        let seat = longest.and_then(|(_, number)| self.taken.remove(&number));
-        seat.inspect(|seat| seat.gone.notify_one()).is_some()
+    fn evict(&mut self, address: Option<IpAddr>) -> bool {
+        let waiting = self
+            .occupied
+            .iter()
+            .filter(|(_, slot_entry)| address.is_none_or(|from| from == slot_entry.address));
+        let longest = waiting.filter_map(|(number, slot_entry)| Some((slot_entry.waiting?, *number))).min();
+        let slot_entry = longest.and_then(|(_, number)| self.occupied.remove(&number));
+        slot_entry.inspect(|slot_entry| slot_entry.eviction.notify_one()).is_some()
     }
 
     fn set_waiting(&mut self, number: u64, waits: bool) {
         let turn = waits.then(|| self.turn());
-        if let Some(seat) = self.taken.get_mut(&number) {
-            seat.waiting = turn;
+        if let Some(slot_entry) = self.occupied.get_mut(&number) {
+            slot_entry.waiting = turn;
         }
     }
 }
@@ -123,21 +128,21 @@ impl SlotTable {
 impl ConnectionSlot {
     /// Completes when the connection must be closed to make room.
     pub(super) async fn evicted(&self) {
-        self.gone.notified().await;
+        self.eviction.notified().await;
     }
 
     /// Records that a complete request head has arrived. The connection is not closed until the result
     /// is dropped.
     pub(super) fn begin_request(self: &Rc<Self>) -> RequestGuard {
-        self.places.seats.borrow_mut().set_waiting(self.number, false);
+        self.slots.table.borrow_mut().set_waiting(self.number, false);
         RequestGuard(Rc::clone(self))
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.places.seats.borrow_mut().taken.remove(&self.number);
-        self.places.freed.notify_one();
+        self.slots.table.borrow_mut().occupied.remove(&self.number);
+        self.slots.freed.notify_one();
     }
 }
 
@@ -147,9 +152,9 @@ pub(super) struct RequestGuard(Rc<ConnectionSlot>);
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.places.seats.borrow_mut().set_waiting(self.0.number, true);
+        self.0.slots.table.borrow_mut().set_waiting(self.0.number, true);
         // A new connection may be waiting for an idle one that it can replace.
-        self.0.places.freed.notify_one();
+        self.0.slots.freed.notify_one();
     }
 }
 
@@ -204,53 +209,53 @@ mod tests {
         }
     }
 
-    fn take(places: &Rc<ConnectionSlots>, address: IpAddr) -> Rc<ConnectionSlot> {
-        match now(places.take(address)) {
-            Some(SlotOutcome::Free(place) | SlotOutcome::Instead(place)) => Rc::new(place),
+    fn take(slots: &Rc<ConnectionSlots>, address: IpAddr) -> Rc<ConnectionSlot> {
+        match now(slots.take(address)) {
+            Some(SlotOutcome::Free(slot) | SlotOutcome::Instead(slot)) => Rc::new(slot),
             other => panic!("{other:?}"),
         }
     }
 
-    fn is_gone(place: &ConnectionSlot) -> bool {
-        now(place.evicted()).is_some()
+    fn is_evicted(slot: &ConnectionSlot) -> bool {
+        now(slot.evicted()).is_some()
     }
 
     #[test]
     fn longest_idle_connection_is_closed_and_busy_one_is_not() {
-        let places = ConnectionSlots::new(3, 3);
-        let first = take(&places, HOST);
-        let second = take(&places, HOST);
-        let third = take(&places, OTHER);
+        let slots = ConnectionSlots::new(3, 3);
+        let first = take(&slots, HOST);
+        let second = take(&slots, HOST);
+        let third = take(&slots, OTHER);
         let answering = first.begin_request();
-        let _fourth = take(&places, OTHER);
-        assert!(is_gone(&second) && !is_gone(&first) && !is_gone(&third));
+        let _fourth = take(&slots, OTHER);
+        assert!(is_evicted(&second) && !is_evicted(&first) && !is_evicted(&third));
         drop(answering);
-        let _fifth = take(&places, OTHER);
-        assert!(is_gone(&third) && !is_gone(&first), "it has been idle only since its response");
+        let _fifth = take(&slots, OTHER);
+        assert!(is_evicted(&third) && !is_evicted(&first), "it has been idle only since its response");
     }
 
     #[test]
     fn address_over_its_limit_replaces_only_its_own_connections() {
-        let places = ConnectionSlots::new(10, 2);
-        let other = take(&places, OTHER);
-        let first = take(&places, HOST);
-        let second = take(&places, HOST);
-        let third = take(&places, HOST);
-        assert!(is_gone(&first) && !is_gone(&other));
+        let slots = ConnectionSlots::new(10, 2);
+        let other = take(&slots, OTHER);
+        let first = take(&slots, HOST);
+        let second = take(&slots, HOST);
+        let third = take(&slots, HOST);
+        assert!(is_evicted(&first) && !is_evicted(&other));
         let _answered = (second.begin_request(), third.begin_request());
-        assert!(matches!(now(places.take(HOST)), Some(SlotOutcome::Refused)));
-        assert!(matches!(now(places.take(OTHER)), Some(SlotOutcome::Free(_))));
+        assert!(matches!(now(slots.take(HOST)), Some(SlotOutcome::Refused)));
+        assert!(matches!(now(slots.take(OTHER)), Some(SlotOutcome::Free(_))));
     }
 
     #[test]
     fn new_connection_waits_while_all_others_are_busy() {
-        let places = ConnectionSlots::new(1, 1);
-        let place = take(&places, HOST);
-        let answering = place.begin_request();
-        let mut waiting = pin!(places.take(OTHER));
+        let slots = ConnectionSlots::new(1, 1);
+        let slot = take(&slots, HOST);
+        let answering = slot.begin_request();
+        let mut waiting = pin!(slots.take(OTHER));
         let mut cx = Context::from_waker(Waker::noop());
         assert!(waiting.as_mut().poll(&mut cx).is_pending());
-        drop((answering, place));
+        drop((answering, slot));
         assert!(waiting.as_mut().poll(&mut cx).is_ready());
     }
 }

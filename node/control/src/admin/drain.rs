@@ -29,18 +29,18 @@ pub(super) async fn answer(
     let query = Query::<DrainQuery>::try_from_uri(uri);
     let Query(query) = query.map_err(|rejection| bad_query(&super::rejection_reason(&rejection)))?;
     let mut results = Vec::new();
-    let leaving = meant(state, query)?;
+    let leaving = selected_nodes(state, query)?;
     for node in &leaving {
         results.push(if *node == state.node {
             here(state, input)
         } else {
             let call = AdminCall { path: uri.path().to_owned(), token: token.map(str::to_owned) };
-            there(state, node.clone(), call).await
+            send_to_node(state, node.clone(), call).await
         });
     }
-    let answered = results.iter_mut().rev().find(|result| result.error.is_none());
-    if let Some(answered) = answered.filter(|_| input == ShutdownInput::Drain) {
-        answered.warning = empty_region_warning(state, &leaving);
+    let last_success = results.iter_mut().rev().find(|result| result.error.is_none());
+    if let Some(last_success) = last_success.filter(|_| input == ShutdownInput::Drain) {
+        last_success.warning = empty_region_warning(state, &leaving);
     }
     Ok(results)
 }
@@ -52,7 +52,7 @@ pub(super) fn here(state: &AdminState, input: ShutdownInput) -> Drained {
     Drained { node: state.node.clone(), stage: Some(label), error, warning: None }
 }
 
-async fn there(state: &AdminState, node: NodeName, call: AdminCall) -> Drained {
+async fn send_to_node(state: &AdminState, node: NodeName, call: AdminCall) -> Drained {
     let reply = remote::ask(state, &node, call).await;
     let drained = reply.and_then(|answer| match answer.status {
         200 => serde_json::from_slice(&answer.body).map_err(|error| error.to_string()),
@@ -65,7 +65,7 @@ async fn there(state: &AdminState, node: NodeName, call: AdminCall) -> Drained {
 }
 
 /// Returns the nodes that a query selects. Of a region, these are the nodes that gossip considers alive.
-fn meant(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>, Problem> {
+fn selected_nodes(state: &AdminState, query: DrainQuery) -> Result<Vec<NodeName>, Problem> {
     let region = match (query.node, query.region) {
         (None, None) => return Ok(vec![state.node.clone()]),
         (Some(node), None) => return known(state, node).map(|node| vec![node]),

@@ -24,14 +24,14 @@ pub(super) use observed::ObservedState;
 /// The subscribers to a node's events.
 #[derive(Debug)]
 pub struct Subscribers {
-    room: Arc<Semaphore>,
+    subscriber_slots: Arc<Semaphore>,
     /// The sampling task, as long as there are subscribers. Only new subscribers take the lock.
     watching: Mutex<Weak<StateSampler>>,
 }
 
 impl Default for Subscribers {
     fn default() -> Self {
-        Self { room: Arc::new(Semaphore::new(SUBSCRIBERS_MAX)), watching: Mutex::default() }
+        Self { subscriber_slots: Arc::new(Semaphore::new(SUBSCRIBERS_MAX)), watching: Mutex::default() }
     }
 }
 
@@ -41,9 +41,9 @@ impl Subscribers {
         // The lock guards one pointer, which is valid even if its holder has panicked.
         let mut watching = self.watching.lock().unwrap_or_else(PoisonError::into_inner);
         watching.upgrade().unwrap_or_else(|| {
-            let begun = Arc::new(StateSampler::begin(Arc::clone(state)));
-            *watching = Arc::downgrade(&begun);
-            begun
+            let new_sampler = Arc::new(StateSampler::begin(Arc::clone(state)));
+            *watching = Arc::downgrade(&new_sampler);
+            new_sampler
         })
     }
 }
@@ -85,7 +85,7 @@ impl Sample {
 
 /// Subscribes a client to all changes from now on.
 pub(super) fn subscribe(state: &Arc<AdminState>) -> Result<Response, Problem> {
-    let slot = Arc::clone(&state.subscribers.room).try_acquire_owned().map_err(|_| {
+    let slot = Arc::clone(&state.subscribers.subscriber_slots).try_acquire_owned().map_err(|_| {
         let detail =
             format!("this node's events already have {SUBSCRIBERS_MAX} subscribers; disconnect one of them");
         problem(429, "too-many-subscribers", "Too many subscribers", detail)
@@ -128,7 +128,7 @@ async fn follow(
     events: mpsc::Sender<Bytes>,
     background: &Background,
 ) {
-    let mut told = Arc::clone(&samples.borrow_and_update());
+    let mut last_sent = Arc::clone(&samples.borrow_and_update());
     // The response head is sent with the first bytes.
     let mut text = Bytes::from_static(b": from now on\n\n");
     // There is nothing to report if a change was reverted.
@@ -138,7 +138,7 @@ async fn follow(
             changed = timeout(KEEP_ALIVE_INTERVAL, samples.changed()) => changed,
         };
         let next = match changed {
-            Ok(Ok(())) => catch_up(&mut samples, &mut told, background).await,
+            Ok(Ok(())) => catch_up(&mut samples, &mut last_sent, background).await,
             Ok(Err(_)) => None,
             // A lost connection is detected only by writing to it.
             Err(_) => Some(Bytes::from_static(b": still here\n\n")),
@@ -148,14 +148,14 @@ async fn follow(
     }
 }
 
-/// Advances `told` to the newest sample. Returns the changes in between, or `None` after a panic.
+/// Advances `last_sent` to the newest sample. Returns the changes in between, or `None` after a panic.
 async fn catch_up(
     samples: &mut watch::Receiver<Arc<Sample>>,
-    told: &mut Arc<Sample>,
+    last_sent: &mut Arc<Sample>,
     background: &Background,
 ) -> Option<Bytes> {
-    let before = std::mem::replace(told, Arc::clone(&samples.borrow_and_update()));
-    told.since(before, background).await
+    let before = std::mem::replace(last_sent, Arc::clone(&samples.borrow_and_update()));
+    last_sent.since(before, background).await
 }
 
 /// The maximum number of subscribers.

@@ -185,8 +185,8 @@ fn has_backend(snapshot: &Snapshot, tenant: TenantIndex, region: RegionIndex) ->
     let Some((document, state)) = snapshot.policy.tenant(tenant).zip(snapshot.mesh.region(region)) else {
         return false;
     };
-    let sought = TenantLookup::new(&document.id);
-    state.peers.is_empty() || state.peers.iter().any(|peer| !peer.exceptions.contains(&sought))
+    let lookup = TenantLookup::new(&document.id);
+    state.peers.is_empty() || state.peers.iter().any(|peer| !peer.exceptions.contains(&lookup))
 }
 
 /// How long to wait for the traffic of all nodes.

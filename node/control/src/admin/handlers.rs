@@ -111,13 +111,13 @@ pub(super) async fn why(
     headers: HeaderMap,
     query: Result<Query<api::WhyQuery>, QueryRejection>,
 ) -> Response {
-    let answered = match query {
+    let outcome = match query {
         Err(rejection) => Err(explain::bad_query(&super::rejection_reason(&rejection))),
         Ok(Query(query)) => {
             explain::answer(&state, &query, &raw.unwrap_or_default(), access::bearer(&headers)).await
         }
     };
-    answered.map_or_else(problem, |why| Json(why).into_response())
+    outcome.map_or_else(problem, |why| Json(why).into_response())
 }
 
 pub(super) async fn drain(State(state): State<Arc<AdminState>>, headers: HeaderMap, uri: Uri) -> Response {

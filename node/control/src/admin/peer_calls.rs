@@ -37,8 +37,8 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
 }
 
 async fn forward(state: &AdminState, node: &NodeName, call: AdminCall) -> AdminAnswer {
-    let answered = send(state, node, call, false).await;
-    answered
+    let outcome = send(state, node, call, false).await;
+    outcome
         .unwrap_or_else(|error| for_peer(&problem(502, "edge-unreachable", "The node is unreachable", error)))
 }
 

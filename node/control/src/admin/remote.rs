@@ -17,10 +17,10 @@ pub(super) async fn send(
     call: AdminCall,
     may_pass_on: bool,
 ) -> Result<AdminAnswer, String> {
-    let (answer, answered) = oneshot::channel();
+    let (answer, receiver) = oneshot::channel();
     let sent = state.remote.try_send(RemoteCall { node: node.clone(), call, may_pass_on, answer });
     sent.map_err(|_| "too many calls to other nodes are under way; try again".to_owned())?;
-    answered.await.map_err(|_| format!("the call to `{node}` was dropped"))?
+    receiver.await.map_err(|_| format!("the call to `{node}` was dropped"))?
 }
 
 #[cfg(test)]

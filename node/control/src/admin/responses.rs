@@ -39,25 +39,25 @@ pub(super) fn nodes(state: &AdminState) -> Vec<api::Node> {
 }
 
 fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node {
-    let said = &member.announcement;
-    let this = said.node == state.node;
+    let announcement = &member.announcement;
+    let this = announcement.node == state.node;
     api::Node {
-        name: said.node.clone(),
-        region: said.region.clone(),
+        name: announcement.node.clone(),
+        region: announcement.region.clone(),
         state: member.state().label().to_owned(),
         alive: member.alive,
         this,
-        draining: said.draining,
-        generation: said.generation.0,
+        draining: announcement.draining,
+        generation: announcement.generation.0,
         http: this.then_some(state.http),
         https: state.https.filter(|_| this),
-        mesh: said.mesh.base,
-        workers: said.mesh.workers,
-        software: said.software.clone(),
-        fleet_version: said.fleet_version,
-        policy_digest: said.policy_digest.clone(),
-        documents_refused: said.refused.count(),
-        refused: said.refused.named().to_vec(),
+        mesh: announcement.mesh.base,
+        workers: announcement.mesh.workers,
+        software: announcement.software.clone(),
+        fleet_version: announcement.fleet_version,
+        policy_digest: announcement.policy_digest.clone(),
+        documents_refused: announcement.refused.count(),
+        refused: announcement.refused.named().to_vec(),
     }
 }
 

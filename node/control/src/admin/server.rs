@@ -15,10 +15,10 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
 use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
 
 use super::connection_slots::{ConnectionSlot, ConnectionSlots, GuardedBody, SlotOutcome};
 use super::paced::Paced;
-use super::tls;
 
 /// An HTTP/1.1 server for the routes of the admin API.
 pub(super) struct Server {
@@ -86,11 +86,13 @@ impl Server {
     }
 
     async fn handshake(&self, stream: Stream) -> Result<Stream, String> {
-        let stream = Box::new(WriteTimeoutStream::new(stream, self.limits.take_timeout));
-        timeout(self.limits.head_timeout, tls::secure(stream, self.tls.clone()))
+        let stream: Stream = Box::new(WriteTimeoutStream::new(stream, self.limits.take_timeout));
+        let Some(tls) = &self.tls else { return Ok(stream) };
+        let stream = timeout(self.limits.head_timeout, TlsAcceptor::from(Arc::clone(tls)).accept(stream))
             .await
             .map_err(|_| "the TLS handshake timed out".to_owned())?
-            .map_err(|error| format!("the TLS handshake failed: {error}"))
+            .map_err(|error| format!("the TLS handshake failed: {error}"))?;
+        Ok(Box::new(stream))
     }
 }
 
@@ -100,7 +102,7 @@ async fn admit(outcome: SlotOutcome) -> Option<ConnectionSlot> {
         SlotOutcome::Free(slot) => Some(slot),
         SlotOutcome::Instead(slot) => {
             // Gives the client time to send its request before later connections can replace its own.
-            sleep(DISMISSAL_PAUSE).await;
+            sleep(EVICTION_PAUSE).await;
             Some(slot)
         }
         SlotOutcome::Refused => None,
@@ -127,5 +129,5 @@ pub(super) const LIMITS: Limits = Limits {
 };
 /// The pause after a connection was closed to make room. Multiplied by the connections per address, it
 /// is the time that each new connection has to send a request.
-const DISMISSAL_PAUSE: Duration = Duration::from_millis(1);
+const EVICTION_PAUSE: Duration = Duration::from_millis(1);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

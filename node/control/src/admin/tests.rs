@@ -162,12 +162,12 @@ fn nodes_lists_members_of_gossip_view() {
         let (status, nodes) = start().get("/v1/nodes").await;
         let nodes: Vec<api::Node> = serde_json::from_value(nodes).unwrap();
         assert_eq!(status, 200);
-        let said: Vec<_> = nodes
+        let summaries: Vec<_> = nodes
             .iter()
             .map(|node| (node.name.as_str(), node.state.as_str(), node.alive, node.this))
             .collect();
         assert_eq!(
-            said,
+            summaries,
             [
                 ("edge-1", "alive", true, false),
                 ("left-1", "left", false, false),
@@ -224,11 +224,11 @@ fn regions_have_distance_cost_and_peers() {
     run(async {
         let (_, regions) = start().get("/v1/regions").await;
         let regions: Vec<api::Region> = serde_json::from_value(regions).unwrap();
-        let said: Vec<_> = regions
+        let summaries: Vec<_> = regions
             .iter()
             .map(|region| (region.name.as_str(), region.this, region.peers, region.peers_usable))
             .collect();
-        assert_eq!(said, [("asia", false, 0, 0), ("eu", true, 0, 0), ("us", false, 1, 1)]);
+        assert_eq!(summaries, [("asia", false, 0, 0), ("eu", true, 0, 0), ("us", false, 1, 1)]);
         assert!(regions[1].distance_km.abs() < 0.001);
         assert!((6_000.0..7_500.0).contains(&regions[2].distance_km), "{}", regions[2].distance_km);
         assert!((regions[2].cost_ms - 1.0).abs() < 0.001);
@@ -278,10 +278,10 @@ fn refused_reload_is_reported_with_errors_and_kept_tenants() {
         };
         server.state.shared.reloads.record(Reloadable::Documents, server.state.clock.now(), Some(refusal));
         let (_, reloads) = server.get("/v1/reloads").await;
-        let told = &reloads[1];
-        assert_eq!((&told["successful"], &told["kept"]), (&false.into(), &serde_json::json!(["beta"])));
-        assert_eq!(told["errors"], serde_json::json!(["beta.toml:1:1: error: x"]));
-        assert!(told["refused_for_ms"].as_u64().unwrap() < 60_000, "{told}");
+        let reload = &reloads[1];
+        assert_eq!((&reload["successful"], &reload["kept"]), (&false.into(), &serde_json::json!(["beta"])));
+        assert_eq!(reload["errors"], serde_json::json!(["beta.toml:1:1: error: x"]));
+        assert!(reload["refused_for_ms"].as_u64().unwrap() < 60_000, "{reload}");
         let (_, tenants) = server.get("/v1/tenants").await;
         assert_eq!((&tenants[0]["kept"], &tenants[1]["kept"]), (&false.into(), &true.into()));
     });
@@ -348,7 +348,7 @@ fn why_rejects_invalid_queries() {
 fn why_describes_invalid_queries_without_library_terms() {
     run(async {
         let mut server = start();
-        for (query, said) in [
+        for (query, summaries) in [
             ("", "missing field `tenant`; expected tenant=ID"),
             ("tenant=acme&ip=x", "invalid IP address"),
             (
@@ -363,7 +363,7 @@ fn why_describes_invalid_queries_without_library_terms() {
                 (400, &"urn:graticule:admin:bad-query".into()),
                 "{detail}"
             );
-            assert!(detail.contains(said) && !detail.contains("deserialize"), "{detail}");
+            assert!(detail.contains(summaries) && !detail.contains("deserialize"), "{detail}");
         }
         assert!(server.calls.try_recv().is_err(), "no node is called");
     });
@@ -380,11 +380,11 @@ fn why_for_another_edge_is_forwarded() {
             assert_eq!(call.path, "/v1/why?tenant=acme&edge=edge-1&path=/x");
             answer.send(Ok(answer_remote(there, call).await)).unwrap();
         };
-        let asking = raw(
+        let calling = raw(
             server.address,
             "GET /v1/why?tenant=acme&edge=edge-1&path=/x HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
         );
-        let (answer, ()) = tokio::join!(asking, answering);
+        let (answer, ()) = tokio::join!(calling, answering);
         assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"decision\":\"local\""), "{answer}");
     });
 }
@@ -403,7 +403,7 @@ fn unreachable_edge_returns_bad_gateway() {
             call.answer.send(Ok(AdminAnswer { status: 404, body: b"{}"[..].into() })).unwrap();
         };
         let address = server.address;
-        let asking = async {
+        let calling = async {
             let request = "GET /v1/why?tenant=acme&edge=edge-9 HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
             let mut answers = Vec::new();
             for _ in 0..4 {
@@ -411,7 +411,7 @@ fn unreachable_edge_returns_bad_gateway() {
             }
             answers
         };
-        let (answers, ()) = tokio::join!(asking, failing);
+        let (answers, ()) = tokio::join!(calling, failing);
         assert!(answers[0].contains("no tunnel to `edge-9`"), "{}", answers[0]);
         for answer in answers {
             assert!(answer.starts_with("HTTP/1.1 502") && answer.contains("edge-unreachable"), "{answer}");
@@ -429,8 +429,8 @@ fn remote_call_can_use_why_but_not_lists_and_is_not_forwarded() {
                 answer_remote(Arc::clone(&state), AdminCall { path: path.to_owned(), token: None }).await;
             assert_eq!(answer.status, 400, "{path}");
         }
-        let asked = AdminCall { path: "/v1/why?tenant=acme&edge=edge-9".to_owned(), token: None };
-        assert_eq!(answer_remote(Arc::clone(&state), asked).await.status, 200);
+        let why_call = AdminCall { path: "/v1/why?tenant=acme&edge=edge-9".to_owned(), token: None };
+        assert_eq!(answer_remote(Arc::clone(&state), why_call).await.status, 200);
         assert!(calls.try_recv().is_err(), "no third node is called");
         let unknown = AdminCall { path: "/v1/why?tenant=unknown".to_owned(), token: None };
         assert_eq!(answer_remote(state, unknown).await.status, 404);
@@ -443,9 +443,9 @@ fn idle_connections_make_room_for_new_ones() {
         let limits = Limits { connections_max: 2, head_timeout: Duration::from_millis(300), ..LIMITS };
         let server = start_within(limits);
         let mut idle = Vec::new();
-        for said in ["", "GET /v1/he"] {
+        for summaries in ["", "GET /v1/he"] {
             let mut stream = TcpStream::connect(server.address).await.unwrap();
-            stream.write_all(said.as_bytes()).await.unwrap();
+            stream.write_all(summaries.as_bytes()).await.unwrap();
             idle.push(stream);
         }
         assert_eq!(server.get("/v1/health").await.0, 200);
@@ -476,12 +476,12 @@ fn idle_connections_block_no_probe_and_interrupt_no_response() {
             assert_eq!(server.get("/v1/health").await.0, 200);
         }
         server.state.shared.drain.begin();
-        let mut told = String::new();
-        while !told.contains("event: ready") {
+        let mut reload = String::new();
+        while !reload.contains("event: ready") {
             let mut piece = [0; 1024];
             let read = events.read(&mut piece).await.unwrap();
-            assert!(read > 0, "ended with {told}");
-            told.push_str(&String::from_utf8_lossy(&piece[..read]));
+            assert!(read > 0, "ended with {reload}");
+            reload.push_str(&String::from_utf8_lossy(&piece[..read]));
         }
         drop(idle);
     });
@@ -494,8 +494,8 @@ fn client_that_reads_no_response_is_disconnected() {
         let server = start_within(limits);
         let mut deaf = TcpStream::connect(server.address).await.unwrap();
         // More responses than all buffers on the way can hold.
-        let asked = "GET /v1/tenants HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(50_000);
-        deaf.write_all(asked.as_bytes()).await.unwrap();
+        let why_call = "GET /v1/tenants HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(50_000);
+        deaf.write_all(why_call.as_bytes()).await.unwrap();
         assert_eq!(server.get("/v1/health").await.0, 200);
     });
 }

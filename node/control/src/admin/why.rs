@@ -48,12 +48,12 @@ async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why
              shorten `path`, or call the admin API of that node"
         )));
     }
-    let answered = remote::ask(state, edge, call).await.map_err(unreachable)?;
-    if answered.status == 200 {
-        return serde_json::from_slice(&answered.body).map_err(|error| unreachable(error.to_string()));
+    let edge_response = remote::ask(state, edge, call).await.map_err(unreachable)?;
+    if edge_response.status == 200 {
+        return serde_json::from_slice(&edge_response.body).map_err(|error| unreachable(error.to_string()));
     }
-    Err(serde_json::from_slice(&answered.body)
-        .unwrap_or_else(|_| unreachable(format!("`{edge}` answered with status {}", answered.status))))
+    Err(serde_json::from_slice(&edge_response.body)
+        .unwrap_or_else(|_| unreachable(format!("`{edge}` answered with status {}", edge_response.status))))
 }
 
 fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {

@@ -171,8 +171,8 @@ mod tests {
             let documents = vec![sign("fleet.toml", 1), sign("tenants/acme.toml", version)];
             let catalogue = Catalogue::found(7, documents, 1, 0);
             let node = "node-1".parse().unwrap();
-            let trusted = (&mesh, &[key.public()][..]);
-            disk.present(&DocumentsInForce::of(&catalogue, &node, trusted, &DocumentsInForce::default()));
+            let root = graticule_node_consensus::history::RootSigners { mesh: &mesh, keys: &[key.public()] };
+            disk.present(&DocumentsInForce::of(&catalogue, &node, root, &DocumentsInForce::default()));
             disk.stamp(&path("tenants/acme.toml")).unwrap()
         };
         assert_ne!(present(1), present(2), "another version is a change of the file");

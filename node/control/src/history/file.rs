@@ -124,11 +124,11 @@ fn check_whole(saved: SavedHistory) -> Result<SavedHistory, String> {
 fn owned_by(saved: SavedHistory, node: &NodeName) -> SavedHistory {
     // Files of release 0.2.0 name their node only if it is or was a voter.
     let voter = saved.catalogue.voters().find(|voter| saved.id.is_some_and(|id| id.0 == voter.id));
-    let owner = saved.node.clone().or_else(|| voter.map(|voter| voter.node.to_string()));
-    match owner {
-        Some(owner) if owner == node.as_str() => return saved,
-        Some(owner) => tracing::warn!(
-            owner,
+    let stored_node = saved.node.clone().or_else(|| voter.map(|voter| voter.node.to_string()));
+    match stored_node {
+        Some(stored_node) if stored_node == node.as_str() => return saved,
+        Some(stored_node) => tracing::warn!(
+            owner = stored_node,
             "the history in the data directory is that of another node; continuing with its documents, but not as a voter"
         ),
         // It is becoming a voter.

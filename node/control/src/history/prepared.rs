@@ -46,10 +46,10 @@ fn contents(
     node: &PreparedNode,
     id: VoterId,
     catalogue: &Catalogue,
-    beginning: &SnapshotMeta,
+    log_start: &SnapshotMeta,
 ) -> Transaction {
     let ballot = Ballot { term: BEGINNING.term, vote: None };
-    let log = node.is_voter.then(|| SavedLog { ballot, snapshot: beginning.clone(), entries: Vec::new() });
+    let log = node.is_voter.then(|| SavedLog { ballot, snapshot: log_start.clone(), entries: Vec::new() });
     saved::save_whole(&node.name, id, log.unwrap_or_default(), catalogue)
 }
 

@@ -38,7 +38,9 @@ impl SavedHistory {
         let applied = number(APPLIED).unwrap_or_default();
         let records = contents.records.iter().map(|(_, record)| record.as_slice());
         let catalogue = Catalogue::restore(
-            (number(HISTORY).unwrap_or_default(), applied, number(COMPLETE).unwrap_or(applied)),
+            number(HISTORY).unwrap_or_default(),
+            applied,
+            number(COMPLETE).unwrap_or(applied),
             records,
         )?;
         let node = meta(NODE).map(|node| String::from_utf8_lossy(node).into_owned());

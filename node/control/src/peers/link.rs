@@ -34,15 +34,16 @@ impl Mesh {
         let mut last_error = None;
         loop {
             let mut known = self.links.newest();
-            let met = Rc::clone(&self).dial_and_serve(&target).await;
+            let outcome = Rc::clone(&self).dial_and_serve(&target).await;
             if self.shared.drain.is_finished() {
                 // This node shuts down and has closed the tunnel itself.
                 return;
             }
-            let reason = match met {
+            let reason = match outcome {
                 Ok(closed) => {
                     backoff.ended(closed.lifetime);
-                    (known, last_error) = (self.links.newest(), None);
+                    known = self.links.newest();
+                    last_error = None;
                     log_close(&target, &closed);
                     closed.reason
                 }
@@ -85,18 +86,20 @@ impl Mesh {
         let renewal = Renewal::new(&self.identity, &*self.world.clock);
         let dialled = tunnel::dial_with_restart(dial, back, target.expected_rtt).await?;
         tracing::info!(node = %target.node, address = %target.base, "tunnel up");
+        let (connection, peer) = dialled;
         self.tracking.connected(target.id);
-        Ok(self.serve_dialled(dialled, Role::Kept(target.id), renewal).await)
+        Ok(self.serve_dialled(connection, peer, Role::Target(target.id), renewal).await)
     }
 
     /// Serves a tunnel that this node has dialled, and then its successors, until the newest one is closed.
     pub(super) async fn serve_dialled(
         self: &Rc<Self>,
-        (mut connection, mut peer): (Connection, PeerIdentity),
+        mut connection: Connection,
+        mut peer: PeerIdentity,
         role: Role,
         mut renewal: Renewal<'_>,
     ) -> ClosedTunnel {
-        let begun = self.world.clock.now();
+        let opened_at = self.world.clock.now();
         let reason = loop {
             let mut serving =
                 Box::pin(Rc::clone(self).serve_admitted(connection.clone(), peer.clone(), role));
@@ -114,7 +117,7 @@ impl Mesh {
             });
             (connection, peer) = successor;
         };
-        let lifetime = self.world.clock.now().since(begun);
+        let lifetime = self.world.clock.now().since(opened_at);
         ClosedTunnel { reason, lifetime, shutdown_reason: ShutdownReason::of(&connection) }
     }
 

@@ -20,7 +20,7 @@ use super::probes::PeerProbing;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// This node dialled the tunnel and probes the peer, which the tracker knows by this id.
-    Kept(PeerId),
+    Target(PeerId),
     /// This node dialled the tunnel to a seed, to discover other nodes.
     Seed,
     /// The peer dialled the tunnel.
@@ -30,7 +30,6 @@ pub enum Role {
 /// One control tunnel.
 #[derive(Debug)]
 pub struct Link {
-    /// The QUIC connection.
     pub connection: Connection,
     /// The identity of the peer.
     pub peer: PeerIdentity,
@@ -44,7 +43,6 @@ pub struct Link {
     pub gossip_slots: Arc<Semaphore>,
     /// The same for notices about the history.
     pub(super) notice_slots: Arc<Semaphore>,
-    /// Measures packet loss.
     pub(super) loss: LossMeter,
     /// The sequence number of the tunnel in this process, from 1.
     pub number: u64,
@@ -175,7 +173,6 @@ impl Links {
 }
 
 impl LinkGuard<'_> {
-    /// Returns the link.
     pub fn link(&self) -> &Rc<Link> {
         &self.link
     }

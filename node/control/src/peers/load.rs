@@ -25,15 +25,15 @@ pub async fn measure(
 ) {
     let mut ticks = interval(LOAD_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut then = world.clock.now();
-    let mut cpu_then = world.clock.cpu_time();
-    let mut load = Load::idle(then);
+    let mut sampled_at = world.clock.now();
+    let mut previous_cpu = world.clock.cpu_time();
+    let mut load = Load::idle(sampled_at);
     loop {
         ticks.tick().await;
         let now = world.clock.now();
         let cpu = world.clock.cpu_time();
-        let elapsed = now.since(then).as_secs_f64().max(f64::EPSILON);
-        let busy = cpu.saturating_sub(cpu_then).as_secs_f64() / elapsed / cores.max(1.0);
+        let elapsed = now.since(sampled_at).as_secs_f64().max(f64::EPSILON);
+        let busy = cpu.saturating_sub(previous_cpu).as_secs_f64() / elapsed / cores.max(1.0);
         load.observe(
             busy as f32,
             shared.capacity.in_flight.total().try_into().unwrap_or(u32::MAX),
@@ -42,7 +42,8 @@ pub async fn measure(
         );
         tracking.set_load(load.value());
         shared.capacity.set_load(load.value());
-        (then, cpu_then) = (now, cpu);
+        sampled_at = now;
+        previous_cpu = cpu;
     }
 }
 

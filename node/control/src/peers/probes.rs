@@ -25,11 +25,11 @@ pub(super) struct PeerProbing {
     /// The id of the peer in the tracker, if it is tracked.
     pub(super) peer: Cell<Option<PeerId>>,
     /// The number of the link that has set `peer`. It may have replaced one that is still open.
-    kept: Cell<u64>,
+    target_link: Cell<u64>,
     /// Whether a request for the peer's exceptions is in progress.
-    asking: Cell<bool>,
+    is_fetching_exceptions: Cell<bool>,
     /// Notified when a tunnel is closed, because probes may have to move to another one.
-    turned: Notify,
+    schedule_changed: Notify,
 }
 
 impl PeerProbing {
@@ -39,27 +39,27 @@ impl PeerProbing {
         Self {
             probing,
             peer: Cell::new(None),
-            kept: Cell::new(0),
-            asking: Cell::new(false),
-            turned: Notify::new(),
+            target_link: Cell::new(0),
+            is_fetching_exceptions: Cell::new(false),
+            schedule_changed: Notify::new(),
         }
     }
 
-    /// Returns the state of a new tunnel. A tunnel with [`Role::Kept`] sets the id of the peer.
+    /// Returns the state of a new tunnel. A tunnel with [`Role::Target`] sets the id of the peer.
     pub(super) fn tunnel(&self, role: Role, number: u64) -> ProbedTunnel {
-        let Role::Kept(peer) = role else { return self.probing.borrow_mut().tunnel(false) };
+        let Role::Target(peer) = role else { return self.probing.borrow_mut().tunnel(false) };
         self.peer.set(Some(peer));
-        self.kept.set(number);
+        self.target_link.set(number);
         self.probing.borrow_mut().tunnel(true)
     }
 
     /// Removes a closed tunnel.
     pub(super) fn ended(&self, link: &Link) {
         self.probing.borrow_mut().ended(&link.probed.borrow());
-        if link.number == self.kept.get() {
+        if link.number == self.target_link.get() {
             self.peer.set(None);
         }
-        self.turned.notify_waiters();
+        self.schedule_changed.notify_waiters();
     }
 }
 
@@ -68,7 +68,7 @@ impl Mesh {
     pub(super) async fn serve_probes(self: &Rc<Self>, link: &Rc<Link>) {
         let mut news = self.tracking.news();
         loop {
-            let turned = link.pair.turned.notified();
+            let schedule_changed = link.pair.schedule_changed.notified();
             let due = self.due(link);
             let now = self.world.clock.now();
             tokio::select! {
@@ -80,7 +80,7 @@ impl Mesh {
                     }
                 }
                 datagram = link.connection.read_datagram() => match datagram {
-                    Ok(datagram) => self.hear(link, datagram),
+                    Ok(datagram) => self.handle_datagram(link, datagram),
                     Err(_) => return,
                 },
                 Ok(()) = news.changed() => {
@@ -88,7 +88,7 @@ impl Mesh {
                     let now = self.world.clock.now();
                     link.pair.probing.borrow().news(&mut link.probed.borrow_mut(), interval, now);
                 }
-                () = turned => {}
+                () = schedule_changed => {}
             }
         }
     }
@@ -123,7 +123,7 @@ impl Mesh {
         }
     }
 
-    fn hear(self: &Rc<Self>, link: &Rc<Link>, datagram: Bytes) {
+    fn handle_datagram(self: &Rc<Self>, link: &Rc<Link>, datagram: Bytes) {
         let probe = match Probe::decode(datagram) {
             Ok(probe) => probe,
             Err(error) => return tracing::debug!(node = %link.peer.node, %error, "received an invalid probe"),
@@ -139,13 +139,13 @@ impl Mesh {
         };
         // Before the answer is sent, so that it does not report this peer as silent.
         if let Some(peer) = link.pair.peer.get() {
-            self.tracking.heard(peer, &probe);
+            self.tracking.handle_probe(peer, &probe);
         }
         if answers {
             self.send_probe(link, true);
         }
         let Some(peer) = link.pair.peer.get() else { return };
-        if self.tracking.wants_exceptions(peer) && !link.pair.asking.replace(true) {
+        if self.tracking.wants_exceptions(peer) && !link.pair.is_fetching_exceptions.replace(true) {
             task::spawn_detached("exceptions", Rc::clone(self).ask_for_exceptions(peer, Rc::clone(link)));
         }
     }
@@ -161,7 +161,7 @@ impl Mesh {
             // A later probe triggers the next request, but not before this delay.
             sleep(ASK_INTERVAL).await;
         }
-        link.pair.asking.set(false);
+        link.pair.is_fetching_exceptions.set(false);
     }
 }
 

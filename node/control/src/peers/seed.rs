@@ -19,39 +19,39 @@ use super::{Mesh, Role, Seed};
 impl Mesh {
     /// Maintains a tunnel to each seed.
     pub(super) async fn keep_seeds(self: Rc<Self>) {
-        let keepers: Vec<_> = self
+        let seed_tasks: Vec<_> = self
             .settings
             .seeds
             .iter()
             .map(|seed| task::spawn("seed", Rc::clone(&self).keep_seed(seed.clone())))
             .collect();
         std::future::pending::<()>().await;
-        drop(keepers);
+        drop(seed_tasks);
     }
 
     async fn keep_seed(self: Rc<Self>, seed: Seed) {
         let mut backoff = Backoff::default();
         let mut random = self.world.random.generator();
-        let mut said = None;
+        let mut logged_error = None;
         loop {
-            let met = self.meet_seed(&seed).await;
+            let outcome = self.meet_seed(&seed).await;
             if self.shared.drain.is_finished() {
                 return;
             }
-            match met {
+            match outcome {
                 Ok(None) => backoff.ended(Duration::ZERO),
                 Ok(Some(ClosedTunnel { reason, lifetime, .. })) => {
                     backoff.ended(lifetime);
-                    said = None;
+                    logged_error = None;
                     tracing::info!(
                         seed = seed.host_and_port,
                         reason,
                         "tunnel to a seed closed; dialling again"
                     );
                 }
-                Err(error) if said.as_ref() != Some(&error) => {
+                Err(error) if logged_error.as_ref() != Some(&error) => {
                     tracing::warn!(seed = seed.host_and_port, %error, "cannot reach a seed; trying again");
-                    said = Some(error);
+                    logged_error = Some(error);
                 }
                 Err(error) => tracing::debug!(seed = seed.host_and_port, %error, "cannot reach a seed"),
             }
@@ -65,7 +65,7 @@ impl Mesh {
         let renewal = Renewal::new(&self.identity, &*self.world.clock);
         let Some((connection, peer)) = self.dial_seed(seed).await? else { return Ok(None) };
         self.links.learn_address(seed.alias, &peer.node);
-        Ok(Some(self.serve_dialled((connection, peer), Role::Seed, renewal).await))
+        Ok(Some(self.serve_dialled(connection, peer, Role::Seed, renewal).await))
     }
 
     /// Dials the addresses of a seed in order until one accepts the connection. Returns `None` if all of

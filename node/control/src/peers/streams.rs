@@ -99,8 +99,8 @@ impl Mesh {
             let mesh = Rc::clone(self);
             let link = Rc::clone(link);
             task::spawn_detached("control stream", async move {
-                let answered = timeout(HISTORY_TIMEOUT, mesh.answer(&link, sender, receiver)).await;
-                if let Err(error) = answered.unwrap_or_else(|_| Err("timed out".into())) {
+                let outcome = timeout(HISTORY_TIMEOUT, mesh.answer(&link, sender, receiver)).await;
+                if let Err(error) = outcome.unwrap_or_else(|_| Err("timed out".into())) {
                     tracing::debug!(node = %link.peer.node, %error, "cannot answer a request on a control tunnel");
                 }
             });
@@ -164,7 +164,7 @@ impl Mesh {
                 // This neighbour has no tunnel to the node either, or its release does not support
                 // forwarding.
                 Ok(AdminAnswer { status: 400 | 502, .. }) | Err(_) => {}
-                answered => return answered,
+                outcome => return outcome,
             }
         }
         first

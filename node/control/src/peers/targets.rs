@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::Mesh;
 
 /// The tasks that maintain tunnels, with their targets.
-type Kept = BTreeMap<PeerId, (PeerTarget, Task)>;
+type TargetTasks = BTreeMap<PeerId, (PeerTarget, Task)>;
 
 impl Mesh {
     /// Maintains tunnels to the peers that result from the view and the documents, and publishes them to
@@ -26,16 +26,16 @@ impl Mesh {
     pub(super) async fn keep_targets(self: Rc<Self>) {
         let mut view = self.view.clone();
         let mut published = self.shared.published();
-        let mut kept = Kept::new();
+        let mut tasks = TargetTasks::new();
         loop {
             let seen = Arc::clone(&view.borrow_and_update());
             self.links.learn_view(&seen);
             let snapshot = self.shared.snapshot();
             let voters = self.voters();
-            let wanted = self.wanted(&snapshot, &seen, &voters);
-            self.retarget(&mut kept, &wanted);
+            let selected = self.select_targets(&snapshot, &seen, &voters);
+            self.retarget(&mut tasks, &selected);
             let here = snapshot.policy.fleet.region(snapshot.here.region).map(|region| &region.name);
-            let elsewhere = wanted.into_iter().filter(|target| Some(&target.region) != here).collect();
+            let elsewhere = selected.into_iter().filter(|target| Some(&target.region) != here).collect();
             self.shared.peers.retarget(elsewhere);
             tokio::select! {
                 biased;
@@ -53,18 +53,18 @@ impl Mesh {
         }
     }
 
-    fn retarget(self: &Rc<Self>, kept: &mut Kept, wanted: &[PeerTarget]) {
-        kept.retain(|id, (target, _)| {
-            let stays = wanted.contains(target);
-            if wanted.iter().all(|target| target.id != *id) {
+    fn retarget(self: &Rc<Self>, tasks: &mut TargetTasks, selected: &[PeerTarget]) {
+        tasks.retain(|id, (target, _)| {
+            let stays = selected.contains(target);
+            if selected.iter().all(|target| target.id != *id) {
                 self.tracking.remove(*id);
             } else if !stays {
                 self.tracking.disconnected(*id, "its announcement has changed".to_owned());
             }
             stays
         });
-        for target in wanted {
-            kept.entry(target.id).or_insert_with(|| {
+        for target in selected {
+            tasks.entry(target.id).or_insert_with(|| {
                 self.tracking.keep(target);
                 let keeping = Rc::clone(self).keep_link(target.clone());
                 (target.clone(), task::spawn("control tunnel", keeping))
@@ -76,7 +76,7 @@ impl Mesh {
     /// Dead nodes are dialled until gossip forgets them, so that the parts of a partitioned mesh
     /// reconnect. They have a separate limit, so that they do not displace live ones. A connected node
     /// counts as live regardless of gossip. Voters are always included: each may become leader and steward.
-    fn wanted(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
+    fn select_targets(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
         let fleet = &snapshot.policy.fleet;
         let own = &snapshot.here.node;
         let mut by_region: BTreeMap<_, Vec<&Announcement>> = BTreeMap::new();

@@ -34,11 +34,11 @@ pub struct Tracking {
     /// Changed when a probe should be sent to peers immediately.
     news: watch::Sender<()>,
     load: Cell<f32>,
-    kept: RefCell<BTreeMap<PeerId, (PeerTarget, Option<String>)>>,
+    targets: RefCell<BTreeMap<PeerId, (PeerTarget, Option<String>)>>,
     /// The share of packets that were lost on the way to each kept peer.
     losses: RefCell<BTreeMap<PeerId, f32>>,
     tunnels: watch::Sender<Arc<Vec<TunnelStatus>>>,
-    /// Whether `tunnels` lacks changes of `kept` or `losses`.
+    /// Whether `tunnels` lacks changes of `targets` or `losses`.
     unpublished: Cell<bool>,
 }
 
@@ -50,7 +50,8 @@ impl Tracking {
         paths: Arc<Paths>,
         here: &RegionName,
         fleet: &Fleet,
-        (report, exceptions): (Report, Exceptions),
+        report: Report,
+        exceptions: Exceptions,
     ) -> Self {
         let tracker = RefCell::new(Tracker::new(here, fleet, world.clock.now()));
         Self {
@@ -63,7 +64,7 @@ impl Tracking {
             exceptions: RefCell::new(exceptions),
             news: watch::Sender::default(),
             load: Cell::new(0.0),
-            kept: RefCell::default(),
+            targets: RefCell::default(),
             losses: RefCell::default(),
             tunnels: watch::Sender::new(Arc::default()),
             unpublished: Cell::new(false),
@@ -119,14 +120,13 @@ impl Tracking {
     /// Lists a peer to which a tunnel is maintained.
     pub fn keep(&self, target: &PeerTarget) {
         let reason = Some("not dialled yet".to_owned());
-        self.kept.borrow_mut().insert(target.id, (target.clone(), reason));
+        self.targets.borrow_mut().insert(target.id, (target.clone(), reason));
         self.unpublished.set(true);
         self.touched.notify_one();
     }
 
-    /// Removes a peer.
     pub fn remove(&self, peer: PeerId) {
-        self.kept.borrow_mut().remove(&peer);
+        self.targets.borrow_mut().remove(&peer);
         self.losses.borrow_mut().remove(&peer);
         self.unpublished.set(true);
         self.touch(|tracker, _| tracker.remove(peer));
@@ -146,13 +146,12 @@ impl Tracking {
 
     /// Records that a probe was sent.
     pub fn probe_sent(&self, peer: PeerId, seq: u64) {
-        self.listen(|tracker, now| tracker.probe_sent(peer, seq, now));
+        self.feed_tracker(|tracker, now| tracker.probe_sent(peer, seq, now));
     }
 
-    /// Records a received probe.
-    pub fn heard(&self, peer: PeerId, probe: &Probe) {
+    pub(super) fn handle_probe(&self, peer: PeerId, probe: &Probe) {
         self.read_acknowledgements(peer);
-        self.listen(|tracker, now| tracker.heard(peer, probe, now));
+        self.feed_tracker(|tracker, now| tracker.heard(peer, probe, now));
     }
 
     /// Sets the share of packets that were lost on the way to a peer.
@@ -171,7 +170,7 @@ impl Tracking {
 
     /// Sets the exceptions of a peer.
     pub fn set_exceptions(&self, peer: PeerId, exceptions: Exceptions) {
-        self.listen(|tracker, now| tracker.set_exceptions(peer, exceptions, now));
+        self.feed_tracker(|tracker, now| tracker.set_exceptions(peer, exceptions, now));
     }
 
     /// Returns whether a peer has been silent for too long.
@@ -188,7 +187,7 @@ impl Tracking {
     /// Updates the tracker, and wakes its task only if the state has changed. Hundreds of probes arrive
     /// each second, and nearly all of them only postpone deadlines, which are later than the tracker's
     /// next update.
-    fn listen(&self, input: impl FnOnce(&mut Tracker, Moment)) {
+    fn feed_tracker(&self, input: impl FnOnce(&mut Tracker, Moment)) {
         let mut tracker = self.tracker.borrow_mut();
         input(&mut tracker, self.world.clock.now());
         if tracker.has_updates() {
@@ -208,7 +207,7 @@ impl Tracking {
     }
 
     fn set_reason(&self, peer: PeerId, reason: Option<String>) {
-        if let Some((_, known)) = self.kept.borrow_mut().get_mut(&peer) {
+        if let Some((_, known)) = self.targets.borrow_mut().get_mut(&peer) {
             *known = reason;
             self.unpublished.set(true);
         }
@@ -266,7 +265,7 @@ impl Tracking {
                 load: peer.and_then(Peer::load).unwrap_or_default(),
             }
         };
-        self.kept.borrow().iter().map(status).collect()
+        self.targets.borrow().iter().map(status).collect()
     }
 }
 

@@ -1,112 +1,120 @@
-//! This node's part in the consensus of the voters: heartbeats, elections and leases. It never waits for the disk
-//! or for a computation, so that neither a slow disk nor a large change costs the leader.
+//! Runs this node's part in the consensus of the voters, and writes the log and the catalogue to disk. The consensus
+//! never waits for the disk or for a computation, so that neither a slow disk nor a large change costs the leader.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use graticule_gossip_core::NodeName;
 use graticule_node_base::Moment;
-use graticule_node_consensus::history::replica::{Replica, Role, VoterId, VoterMessage};
-use graticule_node_consensus::history::{Catalogue, Condition, Notice, Progress};
-use graticule_node_consensus::lease::{Answer, IncomingAsk, Steward};
+use graticule_node_consensus::history::Catalogue;
+use graticule_node_consensus::history::replica::Replica;
+use graticule_node_consensus::history::replication::{Consensus, LeadershipEvent, Output, Verdict};
+use graticule_node_consensus::lease::{Answer, IncomingAsk};
+use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::Clock;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::attendance::Attendance;
-use crate::history::ConsensusCall;
+use crate::history::file::HistoryFile;
+use crate::history::store::{StoreError, Transaction};
+use crate::history::{ConsensusCall, saved};
 use crate::peers::Mesh;
-
-pub(super) mod saving;
-
-use saving::SaveQueue;
 
 /// The consensus, as the three loops of the history share it. It is never borrowed across an `await`.
 pub(super) struct SharedConsensus {
-    consensus: RefCell<Consensus>,
+    consensus: RefCell<Consensus<LeaseReply>>,
+    saves: RefCell<SaveQueue>,
+    mesh: Rc<Mesh>,
     /// Wakes the loop of the consensus.
     changed: Notify,
     /// Wakes the loop that saves.
-    pub(super) unsaved: Notify,
+    unsaved: Notify,
     /// Wakes the loop of the documents, after a commit or an election.
     pub(super) advanced: Notify,
 }
 
-pub(super) struct Consensus {
-    pub(super) node: NodeName,
-    pub(super) replica: Replica,
-    /// The catalogue after the entries that were applied.
-    pub(super) catalogue: Arc<Catalogue>,
-    /// The committed entries that the catalogue lacks.
-    pub(super) committed: Vec<(u64, Bytes)>,
-    pub(super) saves: SaveQueue,
-    pub(super) attendance: Attendance,
-    /// What the loop of the documents has found to be wrong.
-    pub(super) condition: Condition,
-    /// Whether a conflict with another node forbids this one to lead.
-    pub(super) gives_way: bool,
-    steward: Steward<oneshot::Sender<Answer>>,
-    /// The state that was logged last.
-    logged: Option<Office>,
-    next_announcement: Moment,
+/// What waits for the disk, besides the log of the replica.
+#[derive(Debug, Default)]
+pub(super) struct SaveQueue {
+    transactions: Vec<Transaction>,
+    /// Whether the next save writes everything, because the file may contain anything.
+    needs_rewrite: bool,
+    /// Those who wait for the result of the next save.
+    waiting: Vec<oneshot::Sender<bool>>,
 }
 
-/// Who leads, as far as the log of this node should say.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Office {
-    term: u64,
-    role: Role,
-    leader: Option<NodeName>,
-    abstention: Option<&'static str>,
-}
+pub(super) type LeaseReply = oneshot::Sender<Answer>;
+type SaveJob = Box<dyn FnOnce(&mut HistoryFile) -> Result<(), StoreError> + Send>;
 
 impl SharedConsensus {
-    pub(super) fn new(
-        node: NodeName,
-        replica: Replica,
-        catalogue: Arc<Catalogue>,
-        saves: SaveQueue,
-    ) -> Rc<Self> {
-        let consensus = Consensus {
-            node,
-            replica,
-            catalogue,
-            committed: Vec::new(),
-            saves,
-            attendance: Attendance::default(),
-            condition: Condition::default(),
-            gives_way: false,
-            steward: Steward::default(),
-            logged: None,
-            next_announcement: Moment::default(),
-        };
-        let [changed, unsaved, advanced] = [(); 3].map(|()| Notify::new());
-        Rc::new(Self { consensus: RefCell::new(consensus), changed, unsaved, advanced })
+    pub(super) fn new(consensus: Consensus<LeaseReply>, saves: SaveQueue, mesh: Rc<Mesh>) -> Self {
+        Self {
+            consensus: RefCell::new(consensus),
+            saves: RefCell::new(saves),
+            mesh,
+            changed: Notify::new(),
+            unsaved: Notify::new(),
+            advanced: Notify::new(),
+        }
     }
 
-    pub(super) fn read<T>(&self, read: impl FnOnce(&Consensus) -> T) -> T {
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Consensus<LeaseReply>) -> T) -> T {
         read(&self.consensus.borrow())
     }
 
     /// Changes the consensus, whose loop then executes the consequences.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Consensus) -> T) -> T {
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Consensus<LeaseReply>) -> T) -> T {
         self.changed.notify_one();
         change(&mut self.consensus.borrow_mut())
     }
 
+    /// Continues with another catalogue, which `transaction` saves, and with another `replica` if the log does not
+    /// lead to it.
+    pub(super) fn set_catalogue(
+        &self,
+        catalogue: Arc<Catalogue>,
+        replica: Option<Replica>,
+        transaction: Transaction,
+        now: Moment,
+    ) {
+        self.change(|consensus| {
+            let mut saves = self.saves.borrow_mut();
+            if replica.is_some() {
+                saves.rewrite();
+            }
+            saves.push(transaction);
+            consensus.set_catalogue(catalogue, replica, now, &mut |output| self.execute(output));
+        });
+    }
+
+    /// Announces a verdict if it is new.
+    pub(super) fn update_verdict(&self, verdict: Verdict, now: Moment) {
+        if self.read(|consensus| *consensus.verdict() != verdict) {
+            self.change(|consensus| consensus.set_verdict(verdict, now, &mut |output| self.execute(output)));
+        }
+    }
+
+    /// Lets this node lead a log that it is about to begin. Returns a receiver for whether that log is saved.
+    pub(super) fn expect_new_log(&self) -> oneshot::Receiver<bool> {
+        self.change(|consensus| consensus.set_gives_way(false));
+        let (sender, is_saved) = oneshot::channel();
+        let mut saves = self.saves.borrow_mut();
+        saves.rewrite();
+        saves.waiting.push(sender);
+        is_saved
+    }
+
     /// Runs until the handles are dropped.
-    pub(super) async fn run(&self, mut calls: mpsc::Receiver<ConsensusCall>, mesh: &Mesh, clock: &dyn Clock) {
+    pub(super) async fn run(&self, mut calls: mpsc::Receiver<ConsensusCall>, clock: &dyn Clock) {
         loop {
-            let wait = self.step(mesh, clock.now());
+            let wait = self.step(clock.now());
             tokio::select! {
                 biased;
                 () = self.changed.notified() => {}
                 call = calls.recv() => {
                     let Some(call) = call else { return };
-                    self.consensus.borrow_mut().handle(call, clock.now());
+                    self.handle(call, clock.now());
                     // The asks of all nodes can be queued, and together they would delay probes.
                     tokio::task::yield_now().await;
                 }
@@ -116,181 +124,137 @@ impl SharedConsensus {
     }
 
     /// Does what is due, and returns the time until the next step.
-    fn step(&self, mesh: &Mesh, now: Moment) -> Duration {
-        let consensus = &mut *self.consensus.borrow_mut();
-        let abstention = consensus.abstention(now);
-        consensus.replica.set_abstaining(abstention.is_some());
-        consensus.replica.tick(now);
-        let mut has_advanced = consensus.execute(mesh, now);
-        consensus.send_leases(now);
-        has_advanced |= consensus.execute(mesh, now);
-        let leader = consensus.replica.role().is_leader().then(|| consensus.replica.id().0);
-        consensus.attendance.update(&consensus.catalogue, leader, now);
-        let has_other_office = consensus.log_office(abstention, now);
-        if has_other_office || now >= consensus.next_announcement {
-            consensus.announce(mesh, now);
-        }
-        if has_advanced || has_other_office {
+    fn step(&self, now: Moment) -> Duration {
+        let has_advanced =
+            self.consensus.borrow_mut().handle_timeout(now, &mut |output| self.execute(output));
+        if has_advanced {
             self.advanced.notify_one();
         }
-        if consensus.has_unsaved() {
+        if self.has_unsaved() {
             self.unsaved.notify_one();
         }
-        consensus.replica.deadline().min(consensus.next_announcement).since(now)
+        self.read(Consensus::poll_timeout).since(now)
     }
-}
 
-impl Consensus {
-    fn handle(&mut self, call: ConsensusCall, now: Moment) {
+    fn handle(&self, call: ConsensusCall, now: Moment) {
+        let mut consensus = self.consensus.borrow_mut();
         match call {
             ConsensusCall::Vote { from, voter, to, message } => {
-                if VoterId(to) == self.replica.id()
-                    && self.is_identity_of(voter, &from)
-                    && let Ok(message) = VoterMessage::decode(message)
-                {
-                    self.attendance.hear(voter, now);
-                    self.replica.receive(VoterId(voter), message, now);
-                }
+                consensus.handle_vote(&from, voter, to, message, now);
             }
-            ConsensusCall::Ask { from, ask, reply } if self.steward.is_reigning() => {
-                self.steward.handle_ask(IncomingAsk { from, ask: &ask, reply }, &mut self.replica, now);
-            }
-            ConsensusCall::Ask { ask, reply, .. } => {
-                drop(reply.send(ask.redirect(self.leader(now).as_ref())));
+            ConsensusCall::Ask { from, ask, reply } => {
+                consensus.handle_ask(IncomingAsk { from, ask: &ask, reply }, now, &mut |output| {
+                    self.execute(output);
+                });
             }
         }
     }
 
-    /// Sends what the replica has ready. Returns whether it has committed entries.
-    fn execute(&mut self, mesh: &Mesh, now: Moment) -> bool {
-        let output = self.replica.ready();
-        for (voter, message) in output.send {
-            let mut encoded = BytesMut::new();
-            message.encode(&mut encoded);
-            self.notify(
-                mesh,
-                voter,
-                &Notice::Vote { from: self.replica.id().0, to: voter.0, message: encoded.freeze() },
-            );
-        }
-        for voter in output.snapshots {
-            self.notify(mesh, voter, &Notice::Progress(Progress { is_needed: true, ..self.progress(now) }));
-        }
-        let has_committed = !output.committed.is_empty();
-        self.committed.extend(output.committed);
-        has_committed
-    }
-
-    /// Sends the answers about leases that the voters have confirmed.
-    fn send_leases(&mut self, now: Moment) {
-        // A reign begins with the holders according to all committed entries.
-        if !self.committed.is_empty() && self.steward.begins_reign(&self.replica) {
-            return;
-        }
-        for (reply, answer) in self.steward.poll(&mut self.replica, self.catalogue.holders(), now) {
+    fn execute(&self, output: Output<'_, LeaseReply>) {
+        match output {
+            Output::Send { to, notice } => self.mesh.notify(to, notice),
+            Output::Broadcast(notice) => self.mesh.broadcast(notice),
             // The node may have stopped waiting.
-            let _ = reply.send(answer);
+            Output::Answer { reply, answer } => drop(reply.send(answer)),
+            Output::Log { term, event } => match event {
+                LeadershipEvent::SteppedDown { reason } => {
+                    tracing::error!(term, reason, "stopped leading the history");
+                }
+                LeadershipEvent::Elected(leader) => {
+                    tracing::info!(term, %leader, "elected a leader of the history");
+                }
+                LeadershipEvent::ElectionStarted => {
+                    tracing::info!(term, "began an election for the leader of the history");
+                }
+                LeadershipEvent::Lost(leader) => {
+                    tracing::warn!(term, %leader, "lost the leader of the history");
+                }
+            },
         }
     }
 
-    /// Returns why this node must not lead, if that is so.
-    fn abstention(&self, now: Moment) -> Option<&'static str> {
-        if self.replica.last().index < self.catalogue.index() {
-            Some("other nodes have entries that its log lacks")
-        } else if self.gives_way {
-            Some("its history conflicts with that of another node")
-        } else if self.saves.is_failing(now) && self.replica.voters().voters().count() > 1 {
-            Some("it cannot save the history")
-        } else {
-            None
-        }
-    }
-
-    /// Logs elections and their results. Returns whether there is news.
-    fn log_office(&mut self, abstention: Option<&'static str>, now: Moment) -> bool {
-        let abstention = abstention.filter(|_| self.is_voter());
-        let office = Office {
-            term: self.replica.term(),
-            role: self.replica.role(),
-            leader: self.leader(now),
-            abstention,
-        };
-        let Some(before) = self.logged.replace(office.clone()).filter(|before| *before != office) else {
-            return false;
-        };
-        let term = office.term;
-        match (&office.leader, &before.leader, abstention) {
-            (_, _, Some(reason)) if before.role.is_leader() => {
-                tracing::error!(term, reason, "stopped leading the history");
+    /// Saves whatever is unsaved, while the node goes on with what it has in memory. Only returns if the thread has
+    /// panicked.
+    pub(super) async fn run_saves(&self, mut file: HistoryFile, thread: &Background, clock: &dyn Clock) {
+        loop {
+            while !self.has_unsaved() {
+                self.unsaved.notified().await;
             }
-            (Some(leader), former, _) if former.as_ref() != Some(leader) || before.term != term => {
-                tracing::info!(term, %leader, "elected a leader of the history");
+            let job = self.change(|consensus| self.saves.borrow_mut().begin_save(consensus, clock.now()));
+            let waiting = std::mem::take(&mut self.saves.borrow_mut().waiting);
+            let Some((result, returned)) = thread.run(move || (job(&mut file), file)).await else { return };
+            file = returned;
+            self.change(|consensus| self.saves.borrow_mut().finish_save(consensus, &result, clock.now()));
+            for sender in waiting {
+                let _ = sender.send(result.is_ok());
             }
-            _ if office.role.is_candidate() => {
-                tracing::info!(term, "began an election for the leader of the history");
+            if result.is_err() {
+                sleep(SAVE_RETRY_PAUSE).await;
             }
-            (None, Some(leader), _) => tracing::warn!(term, %leader, "lost the leader of the history"),
-            _ => {}
-        }
-        true
-    }
-
-    /// Tells all connected nodes how much of the history this one has.
-    pub(super) fn announce(&mut self, mesh: &Mesh, now: Moment) {
-        self.next_announcement = now + ANNOUNCE_INTERVAL;
-        if self.catalogue.index() > 0 {
-            mesh.broadcast(&Notice::Progress(self.progress(now)));
         }
     }
 
-    /// Returns what other nodes have to know about the history of this one.
-    pub(super) fn progress(&self, now: Moment) -> Progress {
-        let listed = self.catalogue.voters().find(|voter| voter.is_voter && voter.node == self.node);
-        let is_log_behind = listed.is_some_and(|voter| {
-            voter.id != self.replica.id().0 || self.replica.last().index < self.catalogue.index()
-        });
-        Progress {
-            leader: self.leader(now).map(|leader| leader.to_string()),
-            silent_voters: self.replica.role().is_leader().then(|| self.attendance.silent.clone()),
-            condition: Some(Condition {
-                is_disk_failing: self.saves.is_failing(now),
-                is_log_behind,
-                ..self.condition.clone()
-            }),
-            ..Progress::of(&self.catalogue)
-        }
-    }
-
-    /// Returns the name of the leader, if this node is a voter and sees one.
-    pub(super) fn leader(&self, now: Moment) -> Option<NodeName> {
-        self.node_of(self.replica.active_leader(now).filter(|_| self.is_voter())?)
-    }
-
-    /// Returns whether this node is a voter. One that was removed may know that only from the catalogue.
-    pub(super) fn is_voter(&self) -> bool {
-        let id = self.replica.id();
-        let is_removed = self.catalogue.voters().any(|voter| voter.id == id.0 && !voter.is_voter);
-        !is_removed && self.replica.voters().voters().any(|voter| voter == id)
-    }
-
-    fn notify(&self, mesh: &Mesh, voter: VoterId, notice: &Notice) {
-        if let Some(node) = self.node_of(voter) {
-            mesh.notify(&node, notice);
-        }
-    }
-
-    /// Returns the name of the node with this voter.
-    pub(super) fn node_of(&self, voter: VoterId) -> Option<NodeName> {
-        let known = self.catalogue.voters().find(|known| known.id == voter.0);
-        known.map(|known| known.node.clone())
-    }
-
-    /// Returns whether `node` may send messages as `voter`. A node that lags behind does not know all voters
-    /// yet, and accepts the messages that let it catch up.
-    fn is_identity_of(&self, voter: u64, node: &NodeName) -> bool {
-        self.catalogue.voters().all(|known| (known.id == voter) == (known.node == *node) || !known.is_voter)
+    fn has_unsaved(&self) -> bool {
+        let saves = self.saves.borrow();
+        saves.needs_rewrite
+            || !saves.transactions.is_empty()
+            || self.consensus.borrow().replica().has_unsaved()
     }
 }
 
-/// How often a node repeats how much of the history it has, for nodes that have missed it.
-const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
+impl SaveQueue {
+    /// Adds changes of the catalogue.
+    fn push(&mut self, transaction: Transaction) {
+        if !self.needs_rewrite {
+            self.transactions.push(transaction);
+        }
+    }
+
+    /// Makes the next save write everything as it is then.
+    pub(super) fn rewrite(&mut self) {
+        self.needs_rewrite = true;
+        self.transactions.clear();
+    }
+
+    /// Returns the job that saves everything that has changed. The catalogue is never on disk without the log that
+    /// has led to it, nor a shortened log without the catalogue.
+    fn begin_save(&mut self, consensus: &mut Consensus<LeaseReply>, now: Moment) -> SaveJob {
+        let save = consensus.begin_save(now);
+        if self.needs_rewrite {
+            self.needs_rewrite = false;
+            let node = consensus.node().clone();
+            let id = consensus.replica().id();
+            let log = consensus.replica().whole_log();
+            let catalogue = Arc::clone(consensus.catalogue());
+            return Box::new(move |file| file.rewrite(saved::save_whole(&node, id, log, &catalogue)));
+        }
+        let mut transactions = std::mem::take(&mut self.transactions);
+        Box::new(move |file| {
+            let mut log = Transaction::default();
+            saved::save_log(&mut log, save);
+            transactions.push(log);
+            file.write(transactions)
+        })
+    }
+
+    fn finish_save(
+        &mut self,
+        consensus: &mut Consensus<LeaseReply>,
+        result: &Result<(), StoreError>,
+        now: Moment,
+    ) {
+        match (result, consensus.has_save_failed()) {
+            (Err(error), false) => {
+                tracing::error!(%error, "cannot save the history; keeping it in memory and trying again");
+            }
+            (Ok(()), true) => tracing::info!("the history is saved again"),
+            _ => {}
+        }
+        consensus.finish_save(result.is_ok(), now);
+        if result.is_err() {
+            self.rewrite();
+        }
+    }
+}
+
+const SAVE_RETRY_PAUSE: Duration = Duration::from_secs(1);

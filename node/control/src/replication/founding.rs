@@ -5,114 +5,97 @@ use std::sync::Arc;
 use graticule_node_consensus::history::replica::{
     Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId,
 };
+use graticule_node_consensus::history::replication::CatchUp;
 use graticule_node_consensus::history::{
-    Catalogue, Entry, RecoveryProof, Response, SignedDocument, VoterChange, check_founding, check_readable,
+    Catalogue, Entry, RecoveryProof, SignedDocument, VoterChange, check_founding, check_readable,
 };
-use rand::RngCore;
 
-use super::applying::Updated;
-use super::{Driver, rejected, unavailable};
+use super::context::Context;
+use super::documents::{Documents, Updated};
+use crate::history::HistoryStatus;
 
-impl Driver {
-    /// Begins a history with this node as its only voter.
-    pub(super) async fn found(&mut self, documents: Vec<SignedDocument>) -> Response {
-        if self.catalogue.index() > 0 {
-            return rejected("the fleet has a history; publish changes with `graticule apply`");
-        }
-        if !self.fetching.peers.is_empty() {
-            return rejected("another node has just begun a history, which this one is copying");
-        }
-        let keys = Arc::clone(&self.keys);
-        let oldest = self.mesh.oldest_node();
-        let history = self.random();
-        let accepted_ms = self.wall_ms();
-        let voter = self.new_voter();
-        let id = VoterId(voter.id);
-        let found = move |catalogue: &mut Catalogue| {
-            check_founding(&documents, (&keys.mesh, &keys.root))?;
-            oldest.map_or(Ok(()), |(node, format)| check_readable(&documents, &node, format))?;
-            *catalogue = Catalogue::found(history, documents, FIRST_INDEX, accepted_ms);
-            catalogue.apply(FIRST_INDEX, &Entry::Voter(voter)).map_err(|rejection| rejection.to_string())
-        };
-        match self.prepare(Arc::default(), found).await {
-            (Ok(()), updated) => self.begin_log(id, updated).await,
-            (Err(problem), _) => rejected(&problem),
-        }
+/// A catalogue, and a log that begins after it and in which only this node votes.
+pub(super) struct NewLog {
+    pub(super) updated: Updated,
+    pub(super) replica: Replica,
+}
+
+/// Prepares a history that begins with the documents `signed`.
+pub(super) async fn found(
+    context: &Context,
+    documents: &Documents,
+    catch_up: &CatchUp,
+    signed: Vec<SignedDocument>,
+) -> Result<NewLog, String> {
+    if documents.catalogue().index() > 0 {
+        return Err("the fleet has a history; publish changes with `graticule apply`".to_owned());
     }
-
-    /// Continues the history with this node as its only voter. `proof` has the operator's signatures, with which
-    /// all other nodes follow, including the former voters.
-    pub(super) async fn recover(&mut self, proof: RecoveryProof) -> Response {
-        if let Err(problem) = self.check_recovery_is_needed() {
-            return rejected(&problem);
-        }
-        let rights = self.keys.rights(&self.in_force);
-        let voter = self.new_voter();
-        let id = VoterId(voter.id);
-        let recover = move |catalogue: &mut Catalogue| catalogue.recover(proof, &voter, &rights);
-        match self.prepare(Arc::clone(&self.catalogue), recover).await {
-            (Ok(()), updated) => {
-                tracing::warn!(
-                    index = updated.catalogue.index(),
-                    "continuing the history with this node as its only voter"
-                );
-                self.begin_log(id, updated).await
-            }
-            (Err(problem), _) => rejected(&problem),
-        }
+    if !catch_up.peers().is_empty() {
+        return Err("another node has just begun a history, which this one is copying".to_owned());
     }
+    let keys = Arc::clone(&context.keys);
+    let oldest = context.mesh.oldest_node();
+    let history = context.random();
+    let accepted_ms = context.wall_ms();
+    let voter = new_voter(context);
+    let id = VoterId(voter.id);
+    let found = move |catalogue: &mut Catalogue| {
+        check_founding(&signed, keys.root_signers())?;
+        oldest.map_or(Ok(()), |(node, format)| check_readable(&signed, &node, format))?;
+        *catalogue = Catalogue::found(history, signed, FIRST_INDEX, accepted_ms);
+        catalogue.apply(FIRST_INDEX, &Entry::Voter(voter)).map_err(|rejection| rejection.to_string())
+    };
+    let (result, updated) = documents.prepare(Arc::default(), found).await;
+    result?;
+    new_log(context, id, updated)
+}
 
-    fn check_recovery_is_needed(&self) -> Result<(), String> {
-        if self.catalogue.index() == 0 {
-            return Err("this node has no history to continue".to_owned());
-        }
-        let status = &self.state.borrow().status;
-        match self.leader(self.now()) {
-            Some(leader) if status.conflicts.is_empty() => {
-                Err(format!("the history has a leader, `{leader}`, so its voters are not lost"))
-            }
-            _ if status.is_behind => {
-                Err("this node is copying newer changes from another one; try again".to_owned())
-            }
-            _ => Ok(()),
-        }
+/// Prepares to continue the history without its voters. `proof` has the operator's signatures, with which all other
+/// nodes follow, including the former voters.
+pub(super) async fn recover(
+    context: &Context,
+    documents: &Documents,
+    catch_up: &CatchUp,
+    status: &HistoryStatus,
+    proof: RecoveryProof,
+) -> Result<NewLog, String> {
+    if documents.catalogue().index() == 0 {
+        return Err("this node has no history to continue".to_owned());
     }
+    if let Some(leader) = context.leader(catch_up, context.now())
+        && status.conflicts.is_empty()
+    {
+        return Err(format!("the history has a leader, `{leader}`, so its voters are not lost"));
+    }
+    if status.is_behind {
+        return Err("this node is copying newer changes from another one; try again".to_owned());
+    }
+    let rights = context.keys.rights(documents.in_force());
+    let voter = new_voter(context);
+    let id = VoterId(voter.id);
+    let recover = move |catalogue: &mut Catalogue| catalogue.recover(proof, &voter, &rights);
+    let (result, updated) = documents.prepare(Arc::clone(documents.catalogue()), recover).await;
+    result?;
+    tracing::warn!(
+        index = updated.catalogue.index(),
+        "continuing the history with this node as its only voter"
+    );
+    new_log(context, id, updated)
+}
 
-    /// Replaces the log by one that begins after the catalogue, and in which only `id` votes. Responds when both
-    /// are on disk, and this node leads.
-    async fn begin_log(&mut self, id: VoterId, updated: Updated) -> Response {
-        let index = updated.catalogue.index();
-        let term = self.consensus.read(|consensus| consensus.replica.term()) + 1;
-        let snapshot =
-            SnapshotMeta { position: Position { term, index }, voters: [id].into_iter().collect() };
-        let log = SavedLog { ballot: Ballot { term, vote: None }, snapshot, entries: Vec::new() };
-        let Some(mut replica) = self.new_replica(id, &log) else { return rejected("cannot begin a log") };
-        // The only voter needs no other vote.
-        replica.tick(replica.deadline());
-        let saved = self.consensus.change(|consensus| {
-            consensus.gives_way = false;
-            consensus.saves.rewrite();
-            consensus.saves.next_result()
-        });
-        self.activate(updated, Some(replica)).await;
-        if saved.await == Ok(true) {
-            return Response::Submitted(index);
-        }
-        unavailable("this node cannot save the history, and has it only in memory; see its log")
-    }
+fn new_log(context: &Context, id: VoterId, updated: Updated) -> Result<NewLog, String> {
+    let index = updated.catalogue.index();
+    let term = context.consensus.read(|consensus| consensus.replica().term()) + 1;
+    let snapshot = SnapshotMeta { position: Position { term, index }, voters: [id].into_iter().collect() };
+    let log = SavedLog { ballot: Ballot { term, vote: None }, snapshot, entries: Vec::new() };
+    let mut replica = context.new_replica(id, &log).ok_or("cannot begin a log")?;
+    // The only voter needs no other vote.
+    replica.tick(replica.deadline());
+    Ok(NewLog { updated, replica })
+}
 
-    pub(super) fn new_replica(&self, id: VoterId, log: &SavedLog) -> Option<Replica> {
-        let replica = Replica::new(id, log, self.random(), self.now());
-        replica.inspect_err(|error| tracing::error!(%error, "cannot replace the log of the history")).ok()
-    }
-
-    fn new_voter(&self) -> VoterChange {
-        VoterChange { id: self.random(), node: self.keys.node.clone(), is_voter: true }
-    }
-
-    pub(super) fn random(&self) -> u64 {
-        self.world.random.generator().next_u64()
-    }
+fn new_voter(context: &Context) -> VoterChange {
+    VoterChange { id: context.random(), node: context.keys.node.clone(), is_voter: true }
 }
 
 /// The index of the change with which a history begins.

@@ -1,25 +1,34 @@
 //! Responds to requests about the history. Only the leader can change it, so other nodes forward requests.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_consensus::history::replica::ReplicaError;
+use graticule_node_base::Moment;
+use graticule_node_consensus::history::replica::{Replica, ReplicaError};
+use graticule_node_consensus::history::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, Contents, Entry, Halt, Progress, Request, Response, SubmitError,
-    check_change, check_readable, summary,
+    VoterChange, check_change, check_readable, summary,
 };
 use graticule_node_runtime::task;
 use tokio::sync::oneshot;
 
-use super::applying::apply_entry;
-use super::consensus::Consensus;
-use super::pending::Awaited;
-use super::{Driver, ask_again, rejected};
-use crate::history::{HistoryCall, saved};
+use super::context::Context;
+use super::documents::{Documents, EntryResults, apply_entry};
+use super::rollouts;
+use crate::history::{HistoryCall, HistoryStatus, saved};
 use crate::peers::Mesh;
 
-type Answer = oneshot::Sender<Response>;
+/// The requests that are in progress.
+pub(super) struct Requests {
+    context: Rc<Context>,
+    pending: PendingRequests<Reply>,
+    voter_change: PendingVoterChange<Reply>,
+}
+
+type Reply = oneshot::Sender<Response>;
 
 /// A change that has passed the leader's checks.
 enum Accepted {
@@ -28,119 +37,162 @@ enum Accepted {
     Known(u64),
 }
 
-impl Driver {
-    pub(super) async fn respond(&mut self, request: Request, is_forwarded: bool, answer: Answer) {
-        let response = match request {
-            Request::Since(index) => self.records_since(index),
-            Request::Report(change) => Response::Report(self.report(change)),
-            Request::Identify => {
-                Response::Identity(self.consensus.read(|consensus| consensus.replica.id().0))
-            }
-            request @ (Request::Submit(_) | Request::Confirm | Request::SetVoter { .. })
-                if !self.is_leader() =>
-            {
-                return self.forward(request, is_forwarded, answer);
-            }
-            // Other nodes may be about to show that this one was restored from a backup.
-            Request::Submit(_) | Request::Confirm | Request::SetVoter { .. } if !self.startup.is_over() => {
-                ask_again()
-            }
-            Request::Submit(entry) => return self.submit(entry, answer).await,
-            Request::Confirm => return self.confirm(answer),
-            Request::SetVoter { node, is_voter: true } => return self.identify(node, answer),
-            Request::SetVoter { node, is_voter: false } => return self.remove_voter(&node, answer),
-        };
-        let _ = answer.send(response);
+impl Requests {
+    pub(super) fn new(context: Rc<Context>) -> Self {
+        Self { context, pending: PendingRequests::default(), voter_change: PendingVoterChange::default() }
     }
 
-    fn records_since(&self, index: u64) -> Response {
-        let update = self.catalogue.since(index);
-        let snapshot = self.consensus.read(|consensus| consensus.replica.snapshot_at(update.index));
+    /// Returns whether a request waits for the voters.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.pending.is_empty() || self.voter_change.is_pending()
+    }
+
+    /// Responds to the requests whose entries were applied. The log must still have these.
+    pub(super) fn handle_applied(&mut self, results: EntryResults, replica: &Replica) {
+        for (index, result) in results {
+            self.pending.applied(index, &result, replica, send);
+        }
+    }
+
+    /// Responds to the requests that are decided or take too long, and continues a change of the voters.
+    pub(super) fn handle_timeout(&mut self, status: &HistoryStatus, now: Moment) {
+        let removal = self.context.consensus.read(|consensus| {
+            self.pending.settle(consensus, now, send);
+            self.voter_change.poll(consensus, &status.failing_disks, now, send)
+        });
+        if let Some((change, reply)) = removal {
+            self.record_voter_change(change, reply);
+        }
+    }
+
+    pub(super) async fn respond(
+        &mut self,
+        request: Request,
+        is_forwarded: bool,
+        reply: Reply,
+        documents: &Documents,
+        catch_up: &CatchUp,
+    ) {
+        let catalogue = documents.catalogue();
+        let response = match request {
+            Request::Since(index) => self.records_since(index, catalogue),
+            Request::Report(change) => {
+                Response::Report(rollouts::report(&self.context, documents, catch_up, change))
+            }
+            Request::Identify => {
+                Response::Identity(self.context.consensus.read(|consensus| consensus.replica().id().0))
+            }
+            request @ (Request::Submit(_) | Request::Confirm | Request::SetVoter { .. })
+                if !self.context.is_leader() =>
+            {
+                return self.forward(request, is_forwarded, reply, catalogue, catch_up);
+            }
+            // Other nodes may be about to show that this one was restored from a backup.
+            Request::Submit(_) | Request::Confirm | Request::SetVoter { .. } if !catch_up.has_started() => {
+                Response::ask_again()
+            }
+            Request::Submit(entry) => return self.submit(entry, reply, catalogue).await,
+            Request::Confirm => return self.confirm(reply),
+            Request::SetVoter { node, is_voter: true } => return self.identify(node, reply),
+            Request::SetVoter { node, is_voter: false } => return self.remove_voter(&node, reply, catalogue),
+        };
+        send(reply, response);
+    }
+
+    fn records_since(&self, index: u64, catalogue: &Catalogue) -> Response {
+        let update = catalogue.since(index);
+        let snapshot = self.context.consensus.read(|consensus| consensus.replica().snapshot_at(update.index));
         let snapshot = snapshot.map(|snapshot| Contents(saved::encode_snapshot(&snapshot).into()));
         Response::Update { update, snapshot }
     }
 
     /// Forwards a request to the leader, or to a voter if the leader is unknown.
-    fn forward(&self, request: Request, is_forwarded: bool, answer: Answer) {
-        let leader = self.leader(self.now());
+    fn forward(
+        &self,
+        request: Request,
+        is_forwarded: bool,
+        reply: Reply,
+        catalogue: &Catalogue,
+        catch_up: &CatchUp,
+    ) {
+        let leader = self.context.leader(catch_up, self.context.now());
         if is_forwarded {
             let leader = leader.map(|leader| leader.to_string());
-            let _ = answer.send(Response::Refused(SubmitError::NotLeader { leader }));
+            send(reply, Response::Refused(SubmitError::NotLeader { leader }));
             return;
         }
-        if self.catalogue.index() == 0 {
-            let _ = answer.send(rejected(NO_HISTORY));
+        if catalogue.index() == 0 {
+            send(reply, Response::rejected(NO_HISTORY));
             return;
         }
-        let announced = leader.as_ref().and_then(|leader| self.fetching.peers.progress(leader));
+        let announced = leader.as_ref().and_then(|leader| catch_up.peers().progress(leader));
         let cannot_confirm =
             request == Request::Confirm && announced.is_some_and(|progress| progress.lineage.is_none());
-        let voters = self.catalogue.voters().filter(|voter| voter.is_voter).map(|voter| voter.node.clone());
+        let voters = catalogue.voters().filter(|voter| voter.is_voter).map(|voter| voter.node.clone());
         let candidates: VecDeque<_> =
-            leader.into_iter().chain(voters).filter(|node| *node != self.keys.node).collect();
-        let mesh = self.mesh.clone();
+            leader.into_iter().chain(voters).filter(|node| *node != self.context.keys.node).collect();
+        let mesh = self.context.mesh.clone();
         task::spawn_detached("history request", async move {
             let response = match candidates.front().filter(|_| cannot_confirm) {
                 Some(leader) => progress_of_earlier_release(&mesh, leader).await,
                 None => call_leader(&mesh, candidates, &request).await,
             };
-            let _ = answer.send(response);
+            send(reply, response);
         });
     }
 
-    fn confirm(&mut self, answer: Answer) {
-        let now = self.now();
-        let awaited = self.consensus.change(|Consensus { replica, .. }| Awaited::Confirmation {
-            round: replica.begin_round(now),
-            last: replica.last().index,
-        });
-        self.pending.add(awaited, now, answer);
+    fn confirm(&mut self, reply: Reply) {
+        let now = self.context.now();
+        let awaited = self.context.consensus.change(|consensus| Awaited::begin_confirmation(consensus, now));
+        self.pending.add(awaited, now, reply, send);
     }
 
-    async fn submit(&mut self, entry: Entry, answer: Answer) {
-        let term = self.consensus.read(|consensus| consensus.replica.term());
+    async fn submit(&mut self, entry: Entry, reply: Reply, catalogue: &Arc<Catalogue>) {
+        let term = self.context.consensus.read(|consensus| consensus.replica().term());
         let accepted = match entry {
-            Entry::Change(change) => self.accept(change).await,
+            Entry::Change(change) => self.accept(change, catalogue).await,
             Entry::Halt(Halt { change, reason, .. }) => {
-                Ok(Accepted::New(Entry::Halt(self.halt(change, reason).await)))
+                Ok(Accepted::New(Entry::Halt(rollouts::halt(&self.context, catalogue, change, reason).await)))
             }
             Entry::Stage(_) | Entry::Voter(_) | Entry::Holders(_) => {
                 Err("only the leader writes such entries".to_owned())
             }
         };
-        let now = self.now();
+        let now = self.context.now();
         let response = match accepted {
             // Another leader may have written entries that the checks have not seen.
-            _ if self.consensus.read(|consensus| consensus.replica.term()) != term => ask_again(),
-            Ok(Accepted::Known(index)) if index <= self.catalogue.index() => Response::Submitted(index),
+            _ if self.context.consensus.read(|consensus| consensus.replica().term()) != term => {
+                Response::ask_again()
+            }
+            Ok(Accepted::Known(index)) if index <= catalogue.index() => Response::Submitted(index),
             Ok(Accepted::Known(index)) => {
-                match self.consensus.read(|consensus| consensus.replica.position_at(index)) {
-                    Some(position) => return self.pending.add(Awaited::Entry(position), now, answer),
-                    None => ask_again(),
+                match self.context.consensus.read(|consensus| consensus.replica().position_at(index)) {
+                    Some(position) => return self.pending.add(Awaited::Entry(position), now, reply, send),
+                    None => Response::ask_again(),
                 }
             }
             Ok(Accepted::New(entry)) => {
-                match self.consensus.change(|consensus| consensus.replica.propose(entry.encode().into(), now))
-                {
-                    Ok(position) => return self.pending.add(Awaited::Entry(position), now, answer),
-                    Err(ReplicaError::NotLeader(_)) => ask_again(),
-                    Err(error) => rejected(&error),
+                match self.context.consensus.change(|consensus| consensus.propose(&entry, now)) {
+                    Ok(position) => return self.pending.add(Awaited::Entry(position), now, reply, send),
+                    Err(ReplicaError::NotLeader(_)) => Response::ask_again(),
+                    Err(error) => Response::rejected(&error),
                 }
             }
-            Err(problem) => rejected(&problem),
+            Err(problem) => Response::rejected(&problem),
         };
-        let _ = answer.send(response);
+        send(reply, response);
     }
 
     /// Checks a change against the documents after all entries of the log, also those that are not committed yet.
     /// Two writers could otherwise claim the same host within one round trip.
-    async fn accept(&self, change: Change) -> Result<Accepted, String> {
-        let change = Change { accepted_ms: self.wall_ms(), ..change };
-        let catalogue = Arc::clone(&self.catalogue);
-        let keys = Arc::clone(&self.keys);
-        let oldest = self.mesh.oldest_node();
-        let unapplied = self.consensus.read(|consensus| consensus.replica.commands_after(catalogue.index()));
-        let checking = self.background.run(move || {
+    async fn accept(&self, change: Change, catalogue: &Arc<Catalogue>) -> Result<Accepted, String> {
+        let change = Change { accepted_ms: self.context.wall_ms(), ..change };
+        let catalogue = Arc::clone(catalogue);
+        let keys = Arc::clone(&self.context.keys);
+        let oldest = self.context.mesh.oldest_node();
+        let unapplied =
+            self.context.consensus.read(|consensus| consensus.replica().commands_after(catalogue.index()));
+        let checking = self.context.background.run(move || {
             let mut catalogue = Catalogue::clone(&catalogue);
             for (index, payload) in unapplied {
                 // Its own request learns if an entry has no effect.
@@ -149,7 +201,7 @@ impl Driver {
             if let Some(index) = catalogue.published(&change) {
                 return Ok(Accepted::Known(index));
             }
-            check_change(&catalogue, (&keys.mesh, &keys.root), &change)?;
+            check_change(&catalogue, keys.root_signers(), &change)?;
             oldest.map_or(Ok(()), |(node, format)| check_readable(change.documents(), &node, format))?;
             let summary = Some(summary(&catalogue, &change.revisions));
             Ok(Accepted::New(Entry::Change(Change { summary, ..change })))
@@ -158,7 +210,7 @@ impl Driver {
             checking.await.ok_or("the check of the documents has panicked")?;
         checked.map_err(|refusal| {
             if matches!(refusal, ChangeRefusal::Signature(_)) {
-                self.count_rejected(1);
+                self.context.count_rejected(1);
                 tracing::error!(%refusal, "rejected a change because of its signature");
             }
             refusal.to_string()
@@ -166,9 +218,9 @@ impl Driver {
     }
 
     /// Asks a node for the number by which it can become a voter.
-    fn identify(&self, node: NodeName, answer: Answer) {
-        let mesh = self.mesh.clone();
-        let calls = self.calls.clone();
+    fn identify(&self, node: NodeName, reply: Reply) {
+        let mesh = self.context.mesh.clone();
+        let calls = self.context.calls.clone();
         task::spawn_detached("history request", async move {
             let identity = match mesh.call_history(&node, &Request::Identify).await {
                 Ok(Response::Identity(identity)) => Ok(identity),
@@ -178,10 +230,55 @@ impl Driver {
                 Err(error) => Err(SubmitError::Rejected(error)),
             };
             if let Some(calls) = calls.upgrade() {
-                let _ = calls.send(HistoryCall::Identified { node, identity, answer }).await;
+                let _ = calls.send(HistoryCall::Identified { node, identity, reply }).await;
             }
         });
     }
+
+    /// Begins to make a node a voter that has reported its random number.
+    pub(super) fn add_voter(
+        &mut self,
+        node: &NodeName,
+        identity: Result<u64, SubmitError>,
+        reply: Reply,
+        catalogue: &Catalogue,
+        catch_up: &CatchUp,
+        status: &HistoryStatus,
+    ) {
+        let id = match identity {
+            Ok(id) => id,
+            Err(error) => return send(reply, Response::Refused(error)),
+        };
+        match VoterChange::addition(node, id, catalogue, catch_up.peers(), &status.failing_disks) {
+            Ok(change) => self.record_voter_change(change, reply),
+            Err(problem) => send(reply, Response::rejected(&problem)),
+        }
+    }
+
+    /// Begins to make a voter an ordinary node.
+    fn remove_voter(&mut self, node: &NodeName, reply: Reply, catalogue: &Catalogue) {
+        match self.voter_change.removal(node, catalogue) {
+            Ok(change) => {
+                let now = self.context.now();
+                self.context
+                    .consensus
+                    .change(|consensus| self.voter_change.begin_roll_call(change, reply, consensus, now));
+            }
+            Err(problem) => send(reply, Response::rejected(&problem)),
+        }
+    }
+
+    fn record_voter_change(&mut self, change: VoterChange, reply: Reply) {
+        let now = self.context.now();
+        self.context
+            .consensus
+            .change(|consensus| self.voter_change.record(change, reply, consensus, now, send));
+    }
+}
+
+fn send(reply: Reply, response: Response) {
+    // The client may have stopped waiting.
+    let _ = reply.send(response);
 }
 
 /// Sends a request to one candidate after the other, until the leader responds.
@@ -199,14 +296,14 @@ async fn call_leader(mesh: &Mesh, mut candidates: VecDeque<NodeName>, request: &
             Err(error) => tracing::debug!(%node, error, "cannot forward a request about the history"),
         }
     }
-    ask_again()
+    Response::ask_again()
 }
 
 /// Asks a leader of release 0.2.0 for its last index, which is as close as it gets to a confirmation.
 async fn progress_of_earlier_release(mesh: &Mesh, leader: &NodeName) -> Response {
     let Ok(Response::Update { update, .. }) = mesh.call_history(leader, &Request::Since(u64::MAX)).await
     else {
-        return ask_again();
+        return Response::ask_again();
     };
     let epoch = update.epoch();
     Response::Confirmed(Progress {

@@ -1,14 +1,16 @@
 //! Conducts rollouts while this node leads the history: collects reports, and writes the next stages.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
+use graticule_node_consensus::history::replication::CatchUp;
 use graticule_node_consensus::history::{
-    ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument, Request, Response,
-    RolloutStep, TenantReport, rollback_permits_more, serving_regions,
+    Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
+    Request, Response, RolloutStep, Rollouts, TenantReport, rollback_permits_more, serving_regions,
 };
 use graticule_node_link::node_state::Reloadable;
 use graticule_node_policy::policy::{TenantId, TenantIndex};
@@ -16,57 +18,78 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::TenantPools;
 use graticule_node_runtime::task;
 
-use super::Driver;
+use super::context::Context;
+use super::documents::Documents;
 use crate::history::HistoryCall;
 
-impl Driver {
+pub(super) struct RolloutConductor {
+    context: Rc<Context>,
+    rollouts: Rollouts,
+}
+
+impl RolloutConductor {
+    pub(super) fn new(context: Rc<Context>) -> Self {
+        Self { context, rollouts: Rollouts::default() }
+    }
+
+    pub(super) fn handle_report(&mut self, change: u64, node: NodeName, report: ChangeReport) {
+        self.rollouts.report(change, node, report, self.context.now());
+    }
+
     /// Collects reports about changes that are being rolled out, and continues or halts them.
-    pub(super) async fn conduct_rollouts(&mut self) {
-        let rolling = self.catalogue.changes().filter(|change| change.state.is_rolling());
+    pub(super) async fn conduct(&mut self, documents: &Documents, catch_up: &CatchUp) {
+        let catalogue = documents.catalogue();
+        let rolling = catalogue.changes().filter(|change| change.state.is_rolling());
         let rolling: Vec<_> = rolling.map(|change| change.index).collect();
-        if rolling.is_empty() || !self.is_leader() {
+        if rolling.is_empty() || !self.context.is_leader() {
             return;
         }
         for change in &rolling {
-            self.begin_if_new(*change).await;
+            self.begin_if_new(*change, catalogue).await;
         }
-        let now = self.now();
-        let live = self.mesh.reachable_nodes();
-        let steps = self.rollouts.next(&self.catalogue, &live, now);
+        let now = self.context.now();
+        let live = self.context.mesh.reachable_nodes();
+        let steps = self.rollouts.next(catalogue, &live, now);
         for change in rolling {
-            self.collect_reports(change, &live);
+            self.collect_reports(change, &live, documents, catch_up);
         }
         for step in steps {
-            let entry = self.entry_for(step).await;
+            let entry = self.entry_for(step, catalogue).await;
             // If this node has just lost the leadership, the next leader continues.
-            let _ = self.consensus.change(|consensus| consensus.replica.propose(entry.encode().into(), now));
+            let _ = self.context.consensus.change(|consensus| consensus.propose(&entry, now));
         }
     }
 
-    async fn begin_if_new(&mut self, change: u64) {
+    async fn begin_if_new(&mut self, change: u64, catalogue: &Arc<Catalogue>) {
         if self.rollouts.is_known(change) {
             return;
         }
-        let catalogue = Arc::clone(&self.catalogue);
-        let regions = self.background.run(move || serving_regions(&catalogue, change)).await;
-        self.rollouts.begin(change, regions.unwrap_or_default(), self.world.clock.now());
+        let catalogue = Arc::clone(catalogue);
+        let regions = self.context.background.run(move || serving_regions(&catalogue, change)).await;
+        self.rollouts.begin(change, regions.unwrap_or_default(), self.context.now());
     }
 
     /// Adds this node's report about a change, and asks the others for theirs.
-    fn collect_reports(&mut self, change: u64, live: &[(NodeName, RegionName)]) {
-        let own = &self.keys.node;
-        let now = self.now();
-        self.rollouts.report(change, own.clone(), self.report(change), now);
+    fn collect_reports(
+        &mut self,
+        change: u64,
+        live: &[(NodeName, RegionName)],
+        documents: &Documents,
+        catch_up: &CatchUp,
+    ) {
+        let own = &self.context.keys.node;
+        let now = self.context.now();
+        self.rollouts.report(change, own.clone(), report(&self.context, documents, catch_up, change), now);
         for (node, _) in live.iter().filter(|(node, _)| node != own).take(REPORTS_MAX) {
             self.request_report(change, node.clone());
         }
     }
 
-    async fn entry_for(&self, step: RolloutStep) -> Entry {
+    async fn entry_for(&self, step: RolloutStep, catalogue: &Arc<Catalogue>) -> Entry {
         match step {
             RolloutStep::Stage(stage) => Entry::Stage(stage),
             RolloutStep::Halt { change, reason } => {
-                let halt = self.halt(change, reason).await;
+                let halt = halt(&self.context, catalogue, change, reason).await;
                 let Halt { reason, is_kept, .. } = &halt;
                 tracing::error!(change, reason, is_kept, "halted the rollout of changed documents");
                 Entry::Halt(halt)
@@ -74,17 +97,9 @@ impl Driver {
         }
     }
 
-    /// Returns the entry that ends a rollout. The nodes that use the change keep it if the previous documents
-    /// permit more.
-    pub(super) async fn halt(&self, change: u64, reason: String) -> Halt {
-        let catalogue = Arc::clone(&self.catalogue);
-        let comparing = self.background.run(move || rollback_permits_more(&catalogue, change));
-        Halt { change, reason, is_kept: comparing.await.unwrap_or(true) }
-    }
-
     fn request_report(&self, change: u64, node: NodeName) {
-        let mesh = self.mesh.clone();
-        let calls = self.calls.clone();
+        let mesh = self.context.mesh.clone();
+        let calls = self.context.calls.clone();
         task::spawn_detached("rollout report", async move {
             let response = mesh.call_history(&node, &Request::Report(change)).await;
             if let (Ok(Response::Report(report)), Some(calls)) = (response, calls.upgrade()) {
@@ -92,39 +107,60 @@ impl Driver {
             }
         });
     }
+}
 
-    /// Returns what this node can say about a change.
-    pub(super) fn report(&self, change: u64) -> ChangeReport {
-        let snapshot = self.mesh.shared().snapshot();
-        let known = self.catalogue.changes().find(|known| known.index == change);
-        let Some(change) = known else { return ChangeReport::default() };
-        let tenants = tenants(change, &snapshot);
-        let each = tenants.into_iter().map(|tenant| {
-            tenant.map_or_else(TenantReport::default, |tenant| tenant_report(tenant, &snapshot))
-        });
-        let each: Vec<_> = each.collect();
-        let tenants = if each.len() > ChangeReport::TENANTS_MAX { vec![together(&each)] } else { each };
-        ChangeReport { is_active: is_active(change, &snapshot), refusal: self.refusal(change), tenants }
-    }
+/// Returns the entry that ends a rollout. The nodes that use the change keep it if the previous documents
+/// permit more.
+pub(super) async fn halt(context: &Context, catalogue: &Arc<Catalogue>, change: u64, reason: String) -> Halt {
+    let catalogue = Arc::clone(catalogue);
+    let comparing = context.background.run(move || rollback_permits_more(&catalogue, change));
+    Halt { change, reason, is_kept: comparing.await.unwrap_or(true) }
+}
 
-    /// Returns why this node does not accept a document of the change, if that is so.
-    fn refusal(&self, change: &ChangeRecord) -> Option<String> {
-        let is_changed = |rejected: &&RejectedDocument| {
-            let mut documents = change.documents.iter();
-            documents.any(|new| new.path == rejected.path && new.version == rejected.version)
-        };
-        let mut rejected = self.in_force.rejected.iter().chain(&self.fetching.rejected);
-        if let Some(rejected) = rejected.find(is_changed) {
-            return Some(format!("{}: {}", rejected.path, rejected.problem));
-        }
-        let refused = self.mesh.shared().reloads.refused();
-        let (_, refusal) = refused.get(&Reloadable::Documents)?;
-        // Errors of the fleet document can concern any document, such as that of a region without nodes.
-        let is_fleet = change.documents.iter().any(|document| document.path == DocumentPath::fleet());
-        let is_about =
-            |error: &&String| change.documents.iter().any(|document| error.contains(document.path.as_str()));
-        refusal.errors.iter().find(|error| is_fleet || is_about(error)).cloned()
+/// Returns what this node can say about a change.
+pub(super) fn report(
+    context: &Context,
+    documents: &Documents,
+    catch_up: &CatchUp,
+    change: u64,
+) -> ChangeReport {
+    let snapshot = context.mesh.shared().snapshot();
+    let known = documents.catalogue().changes().find(|known| known.index == change);
+    let Some(change) = known else { return ChangeReport::default() };
+    let tenants = tenants(change, &snapshot);
+    let each = tenants
+        .into_iter()
+        .map(|tenant| tenant.map_or_else(TenantReport::default, |tenant| tenant_report(tenant, &snapshot)));
+    let each: Vec<_> = each.collect();
+    let tenants = if each.len() > ChangeReport::TENANTS_MAX { vec![together(&each)] } else { each };
+    ChangeReport {
+        is_active: is_active(change, &snapshot),
+        refusal: refusal(context, documents, catch_up, change),
+        tenants,
     }
+}
+
+/// Returns why this node does not accept a document of the change, if that is so.
+fn refusal(
+    context: &Context,
+    documents: &Documents,
+    catch_up: &CatchUp,
+    change: &ChangeRecord,
+) -> Option<String> {
+    let is_changed = |rejected: &&RejectedDocument| {
+        change.documents.iter().any(|new| new.path == rejected.path && new.version == rejected.version)
+    };
+    let mut rejected = documents.in_force().rejected.iter().chain(catch_up.rejected());
+    if let Some(rejected) = rejected.find(is_changed) {
+        return Some(format!("{}: {}", rejected.path, rejected.problem));
+    }
+    let refused = context.mesh.shared().reloads.refused();
+    let (_, refusal) = refused.get(&Reloadable::Documents)?;
+    // Errors of the fleet document can concern any document, such as that of a region without nodes.
+    let is_fleet = change.documents.iter().any(|document| document.path == DocumentPath::fleet());
+    let is_about =
+        |error: &&String| change.documents.iter().any(|document| error.contains(document.path.as_str()));
+    refusal.errors.iter().find(|error| is_fleet || is_about(error)).cloned()
 }
 
 /// Returns whether the documents of a change are in use.

@@ -19,8 +19,8 @@ use rand::RngCore;
 use tokio::time::timeout;
 
 use super::DriverParts;
-use super::consensus::saving::SaveQueue;
-use super::fetching::log_discarded;
+use super::consensus::SaveQueue;
+use super::fetcher::log_discarded;
 use super::seeds::Seeds;
 use crate::history::TrustedKeys;
 use crate::history::documents_disk::DocumentsDisk;
@@ -37,7 +37,8 @@ pub struct HistoryStart {
 /// until a seed has them.
 pub async fn open(
     world: &World,
-    (config, history): (&NodeConfig, &HistoryConfig),
+    config: &NodeConfig,
+    history: &HistoryConfig,
     identity: &Identity,
     threads: Threads,
 ) -> Result<HistoryStart, String> {
@@ -134,7 +135,8 @@ impl DriverParts {
         let mut seeds = Seeds::new(&self.world, config, identity)?;
         let mut is_logged = false;
         while let Err(reason) = seeds.all_records().await.and_then(|update| self.adopt(update)) {
-            if !std::mem::replace(&mut is_logged, true) {
+            if !is_logged {
+                is_logged = true;
                 let advice = damaged.map(|path| {
                     format!("to start with the directory of documents, delete {}", path.display())
                 });
@@ -184,20 +186,20 @@ impl DriverParts {
         &mut self,
         config: &NodeConfig,
         identity: &Identity,
-        found: &[Diagnostic],
+        diagnostics: &[Diagnostic],
     ) -> bool {
         let before = self.catalogue.index();
         // If no seed responds, the documents on the disk have to suffice.
         if before > 0 && self.copy_once(config, identity, false).await && self.catalogue.index() != before {
             return self.activate().await.is_ok();
         }
-        self.replace_unreadable(&config.documents, found)
+        self.replace_unreadable(&config.documents, diagnostics)
     }
 
     /// Replaces tenants' documents with errors by the versions before them, or leaves them out, so that all
     /// other tenants are served. Returns whether there are any.
-    fn replace_unreadable(&mut self, directory: &Path, found: &[Diagnostic]) -> bool {
-        let errors = found.iter().filter(|diagnostic| diagnostic.severity == Severity::Error);
+    fn replace_unreadable(&mut self, directory: &Path, diagnostics: &[Diagnostic]) -> bool {
+        let errors = diagnostics.iter().filter(|diagnostic| diagnostic.severity == Severity::Error);
         let path = |error: &Diagnostic| -> Option<DocumentPath> {
             Path::new(&error.file).strip_prefix(directory).ok()?.to_str()?.parse().ok()
         };

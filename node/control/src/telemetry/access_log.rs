@@ -68,7 +68,6 @@ impl AccessLog {
         AccessLogBuffer::new(self.batches.clone(), Arc::clone(&self.counts.dropped))
     }
 
-    /// Returns the counters.
     pub fn counts(&self) -> Arc<LogCounts> {
         Arc::clone(&self.counts)
     }

@@ -21,14 +21,12 @@ use super::LogCounts;
 use crate::history::HistoryHandle;
 
 mod accounting;
+mod activity;
 mod budgets;
 mod certificates;
-mod control;
-mod events;
 mod history;
 mod issuers;
 mod reloads;
-mod tunnels;
 
 /// The sources of the metrics.
 #[derive(Debug)]
@@ -51,7 +49,6 @@ pub struct MetricsSources {
     pub spans: Option<Arc<SpanCounts>>,
     /// How long tasks block the control runtime.
     pub polls: Arc<Polls>,
-    /// The node's clock.
     pub clock: Arc<dyn Clock>,
     /// The maximum number of tenants with series of their own.
     pub tenants_max: usize,
@@ -88,7 +85,7 @@ impl Metrics {
         self.process(&mut page);
         self.records(&mut page);
         self.tenants(&snapshot, &mut page);
-        events::write(&self.sources.shared, &mut page);
+        activity::write_events(&self.sources.shared, &mut page);
         self.mesh(&snapshot, &mut page);
         self.components(&mut page);
         page
@@ -114,7 +111,7 @@ impl Metrics {
         let view = Arc::clone(&self.sources.view.borrow());
         let tunnels = Arc::clone(&self.sources.tunnels.borrow());
         write_mesh(snapshot, &view, &tunnels, page);
-        tunnels::write(&self.sources.shared.paths.summaries(), page);
+        activity::write_tunnels(&self.sources.shared.paths.summaries(), page);
     }
 
     /// Adds the metrics of the components beside the path of requests.
@@ -124,7 +121,7 @@ impl Metrics {
         reloads::write(&shared.reloads, page);
         issuers::write(&shared.issuers, clock.now(), page);
         accounting::write(&shared.accounting, clock.now(), page);
-        control::write(&self.sources.polls, page);
+        activity::write_control_polls(&self.sources.polls, page);
         if let Some(history) = &self.sources.history {
             history::write(&history.state(), shared, page);
         }

@@ -135,7 +135,7 @@ impl Writer {
     fn open_own_store(&self) -> Result<UsageStore, UsageError> {
         loop {
             let mut store = UsageStore::open(&*self.disk, &self.data, self.records_max)?;
-            let Some(owner) = store.bind(&self.origin.node)? else { return Ok(store) };
+            let Some(stored_node) = store.bind(&self.origin.node)? else { return Ok(store) };
             drop(store);
             let is_free = |directory: &PathBuf| self.disk.stamp(&directory.join(UsageStore::FILE)).is_err();
             let mut directories =
@@ -146,7 +146,7 @@ impl Writer {
             self.disk.create_directory(&directory)?;
             self.disk.rename(&self.data.join(UsageStore::FILE), &directory.join(UsageStore::FILE))?;
             tracing::error!(
-                owner, directory = %directory.display(),
+                owner = stored_node, directory = %directory.display(),
                 "put the usage records of another node aside; delete them if this machine is a clone, or run \
                  `graticule usage export FILE --data DIRECTORY` if the node was renamed"
             );

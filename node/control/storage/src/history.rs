@@ -65,8 +65,8 @@ impl Contents {
         whole.records.retain(|(key, value)| records.remove(key) != value.as_ref());
         whole.records.extend(records.into_keys().map(|key| (key.clone(), None)));
         let first = whole.log.first().map_or(0, |(index, _)| *index);
-        let kept = self.log.iter().filter(|(index, _)| *index >= first);
-        let equal = kept.zip(&whole.log).take_while(|(old, new)| old == new).count();
+        let retained = self.log.iter().filter(|(index, _)| *index >= first);
+        let equal = retained.zip(&whole.log).take_while(|(old, new)| old == new).count();
         whole.log.drain(..equal);
         Transaction { remove_log_from: Some(first + equal as u64), remove_log_until: Some(first), ..whole }
     }

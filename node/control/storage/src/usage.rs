@@ -77,8 +77,8 @@ impl UsageStore {
             Err(TableError::TableDoesNotExist(_)) => None,
             Err(error) => return Err(error.into()),
         };
-        if let Some(owner) = bound {
-            return Ok((owner != node).then_some(owner));
+        if let Some(stored_node) = bound {
+            return Ok((stored_node != node).then_some(stored_node));
         }
         // Without a binding, the newest record tells which node has written the file.
         let open = reading.open_table(OPEN)?.last()?.map(|(_, record)| record.value().to_vec());

@@ -5,7 +5,6 @@ use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
-/// Encodes a value.
 pub(crate) fn encode<T: Encode<()>>(value: &T) -> Vec<u8> {
     let mut out = Vec::new();
     // Writing to memory cannot fail, and no encoder of this crate returns an error of its own.

@@ -13,6 +13,7 @@ mod peer_histories;
 mod permission;
 mod recovery_order;
 mod relation;
+pub mod replication;
 mod rollout;
 mod signature;
 mod signer_networks;

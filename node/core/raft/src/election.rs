@@ -15,7 +15,7 @@ pub(super) struct Election {
     /// The last known leader and its term.
     leader: Option<(Term, NodeId)>,
     /// When this voter last heard from a leader.
-    heard: Moment,
+    last_contact: Moment,
     /// The number of the last pre-vote.
     attempt: u64,
     /// The voters that support this pre-vote; empty if there is none.
@@ -28,7 +28,7 @@ impl Election {
     /// There might be a leader, so this counts as hearing from it.
     pub(super) fn new(vote: Option<NodeId>, seed: u64, now: Moment) -> Self {
         let leader = vote.map(|vote| (Term::ZERO, vote));
-        Self { leader, heard: now, attempt: seed, supporters: BTreeSet::new(), seed }
+        Self { leader, last_contact: now, attempt: seed, supporters: BTreeSet::new(), seed }
     }
 
     /// Returns the leader of `term`, if it is known.
@@ -37,20 +37,20 @@ impl Election {
     }
 
     /// Records a sign of life from the leader of `term`, which ends a pre-vote.
-    pub(super) fn hear(&mut self, leader: NodeId, term: Term, now: Moment) {
+    pub(super) fn record_leader(&mut self, leader: NodeId, term: Term, now: Moment) {
         self.leader = Some((term, leader));
-        self.heard = now;
+        self.last_contact = now;
         self.supporters.clear();
     }
 
     /// Returns whether there has been no sign of a leader for a while.
     pub(super) fn is_leader_silent(&self, now: Moment) -> bool {
-        now.since(self.heard) >= LEADER_SILENCE
+        now.since(self.last_contact) >= LEADER_SILENCE
     }
 
     /// Returns whether there has been no sign of a leader for so long that there is probably none.
     pub(super) fn is_leader_lost(&self, now: Moment) -> bool {
-        now.since(self.heard) >= LEADER_LOST
+        now.since(self.last_contact) >= LEADER_LOST
     }
 
     /// Returns how long `id` waits for a leader. The voter after the last leader is the first to act, and

@@ -201,17 +201,14 @@ impl Replica {
         self.leader().filter(|_| is_active)
     }
 
-    /// Returns the identity of this voter.
     pub fn id(&self) -> VoterId {
         self.node.id().into()
     }
 
-    /// Returns the current term.
     pub fn term(&self) -> u64 {
         self.node.current_term().get()
     }
 
-    /// Returns the role of this voter.
     pub fn role(&self) -> Role {
         self.node.role()
     }

@@ -73,13 +73,13 @@ impl Replica {
         let known = |index| log.get_position_and_config(LogIndex::new(index));
         let has_vote = |index: &u64| known(*index).is_some_and(|(_, config)| is_voter(config, id));
         let removed = (committed..=self.last().index).rfind(has_vote).map_or(0, |index| index + 1);
-        let begun = known(removed).and_then(|(removal, _)| {
+        let change_start = known(removed).and_then(|(removal, _)| {
             let is_leaving =
                 |config: &ClusterConfig| config.is_joint_consensus() && !config.new_voters.contains(&id);
             let mut before = (committed..removed).filter_map(known);
             before.find(|(position, config)| position.term == removal.term && is_leaving(config))
         });
-        begun.map_or(self.last(), |(position, _)| position.into())
+        change_start.map_or(self.last(), |(position, _)| position.into())
     }
 
     /// Returns whether a change of the voters has begun and its end is not committed yet.

@@ -142,8 +142,8 @@ impl VoterMessage {
 impl AppendCall {
     /// Returns the position of the last entry, or `previous` if there is none.
     pub(super) fn last(&self) -> Position {
-        let begun = |entry: &LogEntry| if let LogEntry::Term(term) = entry { Some(*term) } else { None };
-        let term = self.entries.iter().rev().find_map(begun).unwrap_or(self.previous.term);
+        let term_of = |entry: &LogEntry| if let LogEntry::Term(term) = entry { Some(*term) } else { None };
+        let term = self.entries.iter().rev().find_map(term_of).unwrap_or(self.previous.term);
         Position { term, index: self.previous.index + self.entries.len() as u64 }
     }
 

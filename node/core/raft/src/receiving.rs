@@ -96,7 +96,7 @@ impl Replica {
             self.payloads.replace(known + 1, entries);
         }
         if term == self.node.current_term() && !self.is_leader() {
-            self.election.hear(sender, term, self.now);
+            self.election.record_leader(sender, term, self.now);
         }
         self.execute_actions(call.round);
     }

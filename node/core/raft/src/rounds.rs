@@ -22,7 +22,7 @@ pub(super) struct Rounds {
     /// The last round whose heartbeats have been sent.
     number: u64,
     /// When this round began.
-    begun: Moment,
+    started_at: Moment,
     /// Whether the next round has been requested.
     is_requested: bool,
     /// The last round that each voter has confirmed.
@@ -31,7 +31,7 @@ pub(super) struct Rounds {
 
 impl Rounds {
     pub(super) fn new(now: Moment) -> Self {
-        Self { number: 0, begun: now, is_requested: false, confirmed: BTreeMap::new() }
+        Self { number: 0, started_at: now, is_requested: false, confirmed: BTreeMap::new() }
     }
 
     /// Returns the number that every message to a follower contains.
@@ -47,13 +47,13 @@ impl Rounds {
 
     /// Returns when the requested round begins. Until then, others can share it.
     pub(super) fn due(&self) -> Option<Moment> {
-        self.is_requested.then(|| self.begun + INTERVAL_MIN)
+        self.is_requested.then(|| self.started_at + INTERVAL_MIN)
     }
 
     /// Begins the next round.
     pub(super) fn begin(&mut self, now: Moment) {
         self.number += 1;
-        self.begun = now;
+        self.started_at = now;
         self.is_requested = false;
     }
 

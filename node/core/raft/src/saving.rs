@@ -64,10 +64,10 @@ impl Replica {
     /// Records that the last save is on disk.
     pub fn finish_save(&mut self, now: Moment) {
         self.advance(now);
-        let Some((extent, begun)) = self.durability.saving.take() else { return };
+        let Some((extent, started_at)) = self.durability.saving.take() else { return };
         if extent.ballot != self.durability.saved.ballot && !self.is_leader() {
             // The other voters get as much time for the election as if this disk had taken none.
-            self.timer = self.timer + self.now.since(begun);
+            self.timer = self.timer + self.now.since(started_at);
         }
         self.durability.saved = extent;
         self.durability.provisional_reply = None;

@@ -58,7 +58,7 @@ impl Replica {
             if self.election.leader(term) != Some(id) {
                 self.flights.clear();
             }
-            self.election.hear(id, term, self.now);
+            self.election.record_leader(id, term, self.now);
         }
     }
 

@@ -13,19 +13,18 @@ pub fn save(disk: &mut SavedLog, save: Save) {
         disk.snapshot = snapshot;
     }
     if let Some((first, entries)) = save.append {
-        let kept = (first - disk.snapshot.position.index - 1) as usize;
-        assert!(kept <= disk.entries.len(), "a gap in the log on disk");
-        disk.entries.truncate(kept);
+        let retained = (first - disk.snapshot.position.index - 1) as usize;
+        assert!(retained <= disk.entries.len(), "a gap in the log on disk");
+        disk.entries.truncate(retained);
         disk.entries.extend(entries);
     }
 }
 
 /// A small generator of random numbers for tests.
 #[derive(Debug)]
-pub struct Chance(pub u64);
+pub struct Random(pub u64);
 
-impl Chance {
-    /// Returns the next number.
+impl Random {
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

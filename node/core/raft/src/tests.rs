@@ -1,6 +1,6 @@
 //! Tests of replicas: alone, in a small network, under an adversary, and against hostile messages.
 
-use super::testing::{Chance, save};
+use super::testing::{Random, save};
 use super::*;
 
 mod adversary;

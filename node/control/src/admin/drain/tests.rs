@@ -63,9 +63,12 @@ fn undrain_after_signal_fails_with_reason() {
     run(async {
         let server = start();
         server.state.drain_control.tell(ShutdownInput::Signal).unwrap();
-        let (status, told) = server.post("/v1/undrain").await;
-        assert_eq!((status, &told[0]["stage"]), (200, &"draining".into()));
-        assert!(told[0]["error"].as_str().unwrap().contains("a signal told the process to end"), "{told}");
+        let (status, drained) = server.post("/v1/undrain").await;
+        assert_eq!((status, &drained[0]["stage"]), (200, &"draining".into()));
+        assert!(
+            drained[0]["error"].as_str().unwrap().contains("a signal told the process to end"),
+            "{drained}"
+        );
     });
 }
 
@@ -75,12 +78,12 @@ fn drain_of_another_node_is_forwarded() {
         let mut server = start();
         let address = server.address;
         let here = server.state.drain_control.clone();
-        let asking = raw(
+        let calling = raw(
             address,
             "POST /v1/drain?node=edge-1 HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
         );
         let answer = tokio::select! {
-            answer = asking => answer,
+            answer = calling => answer,
             () = answer_as_others(&mut server.calls) => unreachable!(),
         };
         assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"stage\":\"draining\""), "{answer}");
@@ -98,8 +101,8 @@ fn drain_of_region_applies_to_every_live_node() {
             answer.send(Err("there is no tunnel to it".to_owned())).unwrap();
             node
         };
-        let (answer, asked) = tokio::join!(raw(server.address, region), failing);
-        assert_eq!(asked.as_str(), "edge-1", "old-1 is dead");
+        let (answer, called_node) = tokio::join!(raw(server.address, region), failing);
+        assert_eq!(called_node.as_str(), "edge-1", "old-1 is dead");
         assert!(
             answer.starts_with("HTTP/1.1 200") && answer.contains("there is no tunnel to it"),
             "{answer}"

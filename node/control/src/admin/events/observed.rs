@@ -26,7 +26,6 @@ pub(in crate::admin) struct ObservedState {
 type State = BTreeMap<(&'static str, String), String>;
 
 impl ObservedState {
-    /// Captures the current state.
     pub(in crate::admin) fn now(state: &AdminState) -> Self {
         let snapshot = state.shared.snapshot();
         let mut conditions = State::new();

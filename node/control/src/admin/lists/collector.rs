@@ -57,9 +57,9 @@ impl Collector {
 
     /// Queries all `reporters` once, and returns their new positions.
     async fn collect(&self, reporters: &[Reporter], positions: &Positions) -> Positions {
-        let asked = stream::iter(reporters)
+        let requests = stream::iter(reporters)
             .map(|reporter| self.ask(reporter, positions.get(&reporter.node).cloned()));
-        let positions = gather(asked.buffer_unordered(CALLS_MAX), &self.list).await;
+        let positions = gather(requests.buffer_unordered(CALLS_MAX), &self.list).await;
         self.remove_others(reporters).await;
         self.list.finish_round();
         positions

@@ -50,7 +50,7 @@ pub(in crate::admin) enum Audience {
 struct OwnList {
     log: ChangeLog,
     source: Source,
-    asked: Moment,
+    requested_at: Moment,
     /// The time of the last sample, and the earliest time of the next one.
     sampled: Option<Moment>,
     due: Moment,
@@ -81,10 +81,10 @@ impl OwnLists {
         // A panic leaves lists that the next sample corrects.
         let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = state.clock.now();
-        lists.make_room(key, now);
+        lists.evict_for(key, now);
         let Lists { lists, rates } = &mut *lists;
         let list = lists.entry(key.clone()).or_insert_with(|| OwnList::new(state, key, now));
-        list.asked = now;
+        list.requested_at = now;
         if list.sampled.is_none() || now >= list.due {
             list.sample(state, key, rates);
             list.schedule(now, state.clock.now().since(now));
@@ -95,12 +95,12 @@ impl OwnLists {
 
 impl Lists {
     /// Drops expired lists, and the least recently requested one if there is no room for `key`.
-    fn make_room(&mut self, key: &ListKey, now: Moment) {
-        self.lists.retain(|_, list| now.since(list.asked) < LIST_AGE_MAX);
+    fn evict_for(&mut self, key: &ListKey, now: Moment) {
+        self.lists.retain(|_, list| now.since(list.requested_at) < LIST_AGE_MAX);
         if self.lists.contains_key(key) || self.lists.len() < LISTS_MAX {
             return;
         }
-        let oldest = self.lists.iter().min_by_key(|(_, list)| list.asked).map(|(key, _)| key.clone());
+        let oldest = self.lists.iter().min_by_key(|(_, list)| list.requested_at).map(|(key, _)| key.clone());
         if let Some(oldest) = oldest {
             self.lists.remove(&oldest);
         }
@@ -115,7 +115,7 @@ impl OwnList {
             List::Requests => Source::Requests(state.shared.request_tails.open(key.filter.clone()), id),
             _ => Source::Whole,
         };
-        Self { log: ChangeLog::new(id), source, asked: now, sampled: None, due: now }
+        Self { log: ChangeLog::new(id), source, requested_at: now, sampled: None, due: now }
     }
 
     fn sample(&mut self, state: &AdminState, key: &ListKey, rates: &mut RateSampler) {

@@ -125,9 +125,10 @@ fn read_report(AdminAnswer { status, body }: &AdminAnswer) -> Result<Report, Str
 
 /// Removes the parts of all nodes except `nodes`.
 pub(super) fn retain_nodes(log: &mut ChangeLog, nodes: &BTreeSet<String>) {
-    let is_gone = |key: &&str| !nodes.contains(key.split('/').next().unwrap_or_default());
-    let gone: Vec<_> = log.entries().map(|(key, _)| key).filter(is_gone).map(str::to_owned).collect();
-    for key in gone {
+    let has_departed = |key: &&str| !nodes.contains(key.split('/').next().unwrap_or_default());
+    let departed: Vec<_> =
+        log.entries().map(|(key, _)| key).filter(has_departed).map(str::to_owned).collect();
+    for key in departed {
         log.remove(&key);
     }
 }

@@ -152,7 +152,7 @@ mod tests {
             ["acme", "beta"].map(|id| tenant(id, &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]));
         let mut snapshot = snapshot(policy(&documents), ("node-1", "eu"), &[]);
         snapshot.request_counters = RequestCounters::new(&snapshot.policy, 1).into();
-        let answered = Outcome {
+        let success = Outcome {
             status: Some(200),
             reason: None,
             total: Duration::from_millis(3),
@@ -164,11 +164,11 @@ mod tests {
         let count = |index, count: u32, outcome: &Outcome| {
             (0..count).for_each(|_| snapshot.request_counters.count(Some(TenantIndex(index)), 0, outcome));
         };
-        count(0, 50, &answered);
+        count(0, 50, &success);
         assert!(sampler.sample(&snapshot, at(10_000)).total.is_none());
-        count(0, 20, &answered);
-        count(0, 10, &Outcome { status: Some(502), served_here: false, ..answered });
-        count(0, 10, &Outcome { role: Role::Serving, ..answered });
+        count(0, 20, &success);
+        count(0, 10, &Outcome { status: Some(502), served_here: false, ..success });
+        count(0, 10, &Outcome { role: Role::Serving, ..success });
         let rates = sampler.sample(&snapshot, at(12_000)).clone();
         let total = rates.total.unwrap();
         assert_eq!((total.received.requests, total.received.errors, total.served), (15.0, 5.0, 15.0));

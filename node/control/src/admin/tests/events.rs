@@ -8,11 +8,11 @@ async fn subscribe(server: &Server) -> TcpStream {
     stream
 }
 
-/// Reads until `wanted` has been received.
-async fn until(stream: &mut TcpStream, wanted: &str) -> String {
+/// Reads until `expected` has been received.
+async fn until(stream: &mut TcpStream, expected: &str) -> String {
     let mut text = String::new();
     let reading = async {
-        while !text.contains(wanted) {
+        while !text.contains(expected) {
             let mut piece = [0; 1024];
             let read = stream.read(&mut piece).await.unwrap();
             assert!(read > 0, "ended with {text}");
@@ -50,9 +50,9 @@ fn all_subscribers_get_same_events_and_none_from_the_past() {
             until(stream, ": from now on").await;
         }
         server.state.shared.drain.begin();
-        let told = (until(&mut one, "\n\n").await, until(&mut other, "\n\n").await);
-        assert!(told.0.contains("event: ready\n"), "{}", told.0);
-        assert_eq!(told.0, told.1);
+        let events = (until(&mut one, "\n\n").await, until(&mut other, "\n\n").await);
+        assert!(events.0.contains("event: ready\n"), "{}", events.0);
+        assert_eq!(events.0, events.1);
         drop((one, other));
         server.state.shared.drain.end();
         // Longer than it takes to detect that the subscribers have disconnected.
@@ -99,18 +99,18 @@ fn drained_node_is_reported_as_left_and_failed_node_as_dead() {
         let server = start_with(LIMITS, |state| state.view = view);
         let mut stream = subscribe(&server).await;
         until(&mut stream, ": from now on").await;
-        let heard = |node: &str, change: fn(&mut Member)| {
+        let change_member = |node: &str, change: fn(&mut Member)| {
             views.send_modify(|view| {
                 let mut changed = View::clone(view);
                 changed.members.get_mut(&node.parse().unwrap()).into_iter().for_each(change);
                 *view = Arc::new(changed);
             });
         };
-        heard("edge-1", |member| member.announcement.draining = true);
+        change_member("edge-1", |member| member.announcement.draining = true);
         until(&mut stream, r#""subject":"edge-1","was":"alive","is":"draining""#).await;
-        heard("edge-1", |member| member.alive = false);
+        change_member("edge-1", |member| member.alive = false);
         until(&mut stream, r#""subject":"edge-1","was":"draining","is":"left""#).await;
-        heard("node-1", |member| member.alive = false);
+        change_member("node-1", |member| member.alive = false);
         until(&mut stream, r#""subject":"node-1","was":"alive","is":"dead""#).await;
     });
 }

@@ -20,7 +20,7 @@ fn forecast_lists_leaving_nodes_and_refused_tenants() {
             let status: u16 = head.split(' ').nth(1).unwrap().parse().unwrap();
             (status, serde_json::from_str::<Value>(body).unwrap())
         };
-        let asking = async {
+        let calling = async {
             let (status, forecast) = get("?regions=us").await;
             assert_eq!(status, 200, "{forecast}");
             assert_eq!(forecast["nodes"], serde_json::json!(["edge-1"]));
@@ -31,14 +31,14 @@ fn forecast_lists_leaving_nodes_and_refused_tenants() {
                 "rates are known from the second report on"
             );
             assert_eq!(get("").await.1["nodes"], serde_json::json!(["node-1"]));
-            for (query, said) in
+            for (query, expected) in
                 [("?nodes=edge-9", "no node `edge-9`"), ("?regions=ap", "no live node of region `ap`")]
             {
                 let (status, problem) = get(query).await;
                 assert_eq!(status, 404);
-                assert!(problem["detail"].as_str().unwrap().contains(said), "{problem}");
+                assert!(problem["detail"].as_str().unwrap().contains(expected), "{problem}");
             }
         };
-        tokio::select! { () = answering => panic!("the calls have ended"), () = asking => {} }
+        tokio::select! { () = answering => panic!("the calls have ended"), () = calling => {} }
     });
 }

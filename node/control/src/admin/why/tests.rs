@@ -86,14 +86,14 @@ fn token_is_refused_while_this_edge_has_no_keys_of_its_issuer() {
 
 #[test]
 fn invalid_credentials_are_a_bad_query_that_says_why() {
-    for (query, said) in [
+    for (query, expected) in [
         ("consumer=other", "staff"),
         ("scope=a", "need a consumer with an issuer"),
         ("consumer=reports&claims=%7B%22a%22:1%7D", "need a consumer with an issuer"),
         ("consumer=staff&claims=%5B%5D", "must be a JSON object"),
     ] {
         let problem = why(query).unwrap_err();
-        assert!(problem.status == 400 && problem.detail.contains(said), "{query}: {problem:?}");
+        assert!(problem.status == 400 && problem.detail.contains(expected), "{query}: {problem:?}");
     }
 }
 

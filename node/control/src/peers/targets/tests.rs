@@ -30,7 +30,8 @@ fn mesh() -> Rc<Mesh> {
         Arc::default(),
         &us,
         &snapshot.policy.fleet,
-        (report, Exceptions::default()),
+        report,
+        Exceptions::default(),
     );
     let parts = MeshParts {
         world,
@@ -61,8 +62,8 @@ fn view(members: &[(&str, &str, bool)]) -> View {
     View { members: members.map(|member| (member.announcement.node.clone(), member)).collect() }
 }
 
-fn wanted(mesh: &Mesh, view: &View) -> Vec<PeerTarget> {
-    mesh.wanted(&mesh.shared.snapshot(), view, &[])
+fn select_targets(mesh: &Mesh, view: &View) -> Vec<PeerTarget> {
+    mesh.select_targets(&mesh.shared.snapshot(), view, &[])
 }
 
 fn names(targets: &[PeerTarget]) -> Vec<&str> {
@@ -80,7 +81,7 @@ fn targets_exclude_own_and_revoked_nodes_and_unknown_regions() {
             ("thief", "eu", true),
             ("alien", "mars", true),
         ]);
-        let targets = wanted(&mesh, &view);
+        let targets = select_targets(&mesh, &view);
         assert_eq!(names(&targets), ["node-1", "edge-2"]);
         assert_eq!((targets[0].base.port(), targets[0].workers), (7_002, 3));
         assert!(targets[0].expected_rtt > targets[1].expected_rtt, "by distance");
@@ -91,9 +92,9 @@ fn targets_exclude_own_and_revoked_nodes_and_unknown_regions() {
 fn peer_keeps_its_id_and_configured_dial_address_is_used() {
     run(async {
         let mesh = mesh();
-        let first = wanted(&mesh, &view(&[("nat-1", "eu", true), ("node-1", "eu", true)]));
+        let first = select_targets(&mesh, &view(&[("nat-1", "eu", true), ("node-1", "eu", true)]));
         assert_eq!(first[0].base, LOOPBACK);
-        let again = wanted(&mesh, &view(&[("node-1", "eu", true)]));
+        let again = select_targets(&mesh, &view(&[("node-1", "eu", true)]));
         assert_eq!(again[0].id, first[1].id);
     });
 }
@@ -104,12 +105,12 @@ fn number_of_targets_is_limited_separately_for_live_and_dead_nodes() {
         let mesh = mesh();
         let mut members: Vec<_> =
             ["a", "b", "c", "d", "e", "f"].into_iter().map(|node| (node, "eu", true)).collect();
-        let chosen = wanted(&mesh, &view(&members));
+        let chosen = select_targets(&mesh, &view(&members));
         assert_eq!(chosen.len(), MAX);
         for member in &mut members {
             member.2 = !names(&chosen).contains(&member.0);
         }
-        let targets = wanted(&mesh, &view(&members));
+        let targets = select_targets(&mesh, &view(&members));
         let (alive, dead): (Vec<_>, Vec<_>) =
             names(&targets).into_iter().partition(|name| !names(&chosen).contains(name));
         assert_eq!(alive.len(), MAX, "as many of the living as ever");
@@ -122,14 +123,15 @@ fn connected_peer_counts_as_live_regardless_of_gossip() {
     run(async {
         let mesh = mesh();
         let members: Vec<_> = ["a", "b", "c", "d"].into_iter().map(|node| (node, "eu", true)).collect();
-        let chosen = wanted(&mesh, &view(&members));
+        let chosen = select_targets(&mesh, &view(&members));
         let Pair { edge, .. } = pair().await;
         let mut peer = edge.identity.own();
-        (peer.node, peer.region) = (chosen[0].node.clone(), "eu".parse().unwrap());
-        let _link = mesh.links.enter(edge.connection.clone(), peer, Role::Kept(PeerId(0))).unwrap();
+        peer.node = chosen[0].node.clone();
+        peer.region = "eu".parse().unwrap();
+        let _link = mesh.links.enter(edge.connection.clone(), peer, Role::Target(PeerId(0))).unwrap();
         let rumour: Vec<_> =
             members.iter().map(|(node, ..)| (*node, "eu", *node != chosen[0].node.as_str())).collect();
-        assert_eq!(wanted(&mesh, &view(&rumour)), chosen, "nothing changes by hearsay");
+        assert_eq!(select_targets(&mesh, &view(&rumour)), chosen, "nothing changes by hearsay");
     });
 }
 
@@ -137,15 +139,15 @@ fn connected_peer_counts_as_live_regardless_of_gossip() {
 fn tunnels_are_updated_to_targets() {
     run(async {
         let mesh = mesh();
-        let mut kept = Kept::new();
-        let both = wanted(&mesh, &view(&[("a", "eu", true), ("b", "asia", true)]));
-        mesh.retarget(&mut kept, &both);
-        assert_eq!(kept.len(), 2);
-        mesh.retarget(&mut kept, &both[..1]);
-        assert_eq!(kept.keys().copied().collect::<Vec<_>>(), [both[0].id]);
+        let mut tasks = TargetTasks::new();
+        let both = select_targets(&mesh, &view(&[("a", "eu", true), ("b", "asia", true)]));
+        mesh.retarget(&mut tasks, &both);
+        assert_eq!(tasks.len(), 2);
+        mesh.retarget(&mut tasks, &both[..1]);
+        assert_eq!(tasks.keys().copied().collect::<Vec<_>>(), [both[0].id]);
         let moved = PeerTarget { base: LOOPBACK, ..both[0].clone() };
-        mesh.retarget(&mut kept, std::slice::from_ref(&moved));
-        assert_eq!(kept[&moved.id].0, moved, "a peer that moved is dialled anew");
+        mesh.retarget(&mut tasks, std::slice::from_ref(&moved));
+        assert_eq!(tasks[&moved.id].0, moved, "a peer that moved is dialled anew");
     });
 }
 
@@ -168,18 +170,18 @@ fn only_new_policy_triggers_update_of_targets() {
 fn peer_with_changed_address_stays_tracked() {
     run(async {
         let mesh = mesh();
-        let before = wanted(&mesh, &view(&[("node-1", "eu", true)]));
+        let before = select_targets(&mesh, &view(&[("node-1", "eu", true)]));
         let after: Vec<_> = before
             .iter()
             .map(|target| PeerTarget { workers: target.workers + 1, ..target.clone() })
             .collect();
-        let mut kept = Kept::new();
-        mesh.retarget(&mut kept, &before);
-        mesh.retarget(&mut kept, &after);
-        assert_eq!(kept[&before[0].id].0, after[0]);
+        let mut tasks = TargetTasks::new();
+        mesh.retarget(&mut tasks, &before);
+        mesh.retarget(&mut tasks, &after);
+        assert_eq!(tasks[&before[0].id].0, after[0]);
         assert!(mesh.tracking.probe_interval(before[0].id).is_some(), "the tracker knows it");
-        mesh.retarget(&mut kept, &[]);
-        assert!(kept.is_empty() && mesh.tracking.probe_interval(before[0].id).is_none());
+        mesh.retarget(&mut tasks, &[]);
+        assert!(tasks.is_empty() && mesh.tracking.probe_interval(before[0].id).is_none());
     });
 }
 
@@ -189,9 +191,9 @@ fn voters_are_targets_beyond_the_limit() {
         let mesh = mesh();
         let nodes = ["a", "b", "c", "d", "e", "f"];
         let view = view(&nodes.map(|node| (node, "eu", true)));
-        let chosen = wanted(&mesh, &view);
+        let chosen = select_targets(&mesh, &view);
         let voter = nodes.into_iter().find(|node| !names(&chosen).contains(node)).unwrap();
-        let targets = mesh.wanted(&mesh.shared.snapshot(), &view, &[voter.parse().unwrap()]);
+        let targets = mesh.select_targets(&mesh.shared.snapshot(), &view, &[voter.parse().unwrap()]);
         assert!(targets.len() == MAX + 1 && names(&targets).contains(&voter));
     });
 }

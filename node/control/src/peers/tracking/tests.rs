@@ -33,7 +33,8 @@ fn start() -> (Rc<Tracking>, Arc<NodeState>, Task) {
         Arc::default(),
         &"us".parse().unwrap(),
         &snapshot.policy.fleet,
-        (report(0.0), Exceptions::default()),
+        report(0.0),
+        Exceptions::default(),
     );
     let tracking = Rc::new(tracking);
     let (shared, refusals) = NodeState::new(snapshot, 1);
@@ -62,11 +63,11 @@ fn peer_is_usable_while_it_answers_and_otherwise_suspect() {
         let node = node(&tracking);
         tracking.connected(node.id);
         tracking.probe_sent(node.id, 1);
-        tracking.heard(node.id, &answer(1, 0.25));
+        tracking.handle_probe(node.id, &answer(1, 0.25));
         eventually("it is usable", || condition(&shared) == Some(Condition::Usable)).await;
         tracking.probe_sent(node.id, 2);
         eventually("it is suspect", || condition(&shared) == Some(Condition::Suspect)).await;
-        tracking.heard(node.id, &answer(2, 0.25));
+        tracking.handle_probe(node.id, &answer(2, 0.25));
         eventually("it is trusted again", || condition(&shared) == Some(Condition::Usable)).await;
         assert!((tracking.tunnels().borrow()[0].load - 0.25).abs() < 0.01);
     });
@@ -79,7 +80,7 @@ fn unanswered_request_makes_peer_suspect() {
         let node = node(&tracking);
         tracking.connected(node.id);
         tracking.probe_sent(node.id, 1);
-        tracking.heard(node.id, &answer(1, 0.0));
+        tracking.handle_probe(node.id, &answer(1, 0.0));
         eventually("it is usable", || condition(&shared) == Some(Condition::Usable)).await;
         let sent = World::system().clock.now();
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -111,7 +112,7 @@ fn report_contains_measured_load() {
         let (tracking, ..) = start();
         tracking.set_load(0.5);
         tracking.set_report(Report { draining: true, ..report(0.0) }, Exceptions::default());
-        let said = tracking.report();
-        assert!(said.draining && (said.load - 0.5).abs() < f32::EPSILON);
+        let reported = tracking.report();
+        assert!(reported.draining && (reported.load - 0.5).abs() < f32::EPSILON);
     });
 }

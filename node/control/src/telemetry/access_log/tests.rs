@@ -67,8 +67,8 @@ struct Small(Arc<Mutex<(Vec<u8>, usize)>>);
 
 impl Write for Small {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let (contents, room) = &mut *self.0.lock().unwrap();
-        let taken = bytes.len().min(*room - contents.len());
+        let (contents, capacity) = &mut *self.0.lock().unwrap();
+        let taken = bytes.len().min(*capacity - contents.len());
         contents.extend(&bytes[..taken]);
         if taken == 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(taken) }
     }
@@ -100,8 +100,8 @@ impl Disk for Small {
     }
 
     fn append(&self, _: &Path) -> io::Result<Box<dyn Write + Send>> {
-        let (contents, room) = &*self.0.lock().unwrap();
-        if contents.len() == *room {
+        let (contents, capacity) = &*self.0.lock().unwrap();
+        if contents.len() == *capacity {
             Err(io::ErrorKind::StorageFull.into())
         } else {
             Ok(Box::new(self.clone()))
@@ -113,7 +113,7 @@ impl Disk for Small {
 fn incomplete_line_on_full_disk_does_not_corrupt_others() {
     run(async {
         let disk = Small::default();
-        let room = |bytes| disk.0.lock().unwrap().1 = bytes;
+        let capacity = |bytes| disk.0.lock().unwrap().1 = bytes;
         let world = World { disk: Arc::new(disk.clone()), ..World::system() };
         let log = AccessLog::start(&world, "log".into(), Threads::Own).unwrap();
         let buffer = log.buffer();
@@ -121,16 +121,16 @@ fn incomplete_line_on_full_disk_does_not_corrupt_others() {
         let results = || counts.results().map(|(_, count)| count);
         line(&buffer, "written to a full disk");
         eventually("the write fails", || results() == [0, 0, 1]).await;
-        room(1_000);
+        capacity(1_000);
         line(&buffer, "first");
         eventually("the line is written", || results() == [1, 0, 1]).await;
         let whole = disk.0.lock().unwrap().0.len();
-        room(whole + 10);
+        capacity(whole + 10);
         line(&buffer, "torn");
         eventually("the write fails", || results() == [1, 0, 2]).await;
         line(&buffer, "lost");
         eventually("the second write fails", || results() == [1, 0, 3]).await;
-        room(10_000);
+        capacity(10_000);
         line(&buffer, "last");
         drop(buffer);
         log.finish().await;

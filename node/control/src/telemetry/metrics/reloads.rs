@@ -3,7 +3,6 @@
 use graticule_node_link::node_state::{Reloadable, Reloads};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
-/// Adds the metric family.
 pub(super) fn write(reloads: &Reloads, page: &mut Exposition) {
     let refused = reloads.refused();
     page.family(

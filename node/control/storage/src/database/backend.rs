@@ -57,8 +57,8 @@ impl Backend {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         // The part of the file that no change has cut off.
-        let kept = changes.iter().filter_map(Change::length).fold(self.file.length()?, u64::min);
-        let (stored, rest) = buffer.split_at_mut(index_of(kept, position, buffer.len()));
+        let valid_length = changes.iter().filter_map(Change::length).fold(self.file.length()?, u64::min);
+        let (stored, rest) = buffer.split_at_mut(index_of(valid_length, position, buffer.len()));
         self.file.read_exact_at(stored, position)?;
         rest.fill(0);
         for change in changes {

@@ -9,7 +9,6 @@ use super::FORMAT;
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", .path.display())]
 pub struct StoreError {
-    /// The file.
     pub path: PathBuf,
     /// What is wrong.
     pub problem: StoreProblem,

@@ -67,13 +67,13 @@ impl<'t> Tables<'t> {
     /// Completes the open records that end at `now_s` or earlier, as far as there is room. Returns the
     /// earliest end of the others.
     pub(super) fn complete_until(&mut self, now_s: u64) -> Result<u64, UsageError> {
-        let room = self.records_max.saturating_sub(self.complete.len()?);
+        let free_records = self.records_max.saturating_sub(self.complete.len()?);
         let mut ended = Vec::new();
         let mut next_end_s = u64::MAX;
         for entry in self.open.iter()? {
             let (name, record) = entry?;
             let end_s = decode::<StoredRecord>(record.value())?.period.end_s;
-            if end_s <= now_s && (ended.len() as u64) < room {
+            if end_s <= now_s && (ended.len() as u64) < free_records {
                 ended.push(name.value().to_owned());
             } else {
                 next_end_s = next_end_s.min(end_s);

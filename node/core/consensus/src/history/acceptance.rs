@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use graticule_gossip_core::{MeshName, NodeName};
-use graticule_node_base::signer_key::SignerKey;
+use graticule_gossip_core::NodeName;
 use graticule_node_policy::document::{
     DocumentFormat, LoadedDocuments, TenantDocument, check_fleet, check_tenant, first_conflict,
     load_with_files,
@@ -41,10 +40,10 @@ impl From<String> for ChangeRefusal {
 /// Returns the first problem.
 pub fn check_change(
     catalogue: &Catalogue,
-    (mesh, keys): (&MeshName, &[SignerKey]),
+    root: RootSigners<'_>,
     change: &Change,
 ) -> Result<(), ChangeRefusal> {
-    let proposal = Proposal { catalogue, change, root: RootSigners { mesh, keys } };
+    let proposal = Proposal { catalogue, change, root };
     catalogue.check(change).map_err(|rejection| rejection.to_string())?;
     proposal.check_signatures().map_err(ChangeRefusal::Signature)?;
     let fleet = proposal.check_documents()?;
@@ -60,16 +59,14 @@ pub fn check_change(
 }
 
 /// Checks the documents with which a history begins.
-pub fn check_founding(
-    documents: &[SignedDocument],
-    (mesh, keys): (&MeshName, &[SignerKey]),
-) -> Result<(), String> {
+pub fn check_founding(documents: &[SignedDocument], root: RootSigners<'_>) -> Result<(), String> {
     let loaded = load_all(documents)?;
     let fleet = &loaded.policy.fleet;
+    let mesh = root.mesh;
     if fleet.mesh != *mesh {
         return Err(format!("the documents are of mesh `{}`, this node of `{mesh}`", fleet.mesh));
     }
-    let rights = RootSigners { mesh, keys }.rights(Some(fleet));
+    let rights = root.rights(Some(fleet));
     documents.iter().try_for_each(|signed| check_new_signature(&rights, signed))?;
     documents.iter().try_for_each(check_identity)
 }
@@ -273,9 +270,9 @@ fn check_claims<'d>(documents: impl Iterator<Item = &'d SignedDocument>) -> Resu
 
 /// Loads a complete set of documents, with the files that they name.
 fn load_all(documents: &[SignedDocument]) -> Result<LoadedDocuments, String> {
-    let sources = |is_wanted: fn(&DocumentPath) -> bool| {
-        let wanted = documents.iter().filter(move |document| is_wanted(&document.path));
-        wanted.filter_map(SignedDocument::source).collect::<Vec<_>>()
+    let sources = |is_selected: fn(&DocumentPath) -> bool| {
+        let selected = documents.iter().filter(move |document| is_selected(&document.path));
+        selected.filter_map(SignedDocument::source).collect::<Vec<_>>()
     };
     let fleet = sources(|path| *path == DocumentPath::fleet());
     let [fleet] = fleet.as_slice() else { return Err("expected one fleet document".to_owned()) };

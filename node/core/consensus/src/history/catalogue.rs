@@ -218,7 +218,9 @@ impl Catalogue {
 
     /// Restores a catalogue from stored records. `complete_until` is that of the stored catalogue.
     pub fn restore<'r>(
-        (history, index, complete_until): (u64, u64, u64),
+        history: u64,
+        index: u64,
+        complete_until: u64,
         stored: impl IntoIterator<Item = &'r [u8]>,
     ) -> Result<Self, String> {
         let rejected_after = (complete_until < index).then_some(complete_until);

@@ -14,7 +14,6 @@ pub struct DocumentPath(Arc<str>);
 /// What a path leads to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DocumentKind {
-    /// The fleet document.
     Fleet,
     /// The document of this tenant.
     Tenant(TenantId),

@@ -36,7 +36,6 @@ pub struct Change {
     /// Why it was made, in the author's words.
     #[n(1)]
     pub note: String,
-    /// The documents.
     #[n(2)]
     pub revisions: Vec<Revision>,
     /// Whether it takes effect on all nodes at once, without a staged rollout.
@@ -123,12 +122,10 @@ impl Entry {
     /// Maximum size of an encoded entry.
     pub const BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 
-    /// Encodes the entry.
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(self)
     }
 
-    /// Decodes an entry.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         codec::decode(bytes)
     }

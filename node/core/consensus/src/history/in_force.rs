@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use graticule_gossip_core::{MeshName, NodeName};
-use graticule_node_base::signer_key::{SignedBy, SignerKey};
+use graticule_gossip_core::NodeName;
+use graticule_node_base::signer_key::SignedBy;
 use graticule_node_policy::policy::Fleet;
 
 use super::catalogue::{Catalogue, DocumentRecord};
@@ -24,13 +24,7 @@ pub struct DocumentsInForce {
 impl DocumentsInForce {
     /// Selects the documents of `catalogue` for `node`. A document whose signature is not accepted keeps the
     /// version in `previous`. Only signatures that are not in `previous` are computed.
-    pub fn of(
-        catalogue: &Catalogue,
-        node: &NodeName,
-        (mesh, keys): (&MeshName, &[SignerKey]),
-        previous: &Self,
-    ) -> Self {
-        let root = RootSigners { mesh, keys };
+    pub fn of(catalogue: &Catalogue, node: &NodeName, root: RootSigners<'_>, previous: &Self) -> Self {
         let fleet = DocumentPath::fleet();
         let versions = |record| Versions::of(record, catalogue, node, previous);
         let mut selection = Self::default();
@@ -42,7 +36,7 @@ impl DocumentsInForce {
         for versions in catalogue.documents().filter(|record| record.path != fleet).filter_map(versions) {
             selection.add(&versions, &rights);
         }
-        selection.networks = previous.networks.follow(listed.as_ref(), keys, selection.documents());
+        selection.networks = previous.networks.follow(listed.as_ref(), root.keys, selection.documents());
         selection
     }
 
@@ -165,7 +159,12 @@ mod tests {
         let thief = Author::new(9);
         let mut catalogue = founded(&root);
         let in_force = |catalogue: &Catalogue, previous: &DocumentsInForce| {
-            DocumentsInForce::of(catalogue, &"node".parse().unwrap(), (&mesh(), &[root.key()]), previous)
+            DocumentsInForce::of(
+                catalogue,
+                &"node".parse().unwrap(),
+                RootSigners { mesh: &mesh(), keys: &[root.key()] },
+                previous,
+            )
         };
         let versions = |documents: &DocumentsInForce| {
             documents.documents().map(|document| document.version).collect::<Vec<_>>()
@@ -184,7 +183,12 @@ mod tests {
     /// Selects the documents of a node that has just started, and whose root signer is the first author.
     fn at_start(catalogue: &Catalogue, name: &str) -> DocumentsInForce {
         let root = [Author::new(1).key()];
-        DocumentsInForce::of(catalogue, &node(name), (&mesh(), &root), &DocumentsInForce::default())
+        DocumentsInForce::of(
+            catalogue,
+            &node(name),
+            RootSigners { mesh: &mesh(), keys: &root },
+            &DocumentsInForce::default(),
+        )
     }
 
     fn version(documents: &DocumentsInForce, id: &str) -> Option<u64> {
@@ -228,7 +232,12 @@ mod tests {
             [2, 4].map(|version| immediate(unknown.revise("acme", version, [BOTH, BOTH]))),
         );
         assert_eq!(version(&at_start(&catalogue, "first"), "acme"), None);
-        let running = DocumentsInForce::of(&catalogue, &node("first"), (&mesh(), &[root.key()]), &running);
+        let running = DocumentsInForce::of(
+            &catalogue,
+            &node("first"),
+            RootSigners { mesh: &mesh(), keys: &[root.key()] },
+            &running,
+        );
         assert_eq!(version(&running, "acme"), Some(1), "a running node has its last good version");
     }
 

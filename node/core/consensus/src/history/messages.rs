@@ -22,7 +22,6 @@ pub enum Notice {
         /// That of the recipient.
         #[n(1)]
         to: u64,
-        /// The message.
         #[cbor(n(2), with = "codec::bytes")]
         message: Bytes,
     },
@@ -110,7 +109,6 @@ impl Progress {
     }
 }
 
-/// A request.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Request {
     /// Returns the records that were modified after the entry at this index.
@@ -143,10 +141,8 @@ pub enum Request {
 /// The response to a request.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Response {
-    /// Records.
     #[n(0)]
     Update {
-        /// The records.
         #[n(0)]
         update: CatalogueUpdate,
         /// The position and voters at the index of these records, for a voter that continues from there.
@@ -165,9 +161,25 @@ pub enum Response {
     /// The progress of the leader.
     #[n(5)]
     Confirmed(#[n(0)] Progress),
-    /// The request was refused.
     #[n(3)]
     Refused(#[n(0)] SubmitError),
+}
+
+impl Response {
+    /// Refuses a request that may succeed later, or may still take effect.
+    pub fn unavailable(reason: &str) -> Self {
+        Self::Refused(SubmitError::Unavailable(reason.to_owned()))
+    }
+
+    /// Refuses a request that must not be repeated as it is.
+    pub fn rejected(reason: &(impl ToString + ?Sized)) -> Self {
+        Self::Refused(SubmitError::Rejected(reason.to_string()))
+    }
+
+    /// Makes the caller ask the leader again.
+    pub fn ask_again() -> Self {
+        Self::Refused(SubmitError::NotLeader { leader: None })
+    }
 }
 
 /// The reason why a request was refused.
@@ -194,12 +206,10 @@ pub enum SubmitError {
 macro_rules! encoded {
     ($($message:ty),+) => {$(
         impl $message {
-            /// Encodes the message.
             pub fn encode(&self) -> Vec<u8> {
                 codec::encode(self)
             }
 
-            /// Decodes a message.
             pub fn decode(bytes: &[u8]) -> Result<Self, String> {
                 codec::decode(bytes)
             }

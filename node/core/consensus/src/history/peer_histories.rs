@@ -22,7 +22,7 @@ pub struct PeerHistories {
 #[derive(Debug)]
 struct Peer {
     progress: Progress,
-    heard: Moment,
+    announced_at: Moment,
     /// Stays until a comparison shows otherwise.
     conflict: Option<Conflict>,
 }
@@ -45,7 +45,6 @@ struct Contents {
 /// What this node can get from another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Offer {
-    /// Nothing.
     Nothing,
     /// The later entries of the same history, if it has any.
     Continuation,
@@ -62,7 +61,13 @@ impl Contents {
 
 impl PeerHistories {
     /// Records what a node has announced.
-    pub fn hear(&mut self, node: &NodeName, progress: Progress, catalogue: &Catalogue, now: Moment) -> Offer {
+    pub fn record(
+        &mut self,
+        node: &NodeName,
+        progress: Progress,
+        catalogue: &Catalogue,
+        now: Moment,
+    ) -> Offer {
         self.update(catalogue, now);
         let contents = Contents::of(&progress);
         let relation = catalogue.relation(&progress);
@@ -80,7 +85,7 @@ impl PeerHistories {
             Relation::Same | Relation::Unclear if compared.is_none() => Offer::Comparison,
             _ => Offer::Nothing,
         };
-        self.peers.insert(node.clone(), Peer { progress, heard: now, conflict });
+        self.peers.insert(node.clone(), Peer { progress, announced_at: now, conflict });
         offer
     }
 
@@ -102,7 +107,7 @@ impl PeerHistories {
     /// Forgets silent nodes, and comparisons that are old or were made with another catalogue.
     pub fn update(&mut self, catalogue: &Catalogue, now: Moment) {
         let own = Contents::of(&Progress::of(catalogue));
-        self.peers.retain(|_, peer| now.since(peer.heard) < SILENCE_MAX);
+        self.peers.retain(|_, peer| now.since(peer.announced_at) < SILENCE_MAX);
         self.comparisons.retain(|comparison| own == self.own && now < comparison.until);
         if own.epoch != self.own.epoch {
             self.peers.values_mut().for_each(|peer| peer.conflict = None);
@@ -142,8 +147,8 @@ impl PeerHistories {
 
     /// Returns the leader that a voter of this node's history has named last.
     pub fn leader(&self, now: Moment) -> Option<NodeName> {
-        let recent = self.of_own_epoch().filter(|(_, peer)| now.since(peer.heard) <= LEADER_LIFETIME);
-        let named = recent.filter_map(|(_, peer)| Some((peer.heard, peer.progress.leader.as_ref()?)));
+        let recent = self.of_own_epoch().filter(|(_, peer)| now.since(peer.announced_at) <= LEADER_LIFETIME);
+        let named = recent.filter_map(|(_, peer)| Some((peer.announced_at, peer.progress.leader.as_ref()?)));
         named.max()?.1.parse().ok()
     }
 
@@ -151,7 +156,7 @@ impl PeerHistories {
     pub fn silent_voters(&self) -> &[String] {
         let named = self
             .of_own_epoch()
-            .filter_map(|(_, peer)| Some((peer.heard, peer.progress.silent_voters.as_ref()?)));
+            .filter_map(|(_, peer)| Some((peer.announced_at, peer.progress.silent_voters.as_ref()?)));
         named.max().map_or(&[], |(_, silent)| silent)
     }
 
@@ -227,11 +232,11 @@ mod tests {
         let own = changed(&common, "acme");
         let other = Progress::of(&changed(&common, "beta"));
         let mut peers = PeerHistories::default();
-        assert_eq!(peers.hear(&node("a"), other.clone(), &own, at(0)), Offer::Comparison);
+        assert_eq!(peers.record(&node("a"), other.clone(), &own, at(0)), Offer::Comparison);
         assert!(peers.are_ahead_of(&own));
         let fork = Some(Conflict { kind: ConflictKind::Fork, gives_way: true });
         peers.compared(&other, fork, at(0));
-        assert_eq!(peers.hear(&node("b"), other.clone(), &own, at(1)), Offer::Nothing);
+        assert_eq!(peers.record(&node("b"), other.clone(), &own, at(1)), Offer::Nothing);
         assert_eq!((peers.conflicts().count(), peers.are_ahead_of(&own)), (2, false));
         assert!(peers.forbid_leading());
     }
@@ -249,7 +254,7 @@ mod tests {
         ];
         let mut peers = PeerHistories::default();
         for (name, progress) in announced {
-            peers.hear(&node(name), progress, &own, at(0));
+            peers.record(&node(name), progress, &own, at(0));
         }
         assert_eq!(peers.conflicts().count(), 0);
         assert_eq!(
@@ -265,7 +270,7 @@ mod tests {
         let other = changed(&common, "beta");
         let mut peers = PeerHistories::default();
         for name in ["a", "b"] {
-            peers.hear(&node(name), Progress::of(&other), &own, at(0));
+            peers.record(&node(name), Progress::of(&other), &own, at(0));
         }
         peers.compared(
             &Progress::of(&other),
@@ -273,11 +278,11 @@ mod tests {
             at(0),
         );
         assert_eq!(
-            peers.hear(&node("a"), Progress::of(&changed(&other, "gamma")), &own, at(1)),
+            peers.record(&node("a"), Progress::of(&changed(&other, "gamma")), &own, at(1)),
             Offer::Comparison
         );
         assert_eq!(peers.conflicts().count(), 2);
-        assert_eq!(peers.hear(&node("a"), Progress::of(&own), &own, at(2)), Offer::Continuation);
+        assert_eq!(peers.record(&node("a"), Progress::of(&own), &own, at(2)), Offer::Continuation);
         assert_eq!(peers.conflicts().count(), 1);
         peers.update(&own, at(10));
         assert!(!peers.forbid_leading());
@@ -287,14 +292,14 @@ mod tests {
     fn senior_history_forbids_leading_only_while_it_has_a_leader_which_is_not_this_nodes() {
         let own = founded(&Author::new(1));
         let mut peers = PeerHistories::default();
-        peers.hear(&node("a"), stranger(None), &own, at(0));
+        peers.record(&node("a"), stranger(None), &own, at(0));
         peers.compared(
             &stranger(None),
             Some(Conflict { kind: ConflictKind::OtherHistory, gives_way: true }),
             at(0),
         );
         assert!(!peers.forbid_leading());
-        peers.hear(&node("a"), stranger(Some("a")), &own, at(1));
+        peers.record(&node("a"), stranger(Some("a")), &own, at(1));
         assert!(peers.forbid_leading());
         assert_eq!(peers.leader(at(1)), None);
     }

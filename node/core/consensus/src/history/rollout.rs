@@ -29,12 +29,7 @@ pub enum RolloutStep {
     /// Puts it into force on more nodes.
     Stage(Stage),
     /// Ends the rollout because of this complaint.
-    Halt {
-        /// The change.
-        change: u64,
-        /// The reason.
-        reason: String,
-    },
+    Halt { change: u64, reason: String },
 }
 
 #[derive(Debug)]
@@ -104,7 +99,8 @@ impl Rollouts {
 impl Rollout {
     fn step(&mut self, change: &ChangeRecord, live: &[LiveNode], now: Moment) -> Option<RolloutStep> {
         if self.stage != change.state.nodes() {
-            (self.since, self.stage) = (now, change.state.nodes().to_vec());
+            self.since = now;
+            self.stage = change.state.nodes().to_vec();
         }
         if let Some(reason) = self.halt_reason(now) {
             return Some(RolloutStep::Halt { change: change.index, reason });
@@ -130,7 +126,7 @@ impl Rollout {
             None if is_late => {
                 Some(format!("the node does not use the change after {seconds} s; see its log"))
             }
-            Some(observed) if is_late && now.since(observed.heard) >= SILENCE_MAX => {
+            Some(observed) if is_late && now.since(observed.reported_at) >= SILENCE_MAX => {
                 Some(format!("the node has not responded for {seconds} s"))
             }
             _ => None,

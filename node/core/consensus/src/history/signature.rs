@@ -28,7 +28,6 @@ pub struct Signature(#[cbor(n(0), with = "minicbor::bytes")] [u8; SIGNATURE_BYTE
 /// One version of a document, with the signature of its author.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SignedDocument {
-    /// The path.
     #[cbor(n(0), with = "codec::text")]
     pub path: DocumentPath,
     /// The version, which is also in the text of TOML documents.
@@ -124,7 +123,6 @@ impl Signature {
         Self(bytes)
     }
 
-    /// Returns its bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

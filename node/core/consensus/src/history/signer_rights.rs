@@ -66,11 +66,8 @@ pub enum SignatureProblem {
 /// A document whose signature is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RejectedDocument {
-    /// The path.
     pub path: DocumentPath,
-    /// The version.
     pub version: u64,
-    /// The reason.
     pub problem: String,
 }
 
@@ -162,14 +159,14 @@ impl SignerRights {
 /// Only root signers may sign the fleet document, because it lists the other signers. Signers for
 /// certain tenants may also sign files in directories that are named after these tenants.
 fn permits(signer: &Signer, path: &DocumentPath) -> bool {
-    let owner = match path.kind() {
+    let tenant_id = match path.kind() {
         DocumentKind::Fleet => return false,
         DocumentKind::Tenant(id) => Some(id),
         DocumentKind::File => path.as_str().split_once('/').and_then(|(first, _)| first.parse().ok()),
     };
     match &signer.tenants {
         None => true,
-        Some(tenants) => owner.is_some_and(|owner| tenants.contains(&owner)),
+        Some(tenants) => tenant_id.is_some_and(|tenant_id| tenants.contains(&tenant_id)),
     }
 }
 

@@ -31,7 +31,7 @@ pub struct Holder {
     circumstances: Circumstances,
     number: AskNumber,
     /// When the last ask was sent.
-    asked: Moment,
+    last_ask_at: Moment,
     /// The budgets of the last ask, until it is answered or given up.
     in_flight: Option<Vec<BudgetKey>>,
     reign: Option<ReignId>,
@@ -69,7 +69,7 @@ impl Holder {
             accounts: Vec::new(),
             circumstances: Circumstances { nodes: 1, has_history, clocks_agree: true },
             number: AskNumber { generation: generation.0, sequence: 0 },
-            asked: Moment::default(),
+            last_ask_at: Moment::default(),
             in_flight: None,
             reign: None,
             discovery: Discovery::default(),
@@ -105,7 +105,7 @@ impl Holder {
     /// Returns the next ask with its recipient, one of the `voters`, if it is time for one. It replaces the
     /// ask in flight. Call this after each sample and each answer.
     pub fn poll_ask(&mut self, voters: &[NodeName], now: Moment) -> Option<(NodeName, Ask)> {
-        let waited = now.since(self.asked);
+        let waited = now.since(self.last_ask_at);
         if waited >= ANSWER_TIMEOUT {
             self.handle_failure(now);
         }
@@ -122,7 +122,7 @@ impl Holder {
         let is_whole = !enforced(Rule::WholeMeansAll) || self.covers_other_reigns(listed, now);
         let budgets: Vec<_> = listed.iter().filter_map(|at| self.accounts[*at].list(now)).collect();
         self.number.sequence += 1;
-        self.asked = now;
+        self.last_ask_at = now;
         self.in_flight = Some(budgets.iter().map(|listing| listing.key.clone()).collect());
         let is_leaving = self.phase == Phase::Leaving;
         Ask { number: self.number, reign: self.reign, is_whole, is_leaving, budgets }
@@ -156,7 +156,6 @@ impl Holder {
         Some(listed)
     }
 
-    /// Takes an answer.
     pub fn handle_answer(&mut self, answer: Answer, now: Moment) {
         if enforced(Rule::OnlyLastAnswer) && answer.number != self.number {
             return;
@@ -176,9 +175,9 @@ impl Holder {
     }
 
     fn accept(&mut self, listed: &[BudgetKey], leases: &Leases, now: Moment) {
-        self.discovery.answered(now);
+        self.discovery.record_answer(now);
         self.compare_clocks(Moment::from_micros(leases.clock), now);
-        let until = if enforced(Rule::LeaseRunsFromAsk) { self.asked } else { now } + TTL;
+        let until = if enforced(Rule::LeaseRunsFromAsk) { self.last_ask_at } else { now } + TTL;
         let reign = self.reign;
         let circumstances = self.circumstances;
         for (key, grant) in listed.iter().zip(&leases.grants) {
@@ -188,7 +187,9 @@ impl Holder {
             }
         }
         for key in &leases.outdated {
-            self.account(key).into_iter().for_each(Account::mark_outdated);
+            if let Some(account) = self.account(key) {
+                account.mark_outdated();
+            }
         }
         if self.phase == Phase::Leaving {
             self.phase = Phase::Left;
@@ -197,7 +198,7 @@ impl Holder {
 
     /// Takes the reading of the steward's clock in the answer that has arrived at `now`.
     fn compare_clocks(&mut self, steward: Moment, now: Moment) {
-        self.circumstances.clocks_agree = self.clocks.observe(self.asked..now, steward);
+        self.circumstances.clocks_agree = self.clocks.observe(self.last_ask_at..now, steward);
         self.violation = (!self.circumstances.clocks_agree).then_some(Violation::ClockDrift);
     }
 
@@ -211,7 +212,8 @@ impl Holder {
     /// Drops all leases for good. The next ask reports this.
     pub fn leave(&mut self, now: Moment) {
         if self.phase == Phase::Serving {
-            (self.phase, self.in_flight) = (Phase::Leaving, None);
+            self.phase = Phase::Leaving;
+            self.in_flight = None;
             self.drop_leases(now);
         }
     }

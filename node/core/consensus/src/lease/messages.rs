@@ -110,7 +110,6 @@ impl Ask {
     /// The maximum size of an encoded ask or answer.
     pub const BYTES_MAX: usize = Self::BUDGETS_MAX * (BudgetKey::BYTES_MAX + 64);
 
-    /// Encodes the ask.
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(self)
     }
@@ -132,12 +131,10 @@ impl Ask {
 }
 
 impl Answer {
-    /// Encodes the answer.
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(self)
     }
 
-    /// Decodes an answer.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         codec::decode(bytes)
     }

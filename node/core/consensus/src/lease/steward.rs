@@ -131,8 +131,10 @@ impl<R> Office<R> {
 }
 
 fn reign_of(replica: &Replica) -> Option<ReignId> {
-    let has_begun = !enforced(Rule::ReignBeginsWithCommit) || replica.committed().term == replica.term();
-    (replica.role().is_leader() && has_begun).then(|| ReignId { term: replica.term(), voter: replica.id().0 })
+    let has_committed_in_term =
+        !enforced(Rule::ReignBeginsWithCommit) || replica.committed().term == replica.term();
+    (replica.role().is_leader() && has_committed_in_term)
+        .then(|| ReignId { term: replica.term(), voter: replica.id().0 })
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ struct Counts {
 struct World {
     hosts: Vec<Host>,
     packets: Vec<(usize, usize, Packet)>,
-    random: Chance,
+    random: Random,
     now: Moment,
     step: usize,
     /// Who has led in a term, and since which step.
@@ -70,7 +70,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut random = Chance(seed.wrapping_mul(0xd134_2543_de82_ef95));
+        let mut random = Random(seed.wrapping_mul(0xd134_2543_de82_ef95));
         let hosts = (0..3 + random.below(4)).map(|id| Host {
             replica: empty(id as u64),
             disk: SavedLog::default(),
@@ -307,7 +307,10 @@ impl World {
 
     /// Ends all faults, and checks that the voters continue with everything that is committed.
     fn settle(&mut self) {
-        (self.loss, self.duplication, self.crash, self.slow_disk) = (0, 0, 0, 0);
+        self.loss = 0;
+        self.duplication = 0;
+        self.crash = 0;
+        self.slow_disk = 0;
         self.hosts.iter_mut().for_each(|host| host.replica.set_abstaining(false));
         for _ in 0..1_000 {
             self.now = self.now + Duration::from_millis(20);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns a number that is probably near `around`, or extreme.
-fn number(random: &mut Chance, around: u64) -> u64 {
+fn number(random: &mut Random, around: u64) -> u64 {
     match random.below(20) {
         0 => 0,
         1 => u64::MAX,
@@ -12,7 +12,7 @@ fn number(random: &mut Chance, around: u64) -> u64 {
     }
 }
 
-fn position(random: &mut Chance, replica: &Replica) -> Position {
+fn position(random: &mut Random, replica: &Replica) -> Position {
     let near = if random.with(500) { replica.last() } else { replica.committed() };
     let index = number(random, near.index);
     match replica.snapshot_at(index) {
@@ -21,7 +21,7 @@ fn position(random: &mut Chance, replica: &Replica) -> Position {
     }
 }
 
-fn voters(random: &mut Chance) -> VoterSet {
+fn voters(random: &mut Random) -> VoterSet {
     let mut config = noraft::ClusterConfig::new();
     for id in (0..5).map(NodeId::new) {
         match random.below(6) {
@@ -35,7 +35,7 @@ fn voters(random: &mut Chance) -> VoterSet {
     VoterSet(config)
 }
 
-fn entries(random: &mut Chance, replica: &Replica) -> Vec<LogEntry> {
+fn entries(random: &mut Random, replica: &Replica) -> Vec<LogEntry> {
     let mut entry = || match random.below(5) {
         0 => LogEntry::Term(number(random, replica.term())),
         1 => LogEntry::Voters(Box::new(voters(random))),
@@ -45,7 +45,7 @@ fn entries(random: &mut Chance, replica: &Replica) -> Vec<LogEntry> {
     std::iter::repeat_with(entry).take(count).collect()
 }
 
-fn message(random: &mut Chance, replica: &Replica) -> VoterMessage {
+fn message(random: &mut Random, replica: &Replica) -> VoterMessage {
     let term = number(random, replica.term() + 1);
     let last = position(random, replica);
     let round = number(random, replica.rounds.number());
@@ -73,7 +73,7 @@ fn entry(disk: &SavedLog, index: u64) -> Option<&LogEntry> {
 #[test]
 fn hostile_messages_neither_panic_nor_change_committed_entries() {
     for seed in 0..40 {
-        let mut random = Chance(seed);
+        let mut random = Random(seed);
         let mut replica = empty(0);
         let mut now = START;
         let mut disk = SavedLog::default();

@@ -32,9 +32,9 @@ fn set_view(state: &mut AdminState, members: impl Iterator<Item = graticule_goss
 fn new_list_replaces_the_least_recently_requested_one_if_there_is_no_room() {
     let mut lists = lists(&state().0, LISTS_MAX);
     let now = Moment::from_millis(100);
-    lists.make_room(&key(List::Budgets, 5), now);
+    lists.evict_for(&key(List::Budgets, 5), now);
     assert_eq!(lists.lists.len(), LISTS_MAX, "an existing list needs no room");
-    lists.make_room(&key(List::Status, 0), now);
+    lists.evict_for(&key(List::Status, 0), now);
     assert_eq!(lists.lists.len(), LISTS_MAX - 1);
     assert!(!lists.lists.contains_key(&key(List::Budgets, 0)));
 }
@@ -42,7 +42,7 @@ fn new_list_replaces_the_least_recently_requested_one_if_there_is_no_room() {
 #[test]
 fn list_expires_when_it_is_not_requested() {
     let mut lists = lists(&state().0, 2);
-    lists.make_room(&key(List::Status, 0), Moment::default() + LIST_AGE_MAX);
+    lists.evict_for(&key(List::Status, 0), Moment::default() + LIST_AGE_MAX);
     assert_eq!(lists.lists.into_keys().collect::<Vec<_>>(), [key(List::Budgets, 1)]);
 }
 

@@ -60,10 +60,10 @@ impl Watcher {
     }
 
     /// Reads until a node's status is as wanted.
-    async fn until(&mut self, key: &str, is_wanted: impl Fn(&Status) -> bool) -> Status {
+    async fn until(&mut self, key: &str, is_expected: impl Fn(&Status) -> bool) -> Status {
         loop {
             if let Some(status) =
-                self.status().await.items.remove(key).filter(|reported| is_wanted(&reported.item))
+                self.status().await.items.remove(key).filter(|reported| is_expected(&reported.item))
             {
                 return status.item;
             }

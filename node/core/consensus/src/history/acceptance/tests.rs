@@ -7,7 +7,11 @@ use crate::history::testing::{
 };
 
 fn refusal(catalogue: &Catalogue, root: &Author, revisions: Vec<Revision>, immediate: bool) -> String {
-    let checked = check_change(catalogue, (&mesh(), &[root.key()]), &change(revisions, immediate));
+    let checked = check_change(
+        catalogue,
+        RootSigners { mesh: &mesh(), keys: &[root.key()] },
+        &change(revisions, immediate),
+    );
     checked.err().map(|refusal| refusal.to_string()).unwrap_or_default()
 }
 
@@ -124,8 +128,11 @@ fn signer_can_be_retired_but_not_removed_while_its_documents_are_in_force() {
 #[test]
 fn history_begins_only_with_valid_documents_of_this_mesh() {
     let root = Author::new(1);
-    let check =
-        |documents: &[_]| check_founding(documents, (&mesh(), &[root.key()])).err().unwrap_or_default();
+    let check = |documents: &[_]| {
+        check_founding(documents, RootSigners { mesh: &mesh(), keys: &[root.key()] })
+            .err()
+            .unwrap_or_default()
+    };
     let fleet_document = root.sign("fleet.toml", 1, Some(fleet(1, "")));
     let acme = root.sign("tenants/acme.toml", 1, Some(tenant("acme", 1, BOTH)));
     assert_eq!(check(&[fleet_document.clone(), acme.clone()]), "");
@@ -176,8 +183,13 @@ fn version_in_the_text_must_be_the_signed_one() {
 fn only_problems_with_signatures_are_refused_as_such() {
     let root = Author::new(1);
     let unknown = Author::new(9);
-    let check =
-        |revision| check_change(&founded(&root), (&mesh(), &[root.key()]), &change(vec![revision], false));
+    let check = |revision| {
+        check_change(
+            &founded(&root),
+            RootSigners { mesh: &mesh(), keys: &[root.key()] },
+            &change(vec![revision], false),
+        )
+    };
     let fallback = unknown.revise("acme", 2, [GERMANY, BOTH]).fallback;
     let unsigned_way_back = Revision { fallback, ..root.revise("acme", 2, [GERMANY, BOTH]) };
     assert!(matches!(check(unsigned_way_back), Err(ChangeRefusal::Signature(_))));
@@ -224,11 +236,17 @@ fn text_of_every_signed_version_must_name_that_version() {
         Revision { fallback: wrong.fallback, ..honest },
         Revision { fallback: wrong_tenant.fallback, ..honest_tenant },
     ] {
-        let checked = check_change(&founded(&root), (&mesh(), &[root.key()]), &change(vec![revision], false));
+        let checked = check_change(
+            &founded(&root),
+            RootSigners { mesh: &mesh(), keys: &[root.key()] },
+            &change(vec![revision], false),
+        );
         assert!(checked.unwrap_err().to_string().contains("another tenant or version"));
     }
     assert!(
-        check_founding(&[wrong.document], (&mesh(), &[root.key()])).unwrap_err().contains("version 1000")
+        check_founding(&[wrong.document], RootSigners { mesh: &mesh(), keys: &[root.key()] })
+            .unwrap_err()
+            .contains("version 1000")
     );
 }
 

@@ -41,7 +41,6 @@ pub struct ChangeRecord {
 /// A document of a change.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ChangedDocument {
-    /// The path.
     #[cbor(n(0), with = "codec::text")]
     pub path: DocumentPath,
     /// The new version.
@@ -61,7 +60,6 @@ pub enum ChangeState {
     /// It is in force on these nodes, and will be on others.
     #[n(0)]
     Rolling {
-        /// The nodes.
         #[cbor(n(0), with = "codec::texts")]
         nodes: Vec<NodeName>,
     },
@@ -71,17 +69,14 @@ pub enum ChangeState {
     /// It was withdrawn from all nodes.
     #[n(2)]
     RolledBack {
-        /// The reason.
         #[n(0)]
         reason: String,
     },
     /// It stays in force on these nodes only, because the previous contents permit more.
     #[n(3)]
     Halted {
-        /// The reason.
         #[n(0)]
         reason: String,
-        /// The nodes.
         #[cbor(n(1), with = "codec::texts")]
         nodes: Vec<NodeName>,
     },

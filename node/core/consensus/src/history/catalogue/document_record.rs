@@ -56,7 +56,6 @@ pub(in crate::history) struct Candidate {
 /// The versions of a document, for operators.
 #[derive(Debug, Clone)]
 pub struct DocumentVersions<'c> {
-    /// The path.
     pub path: &'c DocumentPath,
     /// The latest version that was signed.
     pub latest: u64,
@@ -71,7 +70,6 @@ pub struct DocumentVersions<'c> {
 /// A version that is being rolled out, or that a halted change has left in force.
 #[derive(Debug, Clone, Copy)]
 pub struct PartialVersion<'c> {
-    /// The version.
     pub document: &'c SignedDocument,
     /// The nodes on which it is in force.
     pub nodes: &'c [NodeName],

@@ -15,16 +15,10 @@ use crate::history::signature::SignedDocument;
 pub enum Rejection {
     /// Another change was published first.
     #[error("{path} has version {latest} by now; compare your documents with those of the fleet again")]
-    Outdated {
-        /// The document.
-        path: DocumentPath,
-        /// Its latest version.
-        latest: u64,
-    },
+    Outdated { path: DocumentPath, latest: u64 },
     /// Another change of the document is being rolled out.
     #[error("change {change} of {path} is still being rolled out; wait until it has ended, or halt it")]
     InProgress {
-        /// The document.
         path: DocumentPath,
         /// The other change.
         change: u64,

@@ -214,16 +214,17 @@ impl Catalogue {
         let is_unchanged = self.is_founding_of(&other) && !loses_versions;
         let is_identified = other.epoch().recovery.random.is_some();
         // The other node may have copied the recovery from one that has dropped its identity.
-        let is_kept = |key: &RecordKey| *key == RecordKey::Recovery && is_same_epoch && !is_identified;
-        let gone = self.records.keys().filter(|key| !other.records.contains_key(key) && !is_kept(key));
-        for key in gone.cloned().collect::<Vec<_>>() {
+        let is_retained = |key: &RecordKey| *key == RecordKey::Recovery && is_same_epoch && !is_identified;
+        let obsolete =
+            self.records.keys().filter(|key| !other.records.contains_key(key) && !is_retained(key));
+        for key in obsolete.cloned().collect::<Vec<_>>() {
             self.remove(key);
         }
         let complete_until = if is_same_epoch && !is_other_branch { self.complete_until() } else { 0 };
         self.rejected_after = (!rejected.is_empty()).then_some(complete_until);
         self.history = other.history;
         self.index = other.index;
-        for (_, record) in other.records.into_iter().filter(|(key, _)| !is_kept(key)) {
+        for (_, record) in other.records.into_iter().filter(|(key, _)| !is_retained(key)) {
             self.put(Arc::unwrap_or_clone(record));
         }
         self.forget_old_changes();

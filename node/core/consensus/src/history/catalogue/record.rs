@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn stored_voters_and_holders_are_restored() {
         let stored: [&[u8]; 2] = [b"\x82\x02\x81\x84\x05\x64eu-1\xf5\x03", b"\x82\x04\x82\x04\x81\x64us-1"];
-        let catalogue = Catalogue::restore((7, 4, 4), stored).unwrap();
+        let catalogue = Catalogue::restore(7, 4, 4, stored).unwrap();
         let expected = VoterRecord { id: 5, node: node("eu-1"), is_voter: true, modified: 3 };
         assert_eq!(catalogue.voters().collect::<Vec<_>>(), [&expected]);
         assert_eq!(catalogue.holders(), [node("us-1")]);
@@ -161,7 +161,7 @@ mod tests {
         let valid: &[u8] = b"\x82\x04\x82\x04\x81\x64us-1";
         let invalid_name: &[u8] = b"\x82\x04\x82\x04\x81\x64us 1";
         for damaged in [&valid[..valid.len() - 1], invalid_name, b""] {
-            assert!(Catalogue::restore((7, 4, 4), [valid, damaged]).is_err(), "{damaged:?}");
+            assert!(Catalogue::restore(7, 4, 4, [valid, damaged]).is_err(), "{damaged:?}");
         }
     }
 }

@@ -15,7 +15,7 @@ fn versions(catalogue: &Catalogue, root: &Author) -> (u64, u64) {
         let documents = DocumentsInForce::of(
             catalogue,
             &node.parse().unwrap(),
-            (&mesh(), &root),
+            RootSigners { mesh: &mesh(), keys: &root },
             &DocumentsInForce::default(),
         );
         assert!(documents.rejected.is_empty(), "{:?}", documents.rejected);
@@ -125,7 +125,8 @@ fn forged_and_replayed_records_change_nothing() {
     // Returns the reason why the document of acme does not change.
     let refusal = |sent: &Catalogue| {
         let mut target = catalogue.clone();
-        let installed = target.install(sent.since(0), (&mesh(), &[root.key()]), None);
+        let installed =
+            target.install(sent.since(0), RootSigners { mesh: &mesh(), keys: &[root.key()] }, None);
         assert_eq!(target.document(&path("acme")), catalogue.document(&path("acme")));
         let rejected = installed.map(|rejected| rejected.into_iter().map(|document| document.problem));
         rejected.map_or_else(|error| error, |problems| problems.collect::<Vec<_>>().join(", "))
@@ -163,7 +164,8 @@ fn rejected_document_affects_no_other_and_is_copied_again() {
     let mut copy = catalogue.clone();
     let changes = vec![later.revise("acme", 2, [GERMANY, BOTH]), root.revise("beta", 1, [BOTH, BOTH])];
     catalogue.apply(3, &Entry::Change(change(changes, true))).unwrap();
-    let rejected = copy.install(catalogue.since(2), (&mesh(), &[root.key()]), None).unwrap();
+    let rejected =
+        copy.install(catalogue.since(2), RootSigners { mesh: &mesh(), keys: &[root.key()] }, None).unwrap();
     assert_eq!(
         rejected.iter().map(|document| (&document.path, document.version)).collect::<Vec<_>>(),
         [(&path("acme"), 2)]
@@ -172,7 +174,14 @@ fn rejected_document_affects_no_other_and_is_copied_again() {
     assert_eq!((copy.index(), copy.complete_until()), (3, 2));
     // The node's configuration is corrected.
     let keys = [root.key(), later.key()];
-    assert_eq!(copy.install(catalogue.since(copy.complete_until()), (&mesh(), &keys), None), Ok(Vec::new()));
+    assert_eq!(
+        copy.install(
+            catalogue.since(copy.complete_until()),
+            RootSigners { mesh: &mesh(), keys: &keys },
+            None
+        ),
+        Ok(Vec::new())
+    );
     assert_eq!((copy.latest_version(&path("acme")), copy.complete_until()), (3, 3));
 }
 
@@ -200,7 +209,9 @@ fn signer_of_the_new_fleet_document_is_accepted_with_it() {
     catalogue.apply(3, &Entry::Change(change(vec![Revision { document, fallback }], true))).unwrap();
     catalogue.apply(4, &Entry::Change(change(vec![alice.revise("acme", 2, [GERMANY, BOTH])], true))).unwrap();
     let mut target = copy;
-    target.install(catalogue.since(target.index()), (&mesh(), &[root.key()]), None).unwrap();
+    target
+        .install(catalogue.since(target.index()), RootSigners { mesh: &mesh(), keys: &[root.key()] }, None)
+        .unwrap();
     assert_eq!(versions(&target, &root), (2, 2));
 }
 
@@ -251,11 +262,11 @@ proptest! {
             }
             if is_copied {
                 let update = codec::decode(&codec::encode(&catalogue.since(copy.index()))).unwrap();
-                copy.install(update, (&mesh(), &[root.key()]), None).unwrap();
+                copy.install(update, RootSigners { mesh: &mesh(), keys: &[root.key()] }, None).unwrap();
                 prop_assert_eq!(&copy.records, &catalogue.records);
                 prop_assert_eq!(copy.lineage(), catalogue.lineage());
             }
-            let restored = Catalogue::restore((7, index, index), stored.values().map(Vec::as_slice)).unwrap();
+            let restored = Catalogue::restore(7, index, index, stored.values().map(Vec::as_slice)).unwrap();
             prop_assert_eq!(&restored.records, &catalogue.records);
             prop_assert_eq!(restored.lineage(), catalogue.lineage());
         }
@@ -270,7 +281,7 @@ proptest! {
         bytes.truncate(length.index(bytes.len()) + 1);
         if let Ok(update) = codec::decode::<CatalogueUpdate>(&bytes) {
             let _ = founded(&root).reconcile(update.clone(), RootSigners { mesh: &mesh(), keys: &[root.key()] });
-            let _ = Catalogue::default().install(update, (&mesh(), &[root.key()]), None);
+            let _ = Catalogue::default().install(update, RootSigners { mesh: &mesh(), keys: &[root.key()] }, None);
         }
     }
 }

@@ -2,8 +2,6 @@
 
 use std::cmp::Ordering;
 
-use graticule_gossip_core::MeshName;
-use graticule_node_base::signer_key::SignerKey;
 use graticule_node_policy::policy::Fleet;
 use minicbor::{Decode, Encode};
 
@@ -19,7 +17,6 @@ pub struct CatalogueUpdate {
     /// Identifies the history.
     #[n(0)]
     pub(super) history: u64,
-    /// The index.
     #[n(1)]
     pub index: u64,
     #[n(2)]
@@ -66,10 +63,10 @@ impl Catalogue {
     pub fn install(
         &mut self,
         update: CatalogueUpdate,
-        (mesh, keys): (&MeshName, &[SignerKey]),
+        root: RootSigners<'_>,
         fleet: Option<&Fleet>,
     ) -> Result<Vec<RejectedDocument>, String> {
-        let rights = update.rights(RootSigners { mesh, keys }, fleet)?;
+        let rights = update.rights(root, fleet)?;
         self.check_continuation(&update)?;
         let VerifiedRecords { accepted, rejected } = self.verify(update.records, &rights);
         let mut continued = self.clone();

@@ -15,7 +15,7 @@ pub(super) struct Observed {
     pub(super) active: Option<Moment>,
     last: ChangeReport,
     /// When the last report was received.
-    pub(super) heard: Moment,
+    pub(super) reported_at: Moment,
 }
 
 /// The requests of one tenant in a period, and how many of them failed.
@@ -36,7 +36,8 @@ impl Observed {
         if !report.is_active || self.before.is_none() {
             self.before = Some(report.clone());
         }
-        (self.last, self.heard) = (report, now);
+        self.last = report;
+        self.reported_at = now;
     }
 
     /// Returns the number of requests for the tenants since the start of the node.
@@ -186,7 +187,7 @@ mod tests {
     fn change_is_active_since_the_first_report_that_says_so() {
         let observed = observed([report(false, 5, 0), report(true, 8, 0), report(true, 12, 0)]);
         assert_eq!(
-            (observed.active, observed.heard),
+            (observed.active, observed.reported_at),
             (Some(Moment::from_millis(2_000)), Moment::from_millis(3_000))
         );
         assert_eq!(observed.requests_with_change(), 7);

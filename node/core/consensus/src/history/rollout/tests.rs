@@ -111,7 +111,8 @@ fn failures_from_before_the_change_do_not_halt_it() {
     let mut fleet = Fleet::new();
     let reason = fleet.pass(30, |counts, _| {
         let count = counts.entry(name("eu-1")).or_default();
-        (count.0, count.1) = (count.0 + 10, count.1 + 5);
+        count.0 += 10;
+        count.1 += 5;
     });
     assert_eq!(reason, None);
     assert!(fleet.nodes().is_empty(), "it is in force on all nodes");
@@ -201,7 +202,8 @@ fn one_node_of_each_region_is_observed_even_if_these_are_all() {
     assert_eq!(fleet.nodes(), [name("eu-1"), name("us-1")]);
     let reason = fleet.pass(8, |counts, _| {
         let count = counts.entry(name("us-1")).or_default();
-        (count.0, count.1) = (count.0 + 10, count.1 + 10);
+        count.0 += 10;
+        count.1 += 10;
     });
     assert!(reason.unwrap().starts_with("us-1: "));
 }
@@ -214,7 +216,8 @@ fn repair_of_a_tenant_whose_requests_have_begun_to_fail_is_not_halted() {
         for (node, count) in counts {
             // Some requests fail between the last report and the change.
             let failed = if staged.contains(node) { 0 } else { 10 };
-            (count.0, count.1) = (count.0 + 10, count.1 + failed);
+            count.0 += 10;
+            count.1 += failed;
         }
     });
     assert_eq!(reason, None);

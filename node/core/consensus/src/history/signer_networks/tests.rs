@@ -5,6 +5,7 @@ use graticule_node_policy::document::load;
 use graticule_node_policy::policy::Policy;
 use graticule_node_reader::source::Source;
 
+use crate::history::RootSigners;
 use crate::history::testing::{Author, BOTH, append, change, fleet, founded, immediate, mesh, node, tenant};
 use crate::history::{Catalogue, DocumentsInForce, Revision, check_change};
 
@@ -32,13 +33,21 @@ fn history(revisions: impl IntoIterator<Item = Revision>) -> Catalogue {
 }
 
 fn publish(catalogue: &Catalogue, revision: Revision) -> Result<(), String> {
-    let checked =
-        check_change(catalogue, (&mesh(), &[Author::new(ROOT).key()]), &change(vec![revision], false));
+    let checked = check_change(
+        catalogue,
+        RootSigners { mesh: &mesh(), keys: &[Author::new(ROOT).key()] },
+        &change(vec![revision], false),
+    );
     checked.map_err(|refusal| refusal.to_string())
 }
 
 fn in_force(catalogue: &Catalogue, previous: &DocumentsInForce) -> DocumentsInForce {
-    DocumentsInForce::of(catalogue, &node("first"), (&mesh(), &[Author::new(ROOT).key()]), previous)
+    DocumentsInForce::of(
+        catalogue,
+        &node("first"),
+        RootSigners { mesh: &mesh(), keys: &[Author::new(ROOT).key()] },
+        previous,
+    )
 }
 
 /// Loads the documents as a node does.

@@ -96,9 +96,10 @@ impl Account {
         if is_applied && is_leased == self.lease.is_some() && !is_active {
             return;
         }
-        if self.wanted().is_none() {
+        if self.needed().is_none() {
             self.is_outdated |= is_leased;
-            (self.lease, self.last_portion) = (None, Portion::NONE);
+            self.lease = None;
+            self.last_portion = Portion::NONE;
         }
         self.lease.take_if(|_| !is_leased);
         self.apply(circumstances, now);
@@ -117,7 +118,8 @@ impl Account {
                 self.limiter.meter.bucket.set(Refill { per_second: 1e6, ..refill }, now - RENEWAL_MARGIN);
             }
             self.limiter.meter.bucket.set(refill, now);
-            (reading.enforcement, reading.share) = (enforcement, portion.fraction() as f32);
+            reading.enforcement = enforcement;
+            reading.share = portion.fraction() as f32;
         }
         self.limiter.meter.publish(reading);
     }
@@ -133,7 +135,7 @@ impl Account {
             }
             _ if self.is_strict() => (Enforcement::NoLease, Portion::NONE, Moment::default()),
             Some(lease) if lease.is_established => (exact, lease.portion, Moment::MAX),
-            _ if self.wanted().is_none() => (Enforcement::Idle, equal, Moment::MAX),
+            _ if self.needed().is_none() => (Enforcement::Idle, equal, Moment::MAX),
             partial => {
                 let leased = partial.map_or(Portion::NONE, |lease| lease.portion);
                 (Enforcement::Approximate, self.last_portion.max(equal).max(leased), Moment::MAX)
@@ -143,17 +145,17 @@ impl Account {
 
     /// Returns whether the node wants a lease, or has to report that it has dropped one.
     pub(super) fn is_listed(&self) -> bool {
-        self.is_outdated || self.wanted().is_some()
+        self.is_outdated || self.needed().is_some()
     }
 
     /// Returns whether a listed budget belongs into the next ask.
     pub(super) fn is_due(&self, reign: Option<ReignId>, now: Moment) -> bool {
-        let [wanted, reported] =
-            [self.wanted(), self.reported].map(|demand| demand.unwrap_or_default().current);
+        let [needed, reported] =
+            [self.needed(), self.reported].map(|demand| demand.unwrap_or_default().current);
         let Some(lease) = self.lease else { return true };
         // Small demands fluctuate a lot, which does not matter while they are far below the share.
         let has_changed =
-            wanted.abs_diff(reported) > reported / 5 && wanted.max(reported) > lease.portion.share / 2;
+            needed.abs_diff(reported) > reported / 5 && needed.max(reported) > lease.portion.share / 2;
         self.is_outdated || has_changed || lease.reign != reign || lease.until.since(now) <= RENEWAL_MARGIN
     }
 
@@ -161,7 +163,7 @@ impl Account {
     /// then those whose leases end first.
     pub(super) fn priority(&self, now: Moment) -> (bool, Moment) {
         let until = self.lease.map_or(now, |lease| lease.until);
-        (self.wanted() == Some(Demand::default()) || until.since(now) > RENEWAL_MARGIN, until)
+        (self.needed() == Some(Demand::default()) || until.since(now) > RENEWAL_MARGIN, until)
     }
 
     pub(super) fn holds_from_other_reign(&self, reign: Option<ReignId>, now: Moment) -> bool {
@@ -172,7 +174,8 @@ impl Account {
     pub(super) fn list(&mut self, now: Moment) -> Option<Listing> {
         let burst = self.quota()?.burst;
         // It stays due until the ask is answered.
-        (self.reported, self.is_outdated) = (self.wanted(), true);
+        self.reported = self.needed();
+        self.is_outdated = true;
         let held = self.lease.filter(|lease| now < lease.until).map_or(Portion::NONE, |lease| lease.portion);
         Some(Listing { key: self.key().clone(), burst, held, demand: self.reported })
     }
@@ -188,7 +191,7 @@ impl Account {
         let before = self.lease.take();
         // Others get what this node has given up only after it has reported the smaller portion.
         self.is_outdated = is_partial || before.is_some_and(|before| portion.is_short_of(before.portion));
-        if self.reported.and(self.wanted()).is_some() {
+        if self.reported.and(self.needed()).is_some() {
             let is_established =
                 portion.is_usable() && (!is_partial || before.is_some_and(|before| before.is_established));
             self.lease = Some(Lease { portion, reign, until, is_established });
@@ -208,7 +211,7 @@ impl Account {
     }
 
     /// Returns the demand for a lease. Only strict budgets need one while they are idle.
-    fn wanted(&self) -> Option<Demand> {
+    fn needed(&self) -> Option<Demand> {
         self.traffic.demand(self.quota()?).or(self.is_strict().then(Demand::default))
     }
 

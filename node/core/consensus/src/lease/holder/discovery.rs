@@ -31,7 +31,7 @@ impl Discovery {
         self.recipient.clone()
     }
 
-    pub(super) fn answered(&mut self, now: Moment) {
+    pub(super) fn record_answer(&mut self, now: Moment) {
         self.steward = self.recipient.clone().map(|node| (node, now));
     }
 

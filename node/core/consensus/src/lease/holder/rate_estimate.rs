@@ -36,7 +36,8 @@ impl RateEstimate {
         let sample = Window { events, seconds: elapsed.as_secs_f64() };
         let rate = self.per_second();
         if self.is_zero() || sample.deviation_from(rate) > SAMPLE_DEVIATION_MAX {
-            (self.long, self.short) = (sample, sample);
+            self.long = sample;
+            self.short = sample;
             return;
         }
         self.short.add(sample, SHORT_WEIGHT);

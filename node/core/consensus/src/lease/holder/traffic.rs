@@ -59,7 +59,8 @@ impl Traffic {
         if events > 0 {
             self.active_until = Some(now + Duration::from_secs_f64(memory * MEMORIES_ACTIVE));
         } else if self.active_until.take_if(|until| *until <= now).is_some() {
-            (self.requested.per_second, self.admitted.per_second) = (0.0, 0.0);
+            self.requested.per_second = 0.0;
+            self.admitted.per_second = 0.0;
             self.current = RateEstimate::default();
         }
         true

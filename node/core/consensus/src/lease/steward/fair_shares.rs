@@ -18,7 +18,7 @@ pub(super) struct FairShares {
     /// No node gets more than this in the first step.
     level: u64,
     /// The headroom that all nodes together could use.
-    headroom_wanted: u64,
+    headroom_demand: u64,
     /// How much of it there is.
     headroom: u64,
     /// What each node gets in the last step.
@@ -33,34 +33,34 @@ impl FairShares {
         let mut free = u64::from(WHOLE);
         let nodes = demands.len().max(1) as u64;
         let spare_burst = u64::from(burst).saturating_sub(nodes);
-        let mut shares = Self { nodes, level: free, headroom_wanted: 0, headroom: 0, base: 0, spare_burst };
+        let mut shares = Self { nodes, level: free, headroom_demand: 0, headroom: 0, base: 0, spare_burst };
         for (demand, remaining) in demands.into_iter().zip((1..=nodes).rev()) {
-            if shares.met(demand) * remaining > free {
+            if shares.satisfied(demand) * remaining > free {
                 shares.level = free / remaining;
             }
-            free -= shares.met(demand);
-            shares.headroom_wanted += shares.headroom_for(demand);
+            free -= shares.satisfied(demand);
+            shares.headroom_demand += shares.headroom_for(demand);
         }
-        let headroom = shares.headroom_wanted.min(free);
+        let headroom = shares.headroom_demand.min(free);
         Self { headroom, base: (free - headroom) / nodes, ..shares }
     }
 
     /// Returns the portion for one of the demands, or nothing for a node that wants no lease.
     pub(super) fn portion(&self, demand: Option<Demand>) -> Portion {
         let Some(demand) = demand else { return Portion::NONE };
-        let headroom = self.headroom_for(demand) * self.headroom / self.headroom_wanted.max(1);
-        let share = self.met(demand) + headroom + self.base;
+        let headroom = self.headroom_for(demand) * self.headroom / self.headroom_demand.max(1);
+        let share = self.satisfied(demand) + headroom + self.base;
         let whole = u64::from(WHOLE);
         let burst = 1 + self.spare_burst * (3 * share + whole / self.nodes) / (4 * whole);
         Portion { share: share as u32, burst: burst as u32 }
     }
 
-    fn met(&self, demand: Demand) -> u64 {
+    fn satisfied(&self, demand: Demand) -> u64 {
         (u64::from(demand.current) + MARGINS / self.nodes).min(self.level)
     }
 
     fn headroom_for(&self, demand: Demand) -> u64 {
-        (u64::from(demand.current.max(demand.average)) * 5 / 4).saturating_sub(self.met(demand))
+        (u64::from(demand.current.max(demand.average)) * 5 / 4).saturating_sub(self.satisfied(demand))
     }
 }
 

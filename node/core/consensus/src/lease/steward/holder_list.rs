@@ -26,18 +26,18 @@ impl HolderList {
         self.committed.contains(node) && self.proposed.as_ref().is_none_or(|(_, nodes)| nodes.contains(node))
     }
 
-    /// Proposes `wanted`, which is sorted, if the log has other holders.
+    /// Proposes `holders`, which is sorted, if the log has other holders.
     pub(super) fn update<'n>(
         &mut self,
-        wanted: impl Iterator<Item = &'n NodeName> + Clone,
+        holders: impl Iterator<Item = &'n NodeName> + Clone,
         replica: &mut Replica,
         now: Moment,
     ) {
         if let Some((_, nodes)) = self.proposed.take_if(|(index, _)| *index <= replica.committed().index) {
             self.committed = nodes;
         }
-        if self.proposed.is_none() && wanted.clone().ne(&self.committed) {
-            let nodes: BTreeSet<_> = wanted.cloned().collect();
+        if self.proposed.is_none() && holders.clone().ne(&self.committed) {
+            let nodes: BTreeSet<_> = holders.cloned().collect();
             let entry = Entry::Holders(nodes.iter().cloned().collect());
             let position = replica.propose(entry.encode().into(), now).ok();
             self.proposed = position.map(|position| (position.index, nodes));
@@ -62,12 +62,12 @@ mod tests {
     fn node_counts_only_while_both_the_log_and_the_proposed_entry_list_it() {
         let mut replica = leader();
         let all = ["leaving", "new", "staying"].map(node);
-        let wanted = ["new", "staying"].map(node);
+        let holders = ["new", "staying"].map(node);
         let mut list = HolderList::new(&["leaving", "staying"].map(node));
-        list.update(wanted.iter(), &mut replica, at(0));
+        list.update(holders.iter(), &mut replica, at(0));
         assert_eq!(all.each_ref().map(|node| list.contains(node)), [false, false, true]);
-        assert_eq!(committed(&mut replica), [Entry::Holders(wanted.to_vec())]);
-        list.update(wanted.iter(), &mut replica, at(1));
+        assert_eq!(committed(&mut replica), [Entry::Holders(holders.to_vec())]);
+        list.update(holders.iter(), &mut replica, at(1));
         assert_eq!(all.each_ref().map(|node| list.contains(node)), [false, true, true]);
     }
 

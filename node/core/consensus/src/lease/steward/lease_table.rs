@@ -50,7 +50,7 @@ struct Row {
 }
 
 impl LeaseTable {
-    pub(super) fn has_room_for(&self, listings: &[Listing]) -> bool {
+    pub(super) fn has_capacity_for(&self, listings: &[Listing]) -> bool {
         self.budgets.len() < BUDGETS_MAX
             || listings.iter().all(|listing| self.budgets.contains_key(&listing.key))
     }

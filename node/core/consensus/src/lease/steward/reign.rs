@@ -55,14 +55,15 @@ impl Reign {
 
     /// Decides about an ask that names this reign. Returns `None` if it is dropped.
     pub(super) fn decide(&mut self, node: &NodeName, ask: &Ask, now: Moment) -> Option<AskOutcome> {
-        if !self.table.has_room_for(&ask.budgets) {
+        if !self.table.has_capacity_for(&ask.budgets) {
             return None;
         }
         let holder = self.holder(node, now);
         if enforced(Rule::LateAskIsDropped) && ask.number <= holder.last_ask {
             return (ask.number.generation < holder.last_ask.generation).then_some(AskOutcome::Superseded);
         }
-        (holder.last_ask, holder.until) = (ask.number, now + TTL_WITH_DRIFT);
+        holder.last_ask = ask.number;
+        holder.until = now + TTL_WITH_DRIFT;
         let id = holder.id;
         if ask.is_leaving {
             self.table.release(id);

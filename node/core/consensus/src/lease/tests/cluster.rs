@@ -13,7 +13,7 @@ use graticule_node_routing::budget::{BudgetRequest, Budgets, Reading};
 use http::Method;
 
 use crate::history::Entry;
-use crate::history::replica::testing::{Chance, save};
+use crate::history::replica::testing::{Random, save};
 use crate::history::replica::{Replica, SavedLog, VoterId, VoterMessage};
 use crate::lease::{Answer, Ask, Holder, Steward};
 
@@ -31,7 +31,7 @@ pub(super) struct Cluster {
     pub(super) is_automatic: bool,
     /// Of a thousand messages, this many each are lost, duplicated, and delayed by up to 8 s.
     pub(super) disorder: usize,
-    pub(super) random: Chance,
+    pub(super) random: Random,
     policy: Policy,
     names: Vec<NodeName>,
     now_ms: u64,
@@ -78,7 +78,7 @@ impl Cluster {
             nodes,
             is_automatic,
             disorder,
-            random: Chance(0),
+            random: Random(0),
             policy,
             names,
             now_ms,

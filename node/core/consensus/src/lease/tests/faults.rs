@@ -3,7 +3,7 @@
 use graticule_node_policy::document::testing::policy_with_budgets;
 
 use super::cluster::{A, B, Cluster, NODES, STEP_MS, STRICT};
-use crate::history::replica::testing::Chance;
+use crate::history::replica::testing::Random;
 
 /// Checks that the budget is used after the time of an election and a freeze, and was never exceeded.
 fn assert_recovers(mut cluster: Cluster, case: &str) {
@@ -103,8 +103,9 @@ fn voter_without_its_disk_does_not_replace_the_lost_majority() {
 fn random_faults_never_exceed_the_budget() {
     for seed in 0..std::env::var("SEEDS").map_or(50, |seeds| seeds.parse().unwrap()) {
         let mut cluster = Cluster::automatic(STRICT);
-        let mut random = Chance(seed);
-        (cluster.random, cluster.disorder) = (Chance(random.draw()), random.below(150));
+        let mut random = Random(seed);
+        cluster.random = Random(random.draw());
+        cluster.disorder = random.below(150);
         for _ in 0..40 {
             inject(&mut cluster, &mut random);
             cluster.run((1 + random.below(200) as u64) * STEP_MS);
@@ -118,7 +119,7 @@ fn random_faults_never_exceed_the_budget() {
     }
 }
 
-fn inject(cluster: &mut Cluster, random: &mut Chance) {
+fn inject(cluster: &mut Cluster, random: &mut Random) {
     let at = cluster.steward().filter(|_| random.with(200)).unwrap_or_else(|| random.below(NODES));
     let node = &mut cluster.nodes[at];
     match random.below(8) {

@@ -97,7 +97,8 @@ fn share_follows_demand_among_many_budgets_and_all_leases_outlast_the_steward() 
 #[test]
 fn drifting_clock_is_reported_as_approximate() {
     let mut cluster = Cluster::automatic(STRICT);
-    (cluster.nodes[A].clock_speed, cluster.nodes[B].clock_speed) = (1.02, 1.001);
+    cluster.nodes[A].clock_speed = 1.02;
+    cluster.nodes[B].clock_speed = 1.001;
     cluster.run(10_000);
     assert_eq!(
         [A, B].map(|node| cluster.nodes[node].holder.violation()),

@@ -47,7 +47,9 @@ proptest! {
         let listing = &mut ask.budgets[0];
         let [share, burst, whole_burst, demand] = numbers;
         let demand = Demand { current: demand, average: share };
-        (listing.held, listing.burst, listing.demand) = (Portion { share, burst }, whole_burst, Some(demand));
+        listing.held = Portion { share, burst };
+        listing.burst = whole_burst;
+        listing.demand = Some(demand);
         let mut bytes = ask.encode();
         *damage.0.get_mut(&mut bytes) = damage.1;
         let damaged = Ask::decode(&bytes).ok().filter(|damaged| damaged.budgets.iter().all(|it| it.key == ask.budgets[0].key));

@@ -145,7 +145,8 @@ fn rule_10_part_of_a_report_is_lost() {
 fn rule_11_share_moves_a_hundred_times() {
     needs(Rule::GrowthAddsNoTokens, |cluster| {
         for (from, to) in [(A, B), (B, A)].repeat(50) {
-            (cluster.nodes[from].load, cluster.nodes[to].load) = (0, 20);
+            cluster.nodes[from].load = 0;
+            cluster.nodes[to].load = 20;
             cluster.exchange(&[to, from, from, to], 0);
             assert!(cluster.nodes[to].readings()[0].share > 0.75);
         }

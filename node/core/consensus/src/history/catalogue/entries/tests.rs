@@ -186,7 +186,8 @@ fn thousand_changes_are_remembered_including_all_that_are_being_rolled_out() {
     // Applying an entry checks no signature, so one revision serves for all versions.
     let mut revision = root.rewrite("list.txt", 1, |_| String::new());
     for version in (1..).step_by(2).take(1_000) {
-        (revision.document.version, revision.fallback.version) = (version, version + 1);
+        revision.document.version = version;
+        revision.fallback.version = version + 1;
         append(&mut catalogue, [immediate(revision.clone())]);
     }
     let remembered: Vec<_> = catalogue.changes().map(|change| change.index).collect();

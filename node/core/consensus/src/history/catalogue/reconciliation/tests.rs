@@ -122,7 +122,11 @@ fn later_versions_of_another_branch_do_not_hide_a_lost_change() {
     let backup = founded(&root());
     let one = changed(&backup, "acme", GERMANY, 1);
     let other = (2..6).fold(backup, |catalogue, time| changed(&catalogue, "acme", BOTH, time));
-    let copied = one.clone().install(other.since(one.index()), (&mesh(), &[root().key()]), None);
+    let copied = one.clone().install(
+        other.since(one.index()),
+        RootSigners { mesh: &mesh(), keys: &[root().key()] },
+        None,
+    );
     assert!(copied.unwrap_err().contains("does not continue"));
     assert_eq!(meet(&one, &other), conflict(ConflictKind::Fork, true));
 }

@@ -8,7 +8,7 @@ use crate::history::testing::{
 
 /// Installs an update at a node whose root signer is the first author.
 fn install(target: &mut Catalogue, update: CatalogueUpdate) -> Result<Vec<RejectedDocument>, String> {
-    target.install(update, (&mesh(), &[Author::new(1).key()]), None)
+    target.install(update, RootSigners { mesh: &mesh(), keys: &[Author::new(1).key()] }, None)
 }
 
 /// Returns why an update is refused, and checks that it has changed nothing.
@@ -89,7 +89,10 @@ fn signers_of_the_fleet_document_in_force_count_unless_the_update_replaces_it() 
     let alice = Author::new(2);
     let in_force = root.sign("fleet.toml", 1, Some(fleet(1, &alice.listed("")))).fleet();
     let rejected = |sent: &Catalogue| {
-        founded(&root).install(sent.since(2), (&mesh(), &[root.key()]), in_force.as_ref()).unwrap().len()
+        founded(&root)
+            .install(sent.since(2), RootSigners { mesh: &mesh(), keys: &[root.key()] }, in_force.as_ref())
+            .unwrap()
+            .len()
     };
     let mut catalogue = founded(&root);
     append(&mut catalogue, [immediate(alice.revise("acme", 2, [GERMANY, BOTH]))]);
@@ -110,8 +113,13 @@ fn rejected_document_is_requested_again_after_further_updates_and_a_restart() {
         assert_eq!(install(&mut copy, update).unwrap().len(), 1);
     }
     let stored: Vec<_> = copy.take_unsaved().into_iter().filter_map(|(_, record)| record).collect();
-    let position = (copy.history(), copy.index(), copy.complete_until());
-    let restored = Catalogue::restore(position, stored.iter().map(Vec::as_slice)).unwrap();
+    let restored = Catalogue::restore(
+        copy.history(),
+        copy.index(),
+        copy.complete_until(),
+        stored.iter().map(Vec::as_slice),
+    )
+    .unwrap();
     assert_eq!((restored.index(), restored.complete_until()), (4, 2));
     assert!(catalogue.since(2).is_newer_than(&restored));
 }

@@ -119,10 +119,10 @@ fn full_table_renews_its_budgets_and_accepts_others_when_one_has_expired() {
         table.budgets.insert(number.to_string().parse().unwrap(), Rows::default());
     }
     let new = Listing { key: "a/new".parse().unwrap(), ..listing(ALL) };
-    assert!(table.has_room_for(&[listing(ALL)]));
-    assert!(!table.has_room_for(&[listing(ALL), new.clone()]));
+    assert!(table.has_capacity_for(&[listing(ALL)]));
+    assert!(!table.has_capacity_for(&[listing(ALL), new.clone()]));
     table.expire(at(5_010));
-    assert!(table.has_room_for(&[new]));
+    assert!(table.has_capacity_for(&[new]));
     assert_eq!(table.budgets.len(), 1, "a budget with a lease stays");
     table.expire(at(5_011));
     assert!(table.budgets.is_empty());

@@ -4,27 +4,28 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_node_base::Moment;
-use graticule_node_consensus::history::Catalogue;
+
+use crate::history::Catalogue;
 
 #[derive(Debug, Default)]
 pub(super) struct Attendance {
     /// When this node, as the leader, last heard from each voter.
-    heard: BTreeMap<u64, Moment>,
+    last_contact: BTreeMap<u64, Moment>,
     /// The names of the silent voters, while this node leads.
     pub(super) silent: Vec<String>,
 }
 
 impl Attendance {
-    pub(super) fn hear(&mut self, voter: u64, now: Moment) {
-        self.heard.entry(voter).and_modify(|heard| *heard = now);
+    pub(super) fn record_contact(&mut self, voter: u64, now: Moment) {
+        self.last_contact.entry(voter).and_modify(|contact| *contact = now);
     }
 
     /// Determines the silent voters. `leader` is the number of this voter if it leads.
     pub(super) fn update(&mut self, catalogue: &Catalogue, leader: Option<u64>, now: Moment) {
-        let Some(leader) = leader else { return self.heard.clear() };
+        let Some(leader) = leader else { return self.last_contact.clear() };
         let others = catalogue.voters().filter(|voter| voter.is_voter && voter.id != leader);
-        let silent =
-            others.filter(|voter| now.since(*self.heard.entry(voter.id).or_insert(now)) >= SILENCE_MAX);
+        let silent = others
+            .filter(|voter| now.since(*self.last_contact.entry(voter.id).or_insert(now)) >= SILENCE_MAX);
         self.silent = silent.map(|voter| voter.node.to_string()).collect();
     }
 }

@@ -1,15 +1,28 @@
 //! Applies committed entries to the catalogue, and puts its documents into force without waiting for the disk.
 
+use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use graticule_node_consensus::history::replica::Replica;
 use graticule_node_consensus::history::{Catalogue, DocumentsInForce, Entry, Rejection};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
-use super::Driver;
+use super::context::Context;
+use crate::history::documents_disk::DocumentsDisk;
 use crate::history::saved;
 use crate::history::store::Transaction;
+
+/// The documents of the history on this node.
+pub(super) struct Documents {
+    context: Rc<Context>,
+    /// The same as that of the consensus.
+    catalogue: Arc<Catalogue>,
+    in_force: Arc<DocumentsInForce>,
+    disk: Arc<DocumentsDisk>,
+    /// Requests that documents be read again.
+    reload: mpsc::Sender<oneshot::Sender<()>>,
+}
 
 /// A catalogue with everything that is derived from it.
 pub(super) struct Updated {
@@ -19,29 +32,36 @@ pub(super) struct Updated {
     transaction: Transaction,
 }
 
-impl Driver {
-    pub(super) async fn apply_committed(&mut self) {
-        let committed = self.consensus.read(|consensus| consensus.committed.clone());
-        let count = committed.len();
-        if count == 0 {
-            return;
-        }
+/// The indexes of entries, and whether each has had an effect.
+pub(super) type EntryResults = Vec<(u64, Result<(), Rejection>)>;
+
+impl Documents {
+    pub(super) fn new(
+        context: Rc<Context>,
+        catalogue: Arc<Catalogue>,
+        in_force: Arc<DocumentsInForce>,
+        disk: Arc<DocumentsDisk>,
+        reload: mpsc::Sender<oneshot::Sender<()>>,
+    ) -> Self {
+        Self { context, catalogue, in_force, disk, reload }
+    }
+
+    pub(super) fn catalogue(&self) -> &Arc<Catalogue> {
+        &self.catalogue
+    }
+
+    pub(super) fn in_force(&self) -> &Arc<DocumentsInForce> {
+        &self.in_force
+    }
+
+    /// Applies those of the `committed` entries that are new to a copy of the catalogue.
+    pub(super) async fn prepare_entries(&self, committed: Vec<(u64, Bytes)>) -> (EntryResults, Updated) {
         let before = self.catalogue.index();
         let apply_all = move |catalogue: &mut Catalogue| -> Vec<_> {
             let new = committed.into_iter().filter(|(index, _)| *index > before);
             new.map(|(index, payload)| (index, apply_entry(catalogue, index, &payload))).collect()
         };
-        let (results, updated) = self.prepare(Arc::clone(&self.catalogue), apply_all).await;
-        if !results.is_empty() {
-            self.activate(updated, None).await;
-        }
-        self.consensus.change(|consensus| {
-            consensus.committed.drain(..count);
-            for (index, result) in results {
-                self.pending.applied(index, &result, &consensus.replica);
-            }
-            consensus.replica.compact(self.catalogue.index().saturating_sub(ENTRIES_KEPT), BYTES_KEPT);
-        });
+        self.prepare(Arc::clone(&self.catalogue), apply_all).await
     }
 
     /// Changes a copy of a catalogue, and selects its documents. The time for this grows with their number, so it is
@@ -51,9 +71,9 @@ impl Driver {
         catalogue: Arc<Catalogue>,
         change: impl FnOnce(&mut Catalogue) -> T + Send + 'static,
     ) -> (T, Updated) {
-        let keys = Arc::clone(&self.keys);
+        let keys = Arc::clone(&self.context.keys);
         let previous = Arc::clone(&self.in_force);
-        let changing = self.background.run(move || {
+        let changing = self.context.background.run(move || {
             let mut catalogue = Arc::unwrap_or_clone(catalogue);
             let result = change(&mut catalogue);
             let mut transaction = Transaction::default();
@@ -70,44 +90,29 @@ impl Driver {
     /// Stops this loop for good, because a node must not continue after an entry that it has not applied.
     async fn give_up<T>(&self) -> T {
         tracing::error!("cannot update the history: the computation panicked; restart this node");
-        self.consensus.change(|consensus| consensus.gives_way = true);
+        self.context.consensus.change(|consensus| consensus.set_gives_way(true));
         std::future::pending().await
     }
 
     /// Continues with another catalogue, and with another `replica` if the log does not lead to it.
     pub(super) async fn activate(&mut self, updated: Updated, replica: Option<Replica>) {
         let Updated { catalogue, in_force, transaction } = updated;
-        let now = self.now();
-        self.consensus.change(|consensus| {
-            consensus.catalogue = Arc::clone(&catalogue);
-            if let Some(replica) = replica {
-                consensus.replica = replica;
-                consensus.committed.clear();
-                consensus.saves.rewrite();
-            }
-            consensus.saves.push(transaction);
-            consensus.announce(&self.mesh, now);
-        });
+        let now = self.context.now();
+        self.context.consensus.set_catalogue(Arc::clone(&catalogue), replica, transaction, now);
         let new = in_force.rejected.iter().filter(|new| !self.in_force.rejected.contains(new));
         for rejected in new {
             let path = &rejected.path;
             let version = rejected.version;
             let reason = &rejected.problem;
             tracing::error!(%path, version, reason, "rejected a document because of its signature");
-            self.count_rejected(1);
+            self.context.count_rejected(1);
         }
         self.catalogue = catalogue;
         self.in_force = Arc::clone(&in_force);
         let disk = Arc::clone(&self.disk);
-        self.background.run(move || disk.present(&in_force)).await;
+        self.context.background.run(move || disk.present(&in_force)).await;
         // If the queue is full, the documents are about to be read in any case.
         let _ = self.reload.try_send(oneshot::channel().0);
-        self.publish();
-    }
-
-    /// Counts documents that were rejected because of their signatures.
-    pub(super) fn count_rejected(&self, documents: usize) {
-        self.mesh.shared().counters.documents_rejected.fetch_add(documents as u64, Ordering::Relaxed);
     }
 }
 
@@ -121,8 +126,3 @@ pub(super) fn apply_entry(catalogue: &mut Catalogue, index: u64, payload: &[u8])
         }
     }
 }
-
-/// The number of applied entries that the log keeps, for voters that lag behind.
-const ENTRIES_KEPT: u64 = 1_000;
-/// The maximum size of these entries, in bytes.
-const BYTES_KEPT: usize = 8 * 1024 * 1024;

@@ -3,62 +3,81 @@
 use std::time::Duration;
 
 use graticule_node_base::Moment;
-use graticule_node_consensus::history::replica::{Position, ProposalStatus, Replica, Round};
-use graticule_node_consensus::history::{Rejection, Response};
-use tokio::sync::oneshot;
 
 use super::consensus::Consensus;
-use super::{ask_again, rejected, unavailable};
+use crate::history::replica::{Position, ProposalStatus, Replica, Round};
+use crate::history::{Rejection, Response};
 
-/// The requests that wait for the voters.
-#[derive(Debug, Default)]
-pub(super) struct PendingRequests(Vec<PendingRequest>);
+/// `R` is where the response to a request goes.
+#[derive(Debug)]
+pub struct PendingRequests<R>(Vec<PendingRequest<R>>);
 
 #[derive(Debug)]
-struct PendingRequest {
+struct PendingRequest<R> {
     awaited: Awaited,
     since: Moment,
-    answer: oneshot::Sender<Response>,
+    reply: R,
 }
 
 /// What a request waits for.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Awaited {
+pub enum Awaited {
     /// The entry at this position has been applied.
     Entry(Position),
     /// A majority has confirmed this leader in `round`, and everything up to `last` has been applied.
     Confirmation { round: Round, last: u64 },
 }
 
-impl PendingRequests {
-    pub(super) fn is_empty(&self) -> bool {
+impl Awaited {
+    /// Asks the voters to confirm this leader.
+    pub fn begin_confirmation<L>(consensus: &mut Consensus<L>, now: Moment) -> Self {
+        Self::Confirmation { round: consensus.replica.begin_round(now), last: consensus.replica.last().index }
+    }
+}
+
+impl<R> Default for PendingRequests<R> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<R> PendingRequests<R> {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn add(&mut self, awaited: Awaited, since: Moment, answer: oneshot::Sender<Response>) {
+    pub fn add(&mut self, awaited: Awaited, since: Moment, reply: R, respond: impl FnOnce(R, Response)) {
         if self.0.len() < REQUESTS_MAX {
-            self.0.push(PendingRequest { awaited, since, answer });
+            self.0.push(PendingRequest { awaited, since, reply });
         } else {
-            let _ = answer.send(unavailable(UNKNOWN_RESULT));
+            respond(reply, Response::unavailable(UNKNOWN_RESULT));
         }
     }
 
     /// Responds to the requests whose entry was applied at `index`.
-    pub(super) fn applied(&mut self, index: u64, result: &Result<(), Rejection>, replica: &Replica) {
-        self.respond(|pending| {
+    pub fn applied(
+        &mut self,
+        index: u64,
+        result: &Result<(), Rejection>,
+        replica: &Replica,
+        respond: impl FnMut(R, Response),
+    ) {
+        self.resolve(respond, |pending| {
             let Awaited::Entry(position) = pending.awaited else { return None };
             (position.index == index).then(|| match result {
-                _ if replica.status(position) != ProposalStatus::Committed => ask_again(),
+                _ if replica.status(position) != ProposalStatus::Committed => Response::ask_again(),
                 Ok(()) => Response::Submitted(index),
-                Err(rejection) => rejected(rejection),
+                Err(rejection) => Response::rejected(rejection),
             })
         });
     }
 
     /// Responds to the requests that are confirmed, that another leader has to decide, or that take too long.
-    pub(super) fn settle(&mut self, consensus: &Consensus, now: Moment) {
-        let Consensus { replica, committed, catalogue, .. } = consensus;
-        self.respond(|pending| match pending.awaited {
+    pub fn settle<L>(&mut self, consensus: &Consensus<L>, now: Moment, respond: impl FnMut(R, Response)) {
+        let replica = consensus.replica();
+        let committed = consensus.committed();
+        let catalogue = consensus.catalogue();
+        self.resolve(respond, |pending| match pending.awaited {
             Awaited::Confirmation { round, last }
                 if replica.is_confirmed(round) && replica.committed().index >= last =>
             {
@@ -66,21 +85,24 @@ impl PendingRequests {
             }
             Awaited::Entry(position) if committed.iter().any(|(index, _)| *index == position.index) => None,
             // If the entry takes effect nevertheless, the next leader recognises the change.
-            Awaited::Entry(position) if position.index <= catalogue.index() => Some(ask_again()),
-            _ if !replica.role().is_leader() => Some(ask_again()),
+            Awaited::Entry(position) if position.index <= catalogue.index() => Some(Response::ask_again()),
+            _ if !replica.role().is_leader() => Some(Response::ask_again()),
             _ => {
                 let has_majority = replica.active_leader(now).is_some();
                 let timeout = if has_majority { SAVE_TIMEOUT } else { MAJORITY_TIMEOUT };
-                (now.since(pending.since) >= timeout).then(|| unavailable(UNKNOWN_RESULT))
+                (now.since(pending.since) >= timeout).then(|| Response::unavailable(UNKNOWN_RESULT))
             }
         });
     }
 
-    fn respond(&mut self, response: impl Fn(&PendingRequest) -> Option<Response>) {
+    fn resolve(
+        &mut self,
+        mut respond: impl FnMut(R, Response),
+        response: impl Fn(&PendingRequest<R>) -> Option<Response>,
+    ) {
         for pending in std::mem::take(&mut self.0) {
             match response(&pending) {
-                // The client may have stopped waiting.
-                Some(response) => drop(pending.answer.send(response)),
+                Some(response) => respond(pending.reply, response),
                 None => self.0.push(pending),
             }
         }

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::Moment;
-use graticule_node_consensus::history::Catalogue;
+
+use crate::history::Catalogue;
 
 #[derive(Debug)]
 pub(super) struct Startup {
-    begun: Moment,
+    started_at: Moment,
     /// Whether other nodes are expected to announce a history.
     expects_peers: bool,
     /// When the first of them has.
-    first_heard: Option<Moment>,
+    first_announcement: Option<Moment>,
     is_over: bool,
 }
 
@@ -37,31 +38,30 @@ impl Startup {
         let knows_others = voters.chain(catalogue.holders()).any(|node| node != own);
         // A node without a history has asked its seeds already.
         let expects_peers = catalogue.index() > 0 && (has_seeds || knows_others);
-        Self { begun: now, expects_peers, first_heard: None, is_over: false }
+        Self { started_at: now, expects_peers, first_announcement: None, is_over: false }
     }
 
     pub(super) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    pub(super) fn update(&mut self, knowledge: Knowledge, now: Moment) {
+    /// Returns `true` once, if the startup ends although the node is still behind.
+    pub(super) fn update(&mut self, knowledge: Knowledge, now: Moment) -> bool {
         if self.is_over {
-            return;
+            return false;
         }
         if knowledge.has_peers {
-            self.first_heard.get_or_insert(now);
+            self.first_announcement.get_or_insert(now);
         }
-        let waited = now.since(self.begun);
-        let has_asked = !self.expects_peers
+        let waited = now.since(self.started_at);
+        let has_listened = !self.expects_peers
             || knowledge.has_witness
             || self
-                .first_heard
-                .map_or(waited >= FIRST_PEER_TIME, |heard| now.since(heard) >= OTHER_PEERS_TIME);
+                .first_announcement
+                .map_or(waited >= FIRST_PEER_TIME, |first| now.since(first) >= OTHER_PEERS_TIME);
         let is_late = waited >= if knowledge.is_copying { COPY_TIME_MAX } else { CATCH_UP_TIME_MAX };
-        if is_late && knowledge.is_behind {
-            tracing::warn!("serving although other nodes have newer documents, which cannot be copied");
-        }
-        self.is_over = has_asked && !knowledge.is_behind || is_late;
+        self.is_over = has_listened && !knowledge.is_behind || is_late;
+        is_late && knowledge.is_behind
     }
 }
 

@@ -1,0 +1,186 @@
+//! Adds and removes voters. A node becomes a voter when it has received the whole log, and a voter is removed only
+//! if a majority of the others responds.
+
+use std::time::Duration;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_base::Moment;
+
+use super::consensus::Consensus;
+use crate::history::replica::{Round, VoterId};
+use crate::history::{Catalogue, Entry, PeerHistories, Response, VoterChange};
+
+/// The request for a change of voters that is in progress, if there is one. `R` is where its response goes.
+#[derive(Debug)]
+pub struct PendingVoterChange<R>(Option<Waiting<R>>);
+
+#[derive(Debug)]
+struct Waiting<R> {
+    change: VoterChange,
+    step: Step,
+    since: Moment,
+    reply: R,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    /// The remaining voters are to confirm this round.
+    RollCall(Round),
+    /// The entry about the voter has this index.
+    Recorded(u64),
+}
+
+impl VoterChange {
+    /// Returns the change that makes `node` a voter with the number `id`, or why it must not become one.
+    /// `failing_disks` are the nodes that cannot save the history.
+    pub fn addition(
+        node: &NodeName,
+        id: u64,
+        catalogue: &Catalogue,
+        peers: &PeerHistories,
+        failing_disks: &[String],
+    ) -> Result<Self, String> {
+        if catalogue.voters().any(|voter| voter.is_voter && voter.node == *node && voter.id != id) {
+            let advice = format!("run `graticule voter remove {node}` first");
+            return Err(format!("`{node}` was a voter and has lost its disk; {advice}"));
+        }
+        if let Some(original) = catalogue.voters().find(|voter| voter.id == id && voter.node != *node) {
+            return Err(format!(
+                "`{node}` has the data directory of `{}`; upgrade or restart it",
+                original.node
+            ));
+        }
+        let has_other_history = peers.conflicts().any(|conflict| conflict.node == *node);
+        if has_other_history || has_failing_disk(node, failing_disks) {
+            return Err(format!("`{node}` cannot follow the history; see `graticule status`"));
+        }
+        Ok(Self { id, node: node.clone(), is_voter: true })
+    }
+}
+
+impl<R> Default for PendingVoterChange<R> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<R> PendingVoterChange<R> {
+    pub fn is_pending(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns the change that makes a voter an ordinary node, or why it cannot begin.
+    pub fn removal(&self, node: &NodeName, catalogue: &Catalogue) -> Result<VoterChange, String> {
+        let Some(voter) = catalogue.voters().find(|voter| voter.is_voter && voter.node == *node) else {
+            return Err(format!("`{node}` is not a voter"));
+        };
+        if self.0.as_ref().is_some_and(|waiting| waiting.change.id != voter.id) {
+            return Err("another change of the voters is in progress".to_owned());
+        }
+        Ok(VoterChange { id: voter.id, node: node.clone(), is_voter: false })
+    }
+
+    /// Begins a removal by asking the voters to show that they are alive.
+    pub fn begin_roll_call<L>(
+        &mut self,
+        change: VoterChange,
+        reply: R,
+        consensus: &mut Consensus<L>,
+        now: Moment,
+    ) {
+        let step = Step::RollCall(consensus.replica.begin_round(now));
+        self.0 = Some(Waiting { change, step, since: now, reply });
+    }
+
+    /// Changes the voters, and writes down whom a voter's number belongs to, so that nodes accept its messages.
+    pub fn record<L>(
+        &mut self,
+        change: VoterChange,
+        reply: R,
+        consensus: &mut Consensus<L>,
+        now: Moment,
+        respond: impl FnOnce(R, Response),
+    ) {
+        let id = VoterId(change.id);
+        let changed = if change.is_voter {
+            consensus.replica.add_voter(id)
+        } else {
+            consensus.replica.remove_voter(id)
+        };
+        match changed.and_then(|()| consensus.propose(&Entry::Voter(change.clone()), now)) {
+            Ok(position) => {
+                self.0 = Some(Waiting { change, step: Step::Recorded(position.index), since: now, reply });
+            }
+            Err(error) => respond(reply, Response::rejected(&error)),
+        }
+    }
+
+    /// Responds if the change in progress is complete or takes too long. Returns a removal whose roll call has
+    /// succeeded, which the caller has to [`record`](Self::record).
+    #[must_use]
+    pub fn poll<L>(
+        &mut self,
+        consensus: &Consensus<L>,
+        failing_disks: &[String],
+        now: Moment,
+        respond: impl FnOnce(R, Response),
+    ) -> Option<(VoterChange, R)> {
+        let waiting = self.0.take()?;
+        let id = VoterId(waiting.change.id);
+        let waited = now.since(waiting.since);
+        let response = match waiting.step {
+            Step::RollCall(_) if !consensus.is_leader() => Some(Response::ask_again()),
+            Step::RollCall(round) => match lacking_majority(consensus, round, id, failing_disks) {
+                None => return Some((waiting.change, waiting.reply)),
+                Some(absent) => (waited >= ROLL_CALL_TIMEOUT).then(|| {
+                    Response::rejected(&format!(
+                        "without `{}`, the voters would have no majority, because {absent} cannot vote; remove \
+                         those first, or add another voter",
+                        waiting.change.node
+                    ))
+                }),
+            },
+            Step::Recorded(index) => {
+                let replica = consensus.replica();
+                let is_voter = replica.voters().voters().any(|voter| voter == id);
+                let is_complete = !replica.is_changing() && is_voter == waiting.change.is_voter;
+                if is_complete && consensus.catalogue().index() >= index {
+                    Some(Response::Submitted(index))
+                } else {
+                    (waited >= CHANGE_TIMEOUT).then(|| Response::unavailable(INCOMPLETE))
+                }
+            }
+        };
+        match response {
+            Some(response) => respond(waiting.reply, response),
+            None => self.0 = Some(waiting),
+        }
+        None
+    }
+}
+
+/// Returns the names of the voters that have not confirmed `round` or cannot save, if the others would be no
+/// majority without `removed`.
+fn lacking_majority<L>(
+    consensus: &Consensus<L>,
+    round: Round,
+    removed: VoterId,
+    failing_disks: &[String],
+) -> Option<String> {
+    let confirming = consensus.replica.confirming(round);
+    let remaining: Vec<_> = consensus.replica.voters().voters().filter(|voter| *voter != removed).collect();
+    let named = remaining.iter().filter_map(|voter| Some((voter, consensus.node_of(*voter)?)));
+    let absent =
+        named.filter(|(voter, node)| !confirming.contains(voter) || has_failing_disk(node, failing_disks));
+    let absent: Vec<_> = absent.map(|(_, node)| format!("`{node}`")).collect();
+    (!absent.is_empty() && 2 * absent.len() >= remaining.len()).then(|| absent.join(", "))
+}
+
+fn has_failing_disk(node: &NodeName, failing_disks: &[String]) -> bool {
+    failing_disks.iter().any(|failing| failing == node.as_str())
+}
+
+const INCOMPLETE: &str = "the change of the voters has begun, but is not complete; is the node reachable?";
+/// How long voters may take to show that they are alive.
+const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(12);
