@@ -137,7 +137,7 @@ impl Loader {
         let Some(history) = &self.config.history else { return Ok(None) };
         // Boxed, because few nodes need this large future, and only once.
         let opening =
-            Box::pin(replication::open(&self.world, (&self.config, history), &self.identity, self.threads));
+            Box::pin(replication::open(&self.world, &self.config, history, &self.identity, self.threads));
         let opened = opening.await.map_err(StartError::History)?;
         self.world = opened.world;
         Ok(Some(opened.parts))

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use graticule_node_core::Moment;
 use graticule_node_core::history::replica::{Replica, SavedLog, VoterId, VoterMessage};
 use graticule_node_core::history::{
-    Catalogue, DocumentsInForce, Entry, Notice, Request, Response, SignerKey,
+    Catalogue, DocumentsInForce, Entry, Notice, Request, Response, RootSigners, SignerKey,
 };
 
 #[cfg(not(test))]
@@ -43,7 +43,7 @@ pub(crate) fn fuzz(input: &[u8]) {
 /// Handles the input as every kind of message about the history. Nothing in it has a valid signature, so no
 /// document may come into force.
 fn catalogue(input: &[u8]) {
-    let (mesh, root) = ("atlas".parse().unwrap(), [SignerKey::new([7; 32])]);
+    let root = RootSigners { mesh: &"atlas".parse().unwrap(), keys: &[SignerKey::new([7; 32])] };
     let mut catalogue = Catalogue::default();
     if let Ok(entry) = Entry::decode(input) {
         let _ = catalogue.apply(1, &entry);
@@ -51,9 +51,9 @@ fn catalogue(input: &[u8]) {
     }
     let _ = (Notice::decode(input), Request::decode(input));
     if let Ok(Response::Update { update, .. }) = Response::decode(input) {
-        let _ = catalogue.install(update, (&mesh, &root), None);
+        let _ = catalogue.install(update, root, None);
     }
     let node = "node-1".parse().unwrap();
-    let in_force = DocumentsInForce::of(&catalogue, &node, (&mesh, &root), &DocumentsInForce::default());
+    let in_force = DocumentsInForce::of(&catalogue, &node, root, &DocumentsInForce::default());
     assert!(in_force.is_empty());
 }

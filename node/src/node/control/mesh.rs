@@ -35,13 +35,14 @@ pub(super) struct MeshQueues {
 pub(super) fn tracking(resources: &Resources) -> Rc<Tracking> {
     let snapshot = resources.shared.snapshot();
     let region = resources.identity.own().region;
-    let report = announce::report(&snapshot, false);
+    let (report, exceptions) = announce::report(&snapshot, false);
     Rc::new(Tracking::new(
         resources.world.clone(),
         Arc::clone(&resources.shared.paths),
         &region,
         &snapshot.policy.fleet,
         report,
+        exceptions,
     ))
 }
 
