@@ -86,7 +86,7 @@ impl Fetcher {
         let mut last_error = None;
         loop {
             collect_missing_keys(&issuer, &state, &mut missing_keys);
-            if issuer.take_replacement_wanted() {
+            if issuer.take_replacement_request() {
                 state.want_replacement(clock.now());
             }
             let pause = state.next_fetch(&missing_keys).since(clock.now());
@@ -107,7 +107,7 @@ impl Fetcher {
             if !has_failed {
                 // Requests have gone on naming the keys that this fetch was about.
                 let requested = std::mem::take(&mut missing_keys);
-                missing_keys.extend(issuer.take_wanted().filter(|id| !requested.contains(id)));
+                missing_keys.extend(issuer.take_missing().filter(|id| !requested.contains(id)));
             }
             issuers.publish(&issuer, &state);
         }
@@ -147,7 +147,7 @@ fn log_unusable_keys(source: &KeySource, before: Option<&KeySet>, keys: &KeySet)
 
 /// Adds the keys that workers have asked for to `missing_keys`, and removes those that are known by now.
 fn collect_missing_keys(issuer: &Issuer, state: &IssuerState, missing_keys: &mut Vec<KeyId>) {
-    for id in issuer.take_wanted() {
+    for id in issuer.take_missing() {
         if !missing_keys.contains(&id) {
             missing_keys.push(id);
         }

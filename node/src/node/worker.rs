@@ -47,7 +47,7 @@ pub(super) struct ClientListeners {
     pub(super) http: SocketAddr,
     pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
     /// The networks whose connections begin with a header of the PROXY protocol.
-    pub(super) announcing: Arc<[IpNet]>,
+    pub(super) proxy_protocol_networks: Arc<[IpNet]>,
 }
 
 /// Runs a worker until the node stops or its `phase` is dropped. Sends the listen addresses to `ready`.
@@ -102,13 +102,20 @@ pub(super) struct ClientAddresses {
 impl ClientListeners {
     fn bind(self, world: &World) -> Result<(Vec<ListenerConfig>, ClientAddresses), StartError> {
         let (listener, http) = listen(world, self.http, true)?;
-        let plain =
-            ListenerConfig { listener, proxy_protocol_networks: Arc::clone(&self.announcing), tls: None };
+        let plain = ListenerConfig {
+            listener,
+            proxy_protocol_networks: Arc::clone(&self.proxy_protocol_networks),
+            tls: None,
+        };
         let Some((https, tls)) = self.https else {
             return Ok((vec![plain], ClientAddresses { http, https: None }));
         };
         let (listener, https) = listen(world, https, true)?;
-        let secured = ListenerConfig { listener, proxy_protocol_networks: self.announcing, tls: Some(tls) };
+        let secured = ListenerConfig {
+            listener,
+            proxy_protocol_networks: self.proxy_protocol_networks,
+            tls: Some(tls),
+        };
         Ok((vec![plain, secured], ClientAddresses { http, https: Some(https) }))
     }
 }
@@ -167,38 +174,21 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let meter = Rc::clone(&gateway.meter);
     let endpoint =
         Rc::new(WorkerEndpoint { world, shared, identity, endpoint, without_credit, congestion, index });
-    let tasks = Parts { gateway, endpoint, tunnels, backlog }.spawn(after_waiting(waiting, serving));
+    let flushing = gateway.is_logging().then(|| task::spawn("access log", flush(Rc::clone(&gateway))));
+    let refreshing = refresh(Arc::clone(&endpoint.shared), Rc::clone(&tunnels), Rc::clone(&gateway));
+    let mut tasks = vec![
+        task::spawn("meter", Rc::clone(&meter).run()),
+        task::spawn("snapshots", refreshing),
+        task::spawn("ingress", after_waiting(waiting, serving)),
+        task::spawn("tunnel acceptor", Rc::clone(&endpoint).accept(gateway, backlog)),
+        task::spawn("tunnel targets", endpoint.retarget(tunnels)),
+    ];
+    tasks.extend(flushing);
     Ok(Started { tasks, endpoint_guard, address, meter })
 }
 
 fn gauge(gauges: &Arc<InFlightGauges>, worker: usize) -> Result<InFlight, StartError> {
     gauges.worker(worker).ok_or_else(|| StartError::Thread(format!("no gauge of worker {worker}")))
-}
-
-/// What the tasks of a worker share.
-struct Parts {
-    gateway: Rc<Gateway>,
-    endpoint: Rc<WorkerEndpoint>,
-    tunnels: Rc<Tunnels>,
-    backlog: Backlog,
-}
-
-impl Parts {
-    /// Starts all tasks of the worker. `ingress` is the one that serves clients.
-    fn spawn(self, ingress: impl Future<Output = ()> + 'static) -> Vec<Task> {
-        let Self { gateway, endpoint, tunnels, backlog } = self;
-        let flushing = gateway.is_logging().then(|| task::spawn("access log", flush(Rc::clone(&gateway))));
-        let refreshing = refresh(Arc::clone(&endpoint.shared), Rc::clone(&tunnels), Rc::clone(&gateway));
-        let mut tasks = vec![
-            task::spawn("meter", Rc::clone(&gateway.meter).run()),
-            task::spawn("snapshots", refreshing),
-            task::spawn("ingress", ingress),
-            task::spawn("tunnel acceptor", Rc::clone(&endpoint).accept(gateway, backlog)),
-            task::spawn("tunnel targets", endpoint.retarget(tunnels)),
-        ];
-        tasks.extend(flushing);
-        tasks
-    }
 }
 
 /// Delays `serving` until the node has current documents, or has joined the mesh: clients that have queued in an

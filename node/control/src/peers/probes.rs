@@ -135,7 +135,7 @@ impl Mesh {
             if !probing.admits(&mut tunnel, &probe, now) {
                 return;
             }
-            probing.heard(&mut tunnel, &probe, now)
+            probing.received(&mut tunnel, &probe, now)
         };
         // Before the answer is sent, so that it does not report this peer as silent.
         if let Some(peer) = link.pair.peer.get() {

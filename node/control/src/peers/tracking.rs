@@ -151,7 +151,7 @@ impl Tracking {
 
     pub(super) fn handle_probe(&self, peer: PeerId, probe: &Probe) {
         self.read_acknowledgements(peer);
-        self.feed_tracker(|tracker, now| tracker.heard(peer, probe, now));
+        self.feed_tracker(|tracker, now| tracker.received(peer, probe, now));
     }
 
     /// Sets the share of packets that were lost on the way to a peer.

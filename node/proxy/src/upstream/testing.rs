@@ -33,7 +33,7 @@ impl OnePool {
         Self { pool: pool.clone(), state: Arc::new(state), budget: RetryBudget::new() }
     }
 
-    pub(crate) fn asked(&self) -> TargetPool<'_> {
+    pub(crate) fn target(&self) -> TargetPool<'_> {
         TargetPool {
             tenant: TenantIndex(0),
             index: PoolIndex::UNNAMED,

@@ -84,7 +84,8 @@ fn try_requests(fleet: &Fleet, us: &Node) -> String {
     let http = us.http;
     let https = us.https.port();
     let admin = us.admin;
-    let (graticule, console) = (program("graticule"), program("graticule-tui"));
+    let graticule = program("graticule");
+    let console = program("graticule-tui");
     format!(
         "Try, in another terminal:
   curl -i -H 'Host: berlin.example' http://{http}/hello          # relayed from us-east to the EU

@@ -40,7 +40,7 @@ pub(super) async fn start(
         let listeners = ClientListeners {
             http: started.clients.http,
             https: started.clients.https.zip(tls.clone()),
-            announcing: resources.config.ingress.proxy_protocol.as_slice().into(),
+            proxy_protocol_networks: resources.config.ingress.proxy_protocol.as_slice().into(),
         };
         let setup = setup(resources, index, listeners, recorders())?;
         let (ready, is_ready) = oneshot::channel();

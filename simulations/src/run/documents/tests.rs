@@ -37,7 +37,7 @@ fn after_requests(run: &TestRun, fates: &[Fate], waited_ms: u64) -> Vec<String> 
     activate(run, "eu-1", 2);
     for fate in fates {
         run.check(|context| {
-            count_failure(context, &sample("eu-1", 0, fate.clone()), &context.scenario.loads[0])
+            count_failure(context, &sample("eu-1", 0, fate.clone()), &context.scenario.loads[0]);
         });
     }
     run.advance_to(ms(waited_ms)).check(check_withdrawal)

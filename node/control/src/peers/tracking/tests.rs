@@ -19,9 +19,16 @@ fn report(load: f32) -> Report {
     }
 }
 
-/// Returns the immediate answer of a peer to the probe `heard`.
-fn answer(heard: u64, load: f32) -> Probe {
-    Probe { seq: heard, heard, at_once: true, wanted: false, deaf: false, report: report(load) }
+/// Returns the immediate answer of a peer to the probe `received_seq`.
+fn answer(received_seq: u64, load: f32) -> Probe {
+    Probe {
+        seq: received_seq,
+        received_seq,
+        at_once: true,
+        wants_answer: false,
+        deaf: false,
+        report: report(load),
+    }
 }
 
 /// Starts the tracker of `edge-1` in `us`.

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use graticule_node_runtime::task;
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
 use graticule_node_link::node_state::{NodeState, SpanSender};
 use graticule_node_link::testing::{
@@ -16,6 +17,7 @@ use hyper::body::Incoming;
 use tokio::sync::watch;
 
 use super::*;
+
 use crate::telemetry::MetricsSources;
 
 fn span() -> Span {

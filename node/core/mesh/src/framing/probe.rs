@@ -14,10 +14,10 @@ impl Probe {
         let mut out = BytesMut::with_capacity(PROBE_BYTES);
         out.put_u8(FRAMING_VERSION);
         out.put_u64(self.seq);
-        out.put_u64(self.heard);
+        out.put_u64(self.received_seq);
         let flags = [
             (self.at_once, AT_ONCE),
-            (self.wanted, ANSWER_WANTED),
+            (self.wants_answer, ANSWER_WANTED),
             (self.report.draining, DRAINING),
             (self.deaf, DEAF),
         ];
@@ -38,7 +38,7 @@ impl Probe {
             return Err(FramingError::UnknownVersion(version));
         }
         let seq = payload.u64()?;
-        let heard = payload.u64()?;
+        let received_seq = payload.u64()?;
         let flags = payload.u8()?;
         let load = f32::from_bits(payload.u32()?);
         check_load(load)?;
@@ -47,7 +47,14 @@ impl Probe {
         let exceptions = ExceptionsDigest(payload.u64()?);
         let is = |flag| flags & flag != 0;
         let report = Report { load, draining: is(DRAINING), fleet_version, policy_digest, exceptions };
-        Ok(Self { seq, heard, at_once: is(AT_ONCE), wanted: is(ANSWER_WANTED), deaf: is(DEAF), report })
+        Ok(Self {
+            seq,
+            received_seq,
+            at_once: is(AT_ONCE),
+            wants_answer: is(ANSWER_WANTED),
+            deaf: is(DEAF),
+            report,
+        })
     }
 }
 
@@ -75,7 +82,7 @@ mod tests {
             policy_digest: [9; 32],
             exceptions: ExceptionsDigest(3),
         };
-        Probe { seq: 2, heard: 1, at_once: true, wanted: false, deaf: false, report }
+        Probe { seq: 2, received_seq: 1, at_once: true, wants_answer: false, deaf: false, report }
     }
 
     fn changed(at: usize, bytes: &[u8]) -> Bytes {
@@ -87,9 +94,9 @@ mod tests {
     #[test]
     fn flags_are_independent_of_each_other() {
         for flags in 0..16u8 {
-            let [at_once, wanted, draining, deaf] = [1, 2, 4, 8].map(|flag| flags & flag != 0);
+            let [at_once, wants_answer, draining, deaf] = [1, 2, 4, 8].map(|flag| flags & flag != 0);
             let report = Report { draining, ..probe().report };
-            let original = Probe { at_once, wanted, deaf, report, ..probe() };
+            let original = Probe { at_once, wants_answer, deaf, report, ..probe() };
             assert_eq!(Probe::decode(original.encode().unwrap()), Ok(original));
         }
     }

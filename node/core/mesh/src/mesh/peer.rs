@@ -92,12 +92,12 @@ impl Peer {
     }
 
     /// Handles a probe from the peer, which may answer one of this node's.
-    pub fn heard(&mut self, probe: &Probe, now: Moment) {
+    pub fn received(&mut self, probe: &Probe, now: Moment) {
         if !self.connected {
             return;
         }
-        self.waiting.heard(now);
-        if let Some(sent_at) = self.waiting.probe_answered(probe.heard)
+        self.waiting.received(now);
+        if let Some(sent_at) = self.waiting.probe_answered(probe.received_seq)
             && probe.at_once
         {
             self.rtt.record(now.since(sent_at), now);

@@ -8,13 +8,13 @@ pub struct Probe {
     /// The sequence number: 1 for the first probe, increased by 1 for each further one.
     pub seq: u64,
     /// The sequence number of the last probe that was received from the peer; 0 if there is none.
-    pub heard: u64,
-    /// Whether this probe was sent as soon as the probe `heard` was received, so that the two form a
+    pub received_seq: u64,
+    /// Whether this probe was sent as soon as the probe `received_seq` was received, so that the two form a
     /// round trip.
     pub at_once: bool,
     /// Whether the peer should send a probe immediately, because the sender wants to measure a round
     /// trip.
-    pub wanted: bool,
+    pub wants_answer: bool,
     /// Whether the sender has received nothing from the peer for too long. Its own probes may still
     /// arrive.
     pub deaf: bool,

@@ -130,14 +130,14 @@ impl Probing {
 
     /// Handles a probe that [`admits`](Self::admits) has accepted. Returns whether to answer it
     /// immediately.
-    pub fn heard(&mut self, tunnel: &mut ProbedTunnel, probe: &Probe, now: Moment) -> bool {
+    pub fn received(&mut self, tunnel: &mut ProbedTunnel, probe: &Probe, now: Moment) -> bool {
         self.last_received_seq = probe.seq;
         tunnel.received_at = Some(now);
         if tunnel.is_probing {
             if probe.at_once {
                 self.measured_at = Some(now);
             }
-            let obeys = probe.wanted && !is_within(self.obeyed_at, REQUESTED_ANSWER_INTERVAL_MIN, now);
+            let obeys = probe.wants_answer && !is_within(self.obeyed_at, REQUESTED_ANSWER_INTERVAL_MIN, now);
             self.obeyed_at = if obeys { Some(now) } else { self.obeyed_at };
             return obeys;
         }
@@ -163,11 +163,19 @@ impl Probing {
         if !(tunnel.is_probing && at_once) {
             tunnel.sent_at = Some(now);
         }
-        let wanted = !tunnel.is_probing && follows && !is_within(self.measured_at, RTT_REQUEST_INTERVAL, now);
-        if wanted {
+        let wants_answer =
+            !tunnel.is_probing && follows && !is_within(self.measured_at, RTT_REQUEST_INTERVAL, now);
+        if wants_answer {
             self.measured_at = Some(now);
         }
-        Probe { seq: self.seq, heard: self.last_received_seq, at_once, wanted, deaf: false, report }
+        Probe {
+            seq: self.seq,
+            received_seq: self.last_received_seq,
+            at_once,
+            wants_answer,
+            deaf: false,
+            report,
+        }
     }
 }
 

@@ -114,9 +114,9 @@ impl Tracker {
         self.with(id, now, |peer| peer.probe_sent(seq, now));
     }
 
-    /// See [`Peer::heard`].
-    pub fn heard(&mut self, id: PeerId, probe: &Probe, now: Moment) {
-        self.with(id, now, |peer| peer.heard(probe, now));
+    /// See [`Peer::received`].
+    pub fn received(&mut self, id: PeerId, probe: &Probe, now: Moment) {
+        self.with(id, now, |peer| peer.received(probe, now));
     }
 
     /// See [`Peer::acknowledged`]. `latest` returns the time for a node.

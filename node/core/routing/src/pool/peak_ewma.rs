@@ -36,7 +36,7 @@ impl PeakEwma {
     pub const FAILURE: Duration = Duration::from_secs(1);
 
     /// Records that a request is sent.
-    pub fn asked(&mut self, now: Moment) {
+    pub fn request_sent(&mut self, now: Moment) {
         if self.expected(now).is_none() {
             self.tried = Some(now);
         }

@@ -12,7 +12,7 @@ use graticule_node_policy::policy::{Balance, Pool};
 use smallvec::SmallVec;
 
 use super::maglev::{self, Maglev, TableMember};
-use super::weighted_selection::{WeightedMembers, derive_chance};
+use super::weighted_selection::{WeightedMembers, derive_random};
 use super::{peak_ewma, slow_start};
 
 /// The state of one pool of this region. Part of a snapshot, which is replaced as a whole.
@@ -228,10 +228,10 @@ impl PoolState {
         first: impl Fn() -> bool,
     ) -> usize {
         if !self.warming.is_empty() {
-            let random = derive_chance(context.random);
+            let random = derive_random(context.random);
             match (
                 self.takes(one, context.now, random),
-                self.takes(other, context.now, derive_chance(random)),
+                self.takes(other, context.now, derive_random(random)),
             ) {
                 (true, false) => return one,
                 (false, true) => return other,
@@ -259,7 +259,7 @@ impl PoolState {
         let mut random = context.random;
         let turns = (context.turn..).take(self.members.len()).filter_map(member);
         let taking = turns.into_iter().find(|member| {
-            random = derive_chance(random);
+            random = derive_random(random);
             self.takes(*member, context.now, random)
         });
         taking.or(Some(own))

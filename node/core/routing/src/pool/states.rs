@@ -89,7 +89,7 @@ impl PoolStates {
         let pools = self.of(tenant)?;
         split.draw(
             |index| pools.pool(index).is_some_and(|pool| pool.has_usable_backend()),
-            weighted_selection::derive_chance(random),
+            weighted_selection::derive_random(random),
         )
     }
 

@@ -101,7 +101,7 @@ pub(crate) fn scale(random: u32, count: u32) -> (u32, u32) {
 }
 
 /// Derives another random number, for a decision that must not depend on the first one.
-pub(super) fn derive_chance(random: u32) -> u32 {
+pub(super) fn derive_random(random: u32) -> u32 {
     let mixed = (random ^ random >> 16).wrapping_mul(0x7feb_352d);
     let mixed = (mixed ^ mixed >> 15).wrapping_mul(0x846c_a68b);
     mixed ^ mixed >> 16

@@ -114,12 +114,12 @@ impl Issuer {
     }
 
     /// Returns whether a replaced key has been asked for since the last call.
-    pub fn take_replacement_wanted(&self) -> bool {
+    pub fn take_replacement_request(&self) -> bool {
         self.needs_replacement.swap(false, Ordering::AcqRel)
     }
 
     /// Returns the keys that have been asked for since the last call.
-    pub fn take_wanted(&self) -> impl Iterator<Item = KeyId> {
+    pub fn take_missing(&self) -> impl Iterator<Item = KeyId> {
         self.missing.iter().filter_map(|slot| NonZeroU64::new(slot.swap(0, Ordering::AcqRel)).map(KeyId))
     }
 }
@@ -192,8 +192,8 @@ mod tests {
             issuer.key_requested.notified().now_or_never().is_some()
         };
         assert_eq!([notifies(), notifies()], [true, false]);
-        assert_eq!(issuer.take_wanted().collect::<Vec<_>>(), [id(7)]);
-        assert_eq!(issuer.take_wanted().count(), 0);
+        assert_eq!(issuer.take_missing().collect::<Vec<_>>(), [id(7)]);
+        assert_eq!(issuer.take_missing().count(), 0);
         assert!(notifies());
     }
 
@@ -201,7 +201,7 @@ mod tests {
     fn number_of_wanted_keys_is_limited() {
         let issuer = Issuer::new(Moment::default());
         (1..=1_000).for_each(|number| issuer.want(id(number)));
-        let missing: Vec<_> = issuer.take_wanted().collect();
+        let missing: Vec<_> = issuer.take_missing().collect();
         assert_eq!(missing.len(), MISSING_SLOTS);
         assert!(missing.contains(&id(1_000)));
     }

@@ -97,7 +97,7 @@ mod tests {
         Supervisor::named(Some(socket.into()), text(usec), text(pid)).unwrap()
     }
 
-    fn heard(listener: &UnixDatagram) -> String {
+    fn received(listener: &UnixDatagram) -> String {
         let mut bytes = [0; 256];
         let length = listener.recv(&mut bytes).unwrap();
         String::from_utf8_lossy(&bytes[..length]).into_owned()
@@ -109,18 +109,18 @@ mod tests {
         let path = directory.path().join("notify");
         let at_path = UnixDatagram::bind(&path).unwrap();
         named(path.to_str().unwrap(), None, None).notify(SupervisorNotification::Ready).unwrap();
-        assert_eq!(heard(&at_path), "READY=1");
+        assert_eq!(received(&at_path), "READY=1");
 
         let name = format!("graticule-test-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(name.as_bytes()).unwrap();
         let abstract_one = UnixDatagram::bind_addr(&address).unwrap();
         let supervisor = named(&format!("@{name}"), None, None);
         supervisor.notify(SupervisorNotification::Reloading).unwrap();
-        let text = heard(&abstract_one);
+        let text = received(&abstract_one);
         let micros = text.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").unwrap();
         assert!(micros.parse::<u64>().unwrap() > 0, "{text}");
         supervisor.notify(SupervisorNotification::Alive).unwrap();
-        assert_eq!(heard(&abstract_one), "WATCHDOG=1");
+        assert_eq!(received(&abstract_one), "WATCHDOG=1");
     }
 
     #[test]

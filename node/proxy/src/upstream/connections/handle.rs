@@ -140,7 +140,7 @@ impl PoolHandle {
     /// Records that a request is sent to a member.
     pub(super) fn begin(&self, member: usize, now: Moment) {
         if let Some(backend) = self.members.get(member) {
-            backend.learn(|ewma| ewma.asked(now));
+            backend.learn(|ewma| ewma.request_sent(now));
         }
     }
 

@@ -76,7 +76,7 @@ where
         headers,
     };
     let outgoing = OutgoingRequest { request: &request, body: &body, informational: None };
-    match connections.send(&pool.asked(), random, outgoing).await {
+    match connections.send(&pool.target(), random, outgoing).await {
         Ok(response) => Ok(as_http(response)),
         Err(failure) => {
             let again = || {

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_reader::table_reader::Key;
 
+use super::*;
+
 const PAGE: &str = include_str!("../../../../../../docs/reference/node-configuration.md");
 
 /// Returns the table, the key and the default value of every documented setting.

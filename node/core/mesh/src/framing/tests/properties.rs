@@ -145,7 +145,7 @@ fn probe() -> Probe {
         policy_digest: [7; 32],
         exceptions: ExceptionsDigest(9),
     };
-    Probe { seq: 2, heard: 1, at_once: true, wanted: false, deaf: false, report }
+    Probe { seq: 2, received_seq: 1, at_once: true, wants_answer: false, deaf: false, report }
 }
 
 fn any_cuts() -> impl Strategy<Value = Vec<usize>> {
@@ -246,9 +246,9 @@ proptest! {
 
     #[test]
     fn probes_round_trip(
-        (seq, heard, at_once, wanted, deaf) in any::<(u64, u64, bool, bool, bool)>(), report in any_report(),
+        (seq, received_seq, at_once, wants_answer, deaf) in any::<(u64, u64, bool, bool, bool)>(), report in any_report(),
     ) {
-        let probe = Probe { seq, heard, at_once, wanted, deaf, report };
+        let probe = Probe { seq, received_seq, at_once, wants_answer, deaf, report };
         prop_assert_eq!(Probe::decode(probe.encode().unwrap()), Ok(probe));
     }
 

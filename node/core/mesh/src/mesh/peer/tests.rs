@@ -24,14 +24,21 @@ fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// The immediate answer of a peer to probe `heard`.
-fn answer(heard: u64) -> Probe {
-    Probe { seq: heard, heard, at_once: true, wanted: false, deaf: false, report: report() }
+/// The immediate answer of a peer to probe `received_seq`.
+fn answer(received_seq: u64) -> Probe {
+    Probe {
+        seq: received_seq,
+        received_seq,
+        at_once: true,
+        wants_answer: false,
+        deaf: false,
+        report: report(),
+    }
 }
 
 /// The immediate answer of a peer with this report.
-fn says(heard: u64, report: Report) -> Probe {
-    Probe { report, ..answer(heard) }
+fn says(received_seq: u64, report: Report) -> Probe {
+    Probe { report, ..answer(received_seq) }
 }
 
 /// Returns a peer at this distance whose probes have stopped after the first.
@@ -49,7 +56,7 @@ fn peer_that_acknowledges_requests_is_not_suspect_although_all_probes_fail() {
         for now in (1..100).map(|step| at(step * 60_000)) {
             peer.acknowledged(now - ms(60));
             peer.request_timed_out(now - acceptance_timeout(rtt), now);
-            peer.heard(&Probe { deaf: true, ..answer(0) }, now);
+            peer.received(&Probe { deaf: true, ..answer(0) }, now);
             peer.handle_timeout(now, Duration::ZERO);
             assert_eq!(peer.condition(), Condition::Usable, "{rtt:?} at {now:?}");
         }
@@ -127,7 +134,7 @@ impl Link {
         self.answers = later;
         let arrived: Vec<(Moment, u64)> = arrived;
         for (_, seq) in arrived {
-            self.peer.heard(&answer(seq), now);
+            self.peer.received(&answer(seq), now);
         }
     }
 
@@ -180,7 +187,7 @@ proptest! {
                 0 => peer.connected(now),
                 1 => peer.disconnected(),
                 2 => peer.probe_sent(number, now),
-                3 => peer.heard(&answer(number), now),
+                3 => peer.received(&answer(number), now),
                 4 => peer.request_timed_out(now - ms(number), now),
                 5 => peer.set_exceptions(Exceptions::new([tenant_id(&format!("t{number}"))])),
                 _ => peer.handle_timeout(now, ms(number)),
@@ -209,7 +216,7 @@ fn suspect_peer_is_trusted_after_first_answer() {
     peer.handle_timeout(at(0) + silence(ms(10)), Duration::ZERO);
     assert_eq!(peer.condition(), Condition::Suspect);
     assert_eq!(peer.unanswered_since(), Some(at(0)));
-    peer.heard(&answer(2), at(260_000));
+    peer.received(&answer(2), at(260_000));
     assert_eq!(peer.condition(), Condition::Usable);
 }
 
@@ -222,12 +229,12 @@ fn peer_that_sends_but_never_answers_is_suspect() {
     while peer.condition() == Condition::Usable {
         now = now + ms(50);
         assert!(now < at(1_000_000), "it answers nothing");
-        peer.heard(&answer(0), now);
+        peer.received(&answer(0), now);
         peer.handle_timeout(now, Duration::ZERO);
     }
     // max(250 ms, 3 x RTT), plus one interval for a peer that answers with its own next probe.
     assert_eq!(now, at(400_000));
-    peer.heard(&answer(1), now);
+    peer.received(&answer(1), now);
     assert_eq!(peer.condition(), Condition::Usable);
 }
 
@@ -236,11 +243,11 @@ fn peer_that_reports_silence_is_suspect_until_it_answers() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(1_000));
-    peer.heard(&Probe { deaf: true, ..answer(0) }, at(100_000));
+    peer.received(&Probe { deaf: true, ..answer(0) }, at(100_000));
     assert_eq!(peer.condition(), Condition::Suspect);
     peer.handle_timeout(at(200_000), Duration::ZERO);
     assert_eq!(peer.condition(), Condition::Suspect);
-    peer.heard(&answer(1), at(200_000));
+    peer.received(&answer(1), at(200_000));
     assert_eq!(peer.condition(), Condition::Usable);
 }
 
@@ -249,10 +256,10 @@ fn silence_reported_after_pause_of_this_node_is_ignored() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(1_000));
-    peer.heard(&answer(1), at(11_000));
+    peer.received(&answer(1), at(11_000));
     // This node was paused until 500 ms, and the peer's probe was queued in the meantime.
     peer.probe_sent(2, at(500_000));
-    peer.heard(&Probe { deaf: true, ..answer(1) }, at(500_000));
+    peer.received(&Probe { deaf: true, ..answer(1) }, at(500_000));
     assert_eq!(peer.condition(), Condition::Usable);
 }
 
@@ -267,7 +274,7 @@ fn peer_is_silent_as_soon_as_silence_makes_it_suspect() {
     assert!(!peer.is_silent(due));
     peer.handle_timeout(due + ms(20) + BACKLOG_READ_TIME, Duration::ZERO);
     assert!(peer.is_silent(due + ms(30)));
-    peer.heard(&answer(0), at(300_000));
+    peer.received(&answer(0), at(300_000));
     assert!(!peer.is_silent(at(300_000)));
 }
 
@@ -276,11 +283,11 @@ fn only_immediate_answer_measures_round_trip_time() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(0));
-    peer.heard(&Probe { at_once: false, ..answer(1) }, at(90_000));
+    peer.received(&Probe { at_once: false, ..answer(1) }, at(90_000));
     assert_eq!(peer.rtt(), None);
     peer.probe_sent(2, at(100_000));
-    peer.heard(&answer(2), at(107_000));
-    peer.heard(&answer(2), at(108_000));
+    peer.received(&answer(2), at(107_000));
+    peer.received(&answer(2), at(108_000));
     assert_eq!(peer.rtt(), Some(ms(7)), "and that only once");
 }
 
@@ -289,11 +296,11 @@ fn unanswered_request_makes_peer_suspect_despite_its_probes() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(10_000));
-    peer.heard(&answer(1), at(20_000));
+    peer.received(&answer(1), at(20_000));
     peer.probe_sent(2, at(110_000));
     peer.request_timed_out(at(30_000), at(180_000));
     assert_eq!(peer.condition(), Condition::Suspect);
-    peer.heard(&answer(2), at(190_000));
+    peer.received(&answer(2), at(190_000));
     assert_eq!(peer.condition(), Condition::Usable, "what was sent later is answered");
 }
 
@@ -302,7 +309,7 @@ fn unanswered_request_before_answered_probe_is_ignored() {
     let mut peer = Peer::new(ms(10));
     peer.connected(at(0));
     peer.probe_sent(1, at(10_000));
-    peer.heard(&answer(1), at(20_000));
+    peer.received(&answer(1), at(20_000));
     peer.request_timed_out(at(9_000), at(200_000));
     assert_eq!(peer.condition(), Condition::Usable);
 }
@@ -341,7 +348,7 @@ fn condition_follows_connection_and_reports() {
     peer.connected(at(0));
     assert_eq!(peer.condition(), Condition::Usable);
     peer.probe_sent(1, at(0));
-    peer.heard(&says(1, Report { draining: true, load: f32::NAN, ..report() }), at(7_000));
+    peer.received(&says(1, Report { draining: true, load: f32::NAN, ..report() }), at(7_000));
     assert_eq!(peer.condition(), Condition::Draining);
     assert_eq!((peer.load(), peer.rtt()), (Some(1.0), Some(ms(7))));
     peer.disconnected();
@@ -361,23 +368,23 @@ fn exceptions_are_requested_when_their_digest_changes() {
     peer.connected(at(0));
     let exceptions = Exceptions::new([tenant_id("b"), tenant_id("a")]);
     let excepting = Report { exceptions: exceptions.digest(), ..report() };
-    peer.heard(&says(0, report()), at(1));
+    peer.received(&says(0, report()), at(1));
     assert!(!peer.wants_exceptions());
-    peer.heard(&says(0, excepting), at(2));
+    peer.received(&says(0, excepting), at(2));
     assert!(peer.wants_exceptions());
     peer.set_exceptions(exceptions);
     let known = Arc::clone(peer.exceptions());
     assert!(known.listed().contains(&tenant_id("a")) && !peer.wants_exceptions());
-    peer.heard(&says(0, excepting), at(3));
+    peer.received(&says(0, excepting), at(3));
     assert!(Arc::ptr_eq(&known, peer.exceptions()));
-    peer.heard(&says(0, report()), at(4));
+    peer.received(&says(0, report()), at(4));
     assert!(peer.exceptions().listed().tenants.is_empty() && !peer.wants_exceptions(), "none are requested");
 }
 
 #[test]
 fn probes_without_tunnel_are_ignored() {
     let mut peer = Peer::new(ms(10));
-    peer.heard(&says(7, Report { draining: true, ..report() }), at(1));
+    peer.received(&says(7, Report { draining: true, ..report() }), at(1));
     assert_eq!((peer.condition(), peer.rtt()), (Condition::Unreachable, None));
     assert_eq!(peer.poll_timeout(), None);
 }

@@ -62,7 +62,7 @@ impl Waiting {
     }
 
     /// Records that a probe of the peer has arrived.
-    pub(super) fn heard(&mut self, now: Moment) {
+    pub(super) fn received(&mut self, now: Moment) {
         self.last_probe = Some(Pending::new(now));
     }
 

@@ -50,7 +50,7 @@ struct Two {
     in_flight: Vec<(Moment, Crossed)>,
     crossed: Vec<Crossed>,
     /// When probes have arrived at each side.
-    heard: [Vec<Moment>; 2],
+    received_seq: [Vec<Moment>; 2],
 }
 
 impl Two {
@@ -62,7 +62,15 @@ impl Two {
             .map(|side| [A, B].map(|dialler| dialled[dialler].then(|| sides[side].tunnel(dialler == side))));
         let in_flight = Vec::new();
         let crossed = Vec::new();
-        Self { sides, tunnels, one_way, now: at(0), in_flight, crossed, heard: [Vec::new(), Vec::new()] }
+        Self {
+            sides,
+            tunnels,
+            one_way,
+            now: at(0),
+            in_flight,
+            crossed,
+            received_seq: [Vec::new(), Vec::new()],
+        }
     }
 
     /// Runs for `time`. `loses` returns whether a probe is lost.
@@ -107,16 +115,16 @@ impl Two {
         let (_, Crossed { from, tunnel, probe, .. }) = self.in_flight.remove(first);
         let to = 1 - from;
         let Some(probed) = self.tunnels[to][tunnel].as_mut() else { return };
-        self.heard[to].push(moment);
-        if self.sides[to].heard(probed, &probe, moment) {
+        self.received_seq[to].push(moment);
+        if self.sides[to].received(probed, &probe, moment) {
             self.send(to, tunnel, true, loses);
         }
     }
 
     /// Returns the longest time without a received probe at one side, between two moments.
     fn longest_silence(&self, side: usize, from: Moment, to: Moment) -> Duration {
-        let heard = self.heard[side].iter().copied().filter(|at| (from..to).contains(at));
-        let moments: Vec<_> = [from].into_iter().chain(heard).chain([to]).collect();
+        let received_seq = self.received_seq[side].iter().copied().filter(|at| (from..to).contains(at));
+        let moments: Vec<_> = [from].into_iter().chain(received_seq).chain([to]).collect();
         moments.windows(2).map(|two| two[1].since(two[0])).max().unwrap()
     }
 
@@ -147,7 +155,7 @@ fn immediate_answers_measure_round_trips_of_both_sides() {
         let answers = two.crossed.iter().filter(|answer| answer.from != side && answer.probe.at_once);
         let requested = |answer: &Crossed| {
             let requested =
-                two.crossed.iter().find(|ask| ask.from == side && ask.probe.seq == answer.probe.heard);
+                two.crossed.iter().find(|ask| ask.from == side && ask.probe.seq == answer.probe.received_seq);
             requested.map(|requested| answer.left.since(requested.left))
         };
         answers.map(|answer| requested(answer).unwrap()).collect::<Vec<_>>()
@@ -203,15 +211,22 @@ fn probes_in_one_direction_continue_if_the_other_fails() {
 #[test]
 fn answers_are_not_answered_and_requested_ones_are_limited() {
     let mut sides = Two::new(ms(0), [true, false]).sides;
-    let probe = |at_once, wanted| Probe { seq: 1, heard: 0, at_once, wanted, deaf: false, report: report() };
+    let probe = |at_once, wants_answer| Probe {
+        seq: 1,
+        received_seq: 0,
+        at_once,
+        wants_answer,
+        deaf: false,
+        report: report(),
+    };
     let mut accepted = sides[B].tunnel(false);
-    assert!(!sides[B].heard(&mut accepted, &probe(true, true), at(1)));
-    assert!(sides[B].heard(&mut accepted, &probe(false, false), at(1)));
+    assert!(!sides[B].received(&mut accepted, &probe(true, true), at(1)));
+    assert!(sides[B].received(&mut accepted, &probe(false, false), at(1)));
     let mut probing_tunnel = sides[A].tunnel(true);
-    assert!(!sides[A].heard(&mut probing_tunnel, &probe(false, false), at(1)));
-    assert!(sides[A].heard(&mut probing_tunnel, &probe(true, true), at(1)));
-    assert!(!sides[A].heard(&mut probing_tunnel, &probe(true, true), at(500)));
-    assert!(sides[A].heard(&mut probing_tunnel, &probe(true, true), at(501)));
+    assert!(!sides[A].received(&mut probing_tunnel, &probe(false, false), at(1)));
+    assert!(sides[A].received(&mut probing_tunnel, &probe(true, true), at(1)));
+    assert!(!sides[A].received(&mut probing_tunnel, &probe(true, true), at(500)));
+    assert!(sides[A].received(&mut probing_tunnel, &probe(true, true), at(501)));
 }
 
 #[test]
@@ -220,9 +235,15 @@ fn answers_to_excessive_probes_are_limited() {
     let mut accepted = side.tunnel(false);
     let mut answered = 0;
     for moment in 0..1_000 {
-        let probe =
-            Probe { seq: moment, heard: 0, at_once: false, wanted: false, deaf: false, report: report() };
-        if side.heard(&mut accepted, &probe, at(moment)) {
+        let probe = Probe {
+            seq: moment,
+            received_seq: 0,
+            at_once: false,
+            wants_answer: false,
+            deaf: false,
+            report: report(),
+        };
+        if side.received(&mut accepted, &probe, at(moment)) {
             side.next(&mut accepted, true, true, report(), at(moment));
             answered += 1;
         }
@@ -234,7 +255,14 @@ fn answers_to_excessive_probes_are_limited() {
 fn late_duplicate_and_excessive_probes_are_ignored() {
     let mut side = Two::new(ms(0), [true, false]).sides[B].clone();
     let mut accepted = side.tunnel(false);
-    let probe = |seq| Probe { seq, heard: 0, at_once: false, wanted: false, deaf: false, report: report() };
+    let probe = |seq| Probe {
+        seq,
+        received_seq: 0,
+        at_once: false,
+        wants_answer: false,
+        deaf: false,
+        report: report(),
+    };
     assert!(side.admits(&mut accepted, &probe(2), at(1_000)));
     assert!(!side.admits(&mut accepted, &probe(1), at(1_001)), "a later one has overtaken it");
     assert!(!side.admits(&mut accepted, &probe(2), at(1_002)), "it came twice");
@@ -293,8 +321,8 @@ proptest! {
         let lost = dice.iter().map(|die| f64::from(u8::from(*die == 0))).sum::<f64>() / 97.0;
         for side in [A, B] {
             // Lost probes are not sent again, so the threshold is below one probe per interval.
-            let heard = two.heard[side].len() as f64;
-            prop_assert!(heard >= 200.0 * (1.0 - lost) * 0.8, "{} heard {heard} of 200, {lost} lost", ["a", "b"][side]);
+            let received_seq = two.received_seq[side].len() as f64;
+            prop_assert!(received_seq >= 200.0 * (1.0 - lost) * 0.8, "{} heard {received_seq} of 200, {lost} lost", ["a", "b"][side]);
         }
         // Two per interval, one per second for the measurement, and one for each that was missed.
         prop_assert!(two.crossed.len() <= 20 * (2 * 10 + 3) + two.crossed.iter().filter(|c| c.lost).count() * 2 + 10);

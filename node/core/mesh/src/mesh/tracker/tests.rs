@@ -28,9 +28,9 @@ fn report(load: f32) -> Report {
     }
 }
 
-/// The immediate answer of a peer to probe `heard`.
-fn answer(heard: u64, report: Report) -> Probe {
-    Probe { seq: heard, heard, at_once: true, wanted: false, deaf: false, report }
+/// The immediate answer of a peer to probe `received_seq`.
+fn answer(received_seq: u64, report: Report) -> Probe {
+    Probe { seq: received_seq, received_seq, at_once: true, wants_answer: false, deaf: false, report }
 }
 
 /// A tracker in region 0 of three.
@@ -43,7 +43,7 @@ fn add(tracker: &mut Tracker, node: &str, region: usize, rtt: u64, load: f32) ->
     let id = tracker.add(&name(node), &region_name(region)).unwrap();
     tracker.connected(id, at(0));
     tracker.probe_sent(id, 1, at(1));
-    tracker.heard(id, &answer(1, report(load)), at(1 + rtt));
+    tracker.received(id, &answer(1, report(load)), at(1 + rtt));
     id
 }
 
@@ -72,7 +72,7 @@ fn region_has_lowest_rtt_and_mean_load_of_its_nodes() {
     add(&mut tracker, "a", 1, 20, 1.0);
     let leaving = add(&mut tracker, "c", 1, 40, 0.0);
     tracker.probe_sent(leaving, 2, at(50));
-    tracker.heard(leaving, &answer(2, Report { draining: true, ..report(0.0) }), at(90));
+    tracker.received(leaving, &answer(2, Report { draining: true, ..report(0.0) }), at(90));
     tracker.handle_timeout(at(100), Duration::ZERO);
     let state = tracker.poll_state().unwrap();
     let region = &state.regions[1];
@@ -123,7 +123,7 @@ fn suspicion_is_published_and_reported_at_its_deadline() {
     let suspected = MeshEvent::PeerSuspected { node: name("a"), after };
     let reached = MeshEvent::RegionReached { region: region_name(1) };
     assert_eq!(events(&mut tracker), [connected, suspected, reached], "a suspected peer may still respond");
-    tracker.heard(id, &answer(2, report(0.0)), at(300));
+    tracker.received(id, &answer(2, report(0.0)), at(300));
     assert_eq!(events(&mut tracker), [MeshEvent::PeerTrusted { node: name("a") }]);
     assert_eq!(tracker.poll_state().unwrap().regions[1].peers[0].condition, Condition::Usable);
 }
@@ -140,7 +140,7 @@ fn refused_tenant_is_not_sent_to_peer_for_a_second() {
     tracker.refused(id, &shop, at(50));
     assert!(tracker.poll_state().is_some());
     assert!(!can_serve(&tracker));
-    tracker.heard(id, &answer(1, report(0.0)), at(1_040));
+    tracker.received(id, &answer(1, report(0.0)), at(1_040));
     tracker.handle_timeout(at(1_049), Duration::ZERO);
     tracker.poll_state();
     assert!(!can_serve(&tracker));
@@ -234,7 +234,7 @@ fn events_of_unknown_peers_are_ignored() {
     tracker.poll_state();
     let stranger = PeerId(77);
     tracker.connected(stranger, at(1));
-    tracker.heard(stranger, &answer(1, report(1.0)), at(2));
+    tracker.received(stranger, &answer(1, report(1.0)), at(2));
     tracker.refused(stranger, &tenant_id("a"), at(3));
     tracker.remove(stranger);
     assert!(tracker.poll_state().is_none() && events(&mut tracker).is_empty());
@@ -256,7 +256,7 @@ proptest! {
                 2 => tracker.connected(id, moment),
                 3 => tracker.disconnected(id, moment),
                 4 => tracker.probe_sent(id, wait, moment),
-                5 => tracker.heard(id, &answer(wait, report(wait as f32 / 200.0)), moment),
+                5 => tracker.received(id, &answer(wait, report(wait as f32 / 200.0)), moment),
                 6 => tracker.refused(id, &tenant_id("shop"), moment),
                 7 => tracker.request_timed_out(id, at(now.saturating_sub(wait)), moment),
                 _ => tracker.set_fleet(&fleet(1 + peer as usize), moment),

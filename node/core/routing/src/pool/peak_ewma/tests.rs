@@ -44,9 +44,9 @@ fn latency_is_unknown_after_10_s_without_responses() {
 #[test]
 fn unknown_backend_is_tried_once_per_second() {
     let mut ewma = PeakEwma::default();
-    ewma.asked(START);
+    ewma.request_sent(START);
     assert_eq!(ewma.expected(START + millis(999)), Some(1_000_000.0));
-    ewma.asked(START + millis(999));
+    ewma.request_sent(START + millis(999));
     assert_eq!(ewma.expected(START + millis(1_000)), None);
     ewma.answered(millis(3), START + millis(1_200));
     assert_eq!(ewma.expected(START + millis(1_200)), Some(3_000.0));
@@ -112,7 +112,7 @@ impl Rehearsal {
             self.random = self.random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
             let ask = SelectionContext { tried: &[], key: None, turn: 0, random: self.random, now: self.now };
             let chosen = self.state.choose(&ask, self).unwrap();
-            self.backends[chosen].asked(self.now);
+            self.backends[chosen].request_sent(self.now);
             let took = if chosen == 2 { latency } else { Duration::from_micros(200) };
             self.in_flight.push((self.now + took, chosen, took));
             got[chosen] += 1;
