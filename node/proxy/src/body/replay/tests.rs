@@ -1,6 +1,7 @@
 //! Tests whether a body can be sent again, for every order of events.
 
 use std::io;
+use std::task::Waker;
 
 use graticule_node_link::testing::{channel, collect, fields, frames, run};
 use http_body::Frame;
