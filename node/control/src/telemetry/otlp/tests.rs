@@ -3,13 +3,13 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use graticule_node_runtime::task;
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
 use graticule_node_link::node_state::{NodeState, SpanSender};
 use graticule_node_link::testing::{
     Addresses, Backend, eventually, full, pair, policy, run, snapshot, tenant,
 };
 use graticule_node_policy::policy::AddressMask;
+use graticule_node_runtime::task;
 use graticule_node_runtime::task::{Polls, Threads};
 use graticule_node_runtime::world::Names;
 use http_body_util::BodyExt;

@@ -50,7 +50,7 @@ struct Two {
     in_flight: Vec<(Moment, Crossed)>,
     crossed: Vec<Crossed>,
     /// When probes have arrived at each side.
-    received_seq: [Vec<Moment>; 2],
+    arrivals: [Vec<Moment>; 2],
 }
 
 impl Two {
@@ -62,15 +62,7 @@ impl Two {
             .map(|side| [A, B].map(|dialler| dialled[dialler].then(|| sides[side].tunnel(dialler == side))));
         let in_flight = Vec::new();
         let crossed = Vec::new();
-        Self {
-            sides,
-            tunnels,
-            one_way,
-            now: at(0),
-            in_flight,
-            crossed,
-            received_seq: [Vec::new(), Vec::new()],
-        }
+        Self { sides, tunnels, one_way, now: at(0), in_flight, crossed, arrivals: [Vec::new(), Vec::new()] }
     }
 
     /// Runs for `time`. `loses` returns whether a probe is lost.
@@ -115,7 +107,7 @@ impl Two {
         let (_, Crossed { from, tunnel, probe, .. }) = self.in_flight.remove(first);
         let to = 1 - from;
         let Some(probed) = self.tunnels[to][tunnel].as_mut() else { return };
-        self.received_seq[to].push(moment);
+        self.arrivals[to].push(moment);
         if self.sides[to].received(probed, &probe, moment) {
             self.send(to, tunnel, true, loses);
         }
@@ -123,8 +115,8 @@ impl Two {
 
     /// Returns the longest time without a received probe at one side, between two moments.
     fn longest_silence(&self, side: usize, from: Moment, to: Moment) -> Duration {
-        let received_seq = self.received_seq[side].iter().copied().filter(|at| (from..to).contains(at));
-        let moments: Vec<_> = [from].into_iter().chain(received_seq).chain([to]).collect();
+        let arrivals = self.arrivals[side].iter().copied().filter(|at| (from..to).contains(at));
+        let moments: Vec<_> = [from].into_iter().chain(arrivals).chain([to]).collect();
         moments.windows(2).map(|two| two[1].since(two[0])).max().unwrap()
     }
 
@@ -321,8 +313,8 @@ proptest! {
         let lost = dice.iter().map(|die| f64::from(u8::from(*die == 0))).sum::<f64>() / 97.0;
         for side in [A, B] {
             // Lost probes are not sent again, so the threshold is below one probe per interval.
-            let received_seq = two.received_seq[side].len() as f64;
-            prop_assert!(received_seq >= 200.0 * (1.0 - lost) * 0.8, "{} heard {received_seq} of 200, {lost} lost", ["a", "b"][side]);
+            let received = two.arrivals[side].len() as f64;
+            prop_assert!(received >= 200.0 * (1.0 - lost) * 0.8, "{} received {received} of 200, {lost} lost", ["a", "b"][side]);
         }
         // Two per interval, one per second for the measurement, and one for each that was missed.
         prop_assert!(two.crossed.len() <= 20 * (2 * 10 + 3) + two.crossed.iter().filter(|c| c.lost).count() * 2 + 10);

@@ -21,7 +21,7 @@ fn saying(net: &MemoryNet, answer: impl AsRef<[u8]> + Clone + 'static) -> (Socke
     (address, serving)
 }
 
-async fn target(answer: impl AsRef<[u8]> + Clone + 'static) -> Result<Response<PooledBody>, Reason> {
+async fn response_to(answer: impl AsRef<[u8]> + Clone + 'static) -> Result<Response<PooledBody>, Reason> {
     let net = Arc::new(MemoryNet::default());
     let (address, _serving) = saying(&net, answer);
     let connections = Connections::new(&net.world(), links());
@@ -40,7 +40,7 @@ async fn response_with_ambiguous_framing_is_refused() {
         "transfer-encoding: identity",
     ] {
         let answer = format!("HTTP/1.1 200 OK\r\n{framing}\r\n\r\n3\r\nabc\r\n0\r\n\r\n");
-        assert_eq!(asked(answer).await.unwrap_err(), Reason::BackendFailed, "{framing}");
+        assert_eq!(response_to(answer).await.unwrap_err(), Reason::BackendFailed, "{framing}");
     }
 }
 
@@ -50,7 +50,7 @@ async fn response_with_unambiguous_framing_is_accepted() {
         "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nabc",
         "HTTP/1.1 200 OK\r\ntransfer-encoding: Chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
     ] {
-        let response = target(answer).await.unwrap();
+        let response = response_to(answer).await.unwrap();
         assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "abc", "{answer}");
     }
 }
@@ -60,7 +60,7 @@ async fn response_may_have_up_to_250_headers() {
     for (headers, passes) in [(100, true), (101, true), (250, true), (251, false)] {
         let lines = (1..headers).map(|at| format!("x-{at}: 1\r\n")).collect::<Vec<_>>().concat();
         let answer = format!("HTTP/1.1 200 OK\r\n{lines}content-length: 2\r\n\r\nok");
-        match target(answer).await {
+        match response_to(answer).await {
             Ok(response) => {
                 assert_eq!((response.headers().len(), passes), (headers, true));
                 assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "ok");
@@ -100,7 +100,7 @@ async fn response_with_many_headers_may_arrive_in_pieces_and_without_body() {
 async fn whitespace_around_header_names_and_values_is_removed() {
     let answer =
         "HTTP/1.1 200 OK\r\nContent-Type : a/b\r\nX-Folded: one\r\n  two\r\nContent-Length \t: 2\r\n\r\nok";
-    let response = target(answer).await.unwrap();
+    let response = response_to(answer).await.unwrap();
     assert_eq!(response.headers()["content-type"], "a/b");
     let folded = response.headers()["x-folded"].to_str().unwrap();
     assert_eq!(folded.split_whitespace().collect::<Vec<_>>(), ["one", "two"]);
