@@ -1,7 +1,7 @@
 //! Replicates the history of the fleet's documents: one task for each node that takes part.
 //!
 //! The task has three loops, so that none waits for another: one exchanges messages with the voters, one waits for
-//! the disk (both in [`consensus`]), and the [`Driver`] waits for computations about documents. They execute what
+//! the disk (both in `consensus`), and the `Driver` waits for computations about documents. They execute what
 //! the state machines in [`graticule_node_consensus::history::replication`] decide.
 
 use std::rc::Rc;

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-/// The position of a region in its [`Fleet`](graticule_node_policy::policy::Fleet), which lists them by name.
+/// The position of a region in its `Fleet`, which lists them by name.
 ///
-/// Only meaningful together with the policy it was taken from; a [`Snapshot`](graticule_node_routing::decide::Snapshot) keeps
+/// Only meaningful together with the policy it was taken from; a `Snapshot` keeps
 /// both together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RegionIndex(u8);

@@ -1,6 +1,6 @@
 //! Enforces the budgets of tenants at one node, without locks and without contacting another node.
 //!
-//! The rate at which the buckets of fleet-wide budgets fill is set by [`lease`](graticule_node_consensus::lease).
+//! The rate at which the buckets of fleet-wide budgets fill is set by the leases of `graticule-node-consensus`.
 
 use std::sync::Arc;
 
