@@ -105,6 +105,7 @@ mod tests {
     fn libraries_never_log_below_warnings_because_that_can_reveal_requests() {
         at(LogLevel::Trace, || {
             assert!(enabled!(target: "graticule::gateway", Level::TRACE));
+            assert!(enabled!(target: "graticule_node_proxy::pipeline", Level::TRACE));
             assert!(enabled!(target: "graticule_gossip", Level::TRACE));
             assert!(enabled!(target: "hyper", Level::WARN));
             assert!(!enabled!(target: "hyper", Level::INFO));

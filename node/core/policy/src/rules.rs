@@ -1,10 +1,10 @@
 //! The request policies of a tenant, one file each: type, reader, comparison, explanation and stage.
 //!
-//! To add a policy of routes (`rules/error_pages.rs` is a small example):
+//! To add a policy of routes (`rules/headers.rs` is an example):
 //!
 //! 1. Write `rules/NAME.rs` with its type, `impl RoutePolicy`, and the function that applies it.
 //! 2. Declare the module here and add it to `route_policies!`. That gives it its field in [`GateRoute`], and makes
-//!    its key known to the reader, digests, `diff`, `why` and the check of document formats.
+//!    its key known to the reader, digests, `plan`, `why` and the check of document formats.
 //! 3. Call the function from one phase in `gate/`: `screen`, `prepare_for_backend` or `finish_response`.
 //!
 //! The first new key after a release also raises `DocumentFormat::CURRENT`.
