@@ -8,12 +8,12 @@ use bytes::Bytes;
 use graticule_gossip_core::{MeshName, NodeName};
 use graticule_node_api::history::HistoryConflict;
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_consensus::history::replication::Transfer;
 use graticule_node_consensus::history::{
     Catalogue, ChangeReport, DocumentsInForce, Entry, Notice, Progress, RecoveryProof, RejectedDocument,
     Relation, Request, Response, RootSigners, SignedDocument, SignerRights, SubmitError,
 };
 use graticule_node_consensus::lease::{Answer, Ask};
+use graticule_node_consensus::replication::Transfer;
 use graticule_node_runtime::task::Background;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};

@@ -2,14 +2,14 @@
 //!
 //! The task has three loops, so that none waits for another: one exchanges messages with the voters, one waits for
 //! the disk (both in `consensus`), and the `Driver` waits for computations about documents. They execute what
-//! the state machines in [`graticule_node_consensus::history::replication`] decide.
+//! the state machines in [`graticule_node_consensus::replication`] decide.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_consensus::history::replica::Replica;
-use graticule_node_consensus::history::replication::{CatchUp, Consensus};
 use graticule_node_consensus::history::{Catalogue, DocumentsInForce};
+use graticule_node_consensus::replication::{CatchUp, Consensus};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use tokio::sync::{mpsc, oneshot};

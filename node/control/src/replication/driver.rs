@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_consensus::history::replica::Replica;
-use graticule_node_consensus::history::replication::CatchUp;
 use graticule_node_consensus::history::{Reconciled, Response};
+use graticule_node_consensus::replication::CatchUp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_base::Moment;
 use graticule_node_consensus::history::replica::{Replica, SavedLog, SnapshotMeta, VoterId};
-use graticule_node_consensus::history::replication::{CatchUp, Transfer};
 use graticule_node_consensus::history::{
     Adoption, Catalogue, ChangeRecord, Conflict, Progress, Reconciled, RejectedDocument, Response,
 };
+use graticule_node_consensus::replication::{CatchUp, Transfer};
 use graticule_node_runtime::task;
 
 use super::context::Context;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use graticule_node_consensus::history::replica::{
     Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId,
 };
-use graticule_node_consensus::history::replication::CatchUp;
 use graticule_node_consensus::history::{
     Catalogue, Entry, RecoveryProof, SignedDocument, VoterChange, check_founding, check_readable,
 };
+use graticule_node_consensus::replication::CatchUp;
 
 use super::context::Context;
 use super::documents::{Documents, Updated};

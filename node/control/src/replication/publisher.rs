@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use graticule_node_api::history::HistoryConflict;
 use graticule_node_base::Moment;
-use graticule_node_consensus::history::replication::CatchUp;
 use graticule_node_consensus::history::{Catalogue, Condition, Progress};
+use graticule_node_consensus::replication::CatchUp;
 use tokio::sync::watch;
 
 use super::context::Context;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use graticule_gossip_core::NodeName;
 use graticule_node_base::Moment;
 use graticule_node_consensus::history::replica::{Replica, ReplicaError};
-use graticule_node_consensus::history::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, Contents, Entry, Halt, Progress, Request, Response, SubmitError,
     VoterChange, check_change, check_readable, summary,
 };
+use graticule_node_consensus::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
 use graticule_node_runtime::task;
 use tokio::sync::oneshot;
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
-use graticule_node_consensus::history::replication::CatchUp;
 use graticule_node_consensus::history::{
     Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
     Request, Response, RolloutStep, Rollouts, TenantReport, rollback_permits_more, serving_regions,
 };
+use graticule_node_consensus::replication::CatchUp;
 use graticule_node_link::node_state::Reloadable;
 use graticule_node_policy::policy::{TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;

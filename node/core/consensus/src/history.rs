@@ -13,14 +13,13 @@ mod peer_histories;
 mod permission;
 mod recovery_order;
 mod relation;
-pub mod replication;
 mod rollout;
 mod signature;
 mod signer_networks;
 mod signer_rights;
 mod summary;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 
 pub use graticule_node_raft as replica;
 

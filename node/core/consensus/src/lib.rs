@@ -3,3 +3,4 @@
 mod codec;
 pub mod history;
 pub mod lease;
+pub mod replication;

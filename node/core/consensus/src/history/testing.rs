@@ -10,19 +10,19 @@ use super::{
 };
 
 /// A signer with a key that results from its number.
-pub(super) struct Author(Ed25519KeyPair);
+pub(crate) struct Author(Ed25519KeyPair);
 
 impl Author {
-    pub(super) fn new(number: u8) -> Self {
+    pub(crate) fn new(number: u8) -> Self {
         Self(Ed25519KeyPair::from_seed_unchecked(&[number; 32]).unwrap())
     }
 
-    pub(super) fn key(&self) -> SignerKey {
+    pub(crate) fn key(&self) -> SignerKey {
         SignerKey::new(self.0.public_key().as_ref().try_into().unwrap())
     }
 
     /// Signs a document. `text` is `None` to remove it.
-    pub(super) fn sign(&self, path: &str, version: u64, text: Option<String>) -> SignedDocument {
+    pub(crate) fn sign(&self, path: &str, version: u64, text: Option<String>) -> SignedDocument {
         let path: DocumentPath = path.parse().unwrap();
         let contents = text.map(|text| Contents(text.into()));
         let signed = SignedDocument::signed_bytes(&mesh(), &path, version, contents.as_deref());
@@ -31,7 +31,7 @@ impl Author {
     }
 
     /// Signs a new version of a tenant's document that allows `places`, and the one to return to.
-    pub(super) fn revise(&self, id: &str, version: u64, places: [&str; 2]) -> Revision {
+    pub(crate) fn revise(&self, id: &str, version: u64, places: [&str; 2]) -> Revision {
         let document = |version, places: &str| {
             let text = (!places.is_empty()).then(|| tenant(id, version, places));
             self.sign(&format!("tenants/{id}.toml"), version, text)
@@ -41,13 +41,13 @@ impl Author {
     }
 
     /// Signs a new version of any document, and the same text as the one to return to. `text` gets the version.
-    pub(super) fn rewrite(&self, path: &str, version: u64, text: impl Fn(u64) -> String) -> Revision {
+    pub(crate) fn rewrite(&self, path: &str, version: u64, text: impl Fn(u64) -> String) -> Revision {
         let sign = |version| self.sign(path, version, Some(text(version)));
         Revision { document: sign(version), fallback: sign(version + 1) }
     }
 
     /// Signs the recovery with this number of the history that [`founded`] returns, with an order if it has a time.
-    pub(super) fn recovery(&self, count: u64, time_ms: Option<u64>, replaces: &[u64]) -> RecoveryProof {
+    pub(crate) fn recovery(&self, count: u64, time_ms: Option<u64>, replaces: &[u64]) -> RecoveryProof {
         let order = time_ms.map(|time_ms| RecoveryOrder {
             history: 7,
             id: time_ms,
@@ -59,23 +59,23 @@ impl Author {
     }
 
     /// Returns the table of a fleet document that lists this signer as alice. `more` is added at its end.
-    pub(super) fn listed(&self, more: &str) -> String {
+    pub(crate) fn listed(&self, more: &str) -> String {
         format!("[signers.alice]\nkey = \"{}\"\n{more}", self.key())
     }
 
     /// Returns the rights of this signer as root, and of the `signers` in a fleet document.
-    pub(super) fn rights(&self, signers: &str) -> SignerRights {
+    pub(crate) fn rights(&self, signers: &str) -> SignerRights {
         let fleet = self.sign("fleet.toml", 1, Some(fleet(1, signers))).fleet().unwrap();
         SignerRights::new(mesh(), &[self.key()], Some(&fleet))
     }
 }
 
-pub(super) fn mesh() -> MeshName {
+pub(crate) fn mesh() -> MeshName {
     "atlas".parse().unwrap()
 }
 
 /// Returns a fleet document with the regions eu and us. `more` is added at its end.
-pub(super) fn fleet(version: u64, more: &str) -> String {
+pub(crate) fn fleet(version: u64, more: &str) -> String {
     format!(
         "version = {version}\nmesh = \"atlas\"\n\
          [regions.eu]\ncountry = \"DE\"\nlatitude = 50.1\nlongitude = 8.7\n\
@@ -84,7 +84,7 @@ pub(super) fn fleet(version: u64, more: &str) -> String {
 }
 
 /// Returns a tenant's document that allows `places`, written as in a list.
-pub(super) fn tenant(id: &str, version: u64, places: &str) -> String {
+pub(crate) fn tenant(id: &str, version: u64, places: &str) -> String {
     format!(
         "version = {version}\nid = \"{id}\"\n[[match]]\nhost = \"{id}.example\"\n\
          [residency]\nallow = [{places}]\n\
@@ -93,7 +93,7 @@ pub(super) fn tenant(id: &str, version: u64, places: &str) -> String {
 }
 
 /// Returns a history with the tenant acme, which both regions may serve.
-pub(super) fn founded(root: &Author) -> Catalogue {
+pub(crate) fn founded(root: &Author) -> Catalogue {
     let documents = vec![
         root.sign("fleet.toml", 1, Some(fleet(1, ""))),
         root.sign("tenants/acme.toml", 1, Some(tenant("acme", 1, BOTH))),
@@ -101,48 +101,48 @@ pub(super) fn founded(root: &Author) -> Catalogue {
     Catalogue::found(7, documents, 2, 0)
 }
 
-pub(super) fn change(revisions: Vec<Revision>, immediate: bool) -> Change {
+pub(crate) fn change(revisions: Vec<Revision>, immediate: bool) -> Change {
     Change { accepted_ms: 0, note: String::new(), revisions, immediate, summary: None }
 }
 
-pub(super) fn published(revisions: Vec<Revision>) -> Entry {
+pub(crate) fn published(revisions: Vec<Revision>) -> Entry {
     Entry::Change(change(revisions, false))
 }
 
-pub(super) fn immediate(revision: Revision) -> Entry {
+pub(crate) fn immediate(revision: Revision) -> Entry {
     Entry::Change(change(vec![revision], true))
 }
 
-pub(super) fn voter(id: u64, name: &str, is_voter: bool) -> Entry {
+pub(crate) fn voter(id: u64, name: &str, is_voter: bool) -> Entry {
     Entry::Voter(VoterChange { id, node: node(name), is_voter })
 }
 
-pub(super) fn node(name: &str) -> NodeName {
+pub(crate) fn node(name: &str) -> NodeName {
     name.parse().unwrap()
 }
 
 /// Applies entries after the last one. All of them must have an effect.
-pub(super) fn append(catalogue: &mut Catalogue, entries: impl IntoIterator<Item = Entry>) {
+pub(crate) fn append(catalogue: &mut Catalogue, entries: impl IntoIterator<Item = Entry>) {
     for entry in entries {
         catalogue.apply(catalogue.index() + 1, &entry).unwrap();
     }
 }
 
 /// Returns the path of a tenant's document.
-pub(super) fn path(id: &str) -> DocumentPath {
+pub(crate) fn path(id: &str) -> DocumentPath {
     format!("tenants/{id}.toml").parse().unwrap()
 }
 
 /// Puts a change into force on `nodes`, or on all if there are none.
-pub(super) fn stage(change: u64, nodes: &[&str]) -> Entry {
+pub(crate) fn stage(change: u64, nodes: &[&str]) -> Entry {
     let nodes: Vec<_> = nodes.iter().map(|node| node.parse().unwrap()).collect();
     let scope = if nodes.is_empty() { Scope::All } else { Scope::Nodes(nodes) };
     Entry::Stage(Stage { change, scope, requests: 0 })
 }
 
-pub(super) fn halt(change: u64, is_kept: bool) -> Entry {
+pub(crate) fn halt(change: u64, is_kept: bool) -> Entry {
     Entry::Halt(Halt { change, reason: "it fails".to_owned(), is_kept })
 }
 
-pub(super) const BOTH: &str = "\"country:DE\", \"country:US\"";
-pub(super) const GERMANY: &str = "\"country:DE\"";
+pub(crate) const BOTH: &str = "\"country:DE\", \"country:US\"";
+pub(crate) const GERMANY: &str = "\"country:DE\"";
