@@ -2,9 +2,6 @@
 
 use graticule_node_base::signer_key::SignedBy;
 
-use crate::diagnostics::Diagnostics;
-use crate::source_text::Text;
-
 /// The source of one document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
@@ -29,11 +26,5 @@ impl Source {
     /// Creates a document with this name that could not be read, for the reason `why`.
     pub fn unreadable(name: impl Into<String>, why: impl Into<String>) -> Self {
         Self { name: name.into(), text: Vec::new(), unread: Some(why.into()), signed_by: None }
-    }
-
-    /// Returns the text, if the document could be read and has a known encoding.
-    pub fn decoded(&self) -> Option<String> {
-        let diagnostics = Diagnostics::new(&self.name);
-        Text::of(self, &diagnostics).map(|text| text.as_str().to_owned())
     }
 }

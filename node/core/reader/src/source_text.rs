@@ -78,6 +78,14 @@ impl<'s> Text<'s> {
     }
 }
 
+impl Source {
+    /// Returns the text, if the document could be read and has a known encoding.
+    pub fn decoded(&self) -> Option<String> {
+        let diagnostics = Diagnostics::new(&self.name);
+        Text::of(self, &diagnostics).map(|text| text.as_str().to_owned())
+    }
+}
+
 /// Returns the error for a source that is unreadable or too large.
 fn why_unusable(source: &Source) -> Option<String> {
     if let Some(why) = &source.unread {
