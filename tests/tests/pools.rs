@@ -381,7 +381,12 @@ fn unreachable_backend_without_a_check_is_reported() {
         // Other threads than that of the response publish the failure and write the log.
         let backend = eventually("the failure is reported", Duration::from_secs(10), async || {
             let backend = pools(&fleet).await.remove(0).backends.remove(0);
-            if backend.failures > 0 { Ok(backend) } else { Err(backend) }
+            if backend.failures > 0 {
+                return Ok(backend);
+            }
+            // Counts begin again when the health checker publishes its first pools, just after the start.
+            get(&fleet, "/").await;
+            Err(backend)
         })
         .await;
         assert_eq!(backend.last_failure.as_deref(), Some("connection refused"));
