@@ -218,7 +218,7 @@ variable "ssh_keys" {
   default     = null
 
   validation {
-    condition     = try(length(var.ssh_keys), 1) > 0 && alltrue([for key in coalesce(var.ssh_keys, []) : can(regex("^([^\r\n]* )?(ssh|ecdsa|sk)-\\S+ AAAA[^\r\n]+$", trimspace(key)))])
+    condition     = try(length(var.ssh_keys), 1) > 0 && alltrue([for key in coalesce(var.ssh_keys, []) : can(regex("^([^\r\n]* )?(ssh|ecdsa|sk)-\\S+ [^\r\n]+$", trimspace(key)))])
     error_message = "At least one key is needed, and each is one line of authorized_keys. To read a file, use file(PATH)."
   }
 }
