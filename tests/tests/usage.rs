@@ -259,6 +259,61 @@ fn interrupted_export_is_completed_by_the_next_one() {
     });
 }
 
+#[test]
+fn csv_is_appended_once_and_has_no_formula() {
+    const KEY: &str = "first-key-0123456789abcdef";
+    run_test(LIMIT, async {
+        let consumer = format!("[consumers.-a1]\nkeys = [\"{}\"]\n", sha256(KEY));
+        let document = format!("access = \"consumers\"\n{consumer}{}", rules("acme", "any"));
+        let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL]).tenant("acme", &document)).await;
+        start(&mut fleet, "1s").await;
+        let request = TestRequest::get("acme.example", "/?bytes=100").header("x-api-key", KEY);
+        let path = fleet.scratch("usage.csv");
+        let file = path.to_str().unwrap();
+        let mut sent = Sums::new();
+        for _ in 0..2 {
+            assert_eq!(ask(fleet.edge("eu-central"), &request).await.status, 200);
+            add(&mut sent, "acme", Some("'-a1"), [1, 0, 100]);
+            eventually("the CSV has all requests", SOON, async || {
+                usage(&fleet, &["export", file]).await.succeeded();
+                let found = csv_sums(&fs::read_to_string(file).unwrap());
+                if found == sent { Ok(()) } else { Err(format!("{found:?} instead of {sent:?}")) }
+            })
+            .await;
+        }
+
+        // The next export removes a row that was cut off.
+        let whole = fs::read_to_string(file).unwrap();
+        fs::write(file, format!("{whole}{},eu-central-1,eu-c", "0".repeat(32))).unwrap();
+        usage(&fleet, &["export", file, "--csv"]).await.succeeded();
+        assert_eq!(fs::read_to_string(file).unwrap(), whole);
+
+        let totals = usage(&fleet, &["--csv"]).await.succeeded().stdout;
+        assert!(totals.starts_with("month,tenant,consumer,requests,bytes_up,bytes_down\r\n"), "{totals}");
+        assert!(totals.ends_with(",acme,'-a1,2,0,200\r\n"), "{totals}");
+        usage(&fleet, &["--csv", "--json"]).await.ended_with(2);
+
+        let json = "{\"id\":\"a\"}\n";
+        fs::write(fleet.scratch("usage.jsonl"), json).unwrap();
+        let stderr = export(&fleet, &["--csv"]).await.ended_with(2).stderr;
+        assert!(stderr.contains("the file contains JSON lines"), "{stderr}");
+        assert_eq!(fs::read_to_string(fleet.scratch("usage.jsonl")).unwrap(), json);
+    });
+}
+
+/// Adds up an export in CSV, with the names as they are written.
+fn csv_sums(text: &str) -> Sums {
+    let mut rows = text.split_terminator("\r\n");
+    assert_eq!(rows.next(), Some("id,node,region,tenant,consumer,requests,bytes_up,bytes_down,start,end"));
+    let mut sums = Sums::new();
+    for row in rows {
+        let fields: Vec<_> = row.split(',').collect();
+        let amounts = [fields[5], fields[6], fields[7]].map(|amount| amount.parse::<u64>().unwrap());
+        add(&mut sums, fields[3], Some(fields[4]), amounts);
+    }
+    sums
+}
+
 /// Accepts an upgrade, and then responds to each byte with two.
 async fn doubling_backend(mut stream: TcpStream) {
     read_head(&mut stream).await;

@@ -10,8 +10,10 @@ use super::output::{print, print_error, print_json, table};
 use super::{ADMIN_DEFAULT, AdminAccess, Failure};
 
 mod billed;
+mod csv;
 mod export;
 mod export_file;
+mod format;
 
 /// Show the totals of a month by tenant and consumer, or export usage records.
 #[derive(Debug, clap::Args)]
@@ -25,13 +27,16 @@ pub(super) struct UsageOptions {
     /// The month in UTC; by default the current one
     #[arg(long, value_name = "YYYY-MM")]
     month: Option<String>,
+    /// Print CSV
+    #[arg(long, conflicts_with = "json")]
+    csv: bool,
     #[command(flatten)]
     nodes: NodesOptions,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum UsageCommand {
-    /// Append the records that are not yet exported to a file, as JSON lines; after a failure, run it again
+    /// Append the records that are not yet exported to a file, as JSON lines or CSV; after a failure, run it again
     Export(export::ExportOptions),
 }
 
@@ -62,18 +67,23 @@ struct Report<'a> {
 type Nodes<'a> = BTreeMap<String, Caller<'a>>;
 
 pub(super) fn run(options: UsageOptions) -> Result<(), Failure> {
-    let UsageOptions { command, tenant, month, nodes } = options;
+    let UsageOptions { command, tenant, month, csv, nodes } = options;
     match command {
         Some(UsageCommand::Export(options)) => block_on(export::run(&options))?,
-        None => block_on(show(UsageQuery { month, tenant }, &nodes))?,
+        None => block_on(show(UsageQuery { month, tenant }, &nodes, csv))?,
     }
 }
 
-async fn show(query: UsageQuery, options: &NodesOptions) -> Result<(), Failure> {
+async fn show(query: UsageQuery, options: &NodesOptions, as_csv: bool) -> Result<(), Failure> {
     let (nodes, mut failures) = options.connect().await;
     // Totals without one of the nodes would look complete.
     failures.pop().map_or(Ok(()), Err)?;
     let report = Report::collect(&nodes, query).await?;
+    if as_csv {
+        // Printing adds the last line feed.
+        print(report.csv()?.trim_end_matches('\n'));
+        return Ok(());
+    }
     if report.usage.truncated {
         print_error("warning: a node has more totals than it can report; select a tenant with --tenant");
     }
@@ -94,6 +104,24 @@ impl<'a> Report<'a> {
             parts.push(part);
         }
         Ok(Self { nodes: nodes.keys().map(String::as_str).collect(), usage: sum(parts) })
+    }
+
+    /// Fails if the totals are truncated, which CSV cannot show.
+    fn csv(&self) -> Result<String, Failure> {
+        let UsageTotals { month, totals, truncated, .. } = &self.usage;
+        if *truncated {
+            return Err(Failure::with_cause(
+                "a node has more totals than it can report",
+                "select a tenant with --tenant, or add up the records of `graticule usage export`",
+            ));
+        }
+        let mut text = csv::row(&["month", "tenant", "consumer", "requests", "bytes_up", "bytes_down"]);
+        for usage in totals {
+            let consumer = usage.consumer.as_deref().unwrap_or_default();
+            let [requests, up, down] = format::amounts(usage).map(|amount| amount.to_string());
+            text.push_str(&csv::row(&[month, &usage.tenant, consumer, &requests, &up, &down]));
+        }
+        Ok(text)
     }
 
     fn text(&self) -> String {
@@ -197,6 +225,21 @@ mod tests {
                 .contains(&format!("$ graticule usage\n{text}\n```")),
             "{text}"
         );
+    }
+
+    #[test]
+    fn csv_has_a_header_and_no_formula() {
+        let totals = vec![usage("-2-3", Some("-a1"), [1, 2, 3]), usage("acme", None, [4, 5, 6])];
+        assert_eq!(
+            Report { nodes: Vec::new(), usage: part(totals) }.csv().unwrap(),
+            "month,tenant,consumer,requests,bytes_up,bytes_down\r\n2026-12,'-2-3,'-a1,1,2,3\r\n2026-12,acme,,4,5,6\r\n"
+        );
+    }
+
+    #[test]
+    fn truncated_totals_are_not_printed_as_csv() {
+        let report = Report { nodes: Vec::new(), usage: UsageTotals { truncated: true, ..part(Vec::new()) } };
+        assert!(matches!(report.csv(), Err(Failure::Failed(message)) if message.contains("--tenant")));
     }
 
     #[test]

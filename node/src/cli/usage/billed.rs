@@ -7,11 +7,10 @@ use graticule_node_api::{Usage, UsageRecord};
 use graticule_node_core::policy::Digest;
 use graticule_node_runtime::world::sha256;
 
+use super::format::{Amounts, ID_DIGITS, amounts};
+
 /// What a file contains of some records and of their supplements, by id.
 pub(super) struct Billed(BTreeMap<String, Option<Amounts>>);
-
-/// Requests, bytes up and bytes down.
-type Amounts = [u64; 3];
 
 impl Billed {
     pub(super) fn of(records: &[&UsageRecord]) -> Self {
@@ -19,9 +18,9 @@ impl Billed {
     }
 
     /// Notes a line of the file. One whose amounts cannot be read counts as complete.
-    pub(super) fn note(&mut self, id: &str, line: &[u8]) {
+    pub(super) fn note(&mut self, id: &str, read_amounts: impl FnOnce() -> Option<Amounts>) {
         if let Some(billed) = self.0.get_mut(id) {
-            *billed = Some(serde_json::from_slice(line).map_or([u64::MAX; 3], |usage| amounts(&usage)));
+            *billed = Some(read_amounts().unwrap_or([u64::MAX; 3]));
         }
     }
 
@@ -53,11 +52,6 @@ fn ids(record: &UsageRecord) -> impl Iterator<Item = String> + use<> {
     std::iter::successors(Some(record.id.clone()), next).take(1 + SUPPLEMENTS_MAX)
 }
 
-fn amounts(usage: &Usage) -> Amounts {
-    [usage.requests, usage.bytes_up, usage.bytes_down]
-}
-
-const ID_DIGITS: usize = 32;
 /// The number of snapshots of one open record that can be exported before it.
 const SUPPLEMENTS_MAX: usize = 7;
 
@@ -82,7 +76,7 @@ mod tests {
             for copy in copies.map(record) {
                 let mut billed = Billed::of(&[&copy]);
                 for line in &file {
-                    billed.note(&line.id, &serde_json::to_vec(line).unwrap());
+                    billed.note(&line.id, || Some(amounts(&line.usage)));
                 }
                 file.extend(billed.remainder(&copy));
             }

@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::NodesOptions;
 use super::billed::Billed;
 use super::export_file::ExportFile;
+use super::format::Format;
 use crate::cli::client::{Caller, call_as};
 use crate::cli::output::{print, print_error, print_json};
 use crate::cli::{Failure, display_path};
@@ -21,6 +22,9 @@ use crate::cli::{Failure, display_path};
 pub(super) struct ExportOptions {
     /// The file to append to; it is created if it is missing
     file: PathBuf,
+    /// Write CSV instead of JSON lines; the default if the file contains CSV, or is new and named `*.csv`
+    #[arg(long)]
+    csv: bool,
     /// The data directory of a stopped node, whose records are exported including the current period
     #[arg(long, value_name = "DIRECTORY")]
     data: Option<PathBuf>,
@@ -47,7 +51,7 @@ struct Export {
 
 pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
     let disk = World::system().disk;
-    let mut file = ExportFile::open(&*disk, &options.file)?;
+    let mut file = ExportFile::open(&*disk, &options.file, options.csv.then_some(Format::Csv))?;
     let mut export = Export::default();
     let mut sources = Vec::new();
     if let Some(data) = &options.data {
@@ -100,7 +104,8 @@ impl Export {
         let records: Vec<_> = pages.iter().flat_map(|fetched| &fetched.page.records).collect();
         let mut billed = Billed::of(&records);
         if may_repeat {
-            file.scan(|id, line| billed.note(id, line))?;
+            let format = file.format();
+            file.scan(|id, line| billed.note(id, || format.amounts(line)))?;
         }
         let new: Vec<_> = records.iter().filter_map(|record| billed.remainder(record)).collect();
         file.append(new.iter())?;
@@ -229,7 +234,7 @@ mod tests {
     fn record_is_appended_once_even_if_the_file_or_another_page_has_it() {
         let directory = tempfile::tempdir().unwrap();
         let mut file =
-            ExportFile::open(&*World::system().disk, &directory.path().join("usage.jsonl")).unwrap();
+            ExportFile::open(&*World::system().disk, &directory.path().join("usage.jsonl"), None).unwrap();
         assert!(!Export::default().append(&mut file, &[fetched(&["a"])], true).unwrap());
         let mut export = Export::default();
         assert!(export.append(&mut file, &[fetched(&["a", "b"]), fetched(&["b", "c"])], true).unwrap());
@@ -237,6 +242,23 @@ mod tests {
         let mut ids = String::new();
         file.scan(|id, _| ids.push_str(id)).unwrap();
         assert_eq!(ids, "abc");
+    }
+
+    #[test]
+    fn csv_gets_the_rest_of_a_record_whose_snapshot_it_has() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usage.csv");
+        let id = "a".repeat(32);
+        for requests in [10, 210, 210] {
+            let mut file = ExportFile::open(&*World::system().disk, &path, None).unwrap();
+            let mut fetched = fetched(&[id.as_str()]);
+            fetched.page.records[0].end = "2026-12-25T19:00:00Z".to_owned();
+            fetched.page.records[0].usage.requests = requests;
+            Export::default().append(&mut file, &[fetched], true).unwrap();
+        }
+        let text = std::fs::read_to_string(&path).unwrap();
+        let column: Vec<_> = text.lines().map(|line| line.split(',').nth(5).unwrap()).collect();
+        assert_eq!(column, ["requests", "10", "200"]);
     }
 
     #[test]

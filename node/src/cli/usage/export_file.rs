@@ -5,8 +5,8 @@ use std::path::Path;
 
 use graticule_node_api::UsageRecord;
 use graticule_node_runtime::world::{Disk, DiskFile};
-use serde::Deserialize;
 
+use super::format::Format;
 use crate::cli::{Failure, display_path};
 
 /// A file of records. It is locked, so that only one export appends to it.
@@ -14,32 +14,45 @@ use crate::cli::{Failure, display_path};
 pub(super) struct ExportFile {
     name: String,
     file: Box<dyn DiskFile>,
-}
-
-/// The part of a record that identifies it.
-#[derive(Deserialize)]
-struct Identified<'a> {
-    id: &'a str,
+    format: Format,
 }
 
 impl ExportFile {
-    /// Opens the file, and creates it if it is missing.
-    pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, Failure> {
+    /// Opens the file, and creates it if it is missing. A file keeps the format of its contents, and is refused if
+    /// another one is `required`. An empty file gets the required format, or else the one that its name suggests.
+    pub(super) fn open(disk: &dyn Disk, path: &Path, required: Option<Format>) -> Result<Self, Failure> {
         let name = display_path(path);
-        match disk.open(path) {
-            Ok(file) => Ok(Self { name, file }),
-            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
-                Err(Failure::with_cause(name, "another export is writing this file; wait until it has ended"))
+        let cannot_open = |error: io::Error| {
+            if error.kind() == io::ErrorKind::ResourceBusy {
+                Failure::with_cause(&name, "another export is writing this file; wait until it has ended")
+            } else {
+                Failure::with_cause(format!("cannot open {name}"), error)
             }
-            Err(error) => Err(Failure::with_cause(format!("cannot open {name}"), error)),
+        };
+        let file = disk.open(path).map_err(cannot_open)?;
+        let mut start = vec![0; file.length().map_err(cannot_open)?.min(LINE_BYTES_MAX as u64) as usize];
+        file.read_exact_at(&mut start, 0).map_err(cannot_open)?;
+        let format = Format::of_contents(&start).or(required).unwrap_or_else(|| Format::of_name(path));
+        if let Some(required) = required.filter(|required| *required != format) {
+            return Err(Failure::Failed(format!(
+                "{name}: the file contains {}, so {} cannot be appended; complete its export in that format, \
+                 then export to a new file",
+                format.name(),
+                required.name()
+            )));
         }
+        Ok(Self { name, file, format })
+    }
+
+    pub(super) fn format(&self) -> Format {
+        self.format
     }
 
     /// Calls `found` with the id and the line of every record, and removes a last line that a crash has cut off. A file
     /// with other contents is refused and not changed. Must be called before the first append.
     pub(super) fn scan(&mut self, mut found: impl FnMut(&str, &[u8])) -> Result<(), Failure> {
         let length = self.file.length().map_err(|error| self.failed(&error))?;
-        let mut rest = Unscanned { text: Vec::new(), line: 1 };
+        let mut rest = Unscanned { format: self.format, text: Vec::new(), line: 1 };
         for position in (0..length).step_by(READ_BYTES) {
             let buffered = rest.text.len();
             rest.text.resize(buffered + (length - position).min(READ_BYTES as u64) as usize, 0);
@@ -58,32 +71,38 @@ impl ExportFile {
         length: u64,
         found: impl FnOnce(&str, &[u8]),
     ) -> Result<(), Failure> {
-        let repaired = match id(&rest.text) {
+        let repaired = match self.format.id(&rest.text, rest.line) {
             _ if rest.text.is_empty() => Ok(()),
             // It may be acknowledged already, if an editor has removed the last line end.
             Ok(id) => {
-                found(id, &rest.text);
-                self.file.write_all_at(b"\n", length)
+                if let Some(id) = id {
+                    found(id, &rest.text);
+                }
+                let missing = if rest.text.ends_with(b"\r") { "\n" } else { self.format.line_end() };
+                self.file.write_all_at(missing.as_bytes(), length)
             }
-            Err(_) if is_cut_off(&rest.text) => self.file.set_length(length - rest.text.len() as u64),
-            Err(error) => return Err(self.invalid(rest.line, error.column())),
+            Err(_) if rest.is_cut_off() => self.file.set_length(length - rest.text.len() as u64),
+            Err(column) => return Err(self.invalid(rest.line, column)),
         };
         repaired.map_err(|error| self.failed(&error))
     }
 
-    /// Appends records. When this returns, the whole file is durable, including what an interrupted export
-    /// has written.
+    /// Appends records, after the header if the file is empty. When this returns, the whole file is durable,
+    /// including what an interrupted export has written.
     pub(super) fn append<'r>(
         &mut self,
         records: impl Iterator<Item = &'r UsageRecord>,
     ) -> Result<(), Failure> {
         let write = || {
-            let mut text = Vec::new();
+            let length = self.file.length()?;
+            let mut text = match self.format.header() {
+                Some(header) if length == 0 => [header, self.format.line_end()].concat(),
+                _ => String::new(),
+            };
             for record in records {
-                serde_json::to_writer(&mut text, record)?;
-                text.push(b'\n');
+                text.push_str(&self.format.line(record)?);
             }
-            self.file.write_all_at(&text, self.file.length()?)?;
+            self.file.write_all_at(text.as_bytes(), length)?;
             self.file.sync()
         };
         write().map_err(|error| self.failed(&error))
@@ -98,6 +117,11 @@ impl ExportFile {
 
     fn invalid(&self, line: u64, column: usize) -> Failure {
         let location = format!("{}:{line}:{}", self.name, column.max(1));
+        if let Some(header) = self.format.header().filter(|_| line == 1) {
+            return Failure::Failed(format!(
+                "{location}: expected the header `{header}`; export to a new file"
+            ));
+        }
         let advice = "remove the line if it is damaged, or export to a file that contains only records";
         Failure::Failed(format!("{location}: expected a usage record; {advice}"))
     }
@@ -105,6 +129,7 @@ impl ExportFile {
 
 /// The bytes that have been read and not yet scanned.
 struct Unscanned {
+    format: Format,
     text: Vec<u8>,
     /// The number of the line that comes next, counted from 1.
     line: u64,
@@ -115,27 +140,24 @@ impl Unscanned {
     fn scan_lines(&mut self, mut found: impl FnMut(&str, &[u8])) -> Result<(), usize> {
         let complete = self.text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
         for line in self.text[..complete].split_inclusive(|byte| *byte == b'\n') {
-            found(id(line).map_err(|error| error.column())?, line);
+            if let Some(id) = self.format.id(line, self.line)? {
+                found(id, line);
+            }
             self.line += 1;
         }
         self.text.drain(..complete);
-        let is_too_long = self.text.len() > LINE_BYTES_MAX && !is_cut_off(&self.text);
+        let is_too_long = self.text.len() > LINE_BYTES_MAX && !self.is_cut_off();
         if is_too_long || self.text.len() > READ_BYTES { Err(1) } else { Ok(()) }
+    }
+
+    /// Returns whether the text can be the beginning of a line, followed by the zeros that a power failure
+    /// leaves in place of unwritten data.
+    fn is_cut_off(&self) -> bool {
+        let written = &self.text[..self.text.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
+        written.len() <= LINE_BYTES_MAX && self.format.can_begin(written, self.line)
     }
 }
 
-fn id(line: &[u8]) -> serde_json::Result<&str> {
-    serde_json::from_slice::<Identified<'_>>(line).map(|record| record.id)
-}
-
-/// Returns whether `text` can be the beginning of a record, followed by the zeros that a power failure
-/// leaves in place of unwritten data.
-fn is_cut_off(text: &[u8]) -> bool {
-    let written = &text[..text.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)];
-    written.len() <= LINE_BYTES_MAX && (written.starts_with(LINE_START) || LINE_START.starts_with(written))
-}
-
-const LINE_START: &[u8] = b"{\"id\":\"";
 const LINE_BYTES_MAX: usize = 4_096;
 const READ_BYTES: usize = 1024 * 1024;
 
@@ -164,7 +186,7 @@ mod tests {
 
     /// Appends the records that the file lacks.
     fn export(path: &Path, records: &[UsageRecord]) -> Result<(), Failure> {
-        let mut file = ExportFile::open(&*World::system().disk, path)?;
+        let mut file = ExportFile::open(&*World::system().disk, path, None)?;
         let mut found = std::collections::BTreeSet::new();
         file.scan(|id, _| assert!(found.insert(id.to_owned()), "{id} occurs twice"))?;
         file.append(records.iter().filter(|record| !found.contains(&record.id)))
@@ -174,27 +196,84 @@ mod tests {
     fn export_that_was_cut_off_at_any_byte_is_completed() {
         let directory = tempfile::tempdir().unwrap();
         let records = [record(1), record(2)];
-        let path = directory.path().join("usage.jsonl");
-        export(&path, &records).unwrap();
-        let whole = fs::read(&path).unwrap();
-        for length in 0..=whole.len() {
-            let zeros = if length % 7 == 0 { 5_000 } else { 0 };
-            fs::write(&path, [&whole[..length], &vec![0; zeros]].concat()).unwrap();
+        for name in ["usage.jsonl", "usage.csv"] {
+            let path = directory.path().join(name);
             export(&path, &records).unwrap();
-            assert!(fs::read(&path).unwrap() == whole, "cut off after {length} bytes");
+            let whole = fs::read(&path).unwrap();
+            for length in 0..=whole.len() {
+                for zeros in [0, 5_000] {
+                    fs::write(&path, [&whole[..length], &vec![0; zeros]].concat()).unwrap();
+                    export(&path, &records).unwrap();
+                    assert!(fs::read(&path).unwrap() == whole, "{name}: {length} bytes and {zeros} zeros");
+                }
+            }
         }
     }
 
     #[test]
     fn records_are_found_in_a_file_of_several_reads() {
         let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("usage.jsonl");
-        let records = (0..7_000).map(record).collect::<Vec<_>>();
-        export(&path, &records[..6_999]).unwrap();
-        export(&path, &records).unwrap();
-        let text = fs::read_to_string(&path).unwrap();
-        assert!(text.len() > READ_BYTES);
-        assert_eq!(text.lines().count(), 7_000);
+        let records = (0..12_000).map(record).collect::<Vec<_>>();
+        for (name, lines) in [("usage.jsonl", 12_000), ("usage.csv", 12_001)] {
+            let path = directory.path().join(name);
+            export(&path, &records[..11_999]).unwrap();
+            export(&path, &records).unwrap();
+            let text = fs::read_to_string(&path).unwrap();
+            assert!(text.len() > READ_BYTES);
+            assert_eq!(text.lines().count(), lines);
+        }
+    }
+
+    #[test]
+    fn acknowledged_row_is_kept_if_an_editor_has_changed_the_line_ends() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usage.csv");
+        export(&path, &[record(1)]).unwrap();
+        let edited = fs::read_to_string(&path).unwrap().replace('\r', "");
+        fs::write(&path, edited.trim_end()).unwrap();
+        export(&path, &[]).unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap().replace('\r', ""), edited);
+    }
+
+    #[test]
+    fn file_keeps_its_format_whatever_its_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = World::system().disk;
+        for (name, format, other) in
+            [("usage.csv", Format::JsonLines, Format::Csv), ("usage.jsonl", Format::Csv, Format::JsonLines)]
+        {
+            let path = directory.path().join(name);
+            ExportFile::open(&*disk, &path, Some(format)).unwrap().append([record(1)].iter()).unwrap();
+            let before = fs::read_to_string(&path).unwrap();
+            let Err(Failure::Failed(message)) = ExportFile::open(&*disk, &path, Some(other)) else {
+                panic!("{name}")
+            };
+            assert!(message.contains(&format!("the file contains {}", format.name())), "{message}");
+            export(&path, &[record(1), record(2)]).unwrap();
+            assert_eq!(
+                fs::read_to_string(&path).unwrap(),
+                before + format.line(&record(2)).unwrap().as_str()
+            );
+        }
+    }
+
+    #[test]
+    fn other_csv_is_refused_and_not_changed() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usage.csv");
+        let header = Format::Csv.header().unwrap();
+        let json = Format::JsonLines.line(&record(1)).unwrap();
+        for (text, expected) in [
+            ("month,tenant\r\n".to_owned(), ":1:1: expected the header"),
+            (format!("{header},price"), ":1:1: expected the header"),
+            (format!("{header}\r\n{json}"), ":2:1: expected a usage record"),
+            (format!("{header}\r\ntotal,12"), ":2:1: expected a usage record"),
+        ] {
+            fs::write(&path, &text).unwrap();
+            let Err(Failure::Failed(message)) = export(&path, &[record(1)]) else { panic!("{text}") };
+            assert!(message.contains(expected), "{message}");
+            assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        }
     }
 
     #[test]
@@ -216,7 +295,7 @@ mod tests {
     fn second_export_to_the_same_file_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("usage.jsonl");
-        let _first = ExportFile::open(&*World::system().disk, &path).unwrap();
+        let _first = ExportFile::open(&*World::system().disk, &path, None).unwrap();
         assert!(matches!(export(&path, &[]), Err(Failure::Failed(text)) if text.contains("another export")));
     }
 }

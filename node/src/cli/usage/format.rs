@@ -1,0 +1,201 @@
+//! The formats of an export file: how its lines are written, read back, and recognised as cut off.
+
+use std::io;
+use std::path::Path;
+
+use graticule_node_api::{Usage, UsageRecord};
+use serde::Deserialize;
+
+use super::csv;
+
+/// The format of an export file. Both have one record on each line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    JsonLines,
+    Csv,
+}
+
+/// Requests, bytes up and bytes down.
+pub(super) type Amounts = [u64; 3];
+
+/// The part of a JSON record that identifies it.
+#[derive(Deserialize)]
+struct Identified<'a> {
+    id: &'a str,
+}
+
+impl Format {
+    /// Returns the format of a file that begins with these bytes, if they show it.
+    pub(super) fn of_contents(start: &[u8]) -> Option<Self> {
+        if start.starts_with(b"{") {
+            Some(Self::JsonLines)
+        } else {
+            start.starts_with(CSV_HEADER.as_bytes()).then_some(Self::Csv)
+        }
+    }
+
+    /// Returns the format that the name of a file suggests.
+    pub(super) fn of_name(path: &Path) -> Self {
+        let is_csv = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv"));
+        if is_csv { Self::Csv } else { Self::JsonLines }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::JsonLines => "JSON lines",
+            Self::Csv => "CSV",
+        }
+    }
+
+    /// Returns the line that precedes the records, without its line end.
+    pub(super) fn header(self) -> Option<&'static str> {
+        match self {
+            Self::JsonLines => None,
+            Self::Csv => Some(CSV_HEADER),
+        }
+    }
+
+    pub(super) fn line_end(self) -> &'static str {
+        match self {
+            Self::JsonLines => "\n",
+            Self::Csv => csv::LINE_END,
+        }
+    }
+
+    /// Returns the line of a record, with its line end. Fails if the next export could not read that line.
+    pub(super) fn line(self, record: &UsageRecord) -> io::Result<String> {
+        match self {
+            Self::JsonLines => Ok(serde_json::to_string(record)? + self.line_end()),
+            Self::Csv => {
+                let UsageRecord { id, start, end, node, region, usage } = record;
+                let consumer = usage.consumer.as_deref().unwrap_or_default();
+                let [requests, up, down] = amounts(usage).map(|amount| amount.to_string());
+                let line =
+                    csv::row(&[id, node, region, &usage.tenant, consumer, &requests, &up, &down, start, end]);
+                if read_csv(line.as_bytes()).is_none() {
+                    let id = id.escape_debug();
+                    return Err(io::Error::other(format!(
+                        "record {id} has an invalid id, name or time, and can only be exported as JSON lines"
+                    )));
+                }
+                Ok(line)
+            }
+        }
+    }
+
+    /// Reads the line with this number, counted from 1, with or without its line end. Returns the id of its record,
+    /// or `None` for the header. The error is a column.
+    pub(super) fn id(self, line: &[u8], number: u64) -> Result<Option<&str>, usize> {
+        match self {
+            Self::JsonLines => serde_json::from_slice::<Identified<'_>>(line)
+                .map(|record| Some(record.id))
+                .map_err(|error| error.column()),
+            Self::Csv if number > 1 => read_csv(line).map(|(id, _)| Some(id)).ok_or(1),
+            Self::Csv if without_line_end(line) == CSV_HEADER.as_bytes() => Ok(None),
+            Self::Csv => Err(1),
+        }
+    }
+
+    /// Returns the amounts of the record in a line, if they can be read.
+    pub(super) fn amounts(self, line: &[u8]) -> Option<Amounts> {
+        match self {
+            Self::JsonLines => serde_json::from_slice::<Usage>(line).ok().map(|usage| amounts(&usage)),
+            Self::Csv => read_csv(line).map(|(_, amounts)| amounts),
+        }
+    }
+
+    /// Returns whether `text` can be the beginning of the line with this number.
+    pub(super) fn can_begin(self, text: &[u8], number: u64) -> bool {
+        match self {
+            Self::JsonLines => text.starts_with(JSON_START) || JSON_START.starts_with(text),
+            Self::Csv if number > 1 => {
+                text.iter().take(ID_DIGITS).all(u8::is_ascii_hexdigit)
+                    && text.get(ID_DIGITS).is_none_or(|byte| *byte == b',')
+            }
+            Self::Csv => CSV_HEADER.as_bytes().starts_with(without_line_end(text)),
+        }
+    }
+}
+
+pub(super) fn amounts(usage: &Usage) -> Amounts {
+    [usage.requests, usage.bytes_up, usage.bytes_down]
+}
+
+/// Returns the id and the amounts of a complete row.
+fn read_csv(line: &[u8]) -> Option<(&str, Amounts)> {
+    let row = std::str::from_utf8(without_line_end(line)).ok()?;
+    let fields: Vec<_> = csv::fields(row).collect();
+    let [id, _, _, _, _, requests, up, down, _, end] = fields[..] else { return None };
+    let is_id = id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    // The zeros that a power failure leaves can join the parts of two rows.
+    if !is_id || !end.ends_with('Z') || row.contains(['\0', '\n']) {
+        return None;
+    }
+    Some((id, [requests.parse().ok()?, up.parse().ok()?, down.parse().ok()?]))
+}
+
+fn without_line_end(line: &[u8]) -> &[u8] {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line)
+}
+
+pub(super) const ID_DIGITS: usize = 32;
+/// The last column is a time, whose `Z` shows that a row is complete. A number that is cut off would look valid.
+const CSV_HEADER: &str = "id,node,region,tenant,consumer,requests,bytes_up,bytes_down,start,end";
+const JSON_START: &[u8] = b"{\"id\":\"";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(consumer: &str) -> UsageRecord {
+        UsageRecord {
+            id: "5f0c1be27a9d4e03b6a1c47d90e8f312".into(),
+            start: "2026-12-25T18:00:00Z".into(),
+            end: "2026-12-25T19:00:00Z".into(),
+            node: "eu-central-1".into(),
+            region: "eu-central".into(),
+            usage: Usage {
+                tenant: "acme".into(),
+                consumer: Some(consumer.into()),
+                requests: 5_210,
+                bytes_up: 48_113,
+                bytes_down: 9_921_740,
+            },
+        }
+    }
+
+    #[test]
+    fn csv_is_as_in_the_documentation() {
+        let text = format!("{CSV_HEADER}\n{}", Format::Csv.line(&record("mobile-app")).unwrap());
+        let guide = include_str!("../../../../docs/guides/usage.md");
+        assert!(guide.contains(&text.replace('\r', "")), "{text}");
+    }
+
+    #[test]
+    fn id_and_amounts_are_read_back() {
+        for format in [Format::JsonLines, Format::Csv] {
+            for record in ["app", "-a1", "=sum(1,\"2\")", "\r=1"].map(record) {
+                let line = format.line(&record).unwrap();
+                assert_eq!(format.id(line.as_bytes(), 2), Ok(Some(record.id.as_str())));
+                assert_eq!(format.amounts(line.as_bytes()), Some([5_210, 48_113, 9_921_740]));
+            }
+        }
+    }
+
+    #[test]
+    fn record_that_could_not_be_read_back_is_not_written() {
+        for record in [record("a\nb"), UsageRecord { id: "a".into(), ..record("app") }] {
+            let error = Format::Csv.line(&record).unwrap_err();
+            assert!(error.to_string().contains("can only be exported as JSON lines"), "{error}");
+        }
+    }
+
+    #[test]
+    fn damaged_row_is_not_a_record() {
+        let line = Format::Csv.line(&record("app")).unwrap();
+        for (old, new) in [("app", "\0\0\0"), ("app", "\"app"), ("app", "a,b"), ("5210", "5e3"), ("Z", "")] {
+            assert_eq!(Format::Csv.id(line.replace(old, new).as_bytes(), 2), Err(1), "{new}");
+        }
+    }
+}
