@@ -5,6 +5,7 @@ mod browser_policies;
 mod budgets;
 mod cli;
 mod client_certificates;
+mod client_limits;
 mod compression;
 mod connections;
 mod cycles;

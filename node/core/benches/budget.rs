@@ -58,7 +58,9 @@ fn admit_many(budgets: &Budgets, start: Instant) -> Vec<Duration> {
             content,
             alternatives: &[],
             client,
+            address: None,
             consumer: None,
+            subject: None,
             now: Moment::default() + (started - start),
         };
         drop(black_box(budgets.admit(TenantIndex(0), &request)));

@@ -46,6 +46,7 @@ use crate::upstream::OutgoingRequest;
 mod admit;
 mod authorizer;
 mod edge_body;
+mod edge_budgets;
 mod edge_gate;
 mod failover;
 mod parse;
@@ -57,6 +58,7 @@ pub(crate) mod responses;
 
 use admit::AdmittedRelay;
 use edge_body::EdgeBody;
+use edge_budgets::EdgeBudgets;
 use edge_gate::{EdgeGate, GateStop};
 use failover::Failover;
 use parse::{EdgeDuty, RequestFacts};
@@ -171,6 +173,7 @@ fn serve_at_edge(
         facts,
         body,
         gate: EdgeGate::default(),
+        budgets: EdgeBudgets::default(),
         failover,
         record,
         error_format,
@@ -180,6 +183,7 @@ fn serve_at_edge(
     pinned_in_place(move || async move {
         let response = eviction.unless_evicted(edge.dispatch()).await;
         let mut response = response.unwrap_or_else(|| edge.refuse(Reason::RequestTimeout));
+        edge.budgets.finish(response.headers_mut());
         edge.gate.finish(&edge.gateway.encoders, &edge.facts, &mut edge.record, &mut response);
         edge.record.attach_to(&mut response);
         edge.gateway.add_date(&mut response);
@@ -193,6 +197,7 @@ struct EdgeRequest {
     facts: RequestFacts,
     body: EdgeBody,
     gate: EdgeGate,
+    budgets: EdgeBudgets,
     failover: Failover,
     record: Box<RequestRecord>,
     error_format: ErrorFormat,
@@ -238,7 +243,14 @@ impl EdgeRequest {
             ) {
                 self.record_decision(&snapshot, &routed, false);
                 match stop {
-                    GateStop::Refuse(reason) => return self.refuse(reason),
+                    GateStop::Refuse(reason) => {
+                        // A request is charged only once.
+                        let tenant = routed.rationale.tenant.filter(|_| !self.is_admitted);
+                        let Self { gateway, facts, record, budgets, .. } = self;
+                        let reason =
+                            budgets.charge_refused(gateway, &snapshot.budgets, tenant, facts, record, reason);
+                        return self.refuse(reason);
+                    }
                     GateStop::AwaitKey(wait) => {
                         Box::pin(self.gate.await_key(&self.gateway.authenticator, wait)).await;
                         continue;
@@ -249,7 +261,8 @@ impl EdgeRequest {
             // Admit.
             if !self.is_admitted {
                 self.is_admitted = true;
-                if let Some(refusal) = self.admit(&snapshot, &routed) {
+                if let Err(reason) = self.admit(&snapshot, &routed) {
+                    let refusal = self.refuse(reason);
                     self.record_decision(&snapshot, &routed, false);
                     return refusal;
                 }
@@ -306,28 +319,29 @@ impl EdgeRequest {
         }
     }
 
-    /// Applies the tenant's limits and budgets. Returns the refusal, if there is one.
-    fn admit(&mut self, snapshot: &Snapshot, routed: &ExplainedDecision) -> Option<Response<ResponseBody>> {
-        let index = routed.rationale.tenant?;
-        let tenant = snapshot.policy.tenant(index)?;
+    /// Applies the tenant's limits and budgets.
+    fn admit(&mut self, snapshot: &Snapshot, routed: &ExplainedDecision) -> Result<(), Reason> {
+        let Some(index) = routed.rationale.tenant else { return Ok(()) };
+        let Some(tenant) = snapshot.policy.tenant(index) else { return Ok(()) };
         let route_limits = self.gate.applied().and_then(|gate| gate.route().limits.as_ref());
         let limits = route_limits.map_or(tenant.limits, |limits| limits.table);
         self.deadline = limits
             .request_timeout
             .map(|timeout| self.failover.waiting_since().unwrap_or_else(Instant::now) + timeout);
-        let limited = self.body.limit(limits.body_bytes_max);
-        if let Err(reason) = limited.and_then(|()| self.record.slot().assign(snapshot, index)) {
-            return Some(self.refuse(reason));
-        }
+        self.body.limit(limits.body_bytes_max)?;
+        self.record.slot().assign(snapshot, index)?;
         // Requests that are not forwarded use up no budget.
         if tenant.budgets.is_empty() || !failover::is_forwarded(routed.decision) {
-            return None;
+            return Ok(());
         }
-        let exceeded =
-            admit::charge_budgets(&self.gateway, snapshot, index, &self.facts, &mut self.record).err()?;
-        let mut refusal = self.refuse(exceeded.reason());
-        responses::add_rate_limit_headers(refusal.headers_mut(), &exceeded);
-        Some(refusal)
+        self.budgets.charge(
+            &self.gateway,
+            &snapshot.budgets,
+            index,
+            &self.facts,
+            &self.gate,
+            &mut self.record,
+        )
     }
 
     /// Does what the edge owes a request before it is forwarded. Returns the response if the request ends here.

@@ -12,7 +12,7 @@ mod key;
 mod limiter;
 mod meter;
 
-pub use admission::{BudgetRequest, Exceeded, Permits};
+pub use admission::{BudgetRequest, Exceeded, Permits, Remaining};
 pub use key::BudgetKey;
 pub use limiter::Limiter;
 pub use meter::{Enforcement, Meter, Reading};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use graticule_node_time::Moment;
 
-use crate::Quota;
 use crate::atomic::{AtomicU64, Ordering};
+use crate::{BucketLevel, Quota};
 
 /// A lock-free, set-associative table of token buckets. Keys must be uniformly distributed hashes.
 #[derive(Debug)]
@@ -46,6 +46,19 @@ impl ClientBuckets {
         }
     }
 
+    /// Returns what a client's bucket contains.
+    pub fn level(&self, key: u64, quota: Quota, now: Moment) -> BucketLevel {
+        let now = now.as_micros().saturating_mul(1_000);
+        let until_full = self.find(key).map_or(0, |entry| entry.full_at().saturating_sub(now));
+        let interval = interval_nanos(quota);
+        let missing = u32::try_from(until_full.div_ceil(interval)).unwrap_or(u32::MAX);
+        let next_token = until_full.checked_sub(1).map_or(0, |nanos| nanos % interval + 1);
+        BucketLevel {
+            tokens: quota.burst.saturating_sub(missing),
+            next_token: Duration::from_nanos(next_token),
+        }
+    }
+
     fn set(&self, key: u64) -> &[Entry] {
         (key as usize).checked_rem(self.sets.len()).map_or(&[], |at| &self.sets[at])
     }
@@ -76,14 +89,19 @@ impl Entry {
 }
 
 /// Returns when a bucket is full after one more token was taken.
-fn take(full_at: u64, Quota { rate, burst }: Quota, now: Moment) -> Result<u64, Duration> {
+fn take(full_at: u64, quota: Quota, now: Moment) -> Result<u64, Duration> {
     let now = now.as_micros().saturating_mul(1_000);
-    let interval = (u64::from(rate.seconds()) * 1_000_000_000).div_ceil(rate.requests().into());
+    let interval = interval_nanos(quota);
     let next = full_at.max(now).saturating_add(interval);
-    match (next - now).saturating_sub(interval.saturating_mul(burst.into())) {
+    match (next - now).saturating_sub(interval.saturating_mul(quota.burst.into())) {
         0 => Ok(next),
         wait => Err(Duration::from_nanos(wait)),
     }
+}
+
+/// Returns the time between two tokens, which is never zero.
+fn interval_nanos(Quota { rate, .. }: Quota) -> u64 {
+    (u64::from(rate.seconds()) * 1_000_000_000).div_ceil(rate.requests().into())
 }
 
 /// The number of entries in which a key can be.

@@ -24,7 +24,7 @@ pub use breaker::{Breaker, BreakerGuard};
 pub use client_buckets::ClientBuckets;
 pub use drain::Drain;
 pub use in_flight::{InFlight, InFlightGauges, InFlightGuard};
-pub use quota::{Quota, Rate, RateError};
+pub use quota::{BucketLevel, Quota, Rate, RateError};
 pub use rate_limiter::RateLimit;
 pub use recent_max::RecentMax;
 pub use rejections::{Rejection, RejectionCounts};

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use graticule_node_time::Moment;
 
+use crate::BucketLevel;
 use crate::atomic::{AtomicU64, Ordering};
 
 /// A lock-free token bucket.
@@ -67,6 +68,16 @@ impl TokenBucket {
         }
     }
 
+    /// Returns what the bucket contains.
+    pub fn level(&self, now: Moment) -> BucketLevel {
+        let (spent, supply) = self.load();
+        let content = supply.content(spent, now).clamp(0, supply.capacity_at(now));
+        BucketLevel {
+            tokens: u32::try_from(content / TOKEN).unwrap_or(u32::MAX),
+            next_token: supply.refill.time_for(TOKEN - content % TOKEN),
+        }
+    }
+
     /// Changes how the bucket fills. This never adds tokens, and removes those beyond the new capacity.
     ///
     /// Only one thread may call this.
@@ -76,7 +87,11 @@ impl TokenBucket {
             let carried_over =
                 supply.content(spent, now).min(supply.capacity_at(now)).min(refill.capacity_units());
             let next = spent.wrapping_add(1);
-            let supply = Supply { refill, since: now, initial: next.wrapping_add_signed(carried_over) };
+            // A slow rate adds less than one unit between two calls, so that fraction is carried over as time.
+            let head_start = supply.fraction(now) / refill.units_per_micro();
+            let head_start = if head_start.is_finite() { (head_start as i64).unsigned_abs() } else { 0 };
+            let since = Moment::from_micros(now.as_micros().saturating_sub(head_start));
+            let supply = Supply { refill, since, initial: next.wrapping_add_signed(carried_over) };
             for (word, value) in self.slot(next).iter().zip(supply.words()) {
                 word.store(value, Ordering::Release);
             }
@@ -110,6 +125,15 @@ impl Refill {
     fn capacity_units(self) -> i64 {
         i64::from(self.capacity) * TOKEN
     }
+
+    fn units_per_micro(self) -> f64 {
+        self.per_second * TOKEN as f64 / 1e6
+    }
+
+    /// Returns the time that it takes to add `units`; zero if the bucket does not fill.
+    fn time_for(self, units: i64) -> Duration {
+        Duration::try_from_secs_f64(units as f64 / TOKEN as f64 / self.per_second).unwrap_or_default()
+    }
 }
 
 impl Supply {
@@ -121,8 +145,7 @@ impl Supply {
             return Err(Duration::ZERO);
         }
         if content < TOKEN {
-            let missing = (TOKEN - content) as f64 / TOKEN as f64;
-            return Err(Duration::try_from_secs_f64(missing / self.refill.per_second).unwrap_or_default());
+            return Err(self.refill.time_for(TOKEN - content));
         }
         Ok(spent.wrapping_add_signed((content - capacity).max(0) + TOKEN))
     }
@@ -130,9 +153,19 @@ impl Supply {
     /// Returns the content including what has overflowed. It is even, so that taking preserves the slot, and
     /// can be negative if another thread has taken a token with a later reading of the clock.
     fn content(&self, spent: u64, now: Moment) -> i64 {
-        let micros = now.as_micros().saturating_sub(self.since.as_micros());
-        let added = (micros as f64 * self.refill.per_second * TOKEN as f64 / 1e6) as i64;
+        let added = self.added(now) as i64;
         self.initial.wrapping_add_signed(added.min(i64::MAX / 2) & !1).wrapping_sub(spent).cast_signed()
+    }
+
+    /// Returns the units that have been added since `since`.
+    fn added(&self, now: Moment) -> f64 {
+        let micros = now.as_micros().saturating_sub(self.since.as_micros());
+        micros as f64 * self.refill.per_second * TOKEN as f64 / 1e6
+    }
+
+    /// Returns the added units that [`content`](Self::content) rounds off.
+    fn fraction(&self, now: Moment) -> f64 {
+        self.added(now) % 2.0
     }
 
     fn capacity_at(&self, now: Moment) -> i64 {
@@ -227,5 +260,17 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn slow_bucket_fills_although_it_is_set_ten_times_a_second() {
+        let bucket = TokenBucket::with_tokens(0);
+        // A share of 1 % of one request a day.
+        let refill = Refill { per_second: 0.01 / 86_400.0, capacity: 1, until: Moment::MAX };
+        for tenths in 0..=10_000 {
+            bucket.set(refill, Moment::from_millis(tenths * 100));
+        }
+        let wait = bucket.check(Moment::from_millis(1_000_000)).unwrap_err().as_secs();
+        assert!(wait.abs_diff(8_640_000 - 1_000) <= 2, "{wait}");
     }
 }

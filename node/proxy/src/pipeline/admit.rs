@@ -1,4 +1,4 @@
-//! Admits requests: those of clients to a tenant's budgets, and relayed ones to this region.
+//! Admits relayed requests to this region.
 
 use std::net::IpAddr;
 
@@ -8,10 +8,8 @@ use graticule_node_base::outcome::Protocol;
 use graticule_node_http::{headers, path};
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{Content, PoolIndex, TenantIndex};
-use graticule_node_routing::budget::{BudgetRequest, Exceeded};
-use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve};
+use graticule_node_routing::decide::{RelayedRequest, serve};
 
-use super::parse::RequestFacts;
 use super::relayed_gate::RelayedGate;
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
 
@@ -26,25 +24,6 @@ pub struct AdmittedRelay {
     /// The stages of the tenant's request policies that remain, if it has any.
     pub(super) gate: Option<Box<RelayedGate>>,
     pub(super) record: Box<RequestRecord>,
-}
-
-/// Charges a client's request to the tenant's budgets. `record` holds the permits until the request has ended.
-pub(super) fn charge_budgets<'s>(
-    gateway: &Gateway,
-    snapshot: &'s Snapshot,
-    tenant: TenantIndex,
-    facts: &RequestFacts,
-    record: &mut RequestRecord,
-) -> Result<(), Exceeded<'s>> {
-    let request = BudgetRequest {
-        content: facts.content(),
-        alternatives: &facts.alternatives,
-        client: record.slot().client(),
-        consumer: record.consumer.as_ref(),
-        now: gateway.world.clock.now(),
-    };
-    record.permits = snapshot.budgets.admit(tenant, &request)?;
-    Ok(())
 }
 
 /// Takes a slot for a request from the node at `edge`, checks its residency with this node's documents, and

@@ -216,6 +216,11 @@ impl<'g> AppliedGate<'g> {
         self.gate.route(self.routes.exact)
     }
 
+    /// Returns the subject of the caller's token or certificate.
+    pub(super) fn subject(self) -> Option<&'g str> {
+        self.caller?.subject.as_deref()
+    }
+
     /// Returns the name of the caller's consumer.
     fn consumer(self) -> Option<ConsumerName> {
         self.caller.map(|caller| self.gate.consumers.all()[caller.consumer].name.clone())

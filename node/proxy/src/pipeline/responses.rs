@@ -4,7 +4,6 @@ use bytes::Bytes;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::{self, Headers, KnownName};
 use graticule_node_policy::policy::Tenant;
-use graticule_node_routing::budget::Exceeded;
 use graticule_node_routing::decide::Snapshot;
 use http::StatusCode;
 
@@ -80,14 +79,6 @@ fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> 
         headers.insert("retry-after", wait.as_secs().max(1).to_string());
     }
     response
-}
-
-/// Tells a client which budget it has exceeded, and when to try again.
-pub(super) fn add_rate_limit_headers(headers: &mut Headers, exceeded: &Exceeded<'_>) {
-    let seconds = &exceeded.retry_after_seconds().to_string();
-    headers.append("retry-after", seconds);
-    headers.append("ratelimit", ["\"", &exceeded.limiter.budget.name, "\";r=0;t=", seconds].concat());
-    headers.append("ratelimit-policy", &*exceeded.limiter.policy_header);
 }
 
 /// Returns a gRPC response without messages: a success whose headers are the trailers.

@@ -15,7 +15,7 @@ pub struct DocumentFormat(pub u32);
 
 impl DocumentFormat {
     /// The format of this release. Raise it with the first new key after a release.
-    pub const CURRENT: Self = Self(3);
+    pub const CURRENT: Self = Self(4);
 
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
@@ -45,6 +45,13 @@ impl DocumentFormat {
                 if self.0 < 3
                     && table == "consumer"
                     && let Some(key) = cleartext_key_source(node) =>
+            {
+                Some(key.to_owned())
+            }
+            Value::Table(_)
+                if self.0 < 4
+                    && table == "budget"
+                    && let Some(key) = later_budget_value(node) =>
             {
                 Some(key.to_owned())
             }
@@ -80,6 +87,19 @@ impl DocumentFormat {
 fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
     url.as_text()?.starts_with("http://").then_some(key)
+}
+
+/// Returns the key of a budget whose value format 4 has added: a period other than these, or `subject`.
+fn later_budget_value(budget: &Node) -> Option<&'static str> {
+    const PERIODS: [&str; 9] = ["s", "sec", "second", "m", "min", "minute", "h", "hr", "hour"];
+    let text = |key| budget.get(key).and_then(Node::as_text);
+    if text("rate")
+        .and_then(|rate| rate.split_once('/'))
+        .is_some_and(|(_, period)| !PERIODS.contains(&period.trim()))
+    {
+        return Some("rate");
+    }
+    (text("per") == Some("subject")).then_some("per")
 }
 
 /// Fails every unit test that reads a valid document with a key that no format has.
@@ -139,6 +159,8 @@ const KEYS: &[FormatRow] = &[
     (3, "signer", "backend_networks"),
     (3, "consumer", "header cookie allow_kinds"),
     (3, "pool", "idle_timeout header_case buffer_body_bytes_max"),
+    (4, "budget", "except:budget_except count_refused expose"),
+    (4, "budget_except", "consumers networks"),
 ];
 
 #[cfg(test)]
@@ -167,6 +189,10 @@ mod tests {
             (2, "consumers.a.cookie = 'id'", "consumers.a.cookie"),
             (2, "consumers.a.issuer = 'http://localhost'", "consumers.a.issuer"),
             (2, "mesh = 'atlas'\nremovals_max = 5", "removals_max"),
+            (3, "budgets.a = { rate = '5/hour', expose = true }", "budgets.a.expose"),
+            (3, "budgets.a.except.networks = []", "budgets.a.except"),
+            (3, "budgets.a.rate = '60/60s'", "budgets.a.rate"),
+            (3, "budgets.a.per = 'subject'", "budgets.a.per"),
         ] {
             assert_eq!(unknown(format, text).as_deref(), Some(key));
             assert_eq!(unknown(format + 1, text), None);

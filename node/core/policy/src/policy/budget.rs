@@ -1,7 +1,10 @@
 //! Budgets: limits for the rate or the concurrency of a tenant's requests.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 
+use graticule_node_base::network_set::NetworkSet;
 use graticule_node_shared::Quota;
 use http::Method;
 
@@ -18,9 +21,22 @@ pub struct Budget {
     pub condition: ContentCondition,
     /// The consumer whose requests it counts; `None` for all requests.
     pub consumer: Option<ConsumerName>,
+    /// The clients whose requests it does not count.
+    pub except: BudgetExceptions,
+    /// Whether it also counts requests that are refused for their credentials.
+    pub count_refused: bool,
     pub limit: BudgetLimit,
     /// Whether requests beyond the limit are only counted, and not rejected.
     pub shadow: bool,
+    /// Whether the responses to admitted requests say how many remain.
+    pub expose: bool,
+}
+
+/// Clients that a budget leaves out. It is enough to be one of the consumers, or in one of the networks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BudgetExceptions {
+    pub consumers: BTreeSet<ConsumerName>,
+    pub networks: NetworkSet,
 }
 
 /// What a budget limits.
@@ -37,6 +53,8 @@ pub enum BudgetLimit {
     PerAddress(Quota),
     /// The rate of each consumer at each edge. Anonymous clients are counted by address.
     PerConsumer(Quota),
+    /// The rate of each subject of a token or certificate at each edge. Others are counted as by `PerConsumer`.
+    PerSubject(Quota),
     /// The number of requests in flight at each edge.
     InFlight(u32),
 }
@@ -48,6 +66,14 @@ impl Budget {
         self.covers_path(content.path, alternatives)
             && self.covers_method(content.method)
             && self.condition.matches_fields(content)
+    }
+
+    /// Returns whether the budget counts the requests of a client, whose address may be unknown.
+    #[inline]
+    pub fn covers_client(&self, consumer: Option<&ConsumerName>, address: Option<IpAddr>) -> bool {
+        self.consumer.as_ref().is_none_or(|only| consumer == Some(only))
+            && consumer.is_none_or(|consumer| !self.except.consumers.contains(consumer))
+            && address.is_none_or(|address| !self.except.networks.contains(address))
     }
 
     /// Many backends read methods in any case, and do the work of a `GET` for a `HEAD`.
@@ -65,21 +91,25 @@ impl Budget {
         prefix.is_none_or(|prefix| paths.any(|path| PrefixMatch::of(prefix, path).is_some()))
     }
 
-    /// Returns whether both count the same requests.
+    /// Returns whether it counts at least the requests that `other` counts.
     pub(crate) fn counts_requests_of(&self, other: &Self) -> bool {
-        self.condition == other.condition && self.consumer == other.consumer
+        self.condition == other.condition
+            && self.consumer == other.consumer
+            && self.except.consumers.is_subset(&other.except.consumers)
+            && self.except.networks.is_within(&other.except.networks)
+            && (self.count_refused || !other.count_refused)
     }
 
     /// Returns whether it rejects at least the requests that `other` rejects.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
-        use BudgetLimit::{Fleet, InFlight, PerAddress, PerConsumer};
+        use BudgetLimit::{Fleet, InFlight, PerAddress, PerConsumer, PerSubject};
         let is_lower = match (self.limit, other.limit) {
             (Fleet { quota, strict }, Fleet { quota: other, strict: other_strict }) => {
                 quota.is_within(other) && (strict || !other_strict)
             }
-            (PerAddress(quota), PerAddress(other)) | (PerConsumer(quota), PerConsumer(other)) => {
-                quota.is_within(other)
-            }
+            (PerAddress(quota), PerAddress(other))
+            | (PerConsumer(quota), PerConsumer(other))
+            | (PerSubject(quota), PerSubject(other)) => quota.is_within(other),
             (InFlight(requests), InFlight(other)) => requests <= other,
             _ => false,
         };
@@ -87,11 +117,18 @@ impl Budget {
     }
 }
 
+impl fmt::Display for BudgetExceptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let consumers: Vec<_> = self.consumers.iter().map(ConsumerName::as_str).collect();
+        write!(f, "consumers [{}] and networks {}", consumers.join(", "), self.networks)
+    }
+}
+
 impl BudgetLimit {
     /// Returns the quota, if each client has its own.
     pub fn per_client(self) -> Option<Quota> {
         match self {
-            Self::PerAddress(quota) | Self::PerConsumer(quota) => Some(quota),
+            Self::PerAddress(quota) | Self::PerConsumer(quota) | Self::PerSubject(quota) => Some(quota),
             Self::Fleet { .. } | Self::InFlight(_) => None,
         }
     }
@@ -105,6 +142,7 @@ impl fmt::Display for BudgetLimit {
             }
             Self::PerAddress(Quota { rate, burst }) => write!(f, "{rate} per address, burst {burst}"),
             Self::PerConsumer(Quota { rate, burst }) => write!(f, "{rate} per consumer, burst {burst}"),
+            Self::PerSubject(Quota { rate, burst }) => write!(f, "{rate} per subject, burst {burst}"),
             Self::InFlight(requests) => write!(f, "{requests} in flight per node"),
         }
     }

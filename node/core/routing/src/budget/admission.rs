@@ -1,10 +1,11 @@
 //! Admits a request to all budgets that apply to it, or to none.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_base::shared::{Breaker, BreakerGuard};
+use graticule_node_base::shared::{Breaker, BreakerGuard, BucketLevel};
 use graticule_node_base::{Moment, Reason};
 use graticule_node_policy::policy::{BudgetLimit, ConsumerName, Content, TenantIndex};
 use smallvec::SmallVec;
@@ -21,8 +22,12 @@ pub struct BudgetRequest<'a> {
     /// Other paths that backends may interpret its path as.
     pub alternatives: &'a [String],
     pub client: ClientKey,
+    /// The client's address, if it is known.
+    pub address: Option<IpAddr>,
     /// The authenticated consumer, if there is one.
     pub consumer: Option<&'a ConsumerName>,
+    /// The verified subject of its token or certificate, if there is one.
+    pub subject: Option<&'a str>,
     /// The current time.
     pub now: Moment,
 }
@@ -38,17 +43,67 @@ pub struct Exceeded<'b> {
     wait: Duration,
 }
 
+/// What is left of a budget for the client of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Remaining<'b> {
+    pub limiter: &'b Limiter,
+    /// The number of further requests that this node would admit at once.
+    pub requests: u32,
+    /// After how many seconds there is room for one more; `None` if that does not depend on time.
+    pub seconds: Option<u64>,
+}
+
 impl Budgets {
     /// Admits a request of `tenant` if all budgets that apply have room for it.
     ///
     /// A rejected request uses none of them, unless another worker has just taken the last token of one.
     pub fn admit(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Result<Permits, Exceeded<'_>> {
-        let applies = |limiter: &&Limiter| {
-            limiter.budget.consumer.as_ref().is_none_or(|only| request.consumer == Some(only))
-                && limiter.budget.applies_to(&request.content, request.alternatives)
-        };
+        self.admit_to(self.of(tenant).iter().map(AsRef::as_ref), request)
+    }
+
+    /// Charges a request that is refused for its credentials to the budgets that count such requests.
+    pub fn charge_refused(
+        &self,
+        tenant: TenantIndex,
+        request: &BudgetRequest<'_>,
+    ) -> Result<(), Exceeded<'_>> {
+        let limiters = self.of(tenant).iter().filter(|limiter| limiter.budget.count_refused);
+        self.admit_to(limiters.map(AsRef::as_ref), request).map(drop)
+    }
+
+    /// Returns what is left of the budgets that have admitted a request and are exposed to clients.
+    pub fn remaining<'b>(
+        &'b self,
+        tenant: TenantIndex,
+        request: &BudgetRequest<'_>,
+    ) -> impl Iterator<Item = Remaining<'b>> {
+        let exposed =
+            self.of(tenant).iter().filter(|limiter| limiter.budget.expose && !limiter.budget.shadow);
+        exposed.filter(|limiter| request.is_counted_by(limiter)).filter_map(|limiter| {
+            let level = match limiter.budget.limit {
+                BudgetLimit::Fleet { .. } => limiter.meter.bucket.level(request.now),
+                BudgetLimit::PerAddress(quota)
+                | BudgetLimit::PerConsumer(quota)
+                | BudgetLimit::PerSubject(quota) => {
+                    self.clients.as_ref()?.level(request.bucket(limiter), quota, request.now)
+                }
+                BudgetLimit::InFlight(max) => {
+                    let requests = max.saturating_sub(limiter.meter.in_flight());
+                    return Some(Remaining { limiter, requests, seconds: None });
+                }
+            };
+            let BucketLevel { tokens, next_token } = level;
+            Some(Remaining { limiter, requests: tokens, seconds: Some(seconds_to_wait(limiter, next_token)) })
+        })
+    }
+
+    fn admit_to<'b>(
+        &self,
+        limiters: impl Iterator<Item = &'b Limiter>,
+        request: &BudgetRequest<'_>,
+    ) -> Result<Permits, Exceeded<'b>> {
         let limiters: SmallVec<[&Limiter; 8]> =
-            self.of(tenant).iter().map(AsRef::as_ref).filter(applies).collect();
+            limiters.filter(|limiter| request.is_counted_by(limiter)).collect();
         if limiters.len() > 1 {
             self.check_all(&limiters, request)?;
         }
@@ -83,11 +138,12 @@ impl Budgets {
     fn check(&self, limiter: &Limiter, request: &BudgetRequest<'_>) -> Result<(), Duration> {
         match limiter.budget.limit {
             BudgetLimit::Fleet { .. } => limiter.meter.bucket.check(request.now),
-            BudgetLimit::PerAddress(quota) | BudgetLimit::PerConsumer(quota) => {
-                self.clients.iter().try_for_each(|table| {
-                    table.check(limiter.bucket_of(request.client, request.consumer), quota, request.now)
-                })
-            }
+            BudgetLimit::PerAddress(quota)
+            | BudgetLimit::PerConsumer(quota)
+            | BudgetLimit::PerSubject(quota) => self
+                .clients
+                .iter()
+                .try_for_each(|table| table.check(request.bucket(limiter), quota, request.now)),
             BudgetLimit::InFlight(max) => {
                 (limiter.meter.in_flight() < max).then_some(()).ok_or(Duration::ZERO)
             }
@@ -102,17 +158,29 @@ impl Budgets {
     ) -> Result<(), Duration> {
         match limiter.budget.limit {
             BudgetLimit::Fleet { .. } => limiter.meter.bucket.take(request.now),
-            BudgetLimit::PerAddress(quota) | BudgetLimit::PerConsumer(quota) => {
-                self.clients.iter().try_for_each(|table| {
-                    table.take(limiter.bucket_of(request.client, request.consumer), quota, request.now)
-                })
-            }
+            BudgetLimit::PerAddress(quota)
+            | BudgetLimit::PerConsumer(quota)
+            | BudgetLimit::PerSubject(quota) => self
+                .clients
+                .iter()
+                .try_for_each(|table| table.take(request.bucket(limiter), quota, request.now)),
             BudgetLimit::InFlight(max) => {
                 permits
                     .push(Breaker::enter(Arc::clone(&limiter.meter.in_flight), max).ok_or(Duration::ZERO)?);
                 Ok(())
             }
         }
+    }
+}
+
+impl BudgetRequest<'_> {
+    fn is_counted_by(&self, limiter: &Limiter) -> bool {
+        limiter.budget.covers_client(self.consumer, self.address)
+            && limiter.budget.applies_to(&self.content, self.alternatives)
+    }
+
+    fn bucket(&self, limiter: &Limiter) -> u64 {
+        limiter.bucket_of(self.client, self.consumer, self.subject)
     }
 }
 
@@ -127,13 +195,18 @@ impl Exceeded<'_> {
 
     /// Returns after how many seconds another request may succeed; at least 1.
     pub fn retry_after_seconds(&self) -> u64 {
-        let seconds = self.wait.as_secs().saturating_add((self.wait.subsec_nanos() > 0).into()).max(1);
-        let is_fixed = self.limiter.meter.reading().enforcement == Enforcement::Approximate;
-        match self.limiter.budget.limit {
-            // A tiny share would mean a very long time, but this request is demand, so a leased share will grow.
-            BudgetLimit::Fleet { quota, .. } if !is_fixed => seconds.min(quota.rate.seconds().into()),
-            _ => seconds,
-        }
+        seconds_to_wait(self.limiter, self.wait)
+    }
+}
+
+/// Returns the time until the next token as clients are told it: in whole seconds, and at least 1.
+fn seconds_to_wait(limiter: &Limiter, wait: Duration) -> u64 {
+    let seconds = wait.as_secs().saturating_add((wait.subsec_nanos() > 0).into()).max(1);
+    let is_fixed = limiter.meter.reading().enforcement == Enforcement::Approximate;
+    match limiter.budget.limit {
+        // A tiny share would mean a very long time, but this request is demand, so a leased share will grow.
+        BudgetLimit::Fleet { quota, .. } if !is_fixed => seconds.min(quota.rate.seconds().into()),
+        _ => seconds,
     }
 }
 

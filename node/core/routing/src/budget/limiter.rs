@@ -38,11 +38,18 @@ impl Limiter {
         Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher }
     }
 
-    pub(super) fn bucket_of(&self, client: ClientKey, consumer: Option<&ConsumerName>) -> u64 {
+    pub(super) fn bucket_of(
+        &self,
+        client: ClientKey,
+        consumer: Option<&ConsumerName>,
+        subject: Option<&str>,
+    ) -> u64 {
         let mut hasher = self.hasher.clone();
-        match consumer.filter(|_| matches!(self.budget.limit, BudgetLimit::PerConsumer(_))) {
-            Some(consumer) => consumer.hash(&mut hasher),
-            None => client.hash(&mut hasher),
+        match (self.budget.limit, consumer) {
+            (BudgetLimit::PerConsumer(_), Some(consumer)) => consumer.hash(&mut hasher),
+            // Subjects are unique only at their issuer.
+            (BudgetLimit::PerSubject(_), Some(consumer)) => (consumer, subject).hash(&mut hasher),
+            _ => client.hash(&mut hasher),
         }
         hasher.finish()
     }
@@ -53,7 +60,8 @@ fn policy_header(Budget { name, limit, .. }: &Budget) -> String {
     match limit {
         BudgetLimit::Fleet { quota, .. }
         | BudgetLimit::PerAddress(quota)
-        | BudgetLimit::PerConsumer(quota) => {
+        | BudgetLimit::PerConsumer(quota)
+        | BudgetLimit::PerSubject(quota) => {
             format!("\"{name}\";q={};w={}", quota.rate.requests(), quota.rate.seconds())
         }
         BudgetLimit::InFlight(requests) => format!("\"{name}\";q={requests};qu=\"concurrent-requests\""),
@@ -75,7 +83,7 @@ mod tests {
 
     fn bucket(limiter: &Limiter, client: u8, consumer: Option<&str>) -> u64 {
         let consumer = consumer.map(|name| name.parse().unwrap());
-        limiter.bucket_of(ClientKey::of([192, 0, 2, client].into()), consumer.as_ref())
+        limiter.bucket_of(ClientKey::of([192, 0, 2, client].into()), consumer.as_ref(), None)
     }
 
     #[test]
@@ -125,6 +133,24 @@ mod tests {
         assert_ne!(partner, bucket(&limiter, 1, Some("other")));
         assert_ne!(partner, bucket(&limiter, 1, None));
         assert_ne!(bucket(&limiter, 1, None), bucket(&limiter, 2, None));
+    }
+
+    #[test]
+    fn subject_has_one_bucket_at_all_addresses_and_another_with_each_consumer() {
+        let Limiter { key, mut budget, .. } = limiter(EACH, None);
+        budget.limit = BudgetLimit::PerSubject(budget.limit.per_client().unwrap());
+        let limiter = Limiter::new(key, &budget, None, 1);
+        let bucket = |client: u8, consumer: &str, subject| {
+            limiter.bucket_of(
+                ClientKey::of([192, 0, 2, client].into()),
+                Some(&consumer.parse().unwrap()),
+                subject,
+            )
+        };
+        assert_eq!(bucket(1, "app", Some("ada")), bucket(2, "app", Some("ada")));
+        assert_ne!(bucket(1, "app", Some("ada")), bucket(1, "app", Some("bob")));
+        assert_ne!(bucket(1, "app", Some("ada")), bucket(1, "other", Some("ada")));
+        assert_eq!(bucket(1, "app", None), bucket(2, "app", None));
     }
 
     #[test]

@@ -22,7 +22,9 @@ fn admit<'b>(budgets: &'b Budgets, target: &str, client: u8) -> Result<Permits, 
         content,
         alternatives: &path.alternatives,
         client,
+        address: None,
         consumer: None,
+        subject: None,
         now: Moment::default(),
     };
     budgets.admit(TenantIndex(0), &request)

@@ -306,7 +306,9 @@ impl Node {
     fn serve(&self, tenant: TenantIndex) -> u32 {
         let content = Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() };
         let request = BudgetRequest {
+            address: None,
             consumer: None,
+            subject: None,
             content,
             alternatives: &[],
             client: ClientKey::of([0; 4].into()),

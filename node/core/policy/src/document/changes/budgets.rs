@@ -35,8 +35,15 @@ fn change(old: &Budget, new: &Budget) -> String {
     let before = limit(old);
     let after = limit(new);
     let limits = (before != after).then(|| format!("allows {after} instead of {before}"));
-    let requests = (!old.counts_requests_of(new)).then(|| "counts other requests".to_owned());
-    requests.into_iter().chain(limits).collect::<Vec<_>>().join(" and ")
+    let is_selection_changed = old.condition != new.condition || old.consumer != new.consumer;
+    let requests = is_selection_changed.then(|| "counts other requests".to_owned());
+    let except = (old.except != new.except).then(|| format!("leaves out {}", new.except));
+    let switch = |before: bool, after: bool, text: &str| {
+        (before != after).then(|| format!("{} {text}", if after { "now" } else { "no longer" }))
+    };
+    let refused = switch(old.count_refused, new.count_refused, "counts refused requests");
+    let expose = switch(old.expose, new.expose, "tells clients what remains");
+    [requests, except, refused, limits, expose].into_iter().flatten().collect::<Vec<_>>().join(" and ")
 }
 
 fn limit(budget: &Budget) -> String {
@@ -62,6 +69,11 @@ mod tests {
             (base, "a = { rate = '60/m', burst = 2 }"),
             (base, "a = { rate = '1/h', shadow = true }"),
             ("a = { rate = '1/s', strict = true }", base),
+            (base, "a = { rate = '60/m', except.networks = ['10.0.0.0/8'] }"),
+            (
+                "a = { rate = '1/s', per = 'address', count_refused = true }",
+                "a = { rate = '1/s', per = 'address' }",
+            ),
             ("a = { in_flight_max = 1 }", "a = { in_flight_max = 2 }"),
         ] {
             assert_eq!(compared(stricter, wider)[0].effect, Effect::Widens, "{wider}");
@@ -69,6 +81,18 @@ mod tests {
         }
         assert_eq!(compared(base, "a = { rate = '1/s' }")[0].effect, Effect::Neutral);
         assert_eq!(compared(base, base), []);
+    }
+
+    #[test]
+    fn exceptions_and_switches_are_named() {
+        let after = "a = { rate = '9/s', except.networks = ['10.0.0.0/8'], expose = true }";
+        let text =
+            "budget a leaves out consumers [] and networks [10.0.0.0/8] and now tells clients what remains";
+        assert_eq!(compared("a = { rate = '9/s' }", after), [Difference::new(Effect::Widens, text)]);
+        assert_eq!(
+            compared("a = { rate = '9/s' }", "a = { rate = '9/s', expose = true }")[0].effect,
+            Effect::Neutral
+        );
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! `[budgets.NAME]`: limits for the rate or the concurrency of requests.
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::network_readers::network_set;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count, mismatch, one_of, parsed};
+use graticule_node_reader::value_readers::{boolean, count, distinct, list, mismatch, one_of, parsed};
 
 use super::{TenantDocument, content};
 use crate::digest::Canonical;
-use crate::policy::{Budget, BudgetLimit, Gate, Quota, Rate};
+use crate::policy::{Budget, BudgetExceptions, BudgetLimit, ConsumerName, Gate, Quota, Rate};
 
 /// Reads all budgets of a tenant, ordered by name.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Budget>>> {
@@ -22,14 +23,19 @@ pub(super) fn check_consumers(diagnostics: &Diagnostics, budgets: &[Located<Budg
     let known =
         gate.map_or(&[][..], |gate| gate.consumers.all()).iter().map(|consumer| consumer.name.as_str());
     for Located { value: budget, location } in budgets {
-        let is_per_consumer = matches!(budget.limit, BudgetLimit::PerConsumer(_));
-        if known.len() == 0 && (is_per_consumer || budget.consumer.is_some()) {
-            let help = "add `[consumers.NAME]`, or limit clients with `per = \"address\"`";
+        let is_per_caller = matches!(budget.limit, BudgetLimit::PerConsumer(_) | BudgetLimit::PerSubject(_));
+        let named = budget.consumer.iter().chain(&budget.except.consumers).map(ConsumerName::as_str);
+        if known.len() == 0 && (is_per_caller || budget.count_refused || named.clone().next().is_some()) {
+            let help = if budget.count_refused {
+                "add `[consumers.NAME]`, or remove `count_refused`"
+            } else {
+                "add `[consumers.NAME]`, or limit clients with `per = \"address\"`"
+            };
             diagnostics.error_with(*location, "this budget needs consumers, but the tenant has none", help);
-        } else if let Some(name) = &budget.consumer
-            && !known.clone().any(|known| known == name.as_str())
-        {
-            diagnostics.unknown(*location, "consumer", name.as_str(), known.clone());
+            continue;
+        }
+        for name in named.filter(|name| !known.clone().any(|known| known == *name)) {
+            diagnostics.unknown(*location, "consumer", name, known.clone());
         }
     }
 }
@@ -47,7 +53,48 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
         if table.entry("in_flight_max").is_some() { concurrency_limit(&table) } else { rate_limit(&table) };
     let shadow = table.or("shadow", false, boolean);
     let consumer = table.optional("consumer", parsed).map(|consumer| consumer.value);
-    Some(Budget { name: name?, condition: condition?, consumer, limit: limit?, shadow })
+    let except = table.or("except", BudgetExceptions::default(), exceptions);
+    if let Some(consumer) = consumer.as_ref().filter(|consumer| except.consumers.contains(*consumer)) {
+        let message =
+            format!("this budget counts no request: it is for `{}`, which it leaves out", consumer.as_str());
+        diagnostics.error_with(
+            entry.location,
+            message,
+            "remove `consumer`, or remove the name from `except`",
+        );
+    }
+    let count_refused = table.optional("count_refused", boolean).filter(|count_refused| count_refused.value);
+    if let Some(count_refused) = &count_refused
+        && limit.is_some_and(|limit| !matches!(limit, BudgetLimit::PerAddress(_)))
+    {
+        let message =
+            "only a budget per address can count refused requests, or strangers could use up that of others";
+        diagnostics.error_with(
+            count_refused.location,
+            message,
+            "set `per = \"address\"`, or remove `count_refused`",
+        );
+    }
+    let expose = table.or("expose", false, boolean);
+    Some(Budget {
+        name: name?,
+        condition: condition?,
+        consumer,
+        except,
+        count_refused: count_refused.is_some(),
+        limit: limit?,
+        shadow,
+        expose,
+    })
+}
+
+fn exceptions(diagnostics: &Diagnostics, node: &Node) -> Option<BudgetExceptions> {
+    let table = Table::open(diagnostics, node, EXCEPT_KEYS)?;
+    let consumers = table.or("consumers", Vec::new(), list(EXCEPTED_CONSUMERS_MAX, parsed));
+    Some(BudgetExceptions {
+        consumers: distinct(diagnostics, consumers, ConsumerName::as_str),
+        networks: table.optional("networks", network_set).map(|networks| networks.value).unwrap_or_default(),
+    })
 }
 
 fn name(diagnostics: &Diagnostics, entry: &Entry) -> Option<Box<str>> {
@@ -76,25 +123,43 @@ fn rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
     let burst = table.optional("burst", count(1..=Rate::REQUESTS_MAX));
     let strict = table.optional("strict", boolean).filter(|strict| strict.value);
     let per_client = table.or("per", None, one_of(PER));
-    let rate = table.required("rate", rate)?.value;
+    let Located { value: rate, location } = table.required("rate", rate)?;
     let quota =
         Quota { rate, burst: burst.map_or(rate.requests().div_ceil(rate.seconds()), |burst| burst.value) };
+    if quota.burst == 1 && rate.requests() > 1 && table.entry("burst").is_none() {
+        let requests = rate.requests();
+        let message = format!(
+            "without `burst`, `{rate}` admits one request every {}, and rejects a second one before that",
+            interval(rate)
+        );
+        let help = format!(
+            "add `burst = {requests}` to admit {requests} at once, or `burst = 1` if this is intended"
+        );
+        table.diagnostics().warn(location, message, help);
+    }
     let Some(limit) = per_client else {
         return Some(BudgetLimit::Fleet { quota, strict: strict.is_some() });
     };
     if let Some(strict) = strict {
-        let message =
-            "a budget per address or consumer cannot be strict, because each node counts its own clients";
+        let message = "a budget per address, consumer or subject cannot be strict, because each node counts its own clients";
         table.diagnostics().error_with(strict.location, message, "remove `strict` or `per`");
     }
     Some(limit(quota))
+}
+
+/// Returns the time between two requests at a rate, rounded to a tenth of its unit.
+fn interval(rate: Rate) -> String {
+    let seconds = rate.per_second().recip();
+    let units = [(86_400.0, "d"), (3_600.0, "h"), (60.0, "min")];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds >= *length).unwrap_or((1.0, "s"));
+    format!("{} {unit}", (seconds / length * 10.0).round() / 10.0)
 }
 
 fn rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
     let rate = node.as_text().and_then(|text| text.parse().ok());
     if rate.is_none() {
         let expected = format!(
-            "a rate such as \"1000/s\", \"10/m\" or \"5/h\", of 1 to {} requests",
+            "a rate such as \"1000/s\", \"20/15m\" or \"5/d\", of 1 to {} requests in 1 s to 366 days",
             Rate::REQUESTS_MAX
         );
         mismatch(diagnostics, node, &expected);
@@ -110,26 +175,40 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
         BudgetLimit::Fleet { quota: fleet, strict } => quota("fleet", fleet).number(strict.into()),
         BudgetLimit::PerAddress(each) => quota("address", each),
         BudgetLimit::PerConsumer(each) => quota("consumer", each),
+        BudgetLimit::PerSubject(each) => quota("subject", each),
         BudgetLimit::InFlight(requests) => Canonical::of("in-flight").number(requests.into()),
     };
     let canonical = content::canonical_condition(&budget.condition)
         .text(&budget.name)
         .list([limit])
         .number(budget.shadow.into());
-    budget.consumer.iter().fold(canonical, |all, consumer| all.text(consumer.as_str()))
+    let canonical = budget.consumer.iter().fold(canonical, |all, consumer| all.text(consumer.as_str()));
+    // Budgets without these keys have the same digest as in releases without them.
+    if budget.except == BudgetExceptions::default() && !budget.count_refused && !budget.expose {
+        return canonical;
+    }
+    Canonical::of("budget/4")
+        .list([canonical])
+        .text(&budget.except.to_string())
+        .number(budget.count_refused.into())
+        .number(budget.expose.into())
 }
 
 const KEYS: &[Key] = &[
     key("rate", "\"1000/s\""),
     keys("burst per strict shadow in_flight_max path_prefix methods header query cookie consumer"),
+    keys("except count_refused expose"),
 ];
+const EXCEPT_KEYS: &[Key] = &[keys("consumers networks")];
 /// Creates the limit for each client.
 type PerClient = fn(Quota) -> BudgetLimit;
 const PER: &[(&str, Option<PerClient>)] = &[
     ("tenant", None),
     ("address", Some(BudgetLimit::PerAddress)),
     ("consumer", Some(BudgetLimit::PerConsumer)),
+    ("subject", Some(BudgetLimit::PerSubject)),
 ];
+const EXCEPTED_CONSUMERS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 63;
 const IN_FLIGHT_MAX: u32 = 1_000_000;
 
@@ -153,6 +232,18 @@ mod tests {
     }
 
     #[test]
+    fn slow_rate_without_a_burst_is_a_warning() {
+        let warnings = |keys: &str| {
+            shown(&check_tenant(&tenant_with_budgets("a", &format!("a = {{ {keys} }}")), None).1)
+        };
+        let warning = warnings("rate = '5/h', per = 'address'");
+        assert!(warning.contains("one request every 12 min") && warning.contains("`burst = 5`"), "{warning}");
+        for intended in ["rate = '5/h', burst = 1", "rate = '1/h'", "rate = '5/s'"] {
+            assert_eq!(warnings(intended), "", "{intended}");
+        }
+    }
+
+    #[test]
     fn mistakes_are_reported_with_their_place() {
         for (wrong, expected) in [
             ("rate = '5/s'", "give the budget a name"),
@@ -163,6 +254,13 @@ mod tests {
             ("a = { rate = '5/s', per = 'address', strict = true }", "cannot be strict"),
             ("a = { rate = '5/s', in_flight_max = 2 }", "a budget of its own"),
             ("a = { rate = '5/s', methods = ['get'] }", "in capitals"),
+            ("a = { rate = '5/2y' }", "1 s to 366 days"),
+            ("a = { rate = '5/s', per = 'subject' }", "needs consumers"),
+            ("a = { rate = '5/s', except.consumers = ['gold'] }", "needs consumers"),
+            ("a = { rate = '5/s', except.network = [] }", "did you mean `networks`"),
+            ("a = { rate = '5/s', except.networks = ['a.example'] }", "expected a network"),
+            ("a = { rate = '5/s', consumer = 'b', except.consumers = ['b'] }", "counts no request"),
+            ("a = { rate = '5/s', count_refused = true }", "only a budget per address"),
             ("'a\"b' = { rate = '5/s' }", "expected a name"),
         ] {
             let error = read(wrong).unwrap_err();
@@ -179,6 +277,9 @@ mod tests {
             "shadow = true",
             "per = 'address'",
             "path_prefix = '/a'",
+            "expose = true",
+            "except.networks = ['10.0.0.0/8']",
+            "except.networks = ['10.0.0.0/9']",
         ];
         let digest = |key| {
             let source = tenant_with_budgets("a", &format!("a = {{ rate = '5/s', {key} }}"));

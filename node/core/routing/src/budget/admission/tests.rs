@@ -23,16 +23,32 @@ impl Call {
         Self { millis, ..Self::default() }
     }
 
-    fn to(self, budgets: &Budgets) -> Result<Permits, Exceeded<'_>> {
+    fn with_request<T>(self, call: impl FnOnce(TenantIndex, &BudgetRequest<'_>) -> T) -> T {
         let consumer = self.consumer.map(|name| name.parse().unwrap());
+        let address = [192, 0, 2, self.client].into();
         let request = BudgetRequest {
             content: Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() },
             alternatives: &[],
-            client: ClientKey::of([192, 0, 2, self.client].into()),
+            client: ClientKey::of(address),
+            address: Some(address),
             consumer: consumer.as_ref(),
+            subject: None,
             now: Moment::from_millis(self.millis),
         };
-        budgets.admit(TenantIndex(self.tenant), &request)
+        call(TenantIndex(self.tenant), &request)
+    }
+
+    fn to(self, budgets: &Budgets) -> Result<Permits, Exceeded<'_>> {
+        self.with_request(|tenant, request| budgets.admit(tenant, request))
+    }
+
+    fn remaining(self, budgets: &Budgets) -> Vec<(u32, Option<u64>)> {
+        self.with_request(|tenant, request| {
+            budgets
+                .remaining(tenant, request)
+                .map(|remaining| (remaining.requests, remaining.seconds))
+                .collect()
+        })
     }
 
     fn admitted_of_ten(self, budgets: &Budgets) -> usize {
@@ -51,6 +67,48 @@ fn ten_a_minute_admit_one_request_every_six_seconds() {
         [0, 5_999, 6_000, 60_000].map(|millis| Call::at(millis).admitted_of_ten(&budgets)),
         [1, 0, 1, 1]
     );
+}
+
+#[test]
+fn five_a_day_refill_one_request_in_a_fifth_of_a_day() {
+    let budgets = budgets("a = { rate = '5/d', burst = 5, per = 'address' }");
+    assert_eq!(
+        [0, 17_279_999, 17_280_000].map(|millis| Call::at(millis).admitted_of_ten(&budgets)),
+        [5, 0, 1]
+    );
+}
+
+#[test]
+fn excepted_network_is_neither_limited_nor_counted() {
+    let budgets =
+        budgets("a = { rate = '3/h', burst = 3, except.networks = ['192.0.2.8/29'], expose = true }");
+    let excepted = Call { client: 9, ..Call::default() };
+    assert_eq!((excepted.admitted_of_ten(&budgets), excepted.remaining(&budgets)), (10, vec![]));
+    assert_eq!(Call::at(0).admitted_of_ten(&budgets), 3);
+}
+
+#[test]
+fn remaining_requests_are_those_that_would_be_admitted() {
+    let budgets = budgets(
+        "a = { rate = '10/m', burst = 3, per = 'address', expose = true }, b = { in_flight_max = 7, expose = true }, \
+         hidden = { rate = '9/s' }, trial = { rate = '9/s', shadow = true, expose = true }",
+    );
+    let _permits = Call::at(0).to(&budgets).unwrap();
+    assert_eq!(Call::at(0).remaining(&budgets), [(2, Some(6)), (6, None)]);
+    assert_eq!(Call::at(2_000).admitted_of_ten(&budgets), 2);
+    assert_eq!(Call::at(2_000).remaining(&budgets)[0], (0, Some(4)));
+    assert_eq!(Call::at(6_000).remaining(&budgets)[0], (1, Some(6)));
+}
+
+#[test]
+fn remaining_requests_of_the_fleet_are_the_tokens_of_this_node() {
+    let budgets = budgets("a = { rate = '10/m', burst = 9, expose = true }");
+    budgets.all()[0]
+        .meter
+        .bucket
+        .set(Refill { per_second: 0.125, capacity: 3, until: Moment::MAX }, Moment::default());
+    Call::at(0).to(&budgets).unwrap();
+    assert_eq!(Call::at(1_000).remaining(&budgets), [(2, Some(7))]);
 }
 
 #[test]
