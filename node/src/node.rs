@@ -29,12 +29,14 @@ mod generation;
 mod guarded_net;
 mod reload;
 mod resources;
+mod saved_buckets;
 mod shutdown;
 mod start;
 mod warnings;
 mod worker;
 
 pub use fault::StartError;
+use saved_buckets::BucketFile;
 
 /// The encoding of gossip messages between nodes.
 pub enum GossipCodec {
@@ -62,6 +64,8 @@ pub struct Node {
     access_log: Option<AccessLog>,
     /// Saved after the workers have handed over their last counts.
     usage: Option<UsageLog>,
+    /// Written after the last request.
+    bucket_file: BucketFile,
 }
 
 #[derive(Debug)]
@@ -185,8 +189,9 @@ impl Node {
         }
     }
 
-    /// Closes all tunnels with the given reason and stops the node. Then it saves the last usage. A worker
-    /// that has not stopped within a second is abandoned and ends with the process.
+    /// Closes all tunnels with the given reason and stops the node. Then it saves the last usage and the
+    /// buckets of slow budgets. A worker that has not stopped within a second is abandoned and ends with
+    /// the process.
     pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
         self.shared.drain.finish();
         self.phase.send_replace(Phase::Ended(shutdown_reason));
@@ -209,6 +214,7 @@ impl Node {
         if let Some(log) = self.access_log.take() {
             log.finish().await;
         }
+        self.bucket_file.save(&self.shared.snapshot()).await;
     }
 }
 

@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::control::{self, Control, ControlSetup};
 use super::reload::ReloadRequests;
 use super::resources::Resources;
+use super::saved_buckets::BucketFile;
 use super::worker::ClientAddresses;
 use super::{Addresses, GossipCodec, Node, StartError, Threads, shutdown};
 
@@ -57,6 +58,9 @@ impl Started {
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, traces } = recording;
         let shared = Arc::clone(&resources.shared);
+        let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
+        // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
+        bucket_file.clear();
         let has_seeds = !resources.config.mesh.seeds.is_empty();
         let (reload, reloads) = reload_channels();
         let endpoint_guard = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
@@ -85,6 +89,7 @@ impl Started {
             workers,
             access_log,
             usage,
+            bucket_file,
         };
         node.start_lifecycle(ending, history, has_seeds);
         Ok(node)

@@ -11,11 +11,15 @@ mod admission;
 mod key;
 mod limiter;
 mod meter;
+mod saved;
+mod tag;
 
 pub use admission::{BudgetRequest, Exceeded, Permits, Remaining};
 pub use key::BudgetKey;
 pub use limiter::Limiter;
 pub use meter::{Enforcement, Meter, Reading};
+pub use saved::{SavedBuckets, SavedBucketsError};
+use tag::TagOwners;
 
 /// The limiters for all budgets of a policy.
 #[derive(Debug, Default)]
@@ -26,6 +30,7 @@ pub struct Budgets {
     all: Vec<Arc<Limiter>>,
     /// `None` if no budget is per address or consumer.
     clients: Option<Arc<ClientBuckets>>,
+    tag_owners: TagOwners,
     seed: u64,
 }
 
@@ -45,7 +50,14 @@ impl Budgets {
         let mut all = by_tenant.iter().flatten().map(Arc::clone).collect::<Vec<_>>();
         all.sort_by(|one, other| one.key.cmp(&other.key));
         let has_clients = all.iter().any(|limiter| limiter.budget.limit.per_client().is_some());
-        Self { by_tenant, all, clients: has_clients.then(|| self.next_clients()), seed: self.seed }
+        let tag_owners = self.tag_owners.with(all.iter().filter_map(|limiter| limiter.tag()));
+        Self {
+            by_tenant,
+            all,
+            clients: has_clients.then(|| self.next_clients()),
+            tag_owners,
+            seed: self.seed,
+        }
     }
 
     /// Returns all limiters, ordered by key.

@@ -30,6 +30,23 @@ impl ClientBuckets {
         Self { sets: (0..clients.div_ceil(WAYS)).map(|_| Default::default()).collect() }
     }
 
+    /// Returns the key of every bucket that is not full, with the time until it is. A bucket that a worker
+    /// replaces meanwhile may be reported with the time of the other one.
+    pub fn used(&self, now: Moment) -> impl Iterator<Item = (u64, Duration)> {
+        let now = now.as_micros().saturating_mul(1_000);
+        self.sets.iter().flatten().filter_map(move |entry| {
+            let nanos = entry.full_at().checked_sub(now).filter(|nanos| *nanos > 0)?;
+            Some((entry.key.load(Ordering::Acquire), Duration::from_nanos(nanos)))
+        })
+    }
+
+    /// Takes tokens from a bucket, so that it is not full before `full_at`. This never adds tokens.
+    pub fn use_until(&self, key: u64, full_at: Moment) {
+        if let Some(entry) = self.find(key).or_else(|| self.insert(key)) {
+            entry.full_at.fetch_max(full_at.as_micros().saturating_mul(1_000), Ordering::Relaxed);
+        }
+    }
+
     /// Checks that a client has a token, without taking it. The error is the time until the next one.
     pub fn check(&self, key: u64, quota: Quota, now: Moment) -> Result<(), Duration> {
         self.find(key).map_or(Ok(()), |entry| take(entry.full_at(), quota, now).map(drop))

@@ -51,6 +51,25 @@ impl TokenBucket {
         Self { spent: AtomicU64::new(0), slots: [supply; 2].map(|supply| supply.words().map(AtomicU64::new)) }
     }
 
+    /// Returns the tokens in the bucket, including a part of the next one, and how it fills.
+    pub fn state(&self, now: Moment) -> (f64, Refill) {
+        let (spent, supply) = self.load();
+        let content = supply.content(spent, now).clamp(0, supply.capacity_at(now));
+        (content as f64 / TOKEN as f64, supply.refill)
+    }
+
+    /// Removes what the bucket contains beyond `tokens`. This never adds tokens.
+    pub fn lower_to(&self, tokens: f64, now: Moment) {
+        let kept = ((tokens * TOKEN as f64) as i64).max(0) & !1;
+        loop {
+            let (spent, supply) = self.load();
+            let excess = supply.content(spent, now).saturating_sub(kept);
+            if excess <= 0 || self.advance(spent, spent.wrapping_add_signed(excess)) {
+                return;
+            }
+        }
+    }
+
     /// Checks that there is a token, without taking it. The error is the time until the next one, or zero if
     /// that is unknown.
     pub fn check(&self, now: Moment) -> Result<(), Duration> {

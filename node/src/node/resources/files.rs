@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use graticule_node_core::budget::Budgets;
 use graticule_node_core::decide::{LocalNode, Snapshot};
 use graticule_node_core::document::{DocumentCache, LoadedDocuments};
 use graticule_node_core::mesh::MeshState;
@@ -19,6 +18,7 @@ use super::Loader;
 use crate::documents::Documents;
 use crate::node::reload::geo::{self, DatabaseFiles};
 use crate::node::reload::{self, LoadedFiles};
+use crate::node::saved_buckets::BucketFile;
 use crate::node::{StartError, worker};
 
 /// The result of reading the documents and geo databases.
@@ -59,8 +59,7 @@ impl Loader {
         let CheckedPolicy { policy, pools } =
             CheckedPolicy::unchecked(policy, &own.region, Pools::new(self.net.clone()), world.clock.now());
         let request_counters = RequestCounters::new(&policy, worker::workers(config));
-        // Clients cannot know the machine's uptime to the microsecond.
-        let budgets = Arc::new(Budgets::new(&policy, world.clock.now().as_micros()));
+        let budgets = Arc::new(BucketFile::new(world, config, self.threads).restore(&policy));
         Ok(Snapshot {
             policy,
             locator: Arc::new(locator),

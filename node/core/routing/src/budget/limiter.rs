@@ -9,6 +9,7 @@ use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName};
 
 use super::key::BudgetKey;
 use super::meter::Meter;
+use super::tag::Tag;
 
 /// Enforces one version of a budget.
 #[derive(Debug)]
@@ -22,6 +23,7 @@ pub struct Limiter {
     pub meter: Arc<Meter>,
     /// Has hashed everything about a client's bucket except the client.
     hasher: DefaultHasher,
+    tag: Tag,
 }
 
 impl Limiter {
@@ -35,7 +37,8 @@ impl Limiter {
         if let Some(quota) = budget.limit.per_client() {
             (seed, &key, quota).hash(&mut hasher);
         }
-        Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher }
+        let tag = Tag::new(hasher.finish());
+        Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher, tag }
     }
 
     pub(super) fn bucket_of(
@@ -51,7 +54,16 @@ impl Limiter {
             (BudgetLimit::PerSubject(_), Some(consumer)) => (consumer, subject).hash(&mut hasher),
             _ => client.hash(&mut hasher),
         }
-        hasher.finish()
+        if consumer.is_none() || matches!(self.budget.limit, BudgetLimit::PerAddress(_)) {
+            self.tag.key_of_address(hasher.finish())
+        } else {
+            self.tag.key_of_name(hasher.finish())
+        }
+    }
+
+    /// Returns the tag of its buckets, if each client has its own.
+    pub(super) fn tag(&self) -> Option<Tag> {
+        self.budget.limit.per_client().map(|_| self.tag)
     }
 }
 
