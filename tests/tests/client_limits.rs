@@ -21,7 +21,7 @@ async fn start(budgets: &str) -> (Fleet, Rc<Issuer>) {
     let document = format!(
         "match = [{{ host = 'acme.test' }}]\nresidency.allow = ['country:DE']\naccess = 'consumers'
         consumers.staff = {{ issuer = '{}', issuer_ca = 'ca.pem', audience = ['orders-api'] }}
-        consumers.free.keys = ['sha256:{:x}']\nconsumers.gold.keys = ['sha256:{:x}']\n{budgets}\n",
+        consumers.free.keys = ['{:x}']\nconsumers.gold.keys = ['{:x}']\n{budgets}\n",
         issuer.url,
         Sha256::digest(key("free")),
         Sha256::digest(key("gold")),

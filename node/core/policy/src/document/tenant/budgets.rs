@@ -25,12 +25,8 @@ pub(super) fn check_consumers(diagnostics: &Diagnostics, budgets: &[Located<Budg
     for Located { value: budget, location } in budgets {
         let is_per_caller = matches!(budget.limit, BudgetLimit::PerConsumer(_) | BudgetLimit::PerSubject(_));
         let named = budget.consumer.iter().chain(&budget.except.consumers).map(ConsumerName::as_str);
-        if known.len() == 0 && (is_per_caller || budget.count_refused || named.clone().next().is_some()) {
-            let help = if budget.count_refused {
-                "add `[consumers.NAME]`, or remove `count_refused`"
-            } else {
-                "add `[consumers.NAME]`, or limit clients with `per = \"address\"`"
-            };
+        if known.len() == 0 && (is_per_caller || named.clone().next().is_some()) {
+            let help = "add `[consumers.NAME]`, or limit clients with `per = \"address\"`";
             diagnostics.error_with(*location, "this budget needs consumers, but the tenant has none", help);
             continue;
         }
