@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_tests::{EU_CENTRAL, Fleet, Issuer, Node, Plan, TestRequest, US_EAST, ask, run_test};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 
@@ -59,14 +59,16 @@ async fn four_statuses(edge: SocketAddr, request: &TestRequest) -> [u16; 4] {
 fn each_subject_has_its_own_limit_whichever_token_it_uses() {
     run_test(LIMIT, async {
         let (fleet, issuer) = start("budgets.users = { per = 'subject', rate = '3/d', burst = 3 }").await;
-        let with_token = |subject: &str, id: u8| {
+        let with_token = |subject: Value, id: u8| {
             let bearer = issuer.bearer(1, &json!({ "sub": subject, "jti": id.to_string() }));
             TestRequest::get("acme.test", "/").header("authorization", &bearer).from([192, 0, 2, id].into())
         };
         for edge in edges(&fleet) {
-            assert_eq!(four_statuses(edge, &with_token("alice", 1)).await, [200, 200, 200, 429]);
-            assert_eq!(four_statuses(edge, &with_token("alice", 2)).await, [429; 4]);
-            assert_eq!(four_statuses(edge, &with_token("bob", 1)).await, [200, 200, 200, 429]);
+            assert_eq!(four_statuses(edge, &with_token(json!("alice"), 1)).await, [200, 200, 200, 429]);
+            assert_eq!(four_statuses(edge, &with_token(json!("alice"), 2)).await, [429; 4]);
+            for other in [json!("bob"), json!(1001), json!(1002)] {
+                assert_eq!(four_statuses(edge, &with_token(other, 1)).await, [200, 200, 200, 429]);
+            }
         }
     });
 }

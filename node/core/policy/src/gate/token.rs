@@ -100,7 +100,7 @@ pub fn verify_token(
         .iter()
         .filter_map(|name| Some((name.clone(), name.find(&token.claims)?.clone())))
         .collect();
-    Ok(VerifiedToken { consumers, claims, subject: token.text("sub").map(encode_subject), valid })
+    Ok(VerifiedToken { consumers, claims, subject: token.subject(), valid })
 }
 
 /// Verifies one token for several consumers.
@@ -174,6 +174,15 @@ impl<'t> Unverified<'t> {
 
     fn text(&self, name: &str) -> Option<&str> {
         self.claims.get(name)?.as_str()
+    }
+
+    /// RFC 7519 requires a string, but some issuers send the number of a user.
+    fn subject(&self) -> Option<Rc<str>> {
+        match self.claims.get("sub")? {
+            Value::String(text) => Some(encode_subject(text)),
+            Value::Number(number) if !number.is_f64() => Some(number.to_string().into()),
+            _ => None,
+        }
     }
 
     fn is_from(&self, issuer: &TokenIssuer) -> bool {
