@@ -93,7 +93,7 @@ fn excepted_consumer_has_a_higher_limit_and_an_excepted_network_none() {
 fn wrong_keys_use_up_only_the_budget_that_counts_refused_requests() {
     run_test(LIMIT, async {
         let (fleet, _issuer) = start(
-            "budgets.attempts = { per = 'address', rate = '2/d', burst = 2, count_refused = true }
+            "budgets.attempts = { per = 'address', rate = '2/d', burst = 2, count = 'all' }
             budgets.calls = { per = 'address', rate = '1/d' }",
         )
         .await;
@@ -108,6 +108,19 @@ fn wrong_keys_use_up_only_the_budget_that_counts_refused_requests() {
             }
             assert_eq!(ask(edge, &with_key("none", 2)).await.status, 401);
             assert_eq!(ask(edge, &with_key("gold", 2)).await.status, 200);
+        }
+    });
+}
+
+#[test]
+fn budget_for_refused_requests_never_limits_valid_keys() {
+    run_test(LIMIT, async {
+        let (fleet, _issuer) =
+            start("budgets.failures = { per = 'address', rate = '2/d', burst = 2, count = 'refused' }").await;
+        for edge in edges(&fleet) {
+            assert_eq!(four_statuses(edge, &with_key("gold", 1)).await, [200; 4]);
+            assert_eq!(four_statuses(edge, &with_key("none", 1)).await, [401, 401, 429, 429]);
+            assert_eq!(four_statuses(edge, &with_key("gold", 1)).await, [200; 4]);
         }
     });
 }

@@ -428,3 +428,11 @@ fn consumers_are_named_only_where_allowed_and_credentials_nowhere() {
         }
     });
 }
+
+#[test]
+fn export_to_standard_output_is_refused() {
+    run_test(LIMIT, async {
+        let output = run(["usage", "export", "-", "--data", "missing"]).await;
+        assert!(output.stderr.contains("cannot export to standard output"), "{}", output.stderr);
+    });
+}

@@ -23,7 +23,7 @@ mod tenant_matcher;
 pub mod testing;
 
 pub use address_mask::AddressMask;
-pub use budget::{Budget, BudgetExceptions, BudgetLimit};
+pub use budget::{Budget, BudgetExceptions, BudgetLimit, Counted};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };

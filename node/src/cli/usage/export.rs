@@ -50,6 +50,12 @@ struct Export {
 }
 
 pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
+    if options.file.as_os_str() == "-" {
+        return Err(Failure::with_cause(
+            "cannot export to standard output, because nodes delete records once they are safely in a file",
+            "name a file, such as usage.csv",
+        ));
+    }
     let disk = World::system().disk;
     let mut file = ExportFile::open(&*disk, &options.file, options.csv.then_some(Format::Csv))?;
     let mut export = Export::default();

@@ -23,13 +23,20 @@ pub struct Budget {
     pub consumer: Option<ConsumerName>,
     /// The clients whose requests it does not count.
     pub except: BudgetExceptions,
-    /// Whether it also counts requests that are refused for their credentials.
-    pub count_refused: bool,
+    pub count: Counted,
     pub limit: BudgetLimit,
     /// Whether requests beyond the limit are only counted, and not rejected.
     pub shadow: bool,
     /// Whether the responses to admitted requests say how many remain.
     pub expose: bool,
+}
+
+/// The requests that a budget counts, by the result of their authorization.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Counted {
+    Authorized,
+    Refused,
+    All,
 }
 
 /// Clients that a budget leaves out. It is enough to be one of the consumers, or in one of the networks.
@@ -97,7 +104,7 @@ impl Budget {
             && self.consumer == other.consumer
             && self.except.consumers.is_subset(&other.except.consumers)
             && self.except.networks.is_within(&other.except.networks)
-            && (self.count_refused || !other.count_refused)
+            && (self.count == other.count || self.count == Counted::All)
     }
 
     /// Returns whether it rejects at least the requests that `other` rejects.
@@ -114,6 +121,17 @@ impl Budget {
             _ => false,
         };
         other.shadow || !self.shadow && is_lower && self.counts_requests_of(other)
+    }
+}
+
+impl Counted {
+    /// Returns the keyword in documents.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Authorized => "authorized",
+            Self::Refused => "refused",
+            Self::All => "all",
+        }
     }
 }
 

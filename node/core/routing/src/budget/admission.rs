@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::shared::{Breaker, BreakerGuard, BucketLevel};
 use graticule_node_base::{Moment, Reason};
-use graticule_node_policy::policy::{BudgetLimit, ConsumerName, Content, TenantIndex};
+use graticule_node_policy::policy::{BudgetLimit, ConsumerName, Content, Counted, TenantIndex};
 use smallvec::SmallVec;
 
 use super::Budgets;
@@ -58,7 +58,8 @@ impl Budgets {
     ///
     /// A rejected request uses none of them, unless another worker has just taken the last token of one.
     pub fn admit(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Result<Permits, Exceeded<'_>> {
-        self.admit_to(self.of(tenant).iter().map(AsRef::as_ref), request)
+        let limiters = self.of(tenant).iter().filter(|limiter| limiter.budget.count != Counted::Refused);
+        self.admit_to(limiters.map(AsRef::as_ref), request)
     }
 
     /// Charges a request that is refused for its credentials to the budgets that count such requests.
@@ -67,7 +68,7 @@ impl Budgets {
         tenant: TenantIndex,
         request: &BudgetRequest<'_>,
     ) -> Result<(), Exceeded<'_>> {
-        let limiters = self.of(tenant).iter().filter(|limiter| limiter.budget.count_refused);
+        let limiters = self.of(tenant).iter().filter(|limiter| limiter.budget.count != Counted::Authorized);
         self.admit_to(limiters.map(AsRef::as_ref), request).map(drop)
     }
 
@@ -77,8 +78,10 @@ impl Budgets {
         tenant: TenantIndex,
         request: &BudgetRequest<'_>,
     ) -> impl Iterator<Item = Remaining<'b>> {
-        let exposed =
-            self.of(tenant).iter().filter(|limiter| limiter.budget.expose && !limiter.budget.shadow);
+        let exposed = self.of(tenant).iter().filter(|limiter| {
+            let budget = &limiter.budget;
+            budget.expose && !budget.shadow && budget.count != Counted::Refused
+        });
         exposed.filter(|limiter| request.is_counted_by(limiter)).filter_map(|limiter| {
             let level = match limiter.budget.limit {
                 BudgetLimit::Fleet { .. } => limiter.meter.bucket.level(request.now),

@@ -38,12 +38,10 @@ fn change(old: &Budget, new: &Budget) -> String {
     let is_selection_changed = old.condition != new.condition || old.consumer != new.consumer;
     let requests = is_selection_changed.then(|| "counts other requests".to_owned());
     let except = (old.except != new.except).then(|| format!("leaves out {}", new.except));
-    let switch = |before: bool, after: bool, text: &str| {
-        (before != after).then(|| format!("{} {text}", if after { "now" } else { "no longer" }))
-    };
-    let refused = switch(old.count_refused, new.count_refused, "counts refused requests");
-    let expose = switch(old.expose, new.expose, "tells clients what remains");
-    [requests, except, refused, limits, expose].into_iter().flatten().collect::<Vec<_>>().join(" and ")
+    let count = (old.count != new.count).then(|| format!("counts {} requests", new.count.label()));
+    let expose = (old.expose != new.expose)
+        .then(|| format!("{} tells clients what remains", if new.expose { "now" } else { "no longer" }));
+    [requests, except, count, limits, expose].into_iter().flatten().collect::<Vec<_>>().join(" and ")
 }
 
 fn limit(budget: &Budget) -> String {
@@ -70,10 +68,7 @@ mod tests {
             (base, "a = { rate = '1/h', shadow = true }"),
             ("a = { rate = '1/s', strict = true }", base),
             (base, "a = { rate = '60/m', except.networks = ['10.0.0.0/8'] }"),
-            (
-                "a = { rate = '1/s', per = 'address', count_refused = true }",
-                "a = { rate = '1/s', per = 'address' }",
-            ),
+            ("a = { rate = '1/s', per = 'address', count = 'all' }", "a = { rate = '1/s', per = 'address' }"),
             ("a = { in_flight_max = 1 }", "a = { in_flight_max = 2 }"),
         ] {
             assert_eq!(compared(stricter, wider)[0].effect, Effect::Widens, "{wider}");

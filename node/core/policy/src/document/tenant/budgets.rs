@@ -4,11 +4,11 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::network_readers::network_set;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count, distinct, list, mismatch, one_of, parsed};
+use graticule_node_reader::value_readers::{boolean, count, distinct, list, mismatch_with, one_of, parsed};
 
 use super::{TenantDocument, content};
 use crate::digest::Canonical;
-use crate::policy::{Budget, BudgetExceptions, BudgetLimit, ConsumerName, Gate, Quota, Rate};
+use crate::policy::{Budget, BudgetExceptions, BudgetLimit, ConsumerName, Counted, Gate, Quota, Rate};
 
 /// Reads all budgets of a tenant, ordered by name.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Budget>>> {
@@ -59,32 +59,40 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
             "remove `consumer`, or remove the name from `except`",
         );
     }
-    let count_refused = table.optional("count_refused", boolean).filter(|count_refused| count_refused.value);
-    if let Some(count_refused) = &count_refused
-        && limit.is_some_and(|limit| !matches!(limit, BudgetLimit::PerAddress(_)))
-    {
-        let message =
-            "only a budget per address can count refused requests, or strangers could use up that of others";
-        diagnostics.error_with(
-            count_refused.location,
-            message,
-            "set `per = \"address\"`, or remove `count_refused`",
-        );
-    }
+    let count = counted(&table, limit);
     let expose = table.or("expose", false, boolean);
     Some(Budget {
         name: name?,
         condition: condition?,
         consumer,
         except,
-        count_refused: count_refused.is_some(),
+        count,
         limit: limit?,
         shadow,
         expose,
     })
 }
 
+fn counted(table: &Table<'_>, limit: Option<BudgetLimit>) -> Counted {
+    let count = table.optional("count", one_of(COUNT)).filter(|count| count.value != Counted::Authorized);
+    let Some(Located { value, location }) = count else { return Counted::Authorized };
+    if limit.is_some_and(|limit| !matches!(limit, BudgetLimit::PerAddress(_))) {
+        let message =
+            "only a budget per address can count refused requests, or strangers could use up that of others";
+        table.diagnostics().error_with(location, message, "set `per = \"address\"`, or remove `count`");
+    } else if table.entry("consumer").is_some() {
+        let message = "a budget for one consumer cannot count refused requests, because wrong credentials have no consumer";
+        table.diagnostics().error_with(location, message, "remove `consumer` or `count`");
+    }
+    value
+}
+
 fn exceptions(diagnostics: &Diagnostics, node: &Node) -> Option<BudgetExceptions> {
+    if node.as_table().is_none() {
+        let help = "write `except = { consumers = [\"NAME\"], networks = [\"10.0.0.0/8\"] }`";
+        mismatch_with(diagnostics, node, "a table", Some(help.to_owned()));
+        return None;
+    }
     let table = Table::open(diagnostics, node, EXCEPT_KEYS)?;
     let consumers = table.or("consumers", Vec::new(), list(EXCEPTED_CONSUMERS_MAX, parsed));
     Some(BudgetExceptions {
@@ -122,14 +130,16 @@ fn rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
     let Located { value: rate, location } = table.required("rate", rate)?;
     let quota =
         Quota { rate, burst: burst.map_or(rate.requests().div_ceil(rate.seconds()), |burst| burst.value) };
-    if quota.burst == 1 && rate.requests() > 1 && table.entry("burst").is_none() {
-        let requests = rate.requests();
+    let burst = quota.burst;
+    let requests = rate.requests();
+    if (burst == 1 || rate.seconds() >= LONG_PERIOD_SECONDS) && requests > 1 && table.entry("burst").is_none()
+    {
         let message = format!(
-            "without `burst`, `{rate}` admits one request every {}, and rejects a second one before that",
+            "without `burst`, `{rate}` admits one request every {}, and only {burst} at once",
             interval(rate)
         );
         let help = format!(
-            "add `burst = {requests}` to admit {requests} at once, or `burst = 1` if this is intended"
+            "add `burst = {requests}` to admit all at once, or `burst = {burst}` if this is intended"
         );
         table.diagnostics().warn(location, message, help);
     }
@@ -146,8 +156,8 @@ fn rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
 /// Returns the time between two requests at a rate, rounded to a tenth of its unit.
 fn interval(rate: Rate) -> String {
     let seconds = rate.per_second().recip();
-    let units = [(86_400.0, "d"), (3_600.0, "h"), (60.0, "min")];
-    let (length, unit) = units.into_iter().find(|(length, _)| seconds >= *length).unwrap_or((1.0, "s"));
+    let units = [(86_400.0, "d"), (3_600.0, "h"), (60.0, "min"), (1.0, "s")];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds >= *length).unwrap_or((0.001, "ms"));
     format!("{} {unit}", (seconds / length * 10.0).round() / 10.0)
 }
 
@@ -158,7 +168,8 @@ fn rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
             "a rate such as \"1000/s\", \"20/15m\" or \"5/d\", of 1 to {} requests in 1 s to 366 days",
             Rate::REQUESTS_MAX
         );
-        mismatch(diagnostics, node, &expected);
+        let help = "the units are s, m, h, d, w, month and year; write large numbers as `1_000`";
+        mismatch_with(diagnostics, node, &expected, Some(help.to_owned()));
     }
     rate
 }
@@ -180,20 +191,20 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
         .number(budget.shadow.into());
     let canonical = budget.consumer.iter().fold(canonical, |all, consumer| all.text(consumer.as_str()));
     // Budgets without these keys have the same digest as in releases without them.
-    if budget.except == BudgetExceptions::default() && !budget.count_refused && !budget.expose {
+    if budget.except == BudgetExceptions::default() && budget.count == Counted::Authorized && !budget.expose {
         return canonical;
     }
     Canonical::of("budget/4")
         .list([canonical])
         .text(&budget.except.to_string())
-        .number(budget.count_refused.into())
+        .text(budget.count.label())
         .number(budget.expose.into())
 }
 
 const KEYS: &[Key] = &[
     key("rate", "\"1000/s\""),
     keys("burst per strict shadow in_flight_max path_prefix methods header query cookie consumer"),
-    keys("except count_refused expose"),
+    keys("except count expose"),
 ];
 const EXCEPT_KEYS: &[Key] = &[keys("consumers networks")];
 /// Creates the limit for each client.
@@ -204,6 +215,10 @@ const PER: &[(&str, Option<PerClient>)] = &[
     ("consumer", Some(BudgetLimit::PerConsumer)),
     ("subject", Some(BudgetLimit::PerSubject)),
 ];
+const COUNT: &[(&str, Counted)] =
+    &[("authorized", Counted::Authorized), ("refused", Counted::Refused), ("all", Counted::All)];
+/// Rates over this many seconds or more are meant as an amount, not as a pace.
+const LONG_PERIOD_SECONDS: u32 = 3_600;
 const EXCEPTED_CONSUMERS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 63;
 const IN_FLIGHT_MAX: u32 = 1_000_000;
@@ -234,7 +249,8 @@ mod tests {
         };
         let warning = warnings("rate = '5/h', per = 'address'");
         assert!(warning.contains("one request every 12 min") && warning.contains("`burst = 5`"), "{warning}");
-        for intended in ["rate = '5/h', burst = 1", "rate = '1/h'", "rate = '5/s'"] {
+        assert!(warnings("rate = '100000/d'").contains("only 2 at once"));
+        for intended in ["rate = '5000/m'", "rate = '5/h', burst = 1", "rate = '1/h'", "rate = '5/s'"] {
             assert_eq!(warnings(intended), "", "{intended}");
         }
     }
@@ -256,7 +272,10 @@ mod tests {
             ("a = { rate = '5/s', except.network = [] }", "did you mean `networks`"),
             ("a = { rate = '5/s', except.networks = ['a.example'] }", "expected a network"),
             ("a = { rate = '5/s', consumer = 'b', except.consumers = ['b'] }", "counts no request"),
-            ("a = { rate = '5/s', count_refused = true }", "only a budget per address"),
+            ("a = { rate = '5/s', count = 'all' }", "only a budget per address"),
+            ("a = { rate = '5/s', per = 'address', consumer = 'b', count = 'refused' }", "have no consumer"),
+            ("a = { rate = '5/s', except = ['gold'] }", "write `except = { consumers"),
+            ("a = { rate = '20/15M' }", "the units are"),
             ("'a\"b' = { rate = '5/s' }", "expected a name"),
         ] {
             let error = read(wrong).unwrap_err();
