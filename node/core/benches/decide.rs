@@ -140,6 +140,7 @@ fn fleet() -> Fleet {
         regions: (0..REGIONS).map(region).collect(),
         revoked: BTreeSet::new(),
         signers: Vec::new(),
+        pools: Vec::new(),
     }
 }
 

@@ -88,9 +88,10 @@ pub struct DocumentVersion(pub u64);
 pub struct TenantIndex(pub u32);
 
 impl Policy {
-    /// Returns the pools of all tenants, with their regions.
+    /// Returns the pools of the fleet and of all tenants, with their regions. A shared pool occurs once.
     pub fn all_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
-        self.tenants.iter().flat_map(|tenant| tenant.all_pools())
+        let shared = self.fleet.pools.iter().flat_map(|shared| shared.pools.iter());
+        shared.chain(self.tenants.iter().flat_map(|tenant| tenant.own_pools()))
     }
 
     /// Returns whether both policies are the same. The digest alone does not cover who has signed the documents, and is

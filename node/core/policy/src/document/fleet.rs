@@ -1,12 +1,12 @@
-//! The fleet document: the name of the mesh, regions, sets of countries, revoked nodes and signers.
+//! The fleet document: the name of the mesh, regions, sets of countries, revoked nodes, signers and shared pools.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_geo::{Country, CountrySet, CountrySets, Label, Place, SetName};
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::{RegionIndex, RegionSet};
-use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
@@ -14,8 +14,9 @@ use graticule_node_reader::toml_tree::{Entry, parse};
 use graticule_node_reader::value_readers::{country, distinct, integer, list, parsed};
 
 use super::Documents;
+use super::tenant::{ByRegion, pool};
 use crate::digest::Canonical;
-use crate::policy::{Digest, DocumentVersion, Fleet, Region};
+use crate::policy::{Digest, DocumentVersion, Fleet, PoolName, Region};
 
 mod region;
 mod signers;
@@ -26,8 +27,12 @@ pub struct FleetDocument {
     fleet: Fleet,
     sets: CountrySets,
     removals_max: Option<u32>,
+    /// The shared pools as written.
+    pub(super) pools: SharedPools,
     digest: Digest,
 }
+
+type SharedPools = BTreeMap<PoolName, Located<ByRegion>>;
 
 /// The result of reading a fleet document.
 #[derive(Debug, Default)]
@@ -47,6 +52,7 @@ pub(super) struct FleetNames {
     pub(super) regions: BTreeSet<RegionName>,
     pub(super) sets: BTreeSet<SetName>,
     pub(super) labels: BTreeSet<Label>,
+    pub(super) pools: BTreeSet<PoolName>,
 }
 
 pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
@@ -69,15 +75,29 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let signers = signers::read(table);
     let removals_max = table.optional("removals_max", integer(0..=(Documents::TENANTS_MAX as u32).into()));
     let removals_max = removals_max.map(|removals_max| removals_max.value.unsigned_abs() as u32);
+    let pools = pool::read_shared(table);
 
     let written = regions.iter().map(|region| (&region.name, &region.labels));
     let names = (!diagnostics.has_syntax_errors())
-        .then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name)));
+        .then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name), &pools));
+    if let Some(FleetNames { regions, .. }) = &names {
+        let used = pools.values().flat_map(|pools| &pools.value);
+        for (region, pool) in used.filter(|(region, _)| !regions.contains(*region)) {
+            diagnostics.unknown(
+                pool.location,
+                "region",
+                region.as_str(),
+                regions.iter().map(RegionName::as_str),
+            );
+        }
+    }
     let complete = regions.into_iter().map(region::PartialRegion::complete).collect::<Option<Vec<Region>>>();
     let version_location = version.as_ref().map(|version| version.location);
     let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
         let version = DocumentVersion(version.value.unsigned_abs());
-        FleetDocument::new(Fleet { version, mesh: mesh.value, regions, revoked, signers }, sets, removals_max)
+        let mut fleet = Fleet { version, mesh: mesh.value, regions, revoked, signers, pools: Vec::new() };
+        fleet.pools = pool::resolved_by_name(&pools, &fleet);
+        FleetDocument::new(fleet, sets, removals_max, pools)
     });
     let document = document.filter(|_| !diagnostics.has_errors()).map(Arc::new);
     FleetParseResult { document, version: version_location, names }
@@ -113,12 +133,15 @@ impl FleetDocument {
     /// Maximum number of labels of a region.
     pub const LABELS_MAX: usize = 32;
 
-    fn new(fleet: Fleet, sets: CountrySets, removals_max: Option<u32>) -> Self {
+    fn new(fleet: Fleet, sets: CountrySets, removals_max: Option<u32>, pools: SharedPools) -> Self {
         let mut canonical = canonical(&fleet, &sets);
         if let Some(removals_max) = removals_max {
             canonical = canonical.text("removals_max").number(removals_max.into());
         }
-        Self { fleet, sets, removals_max, digest: canonical.digest() }
+        if !pools.is_empty() {
+            canonical = canonical.text("pools").set(pool::canonical_by_name(&pools));
+        }
+        Self { fleet, sets, removals_max, pools, digest: canonical.digest() }
     }
 
     /// Returns how many tenants one command may remove without being told to, if there is a limit.
@@ -142,7 +165,7 @@ impl FleetDocument {
     /// Returns the names that tenants' documents can refer to.
     pub(super) fn names(&self) -> FleetNames {
         let regions = self.fleet.regions.iter().map(|region| (&region.name, &region.labels));
-        FleetNames::of(regions, self.sets.iter().map(|(name, _)| name))
+        FleetNames::of(regions, self.sets.iter().map(|(name, _)| name), &self.pools)
     }
 
     /// Returns the regions in `place`; `None` if the set is not defined or no region has the label.
@@ -178,12 +201,14 @@ impl FleetNames {
     fn of<'f>(
         regions: impl Iterator<Item = (&'f RegionName, &'f BTreeSet<Label>)>,
         sets: impl Iterator<Item = &'f SetName>,
+        pools: &SharedPools,
     ) -> Self {
         let (regions, labels): (Vec<_>, Vec<_>) = regions.unzip();
         Self {
             regions: regions.into_iter().cloned().collect(),
             sets: sets.cloned().collect(),
             labels: labels.into_iter().flatten().cloned().collect(),
+            pools: pools.keys().cloned().collect(),
         }
     }
 }
@@ -210,7 +235,7 @@ const KEYS: &[Key] = &[
     key("version", "1"),
     key("mesh", "\"example\""),
     key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
-    keys("sets revoked signers removals_max"),
+    keys("sets revoked signers removals_max pools"),
 ];
 
 /// Number of possible codes.

@@ -15,7 +15,7 @@ pub struct DocumentFormat(pub u32);
 
 impl DocumentFormat {
     /// The format of this release. Raise it with the first new key after a release.
-    pub const CURRENT: Self = Self(3);
+    pub const CURRENT: Self = Self(4);
 
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
@@ -48,6 +48,8 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 4 has added the name of a shared pool in place of a table.
+            Value::Text(name) if self.0 < 4 && table == "pools" => Some(name.clone()),
             Value::Table(entries) => {
                 entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
@@ -139,6 +141,8 @@ const KEYS: &[FormatRow] = &[
     (3, "signer", "backend_networks"),
     (3, "consumer", "header cookie allow_kinds"),
     (3, "pool", "idle_timeout header_case buffer_body_bytes_max"),
+    (4, "fleet", "pools:named_pools"),
+    (4, "tenant", "weight"),
 ];
 
 #[cfg(test)]

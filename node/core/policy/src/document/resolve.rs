@@ -13,12 +13,12 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located, listed};
 
 use super::fleet::FleetDocument;
 use super::tenant::{
-    ByRegion, ClientRule, PermissionRules, PermittedPlaces, RawContentRule, RouteRules, Rules,
-    TenantDocument, UnknownClientRule,
+    ClientRule, PermissionRules, PermittedPlaces, RawContentRule, RouteRules, Rules, TenantDocument,
+    UnknownClientRule, pool,
 };
 use crate::policy::{
-    ContentRule, Gate, NamedPools, Permission, Pool, PoolIndex, PoolName, PoolShare, Receive, Residency,
-    Route, Tenant, TrafficSplit, UnknownLocation,
+    ContentRule, Gate, NamedPools, Permission, PoolIndex, PoolName, PoolShare, Receive, Residency, Route,
+    Tenant, TrafficSplit, UnknownLocation,
 };
 
 mod names;
@@ -45,8 +45,14 @@ struct Resolver<'r> {
 
 impl Resolver<'_> {
     fn tenant(&self, document: &TenantDocument) -> Tenant {
-        let pools = self.pools(&document.pools);
-        let named = self.named_pools(document);
+        let fleet = self.fleet.fleet();
+        let pools = match &document.shared_pool {
+            Some(name) => {
+                fleet.shared_pool(&name.value).map_or_else(Arc::default, |shared| Arc::clone(&shared.pools))
+            }
+            None => pool::resolved(&document.pools, fleet),
+        };
+        let named = pool::resolved_by_name(&document.named_pools, fleet);
         let signers = &self.fleet.fleet().signers;
         let networks = document
             .signed_by
@@ -60,6 +66,8 @@ impl Resolver<'_> {
             residency: self.residency(&document.residency),
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),
             pools,
+            shared_pool: document.shared_pool.as_ref().map(|name| name.value.clone()),
+            weight: document.weight,
             content: document.content.iter().map(|rule| content_rule(rule, &named)).collect(),
             named,
             expose_region: document.expose_region,
@@ -83,28 +91,6 @@ impl Resolver<'_> {
         let length = |route: &Route| route.path_prefix.as_str().len();
         routes.sort_by(|a, b| length(b).cmp(&length(a)).then_with(|| a.path_prefix.cmp(&b.path_prefix)));
         routes
-    }
-
-    fn named_pools(&self, document: &TenantDocument) -> Vec<NamedPools> {
-        let named = |(name, written): (&PoolName, &Located<ByRegion>)| {
-            let pools = self.pools(&written.value);
-            NamedPools {
-                name: name.clone(),
-                regions: pools.iter().map(|(region, _)| *region).collect(),
-                pools,
-            }
-        };
-        document.named_pools.iter().map(named).collect()
-    }
-
-    fn pools(&self, written: &ByRegion) -> Vec<(RegionIndex, Pool)> {
-        let known = |(region, at): (&RegionName, &Located<Box<Pool>>)| {
-            Some((self.index(region)?, Pool::clone(&at.value)))
-        };
-        let mut pools: Vec<_> = written.iter().filter_map(known).collect();
-        // A vector reserves room for at least four, and most tenants have one.
-        pools.shrink_to_fit();
-        pools
     }
 
     /// Warns about permitted regions without a pool.

@@ -22,7 +22,7 @@ mod content;
 mod destinations;
 mod gate;
 mod place;
-mod pool;
+pub(super) mod pool;
 mod reading;
 pub(super) mod residency_rules;
 mod route;
@@ -46,6 +46,9 @@ pub struct TenantDocument {
     pub(super) residency: Rules,
     pub(super) routes: Vec<RouteRules>,
     pub(super) pools: ByRegion,
+    /// The pool of the fleet that it uses instead of `pools`.
+    pub(super) shared_pool: Option<Located<PoolName>>,
+    pub(super) weight: u32,
     pub(super) named_pools: BTreeMap<PoolName, Located<ByRegion>>,
     pub(super) content: Vec<RawContentRule>,
     pub(super) expose_region: bool,
@@ -185,9 +188,6 @@ impl TenantDocument {
 
     /// Returns the canonical encoding, in which the gate is represented by one of its digests.
     fn canonical_with(&self, gate_digest: impl Fn(&GateDocument) -> Digest) -> Canonical {
-        let named = |(name, at): (&PoolName, &Located<ByRegion>)| {
-            Canonical::default().text(name.as_str()).set(pool::canonical_by_region(&at.value))
-        };
         let canonical = Canonical::of("tenant/2")
             .text(self.id.value.as_str())
             .number(self.version.value.0)
@@ -195,16 +195,22 @@ impl TenantDocument {
             .list([self.residency.canonical()])
             .set(self.routes.iter().map(RouteRules::canonical))
             .set(pool::canonical_by_region(&self.pools))
-            .set(self.named_pools.iter().map(named))
+            .set(pool::canonical_by_name(&self.named_pools))
             .list(self.content.iter().map(RawContentRule::canonical))
             .number(u64::from(self.expose_region))
             .number(u64::from(self.redirect_http))
             .number(u64::from(self.informational))
             .list([limits::canonical(self.limits)])
             .number(self.addresses as u64);
-        // Documents without a gate or budgets have the same digest as in releases without them.
-        let canonical =
+        // Documents without later keys have the same digest as in releases without them.
+        let mut canonical =
             self.gate.iter().fold(canonical, |all, gate| all.text("gate").bytes(&gate_digest(gate).0));
+        if let Some(name) = &self.shared_pool {
+            canonical = canonical.text("shared_pool").text(name.value.as_str());
+        }
+        if self.weight != 1 {
+            canonical = canonical.text("weight").number(self.weight.into());
+        }
         if self.budgets.is_empty() {
             return canonical;
         }

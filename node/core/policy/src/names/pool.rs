@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 /// The position of a pool among a tenant's pools in one region: 0 is the unnamed one, the others are
 /// ordered by name.
@@ -19,7 +20,7 @@ impl PoolIndex {
 
 /// The name of a pool: 1 to 63 of `a-z`, `0-9` and `-`, beginning and ending with a letter or digit.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PoolName(Box<str>);
+pub struct PoolName(Arc<str>);
 
 /// The error for a text that is not the name of a pool.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@ use graticule_geo::{Coordinates, Country, Label};
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use graticule_node_base::RegionIndex;
 
-use super::{DocumentVersion, Signer};
+use super::{DocumentVersion, NamedPools, PoolName, Signer};
 
 /// The validated fleet document.
 #[derive(Debug, Clone)]
@@ -20,6 +20,8 @@ pub struct Fleet {
     pub revoked: BTreeSet<NodeName>,
     /// Who may sign documents, apart from the root signers.
     pub signers: Vec<Signer>,
+    /// The pools that tenants share, ordered by name.
+    pub pools: Vec<NamedPools>,
 }
 
 /// One region of the fleet.
@@ -37,6 +39,11 @@ impl Fleet {
     /// Returns the region at `index`; `None` if the index belongs to another policy.
     pub fn region(&self, index: RegionIndex) -> Option<&Region> {
         self.regions.get(index.position())
+    }
+
+    /// Returns the shared pools with this name.
+    pub fn shared_pool(&self, name: &PoolName) -> Option<&NamedPools> {
+        self.pools.get(self.pools.binary_search_by(|pools| pools.name.cmp(name)).ok()?)
     }
 
     /// Returns the index of the region with this name.

@@ -22,8 +22,12 @@ pub struct Tenant {
     /// Rules for some of its paths, longest path prefix first.
     pub routes: Vec<Route>,
     /// Its unnamed pools, at most one for each region, ordered by region: for requests that no content
-    /// rule matches.
-    pub pools: Vec<(RegionIndex, Pool)>,
+    /// rule matches. With a `shared_pool`, they are those of the fleet.
+    pub pools: Arc<[(RegionIndex, Pool)]>,
+    /// The name of its unnamed pools in [`Fleet::pools`](super::Fleet::pools), if it shares them with other tenants.
+    pub shared_pool: Option<PoolName>,
+    /// Its share of a busy shared pool, relative to those of other tenants: 1 to [`Tenant::WEIGHT_MAX`].
+    pub weight: u32,
     /// The regions with an unnamed pool.
     pub pool_regions: RegionSet,
     /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules.
@@ -58,7 +62,9 @@ impl Tenant {
             claims: Vec::new(),
             residency: Residency::for_all_clients(permission),
             routes: Vec::new(),
-            pools: Vec::new(),
+            pools: Arc::default(),
+            shared_pool: None,
+            weight: 1,
             pool_regions: RegionSet::EMPTY,
             named: Vec::new(),
             content: Vec::new(),
@@ -75,7 +81,12 @@ impl Tenant {
 
     /// Returns all pools, with their regions.
     pub fn all_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
-        self.pools.iter().chain(self.named.iter().flat_map(|named| &named.pools))
+        self.pools.iter().chain(self.named.iter().flat_map(|named| named.pools.iter()))
+    }
+
+    /// Returns the pools that it does not share with other tenants, with their regions.
+    pub fn own_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
+        self.all_pools().skip(if self.shared_pool.is_some() { self.pools.len() } else { 0 })
     }
 
     /// Returns whether a pool preserves the spelling of header names.
@@ -95,6 +106,9 @@ impl Tenant {
         let rules = |path: &str| (self.residency_for(path), self.split_for(&Content { path, ..*content }));
         alternatives.iter().all(|path| rules(path) == rules(content.path))
     }
+
+    /// Maximum weight of a tenant.
+    pub const WEIGHT_MAX: u32 = 1_000;
 
     /// Maximum number of pool names of a tenant.
     pub const NAMED_POOLS_MAX: usize = 16;
@@ -154,7 +168,7 @@ impl Tenant {
 pub struct NamedPools {
     pub name: PoolName,
     /// The pools, at most one for each region, ordered by region.
-    pub pools: Vec<(RegionIndex, Pool)>,
+    pub pools: Arc<[(RegionIndex, Pool)]>,
     /// The regions with such a pool.
     pub regions: RegionSet,
 }

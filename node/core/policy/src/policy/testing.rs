@@ -66,6 +66,7 @@ pub fn fleet(regions: usize) -> Fleet {
         regions: (0..regions).map(region).collect(),
         revoked: BTreeSet::new(),
         signers: Vec::new(),
+        pools: Vec::new(),
     }
 }
 

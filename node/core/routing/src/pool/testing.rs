@@ -46,6 +46,7 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
             regions: regions.into(),
             revoked: BTreeSet::new(),
             signers: Vec::new(),
+            pools: Vec::new(),
         },
         tenants: pools.into_iter().enumerate().map(|(at, pool)| Arc::new(tenant(at, pool))).collect(),
         claims: Claims::default(),

@@ -76,7 +76,7 @@ fn refused_request_is_sent_to_the_next_region_with_its_whole_body() {
 fn failed(snapshot: &Snapshot) -> PoolStates {
     let mut policy = Policy::clone(&snapshot.policy);
     let now = Moment::default();
-    let pool = &mut Arc::make_mut(&mut policy.tenants[0]).pools[0].1;
+    let pool = &mut Arc::make_mut(&mut Arc::make_mut(&mut policy.tenants[0]).pools)[0].1;
     let check = pool.check.insert(HealthCheck::http("/", "acme")).clone();
     let address = pool.backends[0].to_string().parse().unwrap();
     let mut pools = Pools::default();
@@ -110,7 +110,7 @@ fn request_to_a_full_pool_is_refused_as_overloaded() {
         let (backend, waiting) = patient().await;
         let narrow = || {
             let mut policy = acme(&["DE"], &[("eu", backend.address)]);
-            Arc::make_mut(&mut policy.tenants[0]).pools[0].1.limits.requests_max = 1;
+            Arc::make_mut(&mut Arc::make_mut(&mut policy.tenants[0]).pools)[0].1.limits.requests_max = 1;
             policy
         };
         let fleet = Fleet::new(narrow(), narrow()).await;

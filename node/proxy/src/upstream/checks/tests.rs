@@ -29,7 +29,7 @@ fn tenant(number: usize, at: RegionIndex, backends: &[SocketAddr]) -> Tenant {
     let here = RegionSet::from_iter([at]);
     let pool = Pool { check: Some(check()), ..Pool::of(backends.iter().copied()) };
     let id = format!("tenant-{number}").parse().unwrap();
-    Tenant { pools: vec![(at, pool)], pool_regions: here, ..Tenant::of(id, Permission::new([here])) }
+    Tenant { pools: [(at, pool)].into(), pool_regions: here, ..Tenant::of(id, Permission::new([here])) }
 }
 
 /// Returns a policy with these regions and a tenant for each list of backends, which are its pool in
@@ -50,6 +50,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
             regions: regions.iter().map(region).collect(),
             revoked: BTreeSet::new(),
             signers: Vec::new(),
+            pools: Vec::new(),
         },
         tenants: tenants.map(|(number, backends)| Arc::new(tenant(number, at, backends))).collect(),
         claims: Claims::default(),
@@ -243,7 +244,7 @@ async fn backends_are_checked_even_if_more_time_out_than_can_be_checked_at_once(
     for (number, tenant) in policy.tenants.iter_mut().enumerate().take(1_500) {
         let asked = HealthCheck::http(&format!("/{number}"), "shop.example");
         let slow = HealthCheck { interval: INTERVAL, timeout: Duration::from_secs(3), ..asked };
-        Arc::make_mut(tenant).pools[0].1.check = Some(slow);
+        Arc::make_mut(&mut Arc::make_mut(tenant).pools)[0].1.check = Some(slow);
     }
     let running = Running::start(&net, Arc::new(policy));
     tokio::time::sleep(Duration::from_millis(2_900)).await;
@@ -316,7 +317,7 @@ mod names {
         let net = Arc::new(MemoryNet::default());
         let dns = Arc::new(OneName::default());
         let mut policy = Arc::unwrap_or_clone(policy(&["eu"], &[&[]]));
-        let pool = &mut Arc::make_mut(&mut policy.tenants[0]).pools[0].1;
+        let pool = &mut Arc::make_mut(&mut Arc::make_mut(&mut policy.tenants[0]).pools)[0].1;
         pool.check = None;
         pool.backends = vec![Named { host: BackendHost::Name("shop.internal".into()), port: 80, weight: 1 }];
         let world = World { names: Arc::clone(&dns) as Arc<dyn Resolution>, ..net.world() };

@@ -3,9 +3,9 @@
 use graticule_geo::CountrySet;
 use graticule_node_base::network_set::NetworkSet;
 
-use super::Effect;
 use super::differences::Difference;
 use super::part::{Part, value};
+use super::{Effect, pool};
 use crate::document::FleetDocument;
 use crate::policy::{Fleet, Region, Signer};
 
@@ -44,8 +44,14 @@ fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
 }
 
 fn description(document: &FleetDocument) -> Part {
-    let Fleet { version: _, mesh, regions, revoked: _, signers } = document.fleet();
+    let Fleet { version: _, mesh, regions, revoked: _, signers, pools: _ } = document.fleet();
+    let pools = document.pools.iter().flat_map(|(name, at)| {
+        at.value
+            .iter()
+            .map(move |(region, at)| (format!("pool {name} in {region}"), pool::description(&at.value)))
+    });
     Part::default()
+        .with_all(pools)
         .with("mesh", value(mesh).permission())
         .with_all(
             document.removals_max().map(|removals_max| ("removals_max".to_owned(), value(&removals_max))),

@@ -70,6 +70,8 @@ fn description(document: &TenantDocument) -> Part {
             document.pools.iter().map(|(name, at)| (format!("pool in {name}"), pool::description(&at.value))),
         )
         .with_all(named)
+        .with("pools", document.shared_pool.as_ref().map(|name| value(&name.value)))
+        .with("weight", value(&document.weight))
         .with("expose_region", value(&document.expose_region))
         .with("informational", value(&document.informational))
         .with("redirect_http", value(&document.redirect_http))

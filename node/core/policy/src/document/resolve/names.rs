@@ -1,4 +1,4 @@
-//! Checks that the fleet defines the regions, sets and labels that a tenant's document names.
+//! Checks that the fleet defines the regions, sets, labels and shared pools that a tenant's document names.
 
 use graticule_geo::{Label, Place, SetName};
 use graticule_gossip_core::RegionName;
@@ -6,6 +6,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 
 use crate::document::fleet::FleetNames;
 use crate::document::tenant::TenantDocument;
+use crate::policy::PoolName;
 
 /// Reports every region, set and label of `document` that the fleet does not define.
 pub(in crate::document) fn check_names(
@@ -21,6 +22,10 @@ pub(in crate::document) fn check_names(
         }
     }
     document.all_pools().for_each(|(region, pool)| check.region(region, pool.location));
+    if let Some(pool) = document.shared_pool.as_ref().filter(|pool| !names.pools.contains(&pool.value)) {
+        let known = names.pools.iter().map(PoolName::as_str);
+        diagnostics.unknown(pool.location, "shared pool", pool.value.as_str(), known);
+    }
 }
 
 struct NameCheck<'c> {

@@ -1,16 +1,19 @@
 //! `[pools.<region>]` and `[named_pools.<name>.<region>]`: a tenant's servers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_base::RegionSet;
+use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{count, duration, one_of};
+use graticule_node_reader::value_readers::{count, duration, one_of, parsed};
 
-use crate::policy::{Balance, HeaderCase, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant, TenantId};
+use crate::policy::{
+    Balance, Fleet, HeaderCase, NamedPools, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant, TenantId,
+};
 
 mod backend;
 mod balance;
@@ -20,12 +23,50 @@ mod health_check;
 mod resilience;
 mod tls;
 
+pub(in crate::document) use canonical::canonical_by_name;
 pub(super) use canonical::canonical_by_region;
 
 /// The pools of one name, by region. Boxed, because the map reserves room for eleven entries.
 pub(in crate::document) type ByRegion = BTreeMap<RegionName, Located<Box<Pool>>>;
 
+/// Reads `pools = "NAME"`. Returns `None` if the tenant has pools of its own.
+pub(super) fn read_shared_name(document: &Table<'_>) -> Option<Located<PoolName>> {
+    document.entry("pools")?.node.as_text()?;
+    document.optional("pools", parsed)
+}
+
+/// Reads the `[pools.<name>.<region>]` of a fleet document.
+pub(in crate::document) fn read_shared(fleet: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
+    let written = fleet.or("pools", &[][..], entries);
+    let written = at_most(fleet.diagnostics(), written, SHARED_POOLS_MAX, "shared pools");
+    let reader = PoolReader { diagnostics: fleet.diagnostics(), tenant_id: None };
+    written.iter().filter_map(|entry| reader.named(entry, "pools")).collect()
+}
+
+/// Returns the pools of the regions that `fleet` has.
+pub(in crate::document) fn resolved(written: &ByRegion, fleet: &Fleet) -> Arc<[(RegionIndex, Pool)]> {
+    let known = |(region, at): (&RegionName, &Located<Box<Pool>>)| {
+        Some((fleet.region_by_name(region)?, Pool::clone(&at.value)))
+    };
+    written.iter().filter_map(known).collect()
+}
+
+/// Like [`resolved`], for pools with names.
+pub(in crate::document) fn resolved_by_name(
+    written: &BTreeMap<PoolName, Located<ByRegion>>,
+    fleet: &Fleet,
+) -> Vec<NamedPools> {
+    let named = |(name, written): (&PoolName, &Located<ByRegion>)| {
+        let pools = resolved(&written.value, fleet);
+        NamedPools { name: name.clone(), regions: pools.iter().map(|(region, _)| *region).collect(), pools }
+    };
+    written.iter().map(named).collect()
+}
+
 pub(super) fn read(document: &Table<'_>) -> ByRegion {
+    if document.entry("pools").is_some_and(|entry| entry.node.as_text().is_some()) {
+        return ByRegion::new();
+    }
     let Some(Located { value, location }) = document.required("pools", entries) else {
         return ByRegion::new();
     };
@@ -40,13 +81,13 @@ pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByR
     let written = document.or("named_pools", &[][..], entries);
     let written = at_most(document.diagnostics(), written, Tenant::NAMED_POOLS_MAX, "names of pools");
     let reader = PoolReader::of(document);
-    written.iter().filter_map(|entry| reader.named(entry)).collect()
+    written.iter().filter_map(|entry| reader.named(entry, "named_pools")).collect()
 }
 
 /// Reads the pools of one tenant.
 struct PoolReader<'d> {
     diagnostics: &'d Diagnostics,
-    /// The tenant's id. If it is invalid, that is reported where the id is read.
+    /// The tenant's id; `None` for shared pools, or if it is invalid.
     tenant_id: Option<TenantId>,
 }
 
@@ -56,8 +97,8 @@ impl<'d> PoolReader<'d> {
         Self { diagnostics: document.diagnostics(), tenant_id }
     }
 
-    /// Reads the pools of one name.
-    fn named(&self, entry: &Entry) -> Option<(PoolName, Located<ByRegion>)> {
+    /// Reads the pools of one name, which are in the table `parent`.
+    fn named(&self, entry: &Entry, parent: &str) -> Option<(PoolName, Located<ByRegion>)> {
         let name: PoolName = name(self.diagnostics, entry)?;
         if name.as_str() == UNNAMED {
             let help = "that is what content rules call `[pools]`: choose another name";
@@ -66,7 +107,7 @@ impl<'d> PoolReader<'d> {
         }
         let pools = entries(self.diagnostics, &entry.node)?;
         if pools.is_empty() {
-            let help = "add `[named_pools.<name>.<region>]`";
+            let help = format!("add `[{parent}.<name>.<region>]`");
             self.diagnostics.error_with(entry.location, "no pool of this name", help);
         }
         Some((name, Located { value: self.by_region(pools), location: entry.location }))
@@ -169,6 +210,7 @@ const KEYS: &[Key] = &[
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];
 const HEADER_CASES: &[(&str, HeaderCase)] =
     &[("lower", HeaderCase::Lower), ("preserve", HeaderCase::Preserve)];
+const SHARED_POOLS_MAX: usize = 256;
 /// Each request in flight can take this much of a node's memory.
 const BUFFERED_BYTES_MAX: u32 = 1 << 20;
 

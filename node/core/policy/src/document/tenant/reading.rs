@@ -9,14 +9,15 @@ use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::parse;
-use graticule_node_reader::value_readers::{boolean, integer, one_of, parsed};
+use graticule_node_reader::value_readers::{boolean, count, integer, one_of, parsed};
 
 use super::{
     ADDRESSES, ByRegion, GateDocument, RawContentRule, RouteRules, Rules, TenantDocument, budgets, claim,
     content, exclusive_hosts, gate, pool, residency_rules, route,
 };
 use crate::policy::{
-    AddressMask, Budget, Digest, DocumentVersion, Gate, PoolName, RequestLimits, TenantId, TenantMatch,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, PoolName, RequestLimits, Tenant, TenantId,
+    TenantMatch,
 };
 use crate::rules::shared::files::{Files, UsedFiles};
 use crate::rules::shared::{GateReader, TenantParts};
@@ -74,6 +75,8 @@ struct PartialDocument {
 /// The pools of a tenant, with the rules that select them.
 struct Pools {
     unnamed: ByRegion,
+    shared: Option<Located<PoolName>>,
+    weight: u32,
     named: BTreeMap<PoolName, Located<ByRegion>>,
     content: Vec<RawContentRule>,
 }
@@ -135,6 +138,8 @@ impl PartialDocument {
             residency: self.residency?,
             routes: self.routes,
             pools: self.pools.unnamed,
+            shared_pool: self.pools.shared,
+            weight: self.pools.weight,
             named_pools: self.pools.named,
             content: self.pools.content,
             expose_region,
@@ -156,7 +161,9 @@ impl Pools {
         let unnamed = pool::read(table);
         let named = pool::read_named(table);
         let content = content::read(table, &named.keys().collect::<Vec<_>>());
-        Self { unnamed, named, content }
+        let shared = pool::read_shared_name(table);
+        let weight = table.or("weight", 1, count(1..=Tenant::WEIGHT_MAX));
+        Self { unnamed, shared, weight, named, content }
     }
 
     /// Warns about pools that neither a content rule nor `ask` names.
@@ -201,7 +208,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         key("residency", "{ allow = [\"set:EU\"] }"),
         keys("route"),
         key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
-        keys("named_pools content expose_region redirect_http informational limits budgets record"),
+        keys("weight named_pools content expose_region redirect_http informational limits budgets record"),
     ];
     own.into_iter().chain(gate::tenant_keys().map(keys)).collect()
 });

@@ -1,16 +1,28 @@
 //! The canonical encoding of pools.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+use graticule_node_reader::diagnostics::Located;
 
 use super::ByRegion;
 use crate::digest::Canonical;
 use crate::policy::{
-    Backend, BackendTls, Balance, CheckKind, HashKey, HeaderCase, HealthCheck, Pool, Protocol,
+    Backend, BackendTls, Balance, CheckKind, HashKey, HeaderCase, HealthCheck, Pool, PoolName, Protocol,
 };
 
 /// Returns the canonical encoding of each pool, with its region.
 pub(in crate::document::tenant) fn canonical_by_region(pools: &ByRegion) -> impl Iterator<Item = Canonical> {
     pools.iter().map(|(region, at)| Canonical::default().text(region.as_str()).list([canonical(&at.value)]))
+}
+
+/// Returns the canonical encoding of the pools of each name.
+pub(in crate::document) fn canonical_by_name(
+    pools: &BTreeMap<PoolName, Located<ByRegion>>,
+) -> impl Iterator<Item = Canonical> {
+    pools
+        .iter()
+        .map(|(name, at)| Canonical::default().text(name.as_str()).set(canonical_by_region(&at.value)))
 }
 
 /// Stands for the default, which was this up to release 0.2.0.

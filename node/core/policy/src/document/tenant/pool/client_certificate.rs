@@ -17,6 +17,10 @@ pub(super) fn read(
     tenant: Option<&TenantId>,
 ) -> Option<Arc<ClientCertificateId>> {
     let name = text(diagnostics, node)?;
+    if tenant.is_none() && !diagnostics.has_errors() {
+        let help = "client certificates belong to one tenant: give the tenant pools of its own";
+        diagnostics.error_with(node.location, "a shared pool cannot have a client certificate", help);
+    }
     let id = ClientCertificateId::new(tenant?.clone(), &name);
     id.map(Arc::new).map_err(|error| diagnostics.error(node.location, error.to_string())).ok()
 }
