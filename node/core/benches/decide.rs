@@ -77,6 +77,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
     let policy = Policy {
         fleet: fleet(),
         claims: Claims::build(claims).unwrap(),
+        plans: Vec::new(),
         client_authorities: graticule_node_core::policy::ClientAuthorities::default(),
         tenants,
         digest: Digest([0; 32]),
@@ -112,7 +113,7 @@ fn id(number: u32) -> String {
 
 fn claim(number: u32) -> Claim {
     let host = Some(HostPattern::Exact(format!("{}.example", id(number))));
-    Claim { host, path_prefix: None, header: None }
+    Claim { host, path_prefix: None, header: None, credential: None }
 }
 
 fn pool() -> Pool {

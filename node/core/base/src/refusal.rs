@@ -180,10 +180,10 @@ reasons! {
         proxy_error: "http_request_denied", title: "The request has no valid credentials.",
         cause: Cause::Request,
     }
-    /// The token is valid apart from its age.
+    /// The key or token is valid apart from its age.
     ConsumerExpired {
         label: "consumer-expired", status: 401, grpc_status: UNAUTHENTICATED,
-        proxy_error: "http_request_denied", title: "The token has expired.", cause: Cause::Request,
+        proxy_error: "http_request_denied", title: "The key or token has expired.", cause: Cause::Request,
     }
     /// The access rules do not name the consumer, or it lacks a scope or claim.
     ConsumerNotPermitted {
@@ -208,6 +208,22 @@ reasons! {
         label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
         proxy_error: "http_request_error", title: "The request's path and query exceed the limit.",
         cause: Cause::Request,
+    }
+    /// The tenant has `suspended = true`.
+    TenantSuspended {
+        label: "tenant-suspended", status: 403, grpc_status: PERMISSION_DENIED,
+        proxy_error: "http_request_denied", title: "This tenant is suspended.", cause: Cause::Request,
+    }
+    /// The credentials are those of a consumer with `pending = true`.
+    ConsumerPending {
+        label: "consumer-pending", status: 403, grpc_status: PERMISSION_DENIED,
+        proxy_error: "http_request_denied", title: "These credentials have not been approved yet.",
+        cause: Cause::Request,
+    }
+    /// The sunset of a deprecated route has passed.
+    RouteRetired {
+        label: "route-retired", status: 410, grpc_status: UNIMPLEMENTED,
+        proxy_error: "http_request_denied", title: "This route has been retired.", cause: Cause::Request,
     }
 }
 
@@ -269,6 +285,9 @@ impl Reason {
             | Self::NetworkNotPermitted
             | Self::ConsumerUnknown
             | Self::ConsumerExpired
+            | Self::TenantSuspended
+            | Self::ConsumerPending
+            | Self::RouteRetired
             | Self::ConsumerNotPermitted => Self::NotPermitted,
             Self::IssuerUnavailable | Self::AuthorizerUnavailable => Self::PolicySkew,
             known => known,

@@ -1,4 +1,4 @@
-//! The documents that operators write: one for the fleet and one for each tenant.
+//! The documents that operators write: one for the fleet, one for each tenant, and plans that tenants share.
 //!
 //! A document is processed in three steps: its text is parsed into a tree of values with locations; the
 //! tree becomes a document that is valid by itself; and the document is resolved in a fleet, which gives
@@ -19,8 +19,11 @@ mod file_names;
 mod fleet;
 mod formats;
 mod parsed_documents;
+mod plan_limits;
+mod plans;
 mod reload;
 mod resolve;
+mod sources;
 pub mod starter;
 mod tenant;
 mod version_text;
@@ -31,8 +34,11 @@ pub use formats::DocumentFormat;
 pub use graticule_node_reader::diagnostics::{Diagnostic, Severity};
 pub use graticule_node_reader::source::Source;
 pub use parsed_documents::DocumentCache;
-pub use reload::{ReloadedDocuments, load_or_keep_previous};
-pub use tenant::{AuthorityFile, TenantDocument};
+pub use plan_limits::exceeded_plan_limits;
+pub use plans::{PlanDocument, Plans, ResolvedKey};
+pub use reload::{ReloadedDocuments, load_or_keep_previous, reload_sources};
+pub use sources::Sources;
+pub use tenant::{AuthorityFile, ClaimedRequests, TenantBody, TenantDocument};
 pub use version_text::with_version;
 
 pub use crate::digest::Canonical;
@@ -56,6 +62,8 @@ pub mod reading {
 #[derive(Debug, Clone)]
 pub struct Documents {
     pub fleet: Arc<FleetDocument>,
+    /// The plans, ordered by name.
+    pub plans: Vec<Arc<PlanDocument>>,
     /// The tenants' documents, ordered by id.
     pub tenants: Vec<Arc<TenantDocument>>,
 }
@@ -71,7 +79,7 @@ pub struct LoadedDocuments {
 }
 
 /// Loads a fleet document and its tenants' documents. If any of them has errors, fails with all
-/// diagnostics.
+/// diagnostics. Here and in the functions below, those of `tenants` that are in a directory `plans` are plans.
 pub fn load(fleet: &Source, tenants: &[Source]) -> Result<LoadedDocuments, Vec<Diagnostic>> {
     load_cached(fleet, tenants, &mut DocumentCache::default())
 }
@@ -94,7 +102,16 @@ pub fn load_cached(
     tenants: &[Source],
     cache: &mut DocumentCache,
 ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
-    let reading = parsed_documents::ParsedDocuments::of(fleet, tenants, cache);
+    load_sources(fleet, &tenants, cache)
+}
+
+/// Like [`load_cached`], and holds only one of the sources in memory at a time.
+pub fn load_sources(
+    fleet: &Source,
+    sources: &dyn Sources,
+    cache: &mut DocumentCache,
+) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+    let reading = parsed_documents::ParsedDocuments::of(fleet, sources, None, cache);
     let conflicts = conflicts::conflicts(&reading.claimants());
     let loaded = if conflicts.is_empty() { reading.build_policy() } else { None };
     let conflicts = conflicts.into_iter().map(|conflict| conflict.diagnostic).collect();
@@ -110,7 +127,7 @@ pub fn load_cached(
 /// Returns the first conflict between tenants, such as a host that two of them claim. Ignores all other
 /// errors.
 pub fn first_conflict(fleet: &Source, tenants: &[Source]) -> Option<Diagnostic> {
-    let reading = parsed_documents::ParsedDocuments::of(fleet, tenants, &mut DocumentCache::default());
+    let reading = parsed_documents::ParsedDocuments::of(fleet, &tenants, None, &mut DocumentCache::default());
     conflicts::conflicts(&reading.claimants()).into_iter().map(|conflict| conflict.diagnostic).next()
 }
 
@@ -121,7 +138,9 @@ pub fn check_fleet(source: &Source) -> (Option<Arc<FleetDocument>>, Vec<Diagnost
     (document, diagnostics.into_diagnostics())
 }
 
-/// Checks a tenant's document, either against a fleet document or only by itself.
+/// Checks a tenant's document, either against a fleet document or only by itself. Of a tenant with a plan, it
+/// checks only the id, the version and the names of the keys, and returns what the tenant has written itself; see
+/// [`Plans::check_tenant`].
 pub fn check_tenant(
     source: &Source,
     fleet: Option<&FleetDocument>,
@@ -135,19 +154,76 @@ pub fn check_tenant_with_files(
     fleet: Option<&FleetDocument>,
     reader: Option<Arc<dyn FileReader>>,
 ) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+    check_with(source, fleet, None, reader)
+}
+
+/// Checks a plan, against a fleet document and with its files if these are given.
+pub fn check_plan(
+    source: &Source,
+    fleet: Option<&FleetDocument>,
+    reader: Option<Arc<dyn FileReader>>,
+) -> (Option<Arc<PlanDocument>>, Vec<Diagnostic>) {
+    plans::read(source, fleet.map(FleetDocument::names).as_ref(), &files_of(reader))
+}
+
+fn check_with(
+    source: &Source,
+    fleet: Option<&FleetDocument>,
+    plans: Option<&Plans>,
+    reader: Option<Arc<dyn FileReader>>,
+) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+    let names = fleet.map(FleetDocument::names);
+    let read =
+        parsed_documents::TenantReader { fleet, names: names.as_ref(), plans, files: &files_of(reader) }
+            .read(source);
+    let is_valid = !read.has_errors();
+    (read.reading.document.filter(|_| is_valid), read.diagnostics)
+}
+
+fn files_of(reader: Option<Arc<dyn FileReader>>) -> files::Files {
     let mut files = files::Files::default();
     if let Some(reader) = reader {
         files.set_reader(reader);
     }
-    let names = fleet.map(FleetDocument::names);
-    let read = parsed_documents::ParsedTenant::of(source, fleet, names.as_ref(), &files);
-    let is_valid = !read.diagnostics.iter().any(Diagnostic::is_error);
-    (read.reading.document.filter(|_| is_valid), read.diagnostics)
+    files
+}
+
+impl Plans {
+    /// Checks a tenant's document together with its plan, if it has one.
+    pub fn check_tenant(
+        &self,
+        source: &Source,
+        fleet: Option<&FleetDocument>,
+    ) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+        check_with(source, fleet, Some(self), None)
+    }
+
+    /// Like [`check_tenant`](Self::check_tenant), and also checks the files that the tenant and its plan name.
+    pub fn check_tenant_with_files(
+        &self,
+        source: &Source,
+        fleet: Option<&FleetDocument>,
+        reader: Option<Arc<dyn FileReader>>,
+    ) -> (Option<Arc<TenantDocument>>, Vec<Diagnostic>) {
+        check_with(source, fleet, Some(self), reader)
+    }
 }
 
 impl Documents {
     /// Maximum number of tenants in a fleet.
     pub const TENANTS_MAX: usize = 100_000;
+
+    /// Maximum number of plans in a fleet.
+    pub const PLANS_MAX: usize = 256;
+
+    /// Returns the files of certificate authorities that pools name. Those of a plan occur once.
+    pub fn authority_files(&self) -> impl Iterator<Item = AuthorityFile> {
+        let of_plans = self.plans.iter().flat_map(|plan| plan.specimen.authority_files());
+        let of_tenants = self.tenants.iter().flat_map(|tenant| {
+            tenant.authority_files().into_iter().filter(|file| file.is_named_in(tenant.file()))
+        });
+        self.fleet.authority_files().into_iter().chain(of_plans).chain(of_tenants)
+    }
 }
 
 #[cfg(any(test, feature = "testing"))]

@@ -19,7 +19,9 @@ mod token;
 mod token_kind;
 
 pub use attestation::{Attestation, must_authorize_again};
-pub use authorization::{Caller, CertificateRefusal, Credentials, Denial, authorize};
+pub use authorization::{
+    Caller, CertificateRefusal, Credentials, Denial, authorize, authorize_selected, verify_selection,
+};
 pub use challenge::challenge;
 pub use credential_cache::CredentialCache;
 pub use fingerprint::Fingerprint;

@@ -1,12 +1,14 @@
-//! The validated names that documents use: of tenants, consumers, pools and hosts.
+//! The validated names that documents use: of tenants, plans, consumers, pools and hosts.
 
 mod consumer;
 pub(crate) mod host;
+mod plan;
 mod pool;
 mod tenant;
 
 pub use consumer::{ConsumerName, ConsumerNameError};
 pub use host::{HostPattern, HostPatternError};
+pub use plan::{PlanName, PlanNameError};
 pub use pool::{PoolIndex, PoolName, PoolNameError};
 pub(crate) use tenant::is_id;
 pub use tenant::{TenantId, TenantIdError};

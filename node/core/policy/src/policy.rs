@@ -44,19 +44,22 @@ pub use pool::{
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
 pub use signer::{Signer, SignerName};
 pub use tenant::{NamedPools, Tenant};
-pub use tenant_matcher::{HeaderMatch, MatchConflict, TenantMatch, TenantMatcher};
+pub use tenant_matcher::{
+    CredentialMatch, HeaderMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,
+};
 
 pub use crate::digest::Digest;
 pub use crate::names::{
-    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, TenantId, TenantIdError,
+    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, PlanName, PlanNameError, TenantId,
+    TenantIdError,
 };
 pub use crate::rules::{
     Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, ClaimName, Compression,
-    Consumer, Consumers, Cors, Credential, CredentialPlace, Depths, Encoding, ErrorPages, FixedResponse,
-    Gate, GateRoute, GateRouteIndex, Grant, HeaderRules, Inherited, IssuerName, KeyFault, KeyId, KeyLocation,
-    KeySet, KeySetError, KeySource, MatchedRoutes, MediaTypePattern, MediaTypePatternError, NetworkDenial,
-    NetworkList, Networks, OriginPattern, Page, PlaceKind, RequestLimits, Respond, SignatureFault,
-    SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
+    Consumer, Consumers, Cors, Credential, CredentialPlace, Deprecation, Depths, Encoding, ErrorPages,
+    FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules, Inherited, IssuerName, KeyFault,
+    KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, MediaTypePattern,
+    MediaTypePatternError, NetworkDenial, NetworkList, Networks, OriginPattern, Page, PlaceKind,
+    RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };
 pub(crate) use crate::rules::{Repeated, granted_names};
 
@@ -72,6 +75,8 @@ pub struct Policy {
     pub fleet: Fleet,
     /// All tenants, ordered by id; a [`TenantIndex`] is a position here.
     pub tenants: Vec<Arc<Tenant>>,
+    /// The plans with their versions, ordered by name.
+    pub plans: Vec<(PlanName, DocumentVersion)>,
     /// The index of the hosts, paths and headers that tenants claim.
     pub claims: TenantMatcher,
     /// The index of the authorities that issue the certificates of clients.

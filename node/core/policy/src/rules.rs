@@ -22,6 +22,7 @@ pub(crate) mod ask;
 pub(crate) mod compression;
 pub(crate) mod consumers;
 mod cors;
+mod deprecated;
 pub(crate) mod error_pages;
 pub(crate) mod explanation;
 mod headers;
@@ -44,6 +45,7 @@ pub use consumers::{
 };
 pub(crate) use consumers::{Repeated, granted_names};
 pub use cors::{Cors, OriginPattern};
+pub use deprecated::Deprecation;
 pub use error_pages::ErrorPages;
 use explanation::{Explanation, Hypothesis, Stage};
 pub use headers::HeaderRules;
@@ -99,6 +101,7 @@ route_policies! {
         /// The limits that replace the tenant's.
         limits: Option<Inherited<RequestLimits>>,
     }
+    Deprecation { deprecated: Option<Inherited<Deprecation>>, }
 }
 
 /// The request policies of one tenant.

@@ -16,6 +16,8 @@ pub use location::{Located, Location};
 #[derive(Debug)]
 pub struct Diagnostics {
     file: Arc<str>,
+    /// The document that it inherits values from.
+    base: Option<Arc<str>>,
     overrides: Vec<String>,
     found: RefCell<Found>,
 }
@@ -36,7 +38,12 @@ impl Diagnostics {
     /// Creates an empty collection for a document that is partly overridden by variables or flags with
     /// these names.
     pub fn overridden(file: &str, overrides: Vec<String>) -> Self {
-        Self { file: Arc::from(file), overrides, found: RefCell::default() }
+        Self { file: Arc::from(file), base: None, overrides, found: RefCell::default() }
+    }
+
+    /// Names the document that [`Location::Inherited`] refers to.
+    pub fn inherit_from(&mut self, base: &Arc<str>) {
+        self.base = Some(Arc::clone(base));
     }
 
     /// Returns the document's name.
@@ -172,6 +179,10 @@ impl Diagnostics {
         match location {
             Location::Document => (self.file.to_string(), 0, 0),
             Location::Text { line, column } => (self.file.to_string(), line, column),
+            Location::Inherited { line, column } => match &self.base {
+                Some(base) => (base.to_string(), line, column),
+                None => (self.file.to_string(), 0, 0),
+            },
             Location::Override(at) => {
                 (self.overrides.get(at).map_or(&*self.file, String::as_str).to_owned(), 0, 0)
             }

@@ -14,9 +14,11 @@ use super::suggestions::nearest;
 use super::toml_tree::{Node, Value};
 
 mod countries;
+mod times;
 
 pub use countries::warn_if_unassigned;
 pub use countries::{assigned_country, country, intended_country};
+pub use times::unix_time;
 
 /// Reads a string of at most 4,096 bytes.
 pub fn text(diagnostics: &Diagnostics, node: &Node) -> Option<String> {

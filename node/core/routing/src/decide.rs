@@ -38,7 +38,7 @@ pub use request::{ClientTransport, RelayedRequest, Request};
 
 /// Decides where `request` goes.
 ///
-/// Never blocks or allocates. To retry a request, call this again with the failed region in
+/// Never blocks, and allocates only to read a token that names its tenant. To retry a request, call this again with the failed region in
 /// [`Request::tried`]: every attempt is checked against the residency rules. The rationale has no
 /// candidates, because only [`explain`] evaluates the regions that the decision does not depend on.
 #[inline]
@@ -50,10 +50,11 @@ pub fn decide(snapshot: &Snapshot, request: &Request<'_>) -> ExplainedDecision {
 #[inline]
 fn identify_and_route(snapshot: &Snapshot, request: &Request<'_>, is_explained: bool) -> ExplainedDecision {
     let mut rationale = Rationale::default();
-    let decision = tenant::recognise(&snapshot.policy, request).and_then(|(tenant, document)| {
-        rationale.tenant = Some(tenant);
-        Stages { snapshot, request, tenant, document, is_explained }.run(&mut rationale)
-    });
+    let decision =
+        tenant::recognise(&snapshot.policy, request, &mut rationale).and_then(|(tenant, document)| {
+            rationale.tenant = Some(tenant);
+            Stages { snapshot, request, tenant, document, is_explained }.run(&mut rationale)
+        });
     ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
 }
 
@@ -83,6 +84,9 @@ impl Stages<'_> {
         }
         let permission = permission?;
         residency::may_receive(rules, &permission, snapshot.here.region)?;
+        if document.suspended {
+            return Err(Reason::TenantSuspended);
+        }
         match self.screen()? {
             Some(answer) => Ok(Decision::Respond { tenant, answer }),
             None => self.route(&permission, rationale),
@@ -189,15 +193,16 @@ pub fn awaited_until(
 ///
 /// The residency rules are evaluated again, for this node's region and with the documents that are
 /// active here. If they forbid the request, it fails with [`Reason::PolicySkew`], and the edge tries the
-/// next compliant region. The same applies if the tenant is unknown here, or if only the rules here
+/// next compliant region. The same applies if the tenant is unknown or suspended here, or if only the rules here
 /// depend on the client's country. Without a healthy backend, it fails with
 /// [`Reason::NoCompliantRegion`], which the edge remembers for a second, and the edge tries another
 /// region. Tiers are evaluated by the edge alone, because it alone knows which regions are able. The
 /// pool is selected here.
 pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(TenantIndex, PoolIndex), Reason> {
     let permitted = permitted_here(snapshot, relayed.tenant, relayed.content.path, relayed.client);
-    let consistent =
-        permitted.filter(|(_, document)| document.rules_agree(&relayed.content, relayed.alternatives));
+    let consistent = permitted.filter(|(_, document)| {
+        !document.suspended && document.rules_agree(&relayed.content, relayed.alternatives)
+    });
     let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
     let split = document.split_for(&relayed.content);
     let pool = snapshot.pools.draw(tenant, split, relayed.random);

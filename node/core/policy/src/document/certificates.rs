@@ -1,7 +1,7 @@
 //! Reports hosts for which clients are served no suitable certificate. None of this prevents a node from
 //! starting.
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Diagnostic, Location};
 
 use super::LoadedDocuments;
 use crate::policy::{CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults};
@@ -22,7 +22,7 @@ impl LoadedDocuments {
         };
         let document = &tenants[at];
         let claim = document.claims.iter().find(|claim| claim.value.host.as_ref() == Some(&fault.host));
-        let diagnostics = Diagnostics::new(&document.file);
+        let diagnostics = document.diagnostics();
         let help = "put a certificate for it, and its key, into the directory of `ingress.certificates`";
         let location = claim.map_or(Location::Document, |claim| claim.location);
         match fault.problem {

@@ -10,13 +10,14 @@ use graticule_gossip_core::RegionName;
 use graticule_node_base::RegionIndex;
 
 use super::{LoadedDocuments, TenantDocument};
-use crate::policy::{Fleet, Tenant, TenantId};
+use crate::policy::{Fleet, PlanName, Tenant, TenantId};
 
 mod budgets;
 mod differences;
 mod fleet;
 mod gate;
 mod part;
+mod plan;
 mod pool;
 mod requests;
 mod residency;
@@ -39,14 +40,17 @@ pub struct Change {
     pub effect: Effect,
 }
 
-/// The subject of a change. The fleet comes before the tenants.
+/// The subject of a change. The fleet comes before the plans, and those before the tenants.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Changed {
     Fleet,
+    /// A plan, with the number of tenants that it has afterwards.
+    Plan(PlanName, usize),
     Tenant(TenantId),
 }
 
-/// Returns all differences, those of the fleet first, then by tenant. There are none if both versions
+/// Returns all differences, those of the fleet first, then by plan and by tenant. What a plan changes for its
+/// tenants is said once. There are none if both versions
 /// have the same meaning.
 pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change> {
     if before.policy.is_same_as(&after.policy) {
@@ -56,6 +60,7 @@ pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change>
     let regions: Vec<RegionVersions<'_>> =
         paired(indexed(&before.policy.fleet), indexed(&after.policy.fleet)).collect();
     let mut changes = changes_of(&Changed::Fleet, fleet::differences(fleets));
+    changes.extend(plan::changes(before, after, &regions));
     changes.extend(tenant_changes(before, after, &regions));
     for (subject, difference) in takeover::differences(before, after, &regions) {
         changes.extend(changes_of(&subject, [difference]));
@@ -68,6 +73,31 @@ pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change>
 /// `true`.
 pub fn widens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
     changes(before, after).iter().any(|change| change.effect == Effect::Widens)
+}
+
+/// Returns whether the documents differ only in what a service does to its customers every day: it adds, suspends,
+/// resumes and removes tenants, and changes their API keys. Unless a tenant [takes over](takeovers) requests, none of
+/// this changes where a request is served.
+pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
+    let [old_plans, new_plans] =
+        [before, after].map(|loaded| loaded.documents.plans.iter().map(|plan| plan.digest()));
+    let is_routine = |versions: Versions<TenantVersion<'_>>| match versions {
+        Versions::Added(_) | Versions::Removed(_) => true,
+        Versions::Both(TenantVersion { document: old, .. }, TenantVersion { document: new, .. }) => {
+            old.has_routing_of(new)
+                && old.written_claims().eq(new.written_claims())
+                && gate::differ_only_in_keys(old, new)
+        }
+    };
+    before.documents.fleet.digest() == after.documents.fleet.digest()
+        && old_plans.eq(new_plans)
+        && paired(tenants(before), tenants(after)).all(|(_, versions)| is_routine(versions))
+}
+
+/// Returns each tenant that claims requests which another one had and still claims, with that other one. Returns
+/// `None` if there are too many claims to compare.
+pub fn takeovers(before: &LoadedDocuments, after: &LoadedDocuments) -> Option<Vec<(TenantId, TenantId)>> {
+    takeover::pairs(before, after)
 }
 
 /// Returns the changes within each tenant.
@@ -83,6 +113,7 @@ fn tenant_changes(
             Versions::Both(old, new) if is_same_fleet && old.document.is_same_as(new.document) => {
                 continue;
             }
+            Versions::Both(old, new) if plan::is_only_change(old, new) => continue,
             Versions::Both(old, new) => tenant::differences(old, new, regions),
             Versions::Added(_) => vec![Difference::new(Effect::Widens, "added")],
             Versions::Removed(_) => vec![Difference::new(Effect::Narrows, "removed")],
@@ -132,6 +163,8 @@ impl fmt::Display for Changed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fleet => f.write_str("fleet"),
+            Self::Plan(name, 1) => write!(f, "plan {name} (1 tenant)"),
+            Self::Plan(name, tenants) => write!(f, "plan {name} ({tenants} tenants)"),
             Self::Tenant(id) => write!(f, "tenant {id}"),
         }
     }

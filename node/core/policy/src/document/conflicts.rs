@@ -6,18 +6,20 @@ use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
-use super::fleet::FleetDocument;
+use super::Documents;
 use super::tenant::TenantDocument;
 use crate::digest::Canonical;
 use crate::policy::{
-    ClientAuthorities, Digest, HostPattern, MatchConflict, Policy, Tenant, TenantId, TenantIndex,
-    TenantMatch, TenantMatcher,
+    ClientAuthorities, CredentialMatch, Digest, HostPattern, MatchConflict, Policy, Tenant, TenantId,
+    TenantIndex, TenantMatch, TenantMatcher,
 };
 
 /// The parts of a tenant's document that can conflict with other tenants.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Claimant<'d> {
     pub(super) file: &'d str,
+    /// The file of its plan, which may have some of the claims.
+    pub(super) plan_file: Option<&'d Arc<str>>,
     pub(super) id: &'d Located<TenantId>,
     pub(super) claims: &'d [Located<TenantMatch>],
     /// The location of `receive = "allowed"`, which forbids sharing hosts, if it is set.
@@ -71,22 +73,27 @@ fn same_claim(tenants: &[Claimant<'_>], found: &MatchConflict) -> Conflict {
     let claimant = &tenants[second];
     let there = location(first, found.first_claim);
     let here = location(second, found.second_claim);
-    let same = first_claimant.claims[found.first_claim].value == claimant.claims[found.second_claim].value;
-    let by = if same { "" } else { " by another header" };
+    let there = first_claimant.place(there);
+    let claim = &claimant.claims[found.second_claim].value;
+    let same = first_claimant.claims[found.first_claim].value == *claim;
+    let (by, remedy) = match claim.credential.as_deref() {
+        Some(CredentialMatch::ApiKeys(_)) => {
+            ("", "no two tenants of one host and path can have the same key")
+        }
+        Some(_) if same => ("", "give one of them another host, path_prefix or value of the claim"),
+        Some(_) => (" by another claim", "use one claim for all tenants of this host and path"),
+        None if same => ("", "give one of them another host, path_prefix or header value"),
+        None => (" by another header", "use one header name for all tenants of this host and path"),
+    };
     let (message, help) = if first == second {
         let message = format!("{} is claimed already{by}", found.claim);
-        (message, format!("the first claim is {}:{there}", first_claimant.file))
+        (message, format!("the first claim is {there}"))
     } else {
         let message = format!(
             "tenant `{}` claims {}, which tenant `{}` claims already{by}",
             claimant.id.value, found.claim, first_claimant.id.value
         );
-        let remedy = if same {
-            "give one of them another host, path_prefix or header value"
-        } else {
-            "use one header name for all tenants of this host and path"
-        };
-        (message, format!("the first claim is {}:{there}; {remedy}", first_claimant.file))
+        (message, format!("the first claim is {there}; {remedy}"))
     };
     Conflict { first, second, diagnostic: claimant.error(here, message, help) }
 }
@@ -96,6 +103,9 @@ type Hosts<'d> = BTreeMap<String, Vec<(usize, &'d Located<TenantMatch>)>>;
 
 /// Returns the tenants that share a host although they must not.
 fn shared_hosts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
+    if tenants.iter().all(|tenant| tenant.exclusive_hosts.is_none()) {
+        return Vec::new();
+    }
     let mut hosts = Hosts::new();
     for (at, tenant) in tenants.iter().enumerate() {
         for claim in tenant.claims {
@@ -132,7 +142,7 @@ fn shared_host(
         let message = format!(
             "`receive = \"allowed\"`, but tenant `{other}` shares the host `{host}` of tenant `{own}`"
         );
-        let help = format!("see {}:{}: give it a host of its own", tenants[first].file, other_host.location);
+        let help = format!("see {}: give it a host of its own", tenants[first].place(other_host.location));
         Some(Conflict { first, second: at, diagnostic: tenant.error(location, message, help) })
     })
 }
@@ -172,9 +182,17 @@ fn reversed_labels(host: &HostPattern) -> String {
 
 impl Claimant<'_> {
     fn error(&self, location: Location, message: String, help: String) -> Diagnostic {
+        // The plan is not to blame for the ids of its tenants.
+        let location = if location.is_inherited() { self.id.location } else { location };
         let diagnostics = Diagnostics::new(self.file);
         diagnostics.error_with(location, message, help);
         diagnostics.into_diagnostics().remove(0)
+    }
+
+    /// Returns the file, line and column of a location.
+    fn place(&self, location: Location) -> String {
+        let file = self.plan_file.filter(|_| location.is_inherited()).map_or(self.file, |file| file);
+        format!("{file}:{location}")
     }
 }
 
@@ -182,32 +200,28 @@ fn claim_values(claims: &[Located<TenantMatch>]) -> Vec<TenantMatch> {
     claims.iter().map(|claim| claim.value.clone()).collect()
 }
 
-/// Returns the policy of `tenants`, which must be ordered by id; `None` if they conflict.
-pub(super) fn build_policy(
-    fleet: &FleetDocument,
-    tenants: Vec<(&TenantDocument, Arc<Tenant>)>,
-) -> Option<Policy> {
-    let digest = digest(fleet, tenants.iter().map(|(document, _)| *document));
-    let claims = tenants.iter().enumerate();
-    let claims = claims.map(|(at, (document, _))| (TenantIndex(at as u32), claim_values(&document.claims)));
-    let gates = tenants.iter().filter_map(|(document, tenant)| {
-        Some((tenant.gate.as_deref()?, document.claims.iter().map(|claim| &claim.value)))
-    });
+/// Returns the policy of `documents`, whose resolved forms are `tenants`; `None` if they conflict.
+pub(super) fn build_policy(documents: &Documents, tenants: Vec<Arc<Tenant>>) -> Option<Policy> {
+    let claims = tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), &tenant.claims));
+    let gates = tenants.iter().filter_map(|tenant| Some((tenant.gate.as_deref()?, tenant.claims.iter())));
     Some(Policy {
         client_authorities: ClientAuthorities::build(gates),
-        fleet: fleet.fleet().clone(),
+        fleet: documents.fleet.fleet().clone(),
+        plans: documents.plans.iter().map(|plan| (plan.name().clone(), plan.version())).collect(),
         claims: TenantMatcher::build(claims).ok()?,
-        tenants: tenants.into_iter().map(|(_, tenant)| tenant).collect(),
-        digest,
+        tenants,
+        digest: digest(documents),
     })
 }
 
 /// Returns a digest of all documents.
-fn digest<'d>(fleet: &FleetDocument, tenants: impl Iterator<Item = &'d TenantDocument>) -> Digest {
-    let tenant = |document: &TenantDocument| {
+fn digest(Documents { fleet, plans, tenants }: &Documents) -> Digest {
+    let tenant = |document: &Arc<TenantDocument>| {
         Canonical::default().text(document.id().as_str()).bytes(&document.digest().0)
     };
-    Canonical::of("policy/1").bytes(&fleet.digest().0).list(tenants.map(tenant)).digest()
+    let canonical = Canonical::of("policy/1").bytes(&fleet.digest().0).list(tenants.iter().map(tenant));
+    // Fleets without plans have the same digest as in releases without them.
+    plans.iter().fold(canonical, |all, plan| all.text(plan.name().as_str()).bytes(&plan.digest().0)).digest()
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use graticule_node_reader::toml_tree::{Entry, parse};
 use graticule_node_reader::value_readers::{country, distinct, integer, list, parsed};
 
 use super::Documents;
-use super::tenant::{ByRegion, pool};
+use super::tenant::{AuthorityFile, ByRegion, pool};
 use crate::digest::Canonical;
 use crate::policy::{Digest, DocumentVersion, Fleet, PoolName, Region};
 
@@ -24,6 +24,7 @@ mod signers;
 /// A fleet document that is valid by itself.
 #[derive(Debug, Clone)]
 pub struct FleetDocument {
+    file: Arc<str>,
     fleet: Fleet,
     sets: CountrySets,
     removals_max: Option<u32>,
@@ -97,7 +98,7 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
         let version = DocumentVersion(version.value.unsigned_abs());
         let mut fleet = Fleet { version, mesh: mesh.value, regions, revoked, signers, pools: Vec::new() };
         fleet.pools = pool::resolved_by_name(&pools, &fleet);
-        FleetDocument::new(fleet, sets, removals_max, pools)
+        FleetDocument::new(diagnostics.file(), fleet, sets, removals_max, pools)
     });
     let document = document.filter(|_| !diagnostics.has_errors()).map(Arc::new);
     FleetParseResult { document, version: version_location, names }
@@ -133,7 +134,13 @@ impl FleetDocument {
     /// Maximum number of labels of a region.
     pub const LABELS_MAX: usize = 32;
 
-    fn new(fleet: Fleet, sets: CountrySets, removals_max: Option<u32>, pools: SharedPools) -> Self {
+    fn new(
+        file: &Arc<str>,
+        fleet: Fleet,
+        sets: CountrySets,
+        removals_max: Option<u32>,
+        pools: SharedPools,
+    ) -> Self {
         let mut canonical = canonical(&fleet, &sets);
         if let Some(removals_max) = removals_max {
             canonical = canonical.text("removals_max").number(removals_max.into());
@@ -141,7 +148,7 @@ impl FleetDocument {
         if !pools.is_empty() {
             canonical = canonical.text("pools").set(pool::canonical_by_name(&pools));
         }
-        Self { fleet, sets, removals_max, pools, digest: canonical.digest() }
+        Self { file: Arc::clone(file), fleet, sets, removals_max, pools, digest: canonical.digest() }
     }
 
     /// Returns how many tenants one command may remove without being told to, if there is a limit.
@@ -156,6 +163,12 @@ impl FleetDocument {
 
     pub fn digest(&self) -> Digest {
         self.digest
+    }
+
+    /// Returns the files of certificate authorities that the shared pools name.
+    pub fn authority_files(&self) -> Vec<AuthorityFile> {
+        let pools = self.pools.values().flat_map(|pools| pools.value.values());
+        pools.filter_map(|pool| AuthorityFile::of(pool, &self.file)).collect()
     }
 
     pub(super) fn sets(&self) -> &CountrySets {

@@ -136,13 +136,21 @@ const KEYS: &[FormatRow] = &[
     (2, "budget", "rate burst per strict shadow in_flight_max consumer"),
     (2, "budget", "path_prefix methods header:pair query:pair cookie:pair"),
     (2, "consumers", "*:consumer"),
-    (2, "consumer", "issuer audience keys scopes claims:free jwks scopes_claim issuer_ca ca subjects"),
+    (
+        2,
+        "consumer",
+        "issuer audience keys:api_key scopes claims:free jwks scopes_claim issuer_ca ca subjects",
+    ),
     (3, "fleet", "removals_max"),
     (3, "signer", "backend_networks"),
     (3, "consumer", "header cookie allow_kinds"),
     (3, "pool", "idle_timeout header_case buffer_body_bytes_max"),
     (4, "fleet", "pools:named_pools"),
-    (4, "tenant", "weight"),
+    (4, "tenant", "weight plan suspended"),
+    (4, "signer", "plans"),
+    (4, "claim", "claim:pair api_key"),
+    (4, "consumer", "pending"),
+    (4, "api_key", "digest name expires"),
 ];
 
 #[cfg(test)]

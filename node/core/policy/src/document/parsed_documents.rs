@@ -1,5 +1,6 @@
 //! Reads all documents as far as possible, whatever errors some of them have.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
@@ -8,14 +9,16 @@ use graticule_node_reader::source::Source;
 use super::Documents;
 use super::conflicts::{Claimant, build_policy};
 use super::fleet::{self, FleetDocument, FleetNames, FleetParseResult};
-use super::resolve::{check_names, resolve};
-use super::tenant::{self, TenantDocument, TenantParseResult};
-use crate::policy::{DocumentVersion, Policy, Tenant};
-use crate::rules::shared::files::Files;
+use super::plans::{self, PlanDocument};
+use super::sources::Sources;
+use super::tenant::{TenantDocument, TenantParseResult};
+use crate::policy::{DocumentVersion, PlanName, Policy, Tenant};
 
 mod cache;
+mod tenant_reader;
 
 pub use cache::DocumentCache;
+pub(super) use tenant_reader::TenantReader;
 
 /// The results of reading a fleet document and the tenants' documents.
 #[derive(Debug)]
@@ -23,6 +26,9 @@ pub(super) struct ParsedDocuments {
     fleet_diagnostics: Diagnostics,
     /// The result of reading the fleet document.
     pub(super) fleet: FleetParseResult,
+    /// The plans that the tenants were read with.
+    pub(super) plans: BTreeMap<PlanName, Arc<PlanDocument>>,
+    plan_diagnostics: Vec<Diagnostic>,
     /// The results of reading the tenants' documents, ordered by id and file; those without an id come
     /// first.
     pub(super) tenants: Vec<Arc<ParsedTenant>>,
@@ -43,27 +49,41 @@ pub(super) struct ParsedTenant {
 
 impl ParsedDocuments {
     /// Reads all documents, and stores them in `cache`. Tenants' documents that `cache` already has are
-    /// not parsed again.
-    pub(super) fn of(fleet: &Source, tenants: &[Source], cache: &mut DocumentCache) -> Self {
-        let mut cached = cache.take(fleet);
+    /// not parsed again. A plan of `previous` takes the place of an invalid one.
+    pub(super) fn of(
+        fleet: &Source,
+        sources: &dyn Sources,
+        previous: Option<&Documents>,
+        cache: &mut DocumentCache,
+    ) -> Self {
         let fleet_diagnostics = Diagnostics::new(&fleet.name);
-        let fleet = fleet::read(fleet, &fleet_diagnostics);
-        if tenants.len() > Documents::TENANTS_MAX {
-            fleet_diagnostics
-                .error(Location::Document, format!("more than {} tenants", Documents::TENANTS_MAX));
+        let parsed_fleet = fleet::read(fleet, &fleet_diagnostics);
+        let names = parsed_fleet.names.as_ref();
+        let (mut of_plans, mut of_tenants): (Vec<_>, Vec<_>) =
+            (0..sources.count()).partition(|at| plans::is_plan(&sources.name(*at)));
+        for (listed, max, what) in [
+            (&mut of_plans, Documents::PLANS_MAX, "plans"),
+            (&mut of_tenants, Documents::TENANTS_MAX, "tenants"),
+        ] {
+            if listed.len() > max {
+                fleet_diagnostics.error(Location::Document, format!("more than {max} {what}"));
+                listed.truncate(max);
+            }
         }
-        let tenants = tenants.iter().take(Documents::TENANTS_MAX);
-        let mut tenants: Vec<Arc<ParsedTenant>> = tenants
-            .map(|source| {
-                let read = |files: &Files| {
-                    ParsedTenant::of(source, fleet.document.as_deref(), fleet.names.as_ref(), files)
-                };
-                cache.get_or_read(source, cached.remove(&source.name), read)
-            })
+        let mut plan_diagnostics = Vec::new();
+        let plans = of_plans.into_iter().filter_map(|at| {
+            let plan = read_plan(&sources.read(at), names, previous, cache, &mut plan_diagnostics)?;
+            Some((plan.name().clone(), plan))
+        });
+        let plans = plans.collect();
+        let mut pass = cache.begin(fleet, plans);
+        let mut tenants: Vec<Arc<ParsedTenant>> = of_tenants
+            .into_iter()
+            .map(|at| pass.tenant(sources, at, parsed_fleet.document.as_deref(), names))
             .collect();
-        cache.finish();
+        let plans = pass.finish();
         tenants.sort_by(|a, b| a.order().cmp(&b.order()));
-        Self { fleet_diagnostics, fleet, tenants }
+        Self { fleet_diagnostics, fleet: parsed_fleet, plans, plan_diagnostics, tenants }
     }
 
     /// Returns whether the fleet document has no errors.
@@ -83,7 +103,7 @@ impl ParsedDocuments {
 
     /// Returns all tenants whose id is known.
     pub(super) fn claimants(&self) -> Vec<Claimant<'_>> {
-        self.tenants.iter().filter_map(|read| read.claimant()).collect()
+        self.tenants.iter().filter_map(|read| read.claimant(&self.plans)).collect()
     }
 
     /// Returns the policy and the documents, if all of them are valid.
@@ -94,16 +114,22 @@ impl ParsedDocuments {
         let valid = valid.collect::<Option<Vec<_>>>()?;
         let documents = Documents {
             fleet: Arc::clone(fleet),
+            plans: self.plans.values().cloned().collect(),
             tenants: valid.iter().map(|(document, _)| Arc::clone(document)).collect(),
         };
-        let tenants = valid.into_iter().map(|(document, tenant)| (&**document, Arc::clone(tenant))).collect();
-        Some((build_policy(fleet, tenants)?, documents))
+        let tenants = valid.into_iter().map(|(_, tenant)| Arc::clone(tenant)).collect();
+        Some((build_policy(&documents, tenants)?, documents))
     }
 
     /// Returns all diagnostics and `more`: those of the fleet document first, then by file.
     pub(super) fn into_diagnostics(self, more: Vec<Diagnostic>) -> Vec<Diagnostic> {
-        let found = self.tenants.iter().flat_map(|read| &read.diagnostics).cloned();
-        let mut found: Vec<_> = found.chain(more).collect();
+        let own = self
+            .tenants
+            .iter()
+            .flat_map(|read| read.diagnostics.iter().filter(|found| found.file == *read.file));
+        let inherited = inherited_diagnostics(&self.tenants, &self.plan_diagnostics);
+        let mut found: Vec<_> =
+            own.cloned().chain(inherited).chain(self.plan_diagnostics).chain(more).collect();
         found.sort_by(|a, b| (&a.file, a.line, a.column).cmp(&(&b.file, b.line, b.column)));
         let mut diagnostics = self.fleet_diagnostics.into_diagnostics();
         diagnostics.extend(found);
@@ -111,24 +137,59 @@ impl ParsedDocuments {
     }
 }
 
-impl ParsedTenant {
-    /// Reads one document and resolves it in `fleet`. If the fleet document is invalid, at least the
-    /// names are checked.
-    pub(super) fn of(
-        source: &Source,
-        fleet: Option<&FleetDocument>,
-        names: Option<&FleetNames>,
-        files: &Files,
-    ) -> Self {
+/// Returns the plan to use for a source: its own, or the previous one if that is invalid or older.
+fn read_plan(
+    source: &Source,
+    names: Option<&FleetNames>,
+    previous: Option<&Documents>,
+    cache: &DocumentCache,
+    found: &mut Vec<Diagnostic>,
+) -> Option<Arc<PlanDocument>> {
+    let (plan, diagnostics) = plans::read(source, names, cache.files());
+    found.extend(diagnostics);
+    let name = plans::name_of(&source.name).ok()?;
+    let active = previous.and_then(|previous| previous.plans.iter().find(|plan| *plan.name() == name));
+    let Some((new, active)) = plan.as_ref().zip(active) else { return plan.or_else(|| active.cloned()) };
+    let change = VersionChange { active: active.version(), new: new.version() };
+    if change.is_decrease() && !cache.may_go_back {
         let diagnostics = Diagnostics::new(&source.name);
-        let reading = tenant::read(source, &diagnostics, files);
-        let document = reading.document.as_deref();
-        if let Some((document, names)) = document.zip(names) {
-            check_names(document, names, &diagnostics);
+        diagnostics.error_with(Location::Document, change.message(&format!("plan `{name}`")), change.help());
+        found.extend(diagnostics.into_diagnostics());
+        return Some(Arc::clone(active));
+    }
+    plan
+}
+
+/// Returns the diagnostics of tenants that are located in other files. Those of a plan occur once for all its tenants,
+/// and not if they are among those `of_plans` themselves.
+fn inherited_diagnostics(tenants: &[Arc<ParsedTenant>], of_plans: &[Diagnostic]) -> Vec<Diagnostic> {
+    fn place(found: &Diagnostic) -> impl Ord {
+        (&found.file, found.line, found.column, found.severity)
+    }
+    let mut others = Vec::new();
+    let mut by_place = BTreeMap::new();
+    for read in tenants {
+        for found in read.diagnostics.iter().filter(|found| found.file != *read.file) {
+            match read.reading.id.as_ref().filter(|_| plans::is_plan(&found.file)) {
+                Some(id) => by_place.entry(place(found)).or_insert((found, &id.value, 0_usize)).2 += 1,
+                None => others.push(found.clone()),
+            }
         }
-        let valid = document.zip(fleet).filter(|_| !diagnostics.has_errors());
-        let tenant = valid.map(|(document, fleet)| resolve(document, fleet, &diagnostics));
-        let tenant = tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new);
+    }
+    for found in of_plans {
+        by_place.remove(&place(found));
+    }
+    let summaries = by_place.into_values().map(|(found, first, count)| {
+        let more =
+            if count > 1 && found.is_error() { format!(" and {} more", count - 1) } else { String::new() };
+        Diagnostic { message: format!("{} (for tenant `{first}`{more})", found.message), ..found.clone() }
+    });
+    others.extend(summaries);
+    others
+}
+
+impl ParsedTenant {
+    fn new(reading: TenantParseResult, tenant: Option<Arc<Tenant>>, diagnostics: Diagnostics) -> Self {
         Self {
             file: Arc::clone(diagnostics.file()),
             diagnostics: diagnostics.into_diagnostics(),
@@ -137,9 +198,14 @@ impl ParsedTenant {
         }
     }
 
+    pub(super) fn has_errors(&self) -> bool {
+        self.diagnostics.iter().any(Diagnostic::is_error)
+    }
+
     /// Returns the parts that can conflict with other tenants, if the id is known.
-    pub(super) fn claimant(&self) -> Option<Claimant<'_>> {
+    fn claimant<'c>(&'c self, plans: &'c BTreeMap<PlanName, Arc<PlanDocument>>) -> Option<Claimant<'c>> {
         Some(Claimant {
+            plan_file: self.reading.plan.as_ref().and_then(|name| Some(&plans.get(name)?.text.file)),
             file: &self.file,
             id: self.reading.id.as_ref()?,
             claims: &self.reading.claims,
@@ -157,7 +223,11 @@ impl ParsedTenant {
         let what = || format!("tenant `{}`", new.id());
         if change.is_decrease() {
             diagnostics.error_with(new.version.location, change.message(&what()), change.help());
-        } else if change.new == change.active && new.digest() != active.digest() && !new.has_text_of(active) {
+        } else if change.new == change.active
+            && new.digest() != active.digest()
+            && !new.has_text_of(active)
+            && !new.has_changed_plan_of(active)
+        {
             let message =
                 format!("other contents under version {} of {}, which is in force", change.active.0, what());
             let problem = "nodes with the one and with the other cannot be told apart by version";

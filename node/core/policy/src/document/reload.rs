@@ -1,15 +1,18 @@
 //! Reloads documents. If one is invalid, only its tenant is affected, and keeps the last valid one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Severity};
+use graticule_node_reader::diagnostics::{Diagnostic, Severity};
 use graticule_node_reader::source::Source;
 
 use super::conflicts::{Claimant, build_policy, conflicts};
 use super::fleet::FleetDocument;
 use super::parsed_documents::{DocumentCache, ParsedDocuments, ParsedTenant};
+use super::plans::PlanDocument;
 use super::resolve::{check_names, resolve};
+use super::sources::Sources;
 use super::tenant::TenantDocument;
 use super::{Documents, LoadedDocuments};
 use crate::policy::{Tenant, TenantId};
@@ -34,7 +37,7 @@ pub struct ReloadedDocuments {
 /// If two tenants conflict, those that have changed are reverted. Versions must not decrease: a document
 /// that is older than the last valid one counts as invalid, unless `cache` permits it. An invalid document without a readable id
 /// belongs to the previous tenant of its file, or else to the tenant that the file is named after; if
-/// there is neither, no tenant is removed.
+/// there is neither, no tenant is removed. The tenants of an invalid plan are read with its last valid version.
 ///
 /// Documents that are unchanged since they were stored in `cache` are not parsed again.
 pub fn load_or_keep_previous(
@@ -43,15 +46,24 @@ pub fn load_or_keep_previous(
     tenants: &[Source],
     cache: &mut DocumentCache,
 ) -> ReloadedDocuments {
-    let reading = ParsedDocuments::of(fleet, tenants, cache);
+    reload_sources(previous, fleet, &tenants, cache)
+}
+
+/// Like [`load_or_keep_previous`], and reads only the sources whose stamps have changed.
+pub fn reload_sources(
+    previous: Option<&Documents>,
+    fleet: &Source,
+    sources: &dyn Sources,
+    cache: &mut DocumentCache,
+) -> ReloadedDocuments {
+    let reading = ParsedDocuments::of(fleet, sources, previous, cache);
     let may_go_back = cache.may_go_back;
     if let Some(previous) = previous.filter(|_| !may_go_back) {
         reading.reject_older_fleet(&previous.fleet);
     }
     let outcome = match (&reading.fleet.document, reading.fleet_is_valid()) {
-        (Some(fleet), true) => {
-            DocumentSelection::new(previous, &reading, may_go_back).resolve_conflicts(fleet)
-        }
+        (Some(fleet), true) => DocumentSelection::new(previous, &reading, may_go_back)
+            .resolve_conflicts(fleet, reading.plans.values().cloned().collect()),
         _ => SelectionOutcome::default(),
     };
     let kept = match (&outcome.loaded, previous) {
@@ -113,11 +125,13 @@ impl<'r> DocumentSelection<'r> {
     /// Rejects all new documents of a tenant that has more than one.
     fn reject_duplicate_documents(&mut self, reading: &ParsedDocuments) {
         let claimants = reading.claimants();
-        let mut seen = BTreeSet::new();
-        for claimant in &claimants {
-            if !seen.insert(&claimant.id.value)
-                && let Some(candidates) = self.candidates.get_mut(&claimant.id.value)
-            {
+        let mut repeated =
+            claimants.windows(2).filter(|pair| pair[0].id.value == pair[1].id.value).peekable();
+        if repeated.peek().is_none() {
+            return;
+        }
+        for pair in repeated {
+            if let Some(candidates) = self.candidates.get_mut(&pair[0].id.value) {
                 candidates.new = None;
             }
         }
@@ -129,14 +143,18 @@ impl<'r> DocumentSelection<'r> {
     }
 
     /// Reverts new documents until there are no conflicts, and combines the result into a policy.
-    fn resolve_conflicts(mut self, fleet: &Arc<FleetDocument>) -> SelectionOutcome {
+    fn resolve_conflicts(
+        mut self,
+        fleet: &Arc<FleetDocument>,
+        plans: Vec<Arc<PlanDocument>>,
+    ) -> SelectionOutcome {
         let mut rounds = 0..ROUNDS_MAX;
         while self.revert_conflicting() {
             if rounds.next().is_none() {
                 self.candidates.values_mut().for_each(|candidates| candidates.new = None);
             }
         }
-        self.outcome(fleet)
+        self.outcome(fleet, plans)
     }
 
     /// Reverts every new document that is in conflict, and returns whether there was one.
@@ -155,7 +173,7 @@ impl<'r> DocumentSelection<'r> {
         reverted
     }
 
-    fn outcome(self, fleet: &Arc<FleetDocument>) -> SelectionOutcome {
+    fn outcome(self, fleet: &Arc<FleetDocument>, plans: Vec<Arc<PlanDocument>>) -> SelectionOutcome {
         let mut outcome = SelectionOutcome { diagnostics: self.diagnostics, ..SelectionOutcome::default() };
         let mut tenants: Vec<(&Arc<TenantDocument>, Arc<Tenant>)> = Vec::new();
         for (id, candidates) in self.candidates {
@@ -171,10 +189,10 @@ impl<'r> DocumentSelection<'r> {
         }
         let documents = Documents {
             fleet: Arc::clone(fleet),
+            plans,
             tenants: tenants.iter().map(|(document, _)| Arc::clone(document)).collect(),
         };
-        let tenants = tenants.into_iter().map(|(document, tenant)| (&**document, tenant)).collect();
-        let policy = build_policy(fleet, tenants);
+        let policy = build_policy(&documents, tenants.into_iter().map(|(_, tenant)| tenant).collect());
         outcome.loaded = policy.map(|policy| LoadedDocuments { policy, documents, warnings: Vec::new() });
         outcome
     }
@@ -200,7 +218,8 @@ impl<'r> TenantCandidates<'r> {
 /// The last valid documents.
 struct PreviousDocuments<'r> {
     by_id: BTreeMap<&'r TenantId, &'r Arc<TenantDocument>>,
-    by_file: BTreeMap<&'r str, &'r TenantId>,
+    /// Built for the first document without a readable id.
+    by_file: OnceCell<BTreeMap<&'r str, &'r TenantId>>,
 }
 
 impl<'r> PreviousDocuments<'r> {
@@ -208,7 +227,7 @@ impl<'r> PreviousDocuments<'r> {
         let documents = || previous.into_iter().flat_map(|previous| &previous.tenants);
         Self {
             by_id: documents().map(|document| (document.id(), document)).collect(),
-            by_file: documents().map(|document| (&*document.file, document.id())).collect(),
+            by_file: OnceCell::new(),
         }
     }
 
@@ -217,7 +236,8 @@ impl<'r> PreviousDocuments<'r> {
     fn tenant_id(&self, read: &ParsedTenant) -> Option<TenantId> {
         let name = &*read.file;
         let own = read.reading.id.as_ref().map(|id| &id.value);
-        let known = own.or_else(|| self.by_file.get(name).copied()).cloned();
+        let by_file = || self.by_id.iter().map(|(id, document)| (&*document.file, *id)).collect();
+        let known = own.or_else(|| self.by_file.get_or_init(by_file).get(name).copied()).cloned();
         known.or_else(|| name.rsplit(['/', '\\']).next()?.strip_suffix(".toml")?.parse().ok())
     }
 }
@@ -225,6 +245,7 @@ impl<'r> PreviousDocuments<'r> {
 fn claimant(document: &TenantDocument) -> Claimant<'_> {
     Claimant {
         file: &document.file,
+        plan_file: document.body.plan.as_ref().map(|plan| &plan.file),
         id: &document.id,
         claims: &document.claims,
         exclusive_hosts: document.exclusive_hosts(),
@@ -233,11 +254,12 @@ fn claimant(document: &TenantDocument) -> Claimant<'_> {
 
 /// Resolves a document that was valid before in `fleet`.
 fn resolve_previous(document: &TenantDocument, fleet: &FleetDocument, found: &mut Vec<Diagnostic>) -> Tenant {
-    let diagnostics = Diagnostics::new(&document.file);
+    let diagnostics = document.diagnostics();
     check_names(document, &fleet.names(), &diagnostics);
     let tenant = resolve(document, fleet, &diagnostics);
     let first = diagnostics.into_diagnostics().into_iter().find(Diagnostic::is_error);
     found.extend(first.map(|first| Diagnostic {
+        file: document.file().to_owned(),
         line: 0,
         column: 0,
         severity: Severity::Warning,

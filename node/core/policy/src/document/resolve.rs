@@ -17,8 +17,8 @@ use super::tenant::{
     UnknownClientRule, pool,
 };
 use crate::policy::{
-    ContentRule, Gate, NamedPools, Permission, PoolIndex, PoolName, PoolShare, Receive, Residency, Route,
-    Tenant, TrafficSplit, UnknownLocation,
+    Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PoolIndex, PoolName, PoolShare, Receive,
+    Residency, Route, Tenant, TrafficSplit, UnknownLocation,
 };
 
 mod names;
@@ -29,6 +29,8 @@ pub(super) use names::check_names;
 pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnostics: &Diagnostics) -> Tenant {
     let resolver = Resolver { fleet, diagnostics };
     let tenant = resolver.tenant(document);
+    resolver.check_inherited_routes(document, &tenant);
+    resolver.check_authorizers(document, &tenant);
     // Invalid rules do not show which pools are needed.
     if !diagnostics.has_errors() {
         resolver.warn_about_missing_pools(document, &tenant);
@@ -62,11 +64,13 @@ impl Resolver<'_> {
             claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
             id: document.id.value.clone(),
             version: document.version(),
-            routes: self.routes(document),
+            plan: document.plan().cloned(),
+            suspended: document.suspended,
+            routes: self.routes(document).into(),
             residency: self.residency(&document.residency),
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),
             pools,
-            shared_pool: document.shared_pool.as_ref().map(|name| name.value.clone()),
+            shared_pool: document.shared_pool().cloned(),
             weight: document.weight,
             content: document.content.iter().map(|rule| content_rule(rule, &named)).collect(),
             named,
@@ -74,7 +78,7 @@ impl Resolver<'_> {
             redirect_http: document.redirect_http,
             informational: document.informational,
             limits: document.limits,
-            budgets: document.budgets.iter().map(|budget| budget.value.clone()).collect(),
+            budgets: Arc::clone(&document.budgets),
             addresses: document.addresses,
             gate: document.gate.as_ref().map(|written| confined(&written.gate, networks)),
             backend_networks: networks.cloned(),
@@ -93,23 +97,66 @@ impl Resolver<'_> {
         routes
     }
 
+    /// Reports routes of the plan that permit regions which the tenant's own rules do not. Routes are independent of
+    /// the general rules, so the tenant's requests would leave its regions unnoticed.
+    fn check_inherited_routes(&self, document: &TenantDocument, tenant: &Tenant) {
+        if document.residency.location.is_inherited() {
+            return;
+        }
+        for route in document.routes.iter().filter(|route| route.rules.location.is_inherited()) {
+            let prefix = &route.path_prefix.value;
+            let further = tenant.residency_for(prefix.as_str()).reach().difference(tenant.residency.reach());
+            if !further.is_empty() {
+                let message = format!(
+                    "the plan permits {} for `{}`, which these rules do not",
+                    self.listed(further),
+                    prefix.as_path()
+                );
+                let help = "give the tenant a `[[route]]` for that path with its own `residency`, or change the plan";
+                self.diagnostics.error_with(document.residency.location, message, help);
+            }
+        }
+    }
+
+    /// Reports regions in which a shared pool serves the tenant, but its external authorizer has no pool.
+    fn check_authorizers(&self, document: &TenantDocument, tenant: &Tenant) {
+        let Some((shared, gate)) = document.body.shared_pool.as_ref().zip(tenant.gate.as_ref()) else {
+            return;
+        };
+        let served = tenant.pool_regions.intersection(tenant.permitted_regions());
+        let asks = gate.all_routes().filter_map(|route| route.ask.as_ref());
+        let missing = |ask: &Inherited<Ask>| served.difference(tenant.regions_of(ask.table.pool));
+        if let Some(ask) = { asks }.find(|ask| !missing(ask).is_empty()) {
+            let message =
+                format!("there is no pool `{}` in {}", ask.table.pool_name, self.listed(missing(ask)));
+            self.diagnostics.error_with(
+                shared.location,
+                message,
+                "each region with backends needs its own authorizer",
+            );
+        }
+    }
+
+    fn listed(&self, regions: RegionSet) -> String {
+        listed(regions.iter().filter_map(|index| Some(self.fleet.fleet().region(index)?.name.as_str())))
+    }
+
     /// Warns about permitted regions without a pool.
     fn warn_about_missing_pools(&self, document: &TenantDocument, tenant: &Tenant) {
         let without_pool = tenant.permitted_regions().difference(tenant.pool_regions);
-        if without_pool.is_empty() {
+        // A tenant does not choose the regions of pools that it shares or inherits.
+        let has_own = document.pools.values().any(|pool| !pool.location.is_inherited());
+        if without_pool.is_empty() || !has_own && without_pool != tenant.permitted_regions() {
             return;
         }
-        let regions = self.fleet.fleet().regions.iter().enumerate();
-        let named =
-            regions.filter(|(at, _)| RegionIndex::new(*at).is_some_and(|index| without_pool.contains(index)));
-        let message = format!("no pool in {}", listed(named.map(|(_, region)| region.name.as_str())));
+        let message = format!("no pool in {}", self.listed(without_pool));
         let help = "the rules permit these regions: add pools, or `deny` them";
         self.diagnostics.warn(document.residency.location, message, help);
     }
 
     /// Warns about pools that no rule permits.
     fn warn_about_unused_pools(&self, document: &TenantDocument, permitted: RegionSet) {
-        for (name, pool) in document.all_pools() {
+        for (name, pool) in document.all_pools().filter(|(_, pool)| !pool.location.is_inherited()) {
             if self.index(name).is_some_and(|index| !permitted.contains(index)) {
                 let message = format!("no rule permits `{name}`, so this pool is never used");
                 self.diagnostics.warn(pool.location, message, "permit the region, or remove the pool");

@@ -1,38 +1,37 @@
 //! A tenant's document: how it is recognised, where it may be served, and by which servers.
 
-use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_base::signer_key::SignedBy;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, BudgetLimit, Digest, DocumentVersion, Pool, PoolName, RequestLimits, TenantId,
-    TenantMatch,
+    AddressMask, BudgetLimit, Digest, DocumentVersion, PlanName, Pool, PoolName, TenantId, TenantMatch,
 };
-use crate::rules::limits;
 
 mod authority_file;
+mod body;
 mod budgets;
 mod claim;
 mod content;
 mod destinations;
 mod gate;
 mod place;
+pub(super) mod plan;
 pub(super) mod pool;
-mod reading;
+pub(super) mod reading;
 pub(super) mod residency_rules;
 mod route;
 
 pub use authority_file::AuthorityFile;
+pub use body::TenantBody;
 pub(super) use claim::path_prefix;
 pub(super) use content::RawContentRule;
 pub(super) use gate::{GateDocument, TableName};
 pub(super) use pool::{ByRegion, UNNAMED};
-pub(super) use reading::{TenantParseResult, read};
+pub(super) use reading::TenantParseResult;
 pub(super) use residency_rules::{ClientRule, PermissionRules, PermittedPlaces, Rules, UnknownClientRule};
 pub(super) use route::RouteRules;
 
@@ -43,26 +42,36 @@ pub struct TenantDocument {
     pub(super) id: Located<TenantId>,
     pub(super) version: Located<DocumentVersion>,
     pub(super) claims: Arc<[Located<TenantMatch>]>,
-    pub(super) residency: Rules,
-    pub(super) routes: Vec<RouteRules>,
-    pub(super) pools: ByRegion,
-    /// The pool of the fleet that it uses instead of `pools`.
-    pub(super) shared_pool: Option<Located<PoolName>>,
-    pub(super) weight: u32,
-    pub(super) named_pools: BTreeMap<PoolName, Located<ByRegion>>,
-    pub(super) content: Vec<RawContentRule>,
-    pub(super) expose_region: bool,
-    pub(super) redirect_http: bool,
-    pub(super) informational: bool,
-    pub(super) limits: RequestLimits,
-    pub(super) budgets: Vec<Located<Budget>>,
-    pub(super) addresses: AddressMask,
-    pub(super) gate: Option<GateDocument>,
-    /// Not part of the digest.
-    pub(super) signed_by: Option<SignedBy>,
-    /// The files that the gate names.
-    files: Vec<Box<str>>,
+    /// All other keys, which it dereferences to.
+    pub(super) body: Arc<TenantBody>,
+    /// A hash of the keys that a tenant with a plan has written itself, without `version`.
+    pub(super) own_keys: u64,
     digest: Digest,
+}
+
+/// The requests that a tenant claims.
+#[derive(Debug, Clone)]
+pub struct ClaimedRequests {
+    claims: Arc<[Located<TenantMatch>]>,
+    is_exclusive: bool,
+}
+
+impl ClaimedRequests {
+    /// Returns whether the tenants may conflict, or take requests from each other.
+    pub fn touch(&self, other: &Self) -> bool {
+        let touch = |own: &TenantMatch, others: &TenantMatch| {
+            own.shares_host_with(others) && (self.is_exclusive || other.is_exclusive || own.overlaps(others))
+        };
+        self.claims.iter().any(|own| other.claims.iter().any(|others| touch(&own.value, &others.value)))
+    }
+}
+
+impl Deref for TenantDocument {
+    type Target = TenantBody;
+
+    fn deref(&self) -> &TenantBody {
+        &self.body
+    }
 }
 
 impl TenantDocument {
@@ -104,6 +113,35 @@ impl TenantDocument {
         self.digest
     }
 
+    /// Returns the plan that it was read with.
+    pub fn plan(&self) -> Option<&PlanName> {
+        self.body.plan.as_ref().map(|plan| &plan.name)
+    }
+
+    /// Returns the name of the shared pool that it uses.
+    pub fn shared_pool(&self) -> Option<&PoolName> {
+        self.body.shared_pool.as_ref().map(|name| &name.value)
+    }
+
+    pub fn claimed_requests(&self) -> ClaimedRequests {
+        ClaimedRequests { claims: Arc::clone(&self.claims), is_exclusive: self.exclusive_hosts().is_some() }
+    }
+
+    /// Returns an empty collection of diagnostics for its locations, which may be in its plan.
+    pub(super) fn diagnostics(&self) -> Diagnostics {
+        let mut diagnostics = Diagnostics::new(&self.file);
+        if let Some(plan) = &self.body.plan {
+            diagnostics.inherit_from(&plan.file);
+        }
+        diagnostics
+    }
+
+    /// Returns whether both have the same plan, in another version or with other keys.
+    pub(super) fn has_changed_plan_of(&self, other: &Self) -> bool {
+        let plans = self.body.plan.as_ref().zip(other.body.plan.as_ref());
+        plans.is_some_and(|(own, other)| own.name == other.name && own.digest != other.digest)
+    }
+
     /// Returns whether it differs from `other` in nothing but the version.
     pub(super) fn has_contents_of(&self, other: &Self) -> bool {
         let other = Self { version: self.version.clone(), ..other.clone() };
@@ -138,25 +176,19 @@ impl TenantDocument {
 
     /// Returns the files of certificate authorities that the pools name.
     pub fn authority_files(&self) -> Vec<AuthorityFile> {
-        let file = |(_, at): (&RegionName, &Located<Box<Pool>>)| {
-            let path = at.value.tls.as_ref()?.authorities.clone()?;
-            Some(AuthorityFile { path, file: Arc::clone(&self.file), location: at.location })
+        let plan = self.body.plan.as_ref().map(|plan| &plan.file);
+        let file = |(_, pool): (&RegionName, &Located<Box<Pool>>)| {
+            AuthorityFile::of(pool, plan.filter(|_| pool.location.is_inherited()).unwrap_or(&self.file))
         };
         self.all_pools().filter_map(file).collect()
     }
 
-    /// Returns the unnamed pools and then the named ones, with their regions.
-    pub(super) fn all_pools(&self) -> impl Iterator<Item = (&RegionName, &Located<Box<Pool>>)> {
-        self.pools.iter().chain(self.named_pools.values().flat_map(|at| &at.value))
-    }
-
     /// Returns the warning for a fleet without a history, if the tenant has a fleet-wide budget.
     pub fn approximate_budget_warning(&self) -> Option<Diagnostic> {
-        let budget =
-            self.budgets.iter().find(|budget| matches!(budget.value.limit, BudgetLimit::Fleet { .. }))?;
-        let diagnostics = Diagnostics::new(&self.file);
+        let at = self.budgets.iter().position(|budget| matches!(budget.limit, BudgetLimit::Fleet { .. }))?;
+        let diagnostics = self.diagnostics();
         diagnostics.warn(
-            budget.location,
+            *self.budget_locations.get(at)?,
             "without a history, budgets are approximate, even strict ones: each live node enforces an equal share",
             "in a fleet of several nodes, configure `[history]` and run `graticule history found`, so that shares follow demand",
         );
@@ -173,13 +205,12 @@ impl TenantDocument {
         self.digest == other.digest && self.response_timeouts().eq(other.response_timeouts())
     }
 
-    fn response_timeouts(&self) -> impl Iterator<Item = Duration> {
-        let pools = self.named_pools.values().map(|named| &named.value).chain([&self.pools]);
-        pools.flat_map(BTreeMap::values).map(|pool| pool.value.response_timeout())
-    }
-
     fn with_digest(self) -> Self {
-        Self { digest: self.canonical().digest(), ..self }
+        let canonical = match self.body.plan.as_ref().zip(self.body.digest) {
+            Some((plan, body)) => self.identity().text("plan").bytes(&plan.digest.0).bytes(&body.0),
+            None => self.canonical(),
+        };
+        Self { digest: canonical.digest(), ..self }
     }
 
     fn canonical(&self) -> Canonical {
@@ -188,33 +219,19 @@ impl TenantDocument {
 
     /// Returns the canonical encoding, in which the gate is represented by one of its digests.
     fn canonical_with(&self, gate_digest: impl Fn(&GateDocument) -> Digest) -> Canonical {
-        let canonical = Canonical::of("tenant/2")
+        self.body.append(self.identity(), gate_digest)
+    }
+
+    fn identity(&self) -> Canonical {
+        Canonical::of("tenant/2")
             .text(self.id.value.as_str())
             .number(self.version.value.0)
-            .set(self.claims.iter().map(|claim| claim::canonical(&claim.value)))
-            .list([self.residency.canonical()])
-            .set(self.routes.iter().map(RouteRules::canonical))
-            .set(pool::canonical_by_region(&self.pools))
-            .set(pool::canonical_by_name(&self.named_pools))
-            .list(self.content.iter().map(RawContentRule::canonical))
-            .number(u64::from(self.expose_region))
-            .number(u64::from(self.redirect_http))
-            .number(u64::from(self.informational))
-            .list([limits::canonical(self.limits)])
-            .number(self.addresses as u64);
-        // Documents without later keys have the same digest as in releases without them.
-        let mut canonical =
-            self.gate.iter().fold(canonical, |all, gate| all.text("gate").bytes(&gate_digest(gate).0));
-        if let Some(name) = &self.shared_pool {
-            canonical = canonical.text("shared_pool").text(name.value.as_str());
-        }
-        if self.weight != 1 {
-            canonical = canonical.text("weight").number(self.weight.into());
-        }
-        if self.budgets.is_empty() {
-            return canonical;
-        }
-        canonical.text("budgets").list(self.budgets.iter().map(|budget| budgets::canonical(&budget.value)))
+            .set(self.written_claims())
+    }
+
+    /// Returns the canonical encoding of each claim, without API keys.
+    pub(super) fn written_claims(&self) -> impl Iterator<Item = Canonical> {
+        self.claims.iter().map(|claim| claim::canonical(&claim.value))
     }
 }
 

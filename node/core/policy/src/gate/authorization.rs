@@ -9,7 +9,8 @@ use http::Method;
 use super::presented::{Origin, Presented, presented};
 use super::token::{MissingKey, TokenError, VerifiedToken, WantedKey};
 use crate::policy::{
-    AccessRule, CertificateAuthorities, Consumer, CredentialPlace, Gate, Grant, MatchedRoutes,
+    AccessRule, ApiKeyDigest, CertificateAuthorities, Consumer, CredentialPlace, Gate, GateRoute, Grant,
+    MatchedRoutes, SelectedBy,
 };
 
 /// Verifies the credentials with the keys and caches of a node.
@@ -72,10 +73,14 @@ pub enum CertificateRefusal {
 pub enum Denial {
     /// It has no valid credentials. The label says what is wrong with them.
     Unauthenticated(&'static str),
-    /// Its token is valid apart from its age.
+    /// Its key or token is valid apart from its age.
     Expired(usize),
     /// The rules do not permit the consumer at this position.
     NotPermitted(usize),
+    /// The consumer at this position awaits approval.
+    Pending(usize),
+    /// The sunset of its route has passed.
+    Retired,
     /// No key that is known here verifies its token.
     MissingKey(MissingKey),
 }
@@ -89,7 +94,8 @@ pub fn authorize(
     headers: &Headers,
     credentials: &mut impl Credentials,
 ) -> Result<Option<Caller>, Denial> {
-    let permits = |grant: &Grant<'_>| gate.passes_access(routes, method, |rule| rule.permits(grant));
+    check_sunset(gate, routes, credentials)?;
+    let permits = |grant: &Grant<'_>| is_permitted(gate, routes, method, grant);
     let by_certificate = match by_certificate(gate, credentials, permits) {
         Ok(caller) => return Ok(Some(caller)),
         Err(denial) => denial,
@@ -106,8 +112,58 @@ pub fn authorize(
     if gate.passes_access(routes, method, AccessRule::is_anyone) {
         Ok(None)
     } else {
-        Err(denial.unwrap_or(by_certificate))
+        Err(denial.unwrap_or(by_certificate).or_pending(gate))
     }
+}
+
+/// Checks that the credential which has selected the tenant is a genuine one of its consumers, whatever it permits and
+/// even if it has expired. Until then, a client must learn nothing about the tenant.
+pub fn verify_selection(
+    gate: &Gate,
+    selected_by: SelectedBy,
+    headers: &Headers,
+    credentials: &mut impl Credentials,
+) -> Result<(), Denial> {
+    let has_keys = selected_by == SelectedBy::ApiKey;
+    let value = presented(&[], has_keys, headers).next().and_then(|one| one.value.ok());
+    let value = value.ok_or(Denial::Unauthenticated(MISSING))?;
+    match selected_by {
+        SelectedBy::ApiKey => {
+            credentials.api_key(gate, value).map(drop).ok_or(Denial::Unauthenticated("api-key"))
+        }
+        SelectedBy::Claim => match credentials.token(gate, value, None) {
+            Ok(_) => Ok(()),
+            Err(TokenError::Invalid(fault)) => Err(Denial::Unauthenticated(fault)),
+            Err(TokenError::MissingKey(missing)) => Err(Denial::MissingKey(missing)),
+        },
+    }
+}
+
+/// Like [`authorize`], for a request whose credential has selected the tenant. It never passes as anonymous, nor with
+/// a token other than the one whose claim was read.
+pub fn authorize_selected(
+    gate: &Gate,
+    routes: &MatchedRoutes,
+    method: &Method,
+    headers: &Headers,
+    credentials: &mut impl Credentials,
+) -> Result<Caller, Denial> {
+    check_sunset(gate, routes, credentials)?;
+    let permits = |grant: &Grant<'_>| is_permitted(gate, routes, method, grant);
+    let one = presented(&[], gate.consumers.has_key_consumers(), headers).next();
+    by_presented(gate, one.ok_or(Denial::Unauthenticated(MISSING))?, credentials, permits)
+        .map_err(|denial| denial.or_pending(gate))
+}
+
+#[inline]
+fn check_sunset(gate: &Gate, routes: &MatchedRoutes, credentials: &impl Credentials) -> Result<(), Denial> {
+    let is_open = |route: &GateRoute| route.sunset().is_none_or(|sunset| credentials.unix_time() < sunset);
+    if gate.all_pass(routes, |_| 0, is_open) { Ok(()) } else { Err(Denial::Retired) }
+}
+
+#[inline]
+fn is_permitted(gate: &Gate, routes: &MatchedRoutes, method: &Method, grant: &Grant<'_>) -> bool {
+    !grant.consumer.is_pending && gate.passes_access(routes, method, |rule| rule.permits(grant))
 }
 
 fn by_certificate(
@@ -152,8 +208,11 @@ fn by_presented(
     // A key may look like a token.
     let at = may_be_key.then(|| credentials.api_key(gate, value)).flatten().ok_or(unknown)?;
     let consumer = &gate.consumers.all()[at];
+    let expiry = if consumer.expiries.is_empty() { None } else { consumer.expiry(&ApiKeyDigest::of(value)) };
     if !reads(consumer, place) {
         Err(Denial::Unauthenticated(PLACE))
+    } else if expiry.is_some_and(|expiry| credentials.unix_time() >= expiry) {
+        Err(Denial::Expired(at))
     } else if permits(&Grant { consumer, scopes: &[], claims: &[] }) {
         Ok(Caller { consumer: at, subject: None, is_bearer, place: position(consumer, place) })
     } else {
@@ -214,6 +273,14 @@ impl CertificateRefusal {
 }
 
 impl Denial {
+    /// Says so if the reason is that the consumer awaits approval.
+    fn or_pending(self, gate: &Gate) -> Self {
+        match self {
+            Self::NotPermitted(at) if gate.consumers.all()[at].is_pending => Self::Pending(at),
+            denial => denial,
+        }
+    }
+
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unauthenticated(_) | Self::MissingKey(MissingKey { key: WantedKey::Replacement, .. }) => {
@@ -221,6 +288,8 @@ impl Denial {
             }
             Self::Expired(_) => Reason::ConsumerExpired,
             Self::NotPermitted(_) => Reason::ConsumerNotPermitted,
+            Self::Pending(_) => Reason::ConsumerPending,
+            Self::Retired => Reason::RouteRetired,
             Self::MissingKey(_) => Reason::IssuerUnavailable,
         }
     }
@@ -231,7 +300,7 @@ impl Denial {
             Self::Unauthenticated(fault) => Some(fault),
             Self::MissingKey(MissingKey { key: WantedKey::Replacement, .. }) => Some("signature"),
             Self::MissingKey(_) => Some("unknown-key"),
-            Self::Expired(_) | Self::NotPermitted(_) => None,
+            Self::Expired(_) | Self::NotPermitted(_) | Self::Pending(_) | Self::Retired => None,
         }
     }
 
@@ -243,8 +312,10 @@ impl Denial {
     /// Returns the position of the consumer, if it is known.
     pub fn consumer(&self) -> Option<usize> {
         match self {
-            Self::Expired(consumer) | Self::NotPermitted(consumer) => Some(*consumer),
-            Self::Unauthenticated(_) | Self::MissingKey(_) => None,
+            Self::Expired(consumer) | Self::NotPermitted(consumer) | Self::Pending(consumer) => {
+                Some(*consumer)
+            }
+            Self::Unauthenticated(_) | Self::MissingKey(_) | Self::Retired => None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The last stage of every response, including refusals: header rules and CORS.
+//! The last stage of every response, including refusals: deprecation, header rules and CORS.
 
 use graticule_node_http::headers::Headers;
 
@@ -7,6 +7,9 @@ use crate::policy::GateRoute;
 /// Applies the header rules and CORS of a route to the headers of a response. `is_secure` says whether the client
 /// uses TLS.
 pub fn finish_response(route: &GateRoute, request: &Headers, is_secure: bool, response: &mut Headers) {
+    if let Some(deprecated) = &route.deprecated {
+        deprecated.table.announce(response);
+    }
     if let Some(rules) = &route.response_headers {
         rules.table.apply_to_response(response);
         if !is_secure {

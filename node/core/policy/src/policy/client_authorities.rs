@@ -117,6 +117,7 @@ mod tests {
     /// Returns the names for a client of `server_name`. Each tenant has a host, or `""` for all, and authorities.
     fn named(tenants: &[(&str, &[&str])], server_name: &str) -> Option<String> {
         let claim = |at: usize| TenantMatch {
+            credential: None,
             host: tenants[at].0.parse().ok(),
             path_prefix: graticule_node_http::path_prefix::PathPrefix::new(&format!("/{at}")),
             header: None,

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::signer_key::{SignedBy, SignerKey};
 
-use super::TenantId;
+use super::{PlanName, TenantId};
 
 /// A person or program that signs documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub struct Signer {
     pub key: SignerKey,
     /// The tenants whose documents the signer may sign; `None` for all.
     pub tenants: Option<BTreeSet<TenantId>>,
+    /// The plans whose tenants the signer may sign, with few keys of their own; `None` for no such limit.
+    pub plans: Option<BTreeSet<PlanName>>,
     /// The networks that its documents may make nodes connect to; `None` for all.
     pub backend_networks: Option<NetworkSet>,
     /// Whether the signer can no longer publish documents. Existing ones stay valid.

@@ -6,21 +6,26 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Permission, Pool, PoolIndex, PoolName,
-    RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Permission, PlanName, Pool, PoolIndex,
+    PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
 };
 
 /// The validated document of one tenant.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
 pub struct Tenant {
     pub id: TenantId,
     pub version: DocumentVersion,
+    /// The plan that it inherits keys from.
+    pub plan: Option<PlanName>,
+    /// Whether all its requests are refused.
+    pub suspended: bool,
     /// The claims that its requests are recognised by, as written.
     pub claims: Vec<TenantMatch>,
     /// Where it may be served, for requests that no route matches.
     pub residency: Residency,
     /// Rules for some of its paths, longest path prefix first.
-    pub routes: Vec<Route>,
+    pub routes: Arc<[Route]>,
     /// Its unnamed pools, at most one for each region, ordered by region: for requests that no content
     /// rule matches. With a `shared_pool`, they are those of the fleet.
     pub pools: Arc<[(RegionIndex, Pool)]>,
@@ -33,7 +38,7 @@ pub struct Tenant {
     /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules.
     pub named: Vec<NamedPools>,
     /// The rules that select pools; the first match applies.
-    pub content: Vec<ContentRule>,
+    pub content: Arc<[ContentRule]>,
     /// Whether responses may have the header `x-graticule-region`.
     pub expose_region: bool,
     /// Whether HTTP requests are redirected to HTTPS.
@@ -43,7 +48,7 @@ pub struct Tenant {
     /// The limits for each of its requests.
     pub limits: RequestLimits,
     /// Its budgets, ordered by name.
-    pub budgets: Vec<Budget>,
+    pub budgets: Arc<[Budget]>,
     /// How much of client addresses may be recorded, where requests may be recorded at all.
     pub addresses: AddressMask,
     /// Its request policies, if it has any.
@@ -59,20 +64,22 @@ impl Tenant {
         Self {
             id,
             version: DocumentVersion(1),
+            plan: None,
+            suspended: false,
             claims: Vec::new(),
             residency: Residency::for_all_clients(permission),
-            routes: Vec::new(),
+            routes: Arc::default(),
             pools: Arc::default(),
             shared_pool: None,
             weight: 1,
             pool_regions: RegionSet::EMPTY,
             named: Vec::new(),
-            content: Vec::new(),
+            content: Arc::default(),
             expose_region: false,
             redirect_http: false,
             informational: false,
             limits: RequestLimits::default(),
-            budgets: Vec::new(),
+            budgets: Arc::default(),
             addresses: AddressMask::Network,
             gate: None,
             backend_networks: None,

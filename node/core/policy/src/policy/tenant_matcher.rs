@@ -2,7 +2,7 @@
 //!
 //! If several claims match a request, the most specific one wins: an exact host before a wildcard, a
 //! longer wildcard before a shorter one, any host before none; then the longest path prefix; then a
-//! claim with a header before one without. Equal claims are a conflict, which is detected when the index
+//! claim with a credential, one with a header, and one with neither. Equal claims are a conflict, which is detected when the index
 //! is built.
 
 use std::collections::HashMap;
@@ -15,9 +15,11 @@ use http::{HeaderName, HeaderValue};
 
 use super::TenantIndex;
 
+mod credential;
 mod scope;
 
 use crate::names::HostPattern;
+pub use credential::{CredentialMatch, SelectedBy};
 use scope::Scope;
 
 /// One `[[match]]`, by which a tenant claims requests. All parts that are present must match.
@@ -26,6 +28,19 @@ pub struct TenantMatch {
     pub host: Option<HostPattern>,
     pub path_prefix: Option<PathPrefix>,
     pub header: Option<HeaderMatch>,
+    /// Never together with `header`.
+    pub credential: Option<Box<CredentialMatch>>,
+}
+
+/// The owner of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Recognition {
+    /// The tenant that claims its host, path and headers.
+    Tenant(TenantIndex),
+    /// The tenant that its credential names. Nothing is verified yet.
+    Unverified(TenantIndex, SelectedBy),
+    /// Tenants are identified by their credentials here, and the request has none of theirs.
+    Unidentified,
 }
 
 /// A header with its required value. It identifies a tenant only if it occurs once in a request.
@@ -50,6 +65,39 @@ pub struct MatchConflict {
     pub claim: String,
 }
 
+impl TenantMatch {
+    /// Returns whether some host matches both claims.
+    pub fn shares_host_with(&self, other: &Self) -> bool {
+        let includes = |outer: &HostPattern, inner: &HostPattern| {
+            matches!(outer, HostPattern::Wildcard(suffix)
+                if inner.name().strip_suffix(suffix.as_str()).is_some_and(|labels| labels.ends_with('.')))
+        };
+        match (&self.host, &other.host) {
+            (Some(own), Some(other)) => own == other || includes(own, other) || includes(other, own),
+            _ => true,
+        }
+    }
+
+    /// Returns whether some requests match both claims, provided that they share a host.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let has_both_headers = match (&self.header, &other.header) {
+            // A header that is repeated matches no claim.
+            (Some(own), Some(other)) => own.name != other.name || own.value == other.value,
+            _ => true,
+        };
+        let credentials = self.credential.as_ref().zip(other.credential.as_ref());
+        has_both_headers
+            && credentials.is_none_or(|(own, other)| own.overlaps(other))
+            && (self.includes_path_of(other) || other.includes_path_of(self))
+    }
+
+    /// Returns whether all paths of `inner` match this claim.
+    pub(crate) fn includes_path_of(&self, inner: &Self) -> bool {
+        let path = inner.path_prefix.as_ref().map_or("", PathPrefix::as_str);
+        self.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path))
+    }
+}
+
 impl HeaderMatch {
     /// Returns whether `sent` matches the claimed value. Surrounding whitespace is ignored, because
     /// HTTP/1.1 removes it but HTTP/2 transmits it.
@@ -61,7 +109,7 @@ impl HeaderMatch {
 /// The claims of each host, or of each suffix of hosts.
 type Hosts = HashMap<Box<str>, Scope, BuildHasherDefault<TextHasher>>;
 
-/// An index of all tenants' claims. A lookup takes a few hash lookups, and does not allocate.
+/// An index of all tenants' claims. A lookup takes a few hash lookups, and allocates only to decode a token.
 #[derive(Debug, Clone, Default)]
 pub struct TenantMatcher {
     exact: Hosts,
@@ -97,6 +145,15 @@ impl TenantMatcher {
     /// Returns the tenant that claims a request for `host` (lower case, without port) and `path`
     /// (without query).
     pub fn recognise(&self, host: &str, path: &str, headers: &Headers) -> Option<TenantIndex> {
+        match self.identify(host, path, headers)? {
+            Recognition::Tenant(tenant) | Recognition::Unverified(tenant, _) => Some(tenant),
+            Recognition::Unidentified => None,
+        }
+    }
+
+    /// Like [`recognise`](Self::recognise), and says whether a credential decides.
+    #[inline]
+    pub fn identify(&self, host: &str, path: &str, headers: &Headers) -> Option<Recognition> {
         let by_host = || {
             // No tenant can claim a longer host or one with an empty first label, and rejecting them
             // limits the search.
@@ -162,7 +219,7 @@ impl std::fmt::Display for TenantMatch {
         if let Some(header) = &self.header {
             write!(f, ", header `{}: {}`", header.name, header.value.to_str().unwrap_or("..."))?;
         }
-        Ok(())
+        self.credential.iter().try_for_each(|credential| write!(f, ", {credential}"))
     }
 }
 

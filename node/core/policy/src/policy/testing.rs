@@ -77,11 +77,13 @@ pub fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
         host: Some(HostPattern::Exact(format!("{}.example", tenant.id))),
         path_prefix: None,
         header: None,
+        credential: None,
     };
     let claims = tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), vec![claim(tenant)]));
     Policy {
         fleet: fleet(regions),
         claims: TenantMatcher::build(claims).unwrap(),
+        plans: Vec::new(),
         client_authorities: ClientAuthorities::default(),
         tenants: tenants.into_iter().map(Arc::new).collect(),
         digest: Digest([0; 32]),

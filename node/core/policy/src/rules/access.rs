@@ -183,6 +183,10 @@ impl fmt::Display for AccessRule {
 
 /// Returns the reason for which the access rules refuse the request, if they do.
 pub fn explain_access(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<'_>) -> Option<Reason> {
+    if request.consumer.is_some_and(|consumer| consumer.is_pending) {
+        return (!gate.passes_access(routes, request.method, AccessRule::is_anyone))
+            .then_some(Reason::ConsumerPending);
+    }
     let reason =
         if request.consumer.is_some() { Reason::ConsumerNotPermitted } else { Reason::ConsumerUnknown };
     (!gate.passes_access(routes, request.method, |rule| rule.passes(request))).then_some(reason)
@@ -221,7 +225,12 @@ fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option
         Some(_) => conditions(&Table::open(diagnostics, node, KEYS)?, consumers),
         None => keyword(diagnostics, node)?,
     };
-    if !rule.is_anyone() && consumers.all().is_empty() && !diagnostics.has_errors() {
+    // A plan may refer to consumers that a tenant does not have yet.
+    if !rule.is_anyone()
+        && consumers.all().is_empty()
+        && !node.location.is_inherited()
+        && !diagnostics.has_errors()
+    {
         let help = "add `[consumers.NAME]` with `keys`, `issuer` or `ca`";
         diagnostics.error_with(node.location, "this rule needs a consumer, but the tenant has none", help);
     }
@@ -250,7 +259,10 @@ fn keyword(diagnostics: &Diagnostics, node: &Node) -> Option<AccessRule> {
 
 fn name(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option<ConsumerName> {
     let name: ConsumerName = parsed(diagnostics, node)?;
-    if consumers.named(name.as_str()).is_none() && !consumers.all().is_empty() {
+    if consumers.named(name.as_str()).is_none()
+        && !consumers.all().is_empty()
+        && !node.location.is_inherited()
+    {
         let known = consumers.all().iter().map(|consumer| consumer.name.as_str());
         diagnostics.unknown(node.location, "consumer", name.as_str(), known);
     }
@@ -295,6 +307,8 @@ mod tests {
 
     fn consumer(name: &str, scopes: &[&str]) -> Consumer {
         Consumer {
+            is_pending: false,
+            expiries: Box::default(),
             name: name.parse().unwrap(),
             credential: Credential::Key,
             places: Vec::new(),

@@ -51,6 +51,10 @@ pub struct Consumer {
     pub scopes: Vec<Box<str>>,
     /// The digest of the keys or authorities that its credentials are verified with.
     pub verifier: Digest,
+    /// Whether it awaits approval, so that its credentials permit nothing.
+    pub is_pending: bool,
+    /// Those of its API keys that expire, in ascending order, each with the second since 1970 at which it does.
+    pub expiries: Box<[(ApiKeyDigest, u64)]>,
 }
 
 /// The kind of credential of a consumer.
@@ -228,6 +232,13 @@ impl Consumers {
                 Arc::make_mut(source).networks = Some(networks.clone());
             }
         }
+    }
+}
+
+impl Consumer {
+    /// Returns the second since 1970 at which one of its API keys expires, if it does.
+    pub fn expiry(&self, key: &ApiKeyDigest) -> Option<u64> {
+        Some(self.expiries[self.expiries.binary_search_by(|(digest, _)| digest.cmp(key)).ok()?].1)
     }
 }
 

@@ -157,7 +157,9 @@ pub(super) fn lists(reader: &GateReader<'_>, node: &Node) -> Option<Vec<Arc<Netw
     let mut lists = Vec::new();
     for item in list(ITEMS_MAX, |_, node| item(reader, node))(reader.diagnostics, node)? {
         match (item.value, item.location) {
-            (Item::Network(network), Location::Text { line, .. }) => inline.push((network, line)),
+            (Item::Network(network), Location::Text { line, .. } | Location::Inherited { line, .. }) => {
+                inline.push((network, line));
+            }
             (Item::Network(network), _) => inline.push((network, 0)),
             (Item::File(list), _) => lists.push(list),
         }

@@ -13,8 +13,22 @@ pub enum Location {
         /// The column, in characters.
         column: u32,
     },
+    /// A character of the text that the document [inherits from](super::Diagnostics::inherit_from).
+    Inherited { line: u32, column: u32 },
     /// The override at this position of [`Diagnostics::overridden`](super::Diagnostics::overridden).
     Override(usize),
+}
+
+impl Location {
+    /// Returns whether the value is written in the text that the document inherits from.
+    pub fn is_inherited(self) -> bool {
+        matches!(self, Self::Inherited { .. })
+    }
+
+    /// Returns this place of a text as a document that inherits from the text refers to it.
+    pub fn inherited(self) -> Self {
+        if let Self::Text { line, column } = self { Self::Inherited { line, column } } else { self }
+    }
 }
 
 /// A value with its location.
@@ -34,7 +48,7 @@ impl<T> Located<T> {
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Text { line, column } => write!(f, "{line}:{column}"),
+            Self::Text { line, column } | Self::Inherited { line, column } => write!(f, "{line}:{column}"),
             Self::Document | Self::Override(_) => Ok(()),
         }
     }

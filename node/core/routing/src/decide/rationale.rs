@@ -4,7 +4,7 @@ use std::fmt;
 
 use graticule_node_base::RegionIndex;
 use graticule_node_mesh::mesh::Cost;
-use graticule_node_policy::policy::{ClientCountry, TenantIndex};
+use graticule_node_policy::policy::{ClientCountry, SelectedBy, TenantIndex};
 
 /// The reasons for a routing decision, with a verdict for every region.
 ///
@@ -13,6 +13,9 @@ use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 pub struct Rationale {
     /// The tenant, if it was identified.
     pub tenant: Option<TenantIndex>,
+    /// The kind of credential that names the tenant, if one does. The edge must verify it before it acts on the
+    /// decision.
+    pub selected_by: Option<SelectedBy>,
     /// The client's country, if a rule depends on it.
     pub client: ClientCountry,
     /// Whether this node may record addresses and paths of this request.

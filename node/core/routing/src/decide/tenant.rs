@@ -1,26 +1,34 @@
 //! Identifies the tenant of a request.
 
 use graticule_node_base::Reason;
-use graticule_node_policy::policy::{Policy, Tenant, TenantIndex};
+use graticule_node_policy::policy::{Policy, Recognition, Tenant, TenantIndex};
 
-use super::{ClientTransport, Request};
+use super::{ClientTransport, Rationale, Request};
 
 /// Returns the tenant that claims the request's host, path and headers, with its document.
 ///
 /// Fails with [`Reason::BadRequest`] if an alternative reading of the path selects a different tenant or
 /// none, or if the request has no host and no tenant matches without one. Fails with
-/// [`Reason::UnknownTenant`] if no tenant claims the request.
+/// [`Reason::UnknownTenant`] if no tenant claims the request, or with [`Reason::ConsumerUnknown`] where tenants are
+/// identified by their credentials.
 pub(super) fn recognise<'p>(
     policy: &'p Policy,
     request: &Request<'_>,
+    rationale: &mut Rationale,
 ) -> Result<(TenantIndex, &'p Tenant), Reason> {
-    let claimant = |path: &str| policy.claims.recognise(request.host, path, request.headers);
-    let tenant = claimant(request.path);
-    if request.alternatives.iter().any(|path| claimant(path) != tenant) {
-        return Err(Reason::BadRequest);
-    }
-    let unknown = if request.host.is_empty() { Reason::BadRequest } else { Reason::UnknownTenant };
-    let tenant = tenant.ok_or(unknown)?;
+    let claimant = |path: &str| policy.claims.identify(request.host, path, request.headers);
+    let found = claimant(request.path);
+    let is_ambiguous = request.alternatives.iter().any(|path| claimant(path) != found);
+    let tenant = match found {
+        Some(Recognition::Tenant(tenant)) if !is_ambiguous => tenant,
+        Some(Recognition::Unverified(tenant, selected_by)) if !is_ambiguous => {
+            rationale.selected_by = Some(selected_by);
+            tenant
+        }
+        Some(Recognition::Unverified(..) | Recognition::Unidentified) => return Err(Reason::ConsumerUnknown),
+        None if !is_ambiguous && !request.host.is_empty() => return Err(Reason::UnknownTenant),
+        Some(Recognition::Tenant(_)) | None => return Err(Reason::BadRequest),
+    };
     let document = policy.tenant(tenant).ok_or(Reason::UnknownTenant)?;
     Ok((tenant, document))
 }

@@ -50,6 +50,7 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
         },
         tenants: pools.into_iter().enumerate().map(|(at, pool)| Arc::new(tenant(at, pool))).collect(),
         claims: Claims::default(),
+        plans: Vec::new(),
         client_authorities: graticule_node_policy::policy::ClientAuthorities::default(),
         digest: Digest([0; 32]),
     }

@@ -65,6 +65,9 @@ const STEPS: &str = "
     issuer-unavailable    -      -     -        -       -       -         -       region  -
     authorizer-unavailable -     -     -        region  region  region+   region  region  region
     target-too-long       -      -     -        -       -       -         -       region  -
+    tenant-suspended      -      -     -        -       -       -         -       region  -
+    consumer-pending      -      -     -        -       -       -         -       region  -
+    route-retired         -      -     -        -       -       -         -       region  -
 ";
 
 #[test]

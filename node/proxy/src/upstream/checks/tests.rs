@@ -54,6 +54,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
         },
         tenants: tenants.map(|(number, backends)| Arc::new(tenant(number, at, backends))).collect(),
         claims: Claims::default(),
+        plans: Vec::new(),
         client_authorities: graticule_node_policy::policy::ClientAuthorities::default(),
         digest: Digest([0; 32]),
     })

@@ -6,15 +6,15 @@ use super::Effect;
 use super::differences::Difference;
 use super::versions::{Versions, paired};
 use crate::document::TenantDocument;
-use crate::document::tenant::TableName;
-use crate::policy::{Gate, GateRoute};
+use crate::document::tenant::{GateDocument, TableName};
+use crate::policy::{Digest, Gate, GateRoute};
 use crate::rules::consumers;
 use crate::rules::route_policy::{Comparison, PolicyKey};
 
 /// Returns one difference for each table that was added, removed or changed, in its text or its files.
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
     let documents = [before, after].map(|document| document.gate.as_ref());
-    let [old, new] = documents.map(|document| document.into_iter().flat_map(|document| &document.tables));
+    let [old, new] = documents.map(tables);
     let [before, after] = documents.map(|document| document.map(|document| &*document.gate));
     let difference = |(name, versions): (&TableName, _)| {
         let change = match versions {
@@ -36,6 +36,25 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
         Some(Difference::new(effect, format!("{} {change}{keys}", title(name))))
     };
     paired(old, new).filter_map(difference).collect()
+}
+
+/// Returns whether the request policies differ only in API keys, in consumers with such keys that are added or
+/// approved, and in consumers that are removed.
+pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocument) -> bool {
+    let documents = [before, after].map(|document| document.gate.as_ref());
+    let [old, new] = documents.map(tables);
+    paired(old, new).all(|(name, versions)| match (name, versions) {
+        (_, Versions::Both(old, new)) if old == new => true,
+        (TableName::Consumer(name), _) => {
+            let [old, new] = documents.map(|document| document?.gate.consumers.named(name));
+            consumers::changes::is_about_keys(old, new)
+        }
+        (TableName::Tenant(_) | TableName::Route(..), _) => false,
+    })
+}
+
+fn tables(gate: Option<&GateDocument>) -> impl Iterator<Item = (&TableName, &Digest)> {
+    gate.into_iter().flat_map(|gate| &gate.tables).map(|(name, digest)| (name, digest))
 }
 
 fn title(name: &TableName) -> String {

@@ -9,11 +9,12 @@ use crate::policy::{ContentCondition, HeaderMatch, PoolName, TenantMatch};
 /// Describes a claim: `host a.example/shop with x-tenant: acme`.
 pub(super) fn claim(claim: &TenantMatch) -> String {
     let path = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
-    match (&claim.host, &claim.header) {
+    let requests = match (&claim.host, &claim.header) {
         (Some(host), header) => format!("host {host}{path}{}", with_header(header.as_ref())),
         (None, Some(header)) if path.is_empty() => format!("header {}", header_text(header)),
         (None, header) => format!("path {}{}", path_text(path), with_header(header.as_ref())),
-    }
+    };
+    claim.credential.iter().fold(requests, |requests, credential| format!("{requests} with {credential}"))
 }
 
 /// Describes the requests of a content rule: `rule for GET /api?version=2 with x-beta: 1`.
@@ -74,7 +75,7 @@ mod tests {
     fn claims_are_described_by_their_conditions() {
         let described = |host: Option<&str>, path, header| {
             let host = host.map(|host| host.parse().unwrap());
-            claim(&TenantMatch { host, path_prefix: PathPrefix::new(path), header })
+            claim(&TenantMatch { host, path_prefix: PathPrefix::new(path), header, credential: None })
         };
         assert_eq!(described(Some("a.example"), "/shop", None), "host a.example/shop");
         assert_eq!(

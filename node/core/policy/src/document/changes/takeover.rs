@@ -10,7 +10,7 @@ use super::differences::{Difference, listed};
 use super::versions::{Versions, paired};
 use super::{Changed, Effect, RegionVersions, TenantVersion, residency, tenant, tenants};
 use crate::document::LoadedDocuments;
-use crate::policy::{HostPattern, TenantId, TenantMatch};
+use crate::policy::{CredentialMatch, HostPattern, TenantId, TenantMatch};
 
 /// Returns a difference for every tenant that takes over requests of others.
 pub(super) fn differences(
@@ -34,6 +34,36 @@ pub(super) fn differences(
         (Changed::Tenant(to.clone()), Difference::new(effect, text))
     };
     takeovers.into_iter().map(difference).collect()
+}
+
+/// See [`takeovers`](super::takeovers).
+pub(super) fn pairs(before: &LoadedDocuments, after: &LoadedDocuments) -> Option<Vec<(TenantId, TenantId)>> {
+    let mut pairs = Vec::new();
+    for (to, from) in takeovers(before, after)? {
+        for (from, [_, taker]) in from {
+            let earlier = before.policy.tenant_by_id(to).and_then(|at| before.policy.tenant(at));
+            let remaining = after.policy.tenant_by_id(from).and_then(|at| after.policy.tenant(at));
+            let mut added = claims(taker).filter(|claim| {
+                earlier.is_none_or(|earlier| !earlier.claims.iter().any(|old| is_same_place(old, claim)))
+            });
+            let is_contested = |claim: &TenantMatch| {
+                remaining.is_some_and(|from| {
+                    from.claims.iter().any(|own| own.shares_host_with(claim) && own.overlaps(claim))
+                })
+            };
+            if added.any(is_contested) {
+                pairs.push((to.clone(), from.clone()));
+            }
+        }
+    }
+    Some(pairs)
+}
+
+/// Returns whether two claims are the same apart from their API keys.
+fn is_same_place(old: &TenantMatch, new: &TenantMatch) -> bool {
+    let has_keys =
+        |claim: &TenantMatch| matches!(claim.credential.as_deref(), Some(CredentialMatch::ApiKeys(_)));
+    old == new || has_keys(old) && has_keys(new) && old.host == new.host && old.path_prefix == new.path_prefix
 }
 
 /// The tenants that take over requests, each with the tenants to which these belonged. Each pair has the
@@ -119,7 +149,7 @@ impl<'d> MatchesByHost<'d> {
             let claims = self.by_host.get(&host).map_or(&[][..], Vec::as_slice);
             self.comparisons = self.comparisons.checked_sub(claims.len())?;
             let is_candidate =
-                |other: &TenantMatch| specificity(other) <= specificity(claim) && overlap(other, claim);
+                |other: &TenantMatch| specificity(other) <= specificity(claim) && other.overlaps(claim);
             candidates.extend(claims.iter().filter(|(_, other)| is_candidate(other)));
         }
         candidates.sort_by_key(|(_, claim)| Reverse(specificity(claim)));
@@ -150,28 +180,16 @@ impl<'d> Host<'d> {
 }
 
 /// Returns a claim's position in the order in which claims are matched, the most specific one last.
-fn specificity(claim: &TenantMatch) -> (bool, usize, usize, bool) {
+fn specificity(claim: &TenantMatch) -> (bool, usize, usize, bool, bool) {
     let Host { is_exact, name } = Host::of(claim);
-    (is_exact, name.len(), path(claim).len(), claim.header.is_some())
-}
-
-/// Returns whether some requests match both claims, whose hosts overlap.
-fn overlap(a: &TenantMatch, b: &TenantMatch) -> bool {
-    let is_same_header = match (&a.header, &b.header) {
-        // A header that is repeated matches no claim.
-        (Some(a), Some(b)) => a.name != b.name || a.value == b.value,
-        _ => true,
-    };
-    is_same_header && (includes_path(a, b) || includes_path(b, a))
+    (is_exact, name.len(), path(claim).len(), claim.credential.is_some(), claim.header.is_some())
 }
 
 /// Returns whether all requests of `inner` match `outer`, whose host includes that of `inner`.
 fn covers(outer: &TenantMatch, inner: &TenantMatch) -> bool {
-    includes_path(outer, inner) && (outer.header.is_none() || outer.header == inner.header)
-}
-
-fn includes_path(outer: &TenantMatch, inner: &TenantMatch) -> bool {
-    outer.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path(inner)))
+    outer.includes_path_of(inner)
+        && (outer.header.is_none() || outer.header == inner.header)
+        && (outer.credential.is_none() || outer.credential == inner.credential)
 }
 
 fn path(claim: &TenantMatch) -> &str {
@@ -197,6 +215,7 @@ mod tests {
     #[test]
     fn claim_covers_those_with_longer_paths_and_its_header() {
         let claim = |path, header: Option<&'static str>| TenantMatch {
+            credential: None,
             host: None,
             path_prefix: PathPrefix::new(path),
             header: header.map(|value| HeaderMatch {
@@ -206,9 +225,9 @@ mod tests {
         };
         let api = claim("/api", None);
         let version = claim("/api/v1", Some("acme"));
-        assert!(covers(&api, &version) && !covers(&version, &api) && overlap(&version, &api));
+        assert!(covers(&api, &version) && !covers(&version, &api) && TenantMatch::overlaps(&version, &api));
         assert!(specificity(&version) > specificity(&api));
-        assert!(!overlap(&version, &claim("/api", Some("beta"))), "a header has one value");
-        assert!(!overlap(&api, &claim("/shop", None)));
+        assert!(!TenantMatch::overlaps(&version, &claim("/api", Some("beta"))), "a header has one value");
+        assert!(!TenantMatch::overlaps(&api, &claim("/shop", None)));
     }
 }

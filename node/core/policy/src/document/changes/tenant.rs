@@ -35,6 +35,11 @@ fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Difference
     if requests::is_reordered(&old.content, &new.content) {
         found.add(Effect::Neutral, "order", "of content rules changed");
     }
+    match (old.suspended, new.suspended) {
+        (false, true) => found.add(Effect::Narrows, "requests", "suspended"),
+        (true, false) => found.add(Effect::Widens, "requests", "no longer suspended"),
+        (false, false) | (true, true) => {}
+    }
     if old.addresses != new.addresses {
         let effect = if records_more(old, new) { Effect::Widens } else { Effect::Narrows };
         let predicate = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));
@@ -70,7 +75,8 @@ fn description(document: &TenantDocument) -> Part {
             document.pools.iter().map(|(name, at)| (format!("pool in {name}"), pool::description(&at.value))),
         )
         .with_all(named)
-        .with("pools", document.shared_pool.as_ref().map(|name| value(&name.value)))
+        .with("pools", document.shared_pool().map(value))
+        .with("plan", document.plan().map(value))
         .with("weight", value(&document.weight))
         .with("expose_region", value(&document.expose_region))
         .with("informational", value(&document.informational))

@@ -8,7 +8,8 @@ use graticule_node_reader::toml_tree::Entry;
 use graticule_node_reader::value_readers::{boolean, distinct, list, parsed};
 
 use crate::digest::Canonical;
-use crate::policy::{Signer, TenantId};
+use crate::document::Documents;
+use crate::policy::{PlanName, Signer, TenantId};
 
 /// Reads the table of signers, ordered by name.
 pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
@@ -22,12 +23,14 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
         let key = table.required("key", parsed)?;
         let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
         let tenants = tenants.map(|tenants| distinct(diagnostics, tenants.value, TenantId::as_str));
+        let plans = table.optional("plans", list(Documents::PLANS_MAX, parsed));
+        let plans = plans.map(|plans| distinct(diagnostics, plans.value, PlanName::as_str));
         let backend_networks = table.optional("backend_networks", network_set).map(|networks| networks.value);
         let retired = table.or("retired", false, boolean);
         if !keys.insert(key.value) {
             diagnostics.error(key.location, "another signer has the same key");
         }
-        Some(Signer { name: name?, key: key.value, tenants, backend_networks, retired })
+        Some(Signer { name: name?, key: key.value, tenants, plans, backend_networks, retired })
     };
     written.iter().filter_map(&mut signer).collect()
 }
@@ -36,19 +39,22 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
 pub(super) fn canonical(signer: &Signer) -> Canonical {
     let tenant = |tenant: &TenantId| Canonical::default().text(tenant.as_str());
     let tenants = signer.tenants.as_ref().map(|tenants| Canonical::default().set(tenants.iter().map(tenant)));
-    let canonical = Canonical::default()
+    let mut canonical = Canonical::default()
         .text(signer.name.as_str())
         .text(&signer.key.to_string())
         .maybe(tenants)
         .number(u64::from(signer.retired));
-    // Signers without networks have the same digest as in releases without them.
+    // Signers without plans and networks have the same digest as in releases without them.
+    if let Some(plans) = &signer.plans {
+        canonical = canonical.text("plans").set(plans.iter().map(|plan| Canonical::of(plan.as_str())));
+    }
     match &signer.backend_networks {
         Some(networks) => canonical.text("backend_networks").text(&networks.to_string()),
         None => canonical,
     }
 }
 
-const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants backend_networks retired")];
+const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants plans backend_networks retired")];
 const SIGNERS_MAX: usize = 1_000;
 const TENANTS_MAX: usize = 10_000;
 

@@ -1,13 +1,16 @@
 //! Caches parsed documents, so that a reload parses only those that have changed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use graticule_node_reader::source::Source;
 
-use super::ParsedTenant;
+use super::{ParsedTenant, TenantReader};
 use crate::digest::Canonical;
-use crate::policy::Digest;
+use crate::document::fleet::{FleetDocument, FleetNames};
+use crate::document::plans::{PlanDocument, Plans};
+use crate::document::sources::Sources;
+use crate::policy::{Digest, PlanName};
 use crate::rules::shared::files::{FileReader, Files};
 
 /// A cache of the parsed tenants' documents of one fleet document. Its size is proportional to the
@@ -16,7 +19,9 @@ use crate::rules::shared::files::{FileReader, Files};
 pub struct DocumentCache {
     /// The fleet document that the tenants' documents were resolved against.
     fleet: Option<Source>,
-    tenants: HashMap<String, CachedRead>,
+    /// The plans that they were read with.
+    plans: Plans,
+    tenants: HashMap<Arc<str>, CachedRead>,
     files: Files,
     /// The files that the documents named when they were last read.
     named_files: Vec<Box<str>>,
@@ -27,9 +32,20 @@ pub struct DocumentCache {
 
 /// A parsed tenant's document, with the digest of its source.
 #[derive(Debug)]
-pub(super) struct CachedRead {
+struct CachedRead {
     contents: Digest,
+    /// The [stamp](Sources::stamp) that the source had before it was read.
+    stamp: Option<u64>,
     read: Arc<ParsedTenant>,
+}
+
+/// One reading of all tenants.
+pub(super) struct Pass<'c> {
+    cache: &'c mut DocumentCache,
+    /// The results of the pass before, by file name, that were not used yet.
+    earlier: HashMap<Arc<str>, CachedRead>,
+    /// The plans that were added, changed or removed since then.
+    changed_plans: BTreeSet<PlanName>,
 }
 
 impl DocumentCache {
@@ -43,38 +59,79 @@ impl DocumentCache {
         &self.named_files
     }
 
-    /// Must be called when all documents have been read.
-    pub(super) fn finish(&mut self) {
-        self.named_files = self.files.finish();
+    pub(super) fn files(&self) -> &Files {
+        &self.files
     }
 
-    /// Removes and returns the cached tenants' documents by file name. Returns none if `fleet` has
-    /// changed since they were cached.
-    pub(super) fn take(&mut self, fleet: &Source) -> HashMap<String, CachedRead> {
-        let tenants = std::mem::take(&mut self.tenants);
-        if self.fleet.as_ref() == Some(fleet) {
-            return tenants;
-        }
-        self.fleet = Some(fleet.clone());
-        HashMap::new()
-    }
-
-    /// Returns the parsed `source`, and caches it: taken from `cached` if it and its files are the same,
-    /// otherwise from `read`.
-    pub(super) fn get_or_read(
+    /// Begins to read the tenants with this fleet document and these plans.
+    pub(super) fn begin(
         &mut self,
-        source: &Source,
-        cached: Option<CachedRead>,
-        read: impl FnOnce(&Files) -> ParsedTenant,
+        fleet: &Source,
+        mut plans: BTreeMap<PlanName, Arc<PlanDocument>>,
+    ) -> Pass<'_> {
+        let mut changed_plans: BTreeSet<_> = self.plans.by_name.keys().chain(plans.keys()).cloned().collect();
+        for (name, plan) in &mut plans {
+            let is_same = |known: &&Arc<PlanDocument>| {
+                known.text.source_digest == plan.text.source_digest && known.digest() == plan.digest()
+            };
+            // Tenants that are read later share the same copy.
+            if let Some(known) = self.plans.by_name.get(name).filter(is_same) {
+                *plan = Arc::clone(known);
+                changed_plans.remove(name);
+            }
+        }
+        self.plans.by_name = plans;
+        let mut earlier = std::mem::take(&mut self.tenants);
+        self.tenants.reserve(earlier.len());
+        if self.fleet.as_ref() != Some(fleet) {
+            self.fleet = Some(fleet.clone());
+            earlier = HashMap::new();
+        }
+        if earlier.is_empty() || !changed_plans.is_empty() {
+            self.plans.forget_templates();
+        }
+        Pass { cache: self, earlier, changed_plans }
+    }
+}
+
+impl Pass<'_> {
+    /// Returns the parsed document at position `at`. It is parsed again only if it, its plan or its files have changed.
+    pub(super) fn tenant(
+        &mut self,
+        sources: &dyn Sources,
+        at: usize,
+        fleet: Option<&FleetDocument>,
+        names: Option<&FleetNames>,
     ) -> Arc<ParsedTenant> {
-        let contents = contents(source);
-        let cached = cached.filter(|cached| {
-            cached.contents == contents && self.files.are_unchanged(&cached.read.reading.files)
+        let DocumentCache { plans, files, tenants, .. } = &mut *self.cache;
+        let earlier = self.earlier.remove(&*sources.name(at)).filter(|earlier| {
+            let reading = &earlier.read.reading;
+            reading.plan.as_ref().is_none_or(|plan| !self.changed_plans.contains(plan))
+                && files.are_unchanged(&reading.files)
         });
-        let cached = cached.unwrap_or_else(|| CachedRead { contents, read: Arc::new(read(&self.files)) });
+        let stamp = sources.stamp(at);
+        let cached = match earlier {
+            // A file can become readable without a new stamp.
+            Some(earlier) if sources.trusts_stamps() && stamp.is_some() && earlier.stamp == stamp && !earlier.read.has_errors() => {
+                earlier
+            }
+            earlier => {
+                let source = sources.read(at);
+                let contents = contents(&source);
+                let reader = TenantReader { fleet, names, plans: Some(plans), files };
+                let same = earlier.filter(|earlier| earlier.contents == contents).map(|earlier| earlier.read);
+                CachedRead { contents, stamp, read: same.unwrap_or_else(|| Arc::new(reader.read(&source))) }
+            }
+        };
         let read = Arc::clone(&cached.read);
-        self.tenants.insert(source.name.clone(), cached);
+        tenants.insert(Arc::clone(&read.file), cached);
         read
+    }
+
+    /// Ends the pass, and returns its plans.
+    pub(super) fn finish(self) -> BTreeMap<PlanName, Arc<PlanDocument>> {
+        self.cache.named_files = self.cache.files.finish();
+        self.cache.plans.by_name.clone()
     }
 }
 

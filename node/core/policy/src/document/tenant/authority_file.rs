@@ -2,21 +2,40 @@
 
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
+
+use crate::policy::Pool;
 
 /// A file of certificate authorities that a pool names, with the pool's location.
 #[derive(Debug, Clone)]
 pub struct AuthorityFile {
     /// The path, relative to the directory of documents.
     pub path: Box<str>,
-    pub(super) file: Arc<str>,
-    pub(super) location: Location,
+    file: Arc<str>,
+    location: Location,
 }
 
 impl AuthorityFile {
+    /// Returns the file that a pool names, if it does. The pool is written in `file`.
+    pub(in crate::document) fn of(pool: &Located<Box<Pool>>, file: &Arc<str>) -> Option<Self> {
+        let path = pool.value.tls.as_ref()?.authorities.clone()?;
+        Some(Self { path, file: Arc::clone(file), location: pool.location.inherited() })
+    }
+
+    /// Returns whether the pool is written in the document `file`.
+    pub(in crate::document) fn is_named_in(&self, file: &str) -> bool {
+        *self.file == *file
+    }
+
+    fn diagnostics(&self) -> Diagnostics {
+        let mut diagnostics = Diagnostics::new(&self.file);
+        diagnostics.inherit_from(&self.file);
+        diagnostics
+    }
+
     /// Returns an error for the document's author about a file that cannot be used.
     pub fn error(&self, problem: &str) -> Diagnostic {
-        let diagnostics = Diagnostics::new(&self.file);
+        let diagnostics = self.diagnostics();
         let message = format!("the authorities in `{}` cannot be used: the file {problem}", self.path);
         diagnostics.error_with(
             self.location,
@@ -29,7 +48,7 @@ impl AuthorityFile {
     /// Returns a warning about a file that is usable, but has certificates that are expired, about to
     /// expire or not yet valid, or parts that are ignored.
     pub fn warning(&self, problem: &str) -> Diagnostic {
-        let diagnostics = Diagnostics::new(&self.file);
+        let diagnostics = self.diagnostics();
         diagnostics.warn(
             self.location,
             problem,

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::net::Ipv6Addr;
+use std::sync::Arc;
 
 use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, address_name};
 use graticule_node_http::path;
@@ -9,14 +10,15 @@ use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
 use graticule_node_reader::look_alike::in_text;
 use graticule_node_reader::settings::{required, settings};
-use graticule_node_reader::table_reader::{Key, Table, keys, tables};
+use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{header_value, list, text};
+use graticule_node_reader::value_readers::{boolean, header_value, list, text};
 use http::HeaderName;
 
 use super::TenantDocument;
+use super::plan::ID_PLACEHOLDER;
 use crate::digest::Canonical;
-use crate::policy::{HeaderMatch, HostPattern, HostPatternError, TenantMatch};
+use crate::policy::{CredentialMatch, Gate, HeaderMatch, HostPattern, HostPatternError, TenantMatch};
 
 /// Reads every `[[match]]`, and returns a claim for each of its hosts.
 pub(super) fn read(table: &Table<'_>) -> Vec<Located<TenantMatch>> {
@@ -33,8 +35,9 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Located<TenantMatch>> {
             "add `[[match]]` with `host = \"..\"`",
         );
     }
+    let id = table.entry("id").and_then(|id| id.node.as_text()).unwrap_or_default();
     let mut claims: Vec<Located<TenantMatch>> =
-        nodes.into_iter().flat_map(|node| read_match(diagnostics, node)).collect();
+        nodes.into_iter().flat_map(|node| read_match(diagnostics, node, id)).collect();
     if let Some(over) = claims.get(TenantDocument::CLAIMS_MAX) {
         diagnostics.error(over.location, format!("more than {} claims", TenantDocument::CLAIMS_MAX));
         claims.truncate(TenantDocument::CLAIMS_MAX);
@@ -42,28 +45,91 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Located<TenantMatch>> {
     claims
 }
 
-fn read_match(diagnostics: &Diagnostics, node: &Node) -> Vec<Located<TenantMatch>> {
+/// Gives the claims with `api_key` the keys of the tenant's consumers.
+pub(super) fn add_api_keys(claims: &mut [Located<TenantMatch>], gate: Option<&Gate>) {
+    let mut all = None;
+    for credential in claims.iter_mut().filter_map(|claim| claim.value.credential.as_deref_mut()) {
+        if let (CredentialMatch::ApiKeys(keys), Some(gate)) = (credential, gate) {
+            *keys =
+                Arc::clone(all.get_or_insert_with(|| gate.consumers.keys().map(|(key, _)| *key).collect()));
+        }
+    }
+}
+
+/// Reports the tenant's own claims of tokens that none of its consumers can verify. With those of a plan, it has no
+/// requests until it has such a consumer.
+pub(super) fn check_issuers(diagnostics: &Diagnostics, claims: &[Located<TenantMatch>], gate: Option<&Gate>) {
+    let has_issuer = gate.is_some_and(|gate| gate.consumers.with_tokens().next().is_some());
+    for claim in claims.iter().filter(|claim| !has_issuer && !claim.location.is_inherited()) {
+        if let Some(CredentialMatch::Claim { .. }) = claim.value.credential.as_deref() {
+            let help = "add `[consumers.NAME]` with `issuer` and `audience`";
+            diagnostics.error_with(claim.location, "no consumer can verify the tokens of this match", help);
+        }
+    }
+}
+
+fn read_match(diagnostics: &Diagnostics, node: &Node, id: &str) -> Vec<Located<TenantMatch>> {
     let Some(table) = Table::open(diagnostics, node, KEYS) else {
         return Vec::new();
     };
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let header = table.optional("header", HeaderMatch::read).map(|at| at.value);
+    let credential = credential(&table, id).map(Box::new);
     let written = |key| table.entry(key).is_some();
     report_if_unconditional(&table);
     // An invalid condition must not result in a claim for all requests.
-    let partly_wrong =
-        (written("path_prefix") && path_prefix.is_none()) || (written("header") && header.is_none());
+    let partly_wrong = (written("path_prefix") && path_prefix.is_none())
+        || (written("header") && header.is_none())
+        || ((written("claim") || written("api_key")) && credential.is_none());
     let claim = |host: Option<HostPattern>| TenantMatch {
         host,
         path_prefix: path_prefix.clone(),
         header: header.clone(),
+        credential: credential.clone(),
     };
     match hosts(&table) {
         _ if partly_wrong => Vec::new(),
         Some(hosts) => hosts.into_iter().map(|at| at.map(|host| claim(Some(host)))).collect(),
-        None if path_prefix.is_none() && header.is_none() => Vec::new(),
+        None if path_prefix.is_none() && header.is_none() && credential.is_none() => Vec::new(),
         None => vec![Located { value: claim(None), location: node.location }],
     }
+}
+
+/// Reads `claim` or `api_key`.
+fn credential(table: &Table<'_>, id: &str) -> Option<CredentialMatch> {
+    let diagnostics = table.diagnostics();
+    if let Some(second) = ["header", "claim", "api_key"].into_iter().filter_map(|key| table.entry(key)).nth(1)
+    {
+        let message = "expected only one of `header`, `claim` and `api_key`";
+        diagnostics.error_with(second.location, message, "write one `[[match]]` for each");
+        return None;
+    }
+    if let Some(api_key) = table.optional("api_key", boolean) {
+        if !api_key.value {
+            diagnostics.error_with(
+                api_key.location,
+                "expected `true`",
+                "leave `api_key` out to match without a key",
+            );
+        }
+        return api_key.value.then(|| CredentialMatch::ApiKeys(Arc::default()));
+    }
+    let claim = Table::open(diagnostics, &table.entry("claim")?.node, CLAIM_KEYS)?;
+    let [name, value] = ["name", "value"].map(|key| claim.required(key, claim_part));
+    Some(CredentialMatch::Claim {
+        name: name?.value.into(),
+        value: value?.value.replace(ID_PLACEHOLDER, id).into(),
+    })
+}
+
+fn claim_part(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    let written = text(diagnostics, node)?;
+    let is_legal = (1..=CLAIM_PART_BYTES_MAX).contains(&written.len()) && !written.contains(char::is_control);
+    if !is_legal {
+        let message = format!("expected 1 to {CLAIM_PART_BYTES_MAX} bytes without control characters");
+        diagnostics.error(node.location, message);
+    }
+    is_legal.then_some(written)
 }
 
 fn report_if_unconditional(table: &Table<'_>) {
@@ -188,13 +254,21 @@ pub(super) fn canonical(claim: &TenantMatch) -> Canonical {
         .header
         .as_ref()
         .map(|header| Canonical::default().text(header.name.as_str()).bytes(header.value.as_bytes()));
-    Canonical::default()
+    let canonical = Canonical::default()
         .maybe(claim.host.as_ref().map(|host| text(host.to_string())))
         .text(prefix)
-        .maybe(header)
+        .maybe(header);
+    // The keys are in the digest of the gate.
+    match claim.credential.as_deref() {
+        None => canonical,
+        Some(CredentialMatch::Claim { name, value }) => canonical.text("claim").text(name).text(value),
+        Some(CredentialMatch::ApiKeys(_)) => canonical.text("api_key"),
+    }
 }
 
-const KEYS: &[Key] = &[keys("host hosts path_prefix header")];
+const KEYS: &[Key] = &[keys("host hosts path_prefix header claim api_key")];
+const CLAIM_KEYS: &[Key] = &[key("name", "\"tenant_id\""), key("value", "\"{id}\"")];
+const CLAIM_PART_BYTES_MAX: usize = 256;
 
 /// Headers that apply to one connection only.
 const HOP_HEADERS: [&str; 8] = [

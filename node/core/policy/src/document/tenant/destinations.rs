@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use graticule_gossip_core::RegionName;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_http::url::IssuerUrl;
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Diagnostic, Location};
 
 use super::TenantDocument;
 use crate::destination::DestinationCheck;
@@ -24,7 +24,7 @@ struct Destination<'d> {
 impl TenantDocument {
     /// Returns an error for each address that a node of `region` would refuse to connect to.
     pub fn refused_destinations(&self, region: &RegionName, check: &dyn DestinationCheck) -> Vec<Diagnostic> {
-        let diagnostics = Diagnostics::new(&self.file);
+        let diagnostics = self.diagnostics();
         let here =
             self.destinations().filter(|destination| destination.region.is_none_or(|own| own == region));
         for Destination { address, role, location, .. } in here {

@@ -25,8 +25,8 @@ pub(super) struct RouteTable<'d> {
 #[derive(Debug, Clone)]
 pub(in crate::document) struct GateDocument {
     pub(in crate::document) gate: Arc<Gate>,
-    /// The digest of each table, including its files.
-    pub(in crate::document) tables: BTreeMap<TableName, Digest>,
+    /// The digest of each table, including its files, ordered by name.
+    pub(in crate::document) tables: Box<[(TableName, Digest)]>,
     /// The digest of all tables without their files.
     pub(in crate::document) text_digest: Digest,
 }
@@ -119,7 +119,7 @@ impl<'d> WrittenTables<'d> {
     }
 
     /// Returns the digest of each table, including its files.
-    fn into_digests(self, reader: &GateReader<'_>) -> BTreeMap<TableName, Digest> {
+    fn into_digests(self, reader: &GateReader<'_>) -> Box<[(TableName, Digest)]> {
         self.0.into_iter().map(|(name, node)| (name, reader.canonical(node).digest())).collect()
     }
 }

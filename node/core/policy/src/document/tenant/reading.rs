@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use graticule_node_base::signer_key::SignedBy;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::settings::{default, within};
-use graticule_node_reader::source::Source;
-use graticule_node_reader::source_text::Text;
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
-use graticule_node_reader::toml_tree::parse;
+use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, count, integer, one_of, parsed};
 
+use super::plan::PlanText;
 use super::{
-    ADDRESSES, ByRegion, GateDocument, RawContentRule, RouteRules, Rules, TenantDocument, budgets, claim,
-    content, exclusive_hosts, gate, pool, residency_rules, route,
+    ADDRESSES, ByRegion, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim, content,
+    exclusive_hosts, gate, pool, residency_rules, route,
 };
+use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, Digest, DocumentVersion, Gate, PoolName, RequestLimits, Tenant, TenantId,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, PlanName, PoolName, RequestLimits, Tenant, TenantId,
     TenantMatch,
 };
 use crate::rules::shared::files::{Files, UsedFiles};
@@ -27,49 +28,127 @@ use crate::rules::shared::{GateReader, TenantParts};
 pub(in crate::document) struct TenantParseResult {
     /// The tenant's id, if it could be read.
     pub(in crate::document) id: Option<Located<TenantId>>,
+    /// The plan that it names, whether that exists or not.
+    pub(in crate::document) plan: Option<PlanName>,
     /// The valid claims. Conflicts between them are detected even if the document has other errors.
     pub(in crate::document) claims: Arc<[Located<TenantMatch>]>,
     /// The location of `receive = "allowed"`, if it is set.
     pub(in crate::document) exclusive_hosts: Option<Location>,
     /// The files that the gate names.
     pub(in crate::document) files: UsedFiles,
-    /// The document, if it has no errors.
+    /// The document. Invalid values are missing from it, so it must be discarded if there are errors.
     pub(in crate::document) document: Option<Arc<TenantDocument>>,
 }
 
+/// What is known about a document besides its keys.
+#[derive(Default)]
+pub(in crate::document) struct Origin<'o> {
+    pub(in crate::document) signed_by: Option<&'o SignedBy>,
+    /// The plan that is merged into it.
+    pub(in crate::document) plan: Option<&'o Arc<PlanText>>,
+    /// The budgets of that plan, which it shares if it has the same.
+    pub(in crate::document) plan_budgets: Arc<[Budget]>,
+    /// See [`TenantDocument::own_keys`].
+    pub(in crate::document) own_keys: u64,
+    /// Whether it is a plan without a tenant or a tenant without its plan, which may lack `match`, `residency` and
+    /// `pools`.
+    pub(in crate::document) is_part: bool,
+}
+
+/// Reads all tables of a document.
 pub(in crate::document) fn read(
-    source: &Source,
+    tree: &Node,
+    origin: &Origin<'_>,
     diagnostics: &Diagnostics,
     files: &Files,
 ) -> TenantParseResult {
-    let tree = Text::of(source, diagnostics).and_then(|text| parse(&text, diagnostics));
-    let Some(table) = tree.as_ref().and_then(|tree| Table::open(diagnostics, tree, &KEYS)) else {
-        return TenantParseResult::default();
+    let Some(table) = Table::open(diagnostics, tree, &KEYS) else { return TenantParseResult::default() };
+    let is_read = |key| !origin.is_part || table.entry(key).is_some();
+    let identity = Identity::read(&table, is_read("match"));
+    let residency = if is_read("residency") {
+        table.required("residency", residency_rules::read).map(|at| at.value)
+    } else {
+        Some(Rules::unwritten())
     };
-    let (partial, files) = PartialDocument::read(&table, files);
+    let (routes, route_tables) = route::read(&table);
+    let pools = Pools::read(&table, is_read("pools"));
+    let reader = GateReader::new(diagnostics, files, pools.parts(&identity.claims));
+    let gate = gate::read(&reader, &table, &route_tables);
+    let files = reader.into_used_files();
+    let policies = gate.as_ref().map(|written| &*written.gate);
+    if !diagnostics.has_errors() && !origin.is_part {
+        pools.warn_about_unused(diagnostics, policies);
+    }
+    let settings = Settings::read(&table, policies);
     #[cfg(test)]
-    crate::document::formats::assert_listed(tree.as_ref(), diagnostics);
+    crate::document::formats::assert_listed(Some(tree), diagnostics);
+    let exclusive_hosts = exclusive_hosts(residency.as_ref(), &routes);
+    let body = residency.map(|residency| {
+        let mut body = TenantBody {
+            plan: origin.plan.cloned(),
+            signed_by: origin.signed_by.cloned(),
+            residency,
+            routes,
+            pools: pools.unnamed,
+            shared_pool: pools.shared,
+            weight: pools.weight,
+            named_pools: pools.named,
+            content: pools.content,
+            suspended: settings.suspended,
+            expose_region: settings.expose_region,
+            redirect_http: settings.redirect_http,
+            informational: settings.informational,
+            limits: settings.limits,
+            budget_locations: settings.budgets.iter().map(|budget| budget.location).collect(),
+            budgets: shared_budgets(settings.budgets, &origin.plan_budgets),
+            addresses: settings.addresses,
+            gate,
+            files: files.keys().cloned().collect(),
+            digest: None,
+        };
+        body.digest =
+            origin.plan.map(|_| body.append(Canonical::of("body/1"), |gate| gate.gate.digest).digest());
+        Arc::new(body)
+    });
+    TenantParseResult { exclusive_hosts, files, ..identity.with_body(body, origin, diagnostics) }
+}
+
+/// Reads `id`, `version` and `match` of a document whose other keys are known to result in `body`.
+pub(in crate::document) fn read_with_body(
+    tree: &Node,
+    body: &Arc<TenantBody>,
+    origin: &Origin<'_>,
+    diagnostics: &Diagnostics,
+) -> TenantParseResult {
+    let Some(table) = Table::open(diagnostics, tree, &KEYS) else { return TenantParseResult::default() };
     TenantParseResult {
-        id: partial.id.clone(),
-        claims: Arc::clone(&partial.claims),
-        exclusive_hosts: exclusive_hosts(partial.residency.as_ref(), &partial.routes),
-        document: partial
-            .complete(source, diagnostics, &files)
-            .map(|document| Arc::new(document.with_digest())),
-        files,
+        exclusive_hosts: exclusive_hosts(Some(&body.residency), &body.routes),
+        ..Identity::read(&table, true).with_body(Some(Arc::clone(body)), origin, diagnostics)
     }
 }
 
-/// A document whose invalid values are missing.
-struct PartialDocument {
+/// Reads the id of a document whose plan is not known, and checks its version and the names of its keys.
+pub(in crate::document) fn read_id(tree: &Node, diagnostics: &Diagnostics) -> Option<Located<TenantId>> {
+    Identity::read(&Table::open(diagnostics, tree, &KEYS)?, false).id
+}
+
+/// Returns whether a key belongs to one tenant, and not to its [`TenantBody`].
+pub(in crate::document) fn is_identity(key: &str) -> bool {
+    matches!(key, "id" | "version" | "match")
+}
+
+fn shared_budgets(budgets: Vec<Located<Budget>>, of_plan: &Arc<[Budget]>) -> Arc<[Budget]> {
+    if budgets.iter().map(|budget| &budget.value).eq(of_plan.iter()) {
+        return Arc::clone(of_plan);
+    }
+    budgets.into_iter().map(|budget| budget.value).collect()
+}
+
+/// The keys that tell a tenant from the others of its plan. Invalid values are missing.
+struct Identity {
     version: Option<Located<i64>>,
     id: Option<Located<TenantId>>,
-    claims: Arc<[Located<TenantMatch>]>,
-    residency: Option<Rules>,
-    routes: Vec<RouteRules>,
-    pools: Pools,
-    gate: Option<GateDocument>,
-    settings: Settings,
+    claims: Vec<Located<TenantMatch>>,
 }
 
 /// The pools of a tenant, with the rules that select them.
@@ -82,7 +161,9 @@ struct Pools {
 }
 
 /// The optional settings that no other table refers to.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
 struct Settings {
+    suspended: bool,
     expose_region: bool,
     redirect_http: bool,
     informational: bool,
@@ -91,79 +172,63 @@ struct Settings {
     addresses: AddressMask,
 }
 
-impl PartialDocument {
-    /// Reads all tables, and returns them with the files that they name.
-    fn read(table: &Table<'_>, files: &Files) -> (Self, UsedFiles) {
-        let version = table.required("version", integer(1..=i64::MAX));
-        let id = table.required("id", parsed);
-        let claims: Arc<[Located<TenantMatch>]> = claim::read(table).into();
-        let residency = table.required("residency", residency_rules::read).map(|at| at.value);
-        let (routes, route_tables) = route::read(table);
-        let pools = Pools::read(table);
-        let parts = TenantParts {
-            hosts: claims.iter().filter_map(|claim| claim.value.host.as_ref()).collect(),
-            regions: pools.unnamed.keys().collect(),
-            named_pools: pools
-                .named
-                .iter()
-                .map(|(name, pools)| (name, pools.value.keys().collect()))
-                .collect(),
-        };
-        let reader = GateReader::new(table.diagnostics(), files, parts);
-        let gate = gate::read(&reader, table, &route_tables);
-        let used = reader.into_used_files();
-        let policies = gate.as_ref().map(|written| &*written.gate);
-        if !table.diagnostics().has_errors() {
-            pools.warn_about_unused(table.diagnostics(), policies);
+impl Identity {
+    fn read(table: &Table<'_>, reads_claims: bool) -> Self {
+        Self {
+            version: table.required("version", integer(1..=i64::MAX)),
+            id: table.required("id", parsed),
+            claims: if reads_claims { claim::read(table) } else { Vec::new() },
         }
-        let settings = Settings::read(table, policies);
-        (Self { version, id, claims, residency, routes, pools, gate, settings }, used)
     }
 
-    /// Returns the document, still without its digest, if it has no errors.
-    fn complete(
-        self,
-        source: &Source,
+    fn with_body(
+        mut self,
+        body: Option<Arc<TenantBody>>,
+        origin: &Origin<'_>,
         diagnostics: &Diagnostics,
-        files: &UsedFiles,
-    ) -> Option<TenantDocument> {
-        let Settings { expose_region, redirect_http, informational, limits, budgets, addresses } =
-            self.settings;
-        let document = TenantDocument {
-            signed_by: source.signed_by.clone(),
-            file: Arc::clone(diagnostics.file()),
-            id: self.id?,
-            version: self.version?.map(|version| DocumentVersion(version.unsigned_abs())),
-            claims: self.claims,
-            residency: self.residency?,
-            routes: self.routes,
-            pools: self.pools.unnamed,
-            shared_pool: self.pools.shared,
-            weight: self.pools.weight,
-            named_pools: self.pools.named,
-            content: self.pools.content,
-            expose_region,
-            redirect_http,
-            informational,
-            limits,
-            budgets,
-            addresses,
-            gate: self.gate,
-            files: files.keys().cloned().collect(),
-            digest: Digest([0; 32]),
-        };
-        (!diagnostics.has_errors()).then_some(document)
+    ) -> TenantParseResult {
+        let gate = body.as_ref().and_then(|body| Some(&*body.gate.as_ref()?.gate));
+        claim::add_api_keys(&mut self.claims, gate);
+        if !diagnostics.has_errors() {
+            claim::check_issuers(diagnostics, &self.claims, gate);
+        }
+        let claims: Arc<[_]> = self.claims.into();
+        let document =
+            self.id.clone().zip(self.version).zip(body).map(|((id, version), body)| TenantDocument {
+                file: Arc::clone(diagnostics.file()),
+                id,
+                version: version.map(|version| DocumentVersion(version.unsigned_abs())),
+                claims: Arc::clone(&claims),
+                body,
+                own_keys: origin.own_keys,
+                digest: Digest([0; 32]),
+            });
+        let document = document.map(|document| Arc::new(document.with_digest()));
+        TenantParseResult { id: self.id, claims, document, ..TenantParseResult::default() }
     }
 }
 
 impl Pools {
-    fn read(table: &Table<'_>) -> Self {
-        let unnamed = pool::read(table);
+    fn read(table: &Table<'_>, reads_unnamed: bool) -> Self {
+        let unnamed = if reads_unnamed { pool::read(table) } else { ByRegion::new() };
         let named = pool::read_named(table);
         let content = content::read(table, &named.keys().collect::<Vec<_>>());
         let shared = pool::read_shared_name(table);
         let weight = table.or("weight", 1, count(1..=Tenant::WEIGHT_MAX));
         Self { unnamed, shared, weight, named, content }
+    }
+
+    /// Returns what the request policies refer to.
+    fn parts<'p>(&'p self, claims: &'p [Located<TenantMatch>]) -> TenantParts<'p> {
+        TenantParts {
+            hosts: claims.iter().filter_map(|claim| claim.value.host.as_ref()).collect(),
+            regions: self.unnamed.keys().collect(),
+            named_pools: self
+                .named
+                .iter()
+                .map(|(name, pools)| (name, pools.value.keys().collect()))
+                .collect(),
+        }
     }
 
     /// Warns about pools that neither a content rule nor `ask` names.
@@ -188,15 +253,18 @@ fn is_authorizer(gate: Option<&Gate>, pool: &PoolName) -> bool {
 
 impl Settings {
     fn read(table: &Table<'_>, gate: Option<&Gate>) -> Self {
+        let suspended = table.or("suspended", false, boolean);
         let expose_region = table.or("expose_region", true, boolean);
         let redirect_http = table.or("redirect_http", false, boolean);
         let informational = table.or("informational", false, boolean);
         let limits = table.or("limits", RequestLimits::default(), RequestLimits::read);
         let budgets = table.or("budgets", Vec::new(), budgets::read);
-        budgets::check_consumers(table.diagnostics(), &budgets, gate);
+        // A plan may refer to consumers that a tenant does not have yet.
+        let own: Vec<_> = budgets.iter().filter(|budget| !budget.location.is_inherited()).cloned().collect();
+        budgets::check_consumers(table.diagnostics(), &own, gate);
         let address = default(AddressMask::default(), one_of(ADDRESSES));
         let addresses = within("address", address)(table, "record").unwrap_or_default();
-        Self { expose_region, redirect_http, informational, limits, budgets, addresses }
+        Self { suspended, expose_region, redirect_http, informational, limits, budgets, addresses }
     }
 }
 
@@ -208,7 +276,9 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         key("residency", "{ allow = [\"set:EU\"] }"),
         keys("route"),
         key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
-        keys("weight named_pools content expose_region redirect_http informational limits budgets record"),
+        keys(
+            "plan suspended weight named_pools content expose_region redirect_http informational limits budgets record",
+        ),
     ];
     own.into_iter().chain(gate::tenant_keys().map(keys)).collect()
 });

@@ -153,6 +153,20 @@ fn permitted_places(diagnostics: &Diagnostics, node: &Node) -> Option<PermittedP
 }
 
 impl Rules {
+    /// Returns the rules of a part of a document that leaves them to another part.
+    pub(super) fn unwritten() -> Self {
+        let location = Location::Document;
+        let allow = PermittedPlaces::Anywhere;
+        Self {
+            location,
+            other_clients: PermissionRules { location, allow, deny: Vec::new(), fallback: Vec::new() },
+            by_client: Vec::new(),
+            home: None,
+            unknown: UnknownClientRule::Refuse,
+            exclusive_hosts: None,
+        }
+    }
+
     /// Returns every place that the rules name.
     pub(in crate::document) fn places(&self) -> impl Iterator<Item = &Located<Place>> {
         let conditions = self.by_client.iter().flat_map(|rule| &rule.when);

@@ -1,11 +1,13 @@
-//! Selects among the claims of one host: by the longest path prefix, and then by a header.
+//! Selects among the claims of one host: by the longest path prefix, and then by a credential or a header.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use graticule_node_http::headers::Headers;
 use http::HeaderName;
+use smallvec::SmallVec;
 
-use super::{MatchPosition, TenantMatch};
+use super::credential::ByCredential;
+use super::{MatchPosition, Recognition, TenantMatch};
 use crate::policy::TenantIndex;
 
 /// The claims of one host pattern, or those without a host.
@@ -15,8 +17,8 @@ pub(super) struct Scope {
     root: Claimants,
     /// Claims by path prefix, without a trailing `/`.
     by_prefix: HashMap<Box<str>, Claimants>,
-    /// All tenants with a claim.
-    tenants: BTreeSet<TenantIndex>,
+    /// All tenants with a claim, in ascending order. Most hosts have one.
+    tenants: SmallVec<[TenantIndex; 4]>,
     /// Number of segments of the longest prefix, which limits the search in long paths.
     segments_max: usize,
 }
@@ -25,7 +27,8 @@ pub(super) struct Scope {
 #[derive(Debug, Clone, Default)]
 struct Claimants {
     plain: Option<MatchPosition>,
-    by_header: Option<ByHeader>,
+    by_header: Option<Box<ByHeader>>,
+    by_credential: Option<Box<ByCredential>>,
 }
 
 /// The claims with a header. All use the same header, so that a request can match only one of them.
@@ -42,7 +45,9 @@ impl Scope {
         claim: &TenantMatch,
         position: MatchPosition,
     ) -> Result<(), MatchPosition> {
-        self.tenants.insert(position.tenant);
+        if let Err(at) = self.tenants.binary_search(&position.tenant) {
+            self.tenants.insert(at, position.tenant);
+        }
         let prefix = claim.path_prefix.as_ref().map_or("", |prefix| prefix.as_str());
         if prefix.is_empty() {
             return self.root.insert(claim, position);
@@ -53,11 +58,11 @@ impl Scope {
 
     /// Returns whether `tenant` has a claim.
     pub(super) fn is_claimed_by(&self, tenant: TenantIndex) -> bool {
-        self.tenants.contains(&tenant)
+        self.tenants.binary_search(&tenant).is_ok()
     }
 
     /// Returns the tenant that claims `path` and `headers`, if any.
-    pub(super) fn find(&self, path: &str, headers: &Headers) -> Option<TenantIndex> {
+    pub(super) fn find(&self, path: &str, headers: &Headers) -> Option<Recognition> {
         let by_prefix =
             prefixes(path, self.segments_max).find_map(|prefix| self.by_prefix.get(prefix)?.find(headers));
         by_prefix.or_else(|| self.root.find(headers))
@@ -76,13 +81,16 @@ fn prefixes(path: &str, segments_max: usize) -> impl Iterator<Item = &str> {
 
 impl Claimants {
     fn insert(&mut self, claim: &TenantMatch, position: MatchPosition) -> Result<(), MatchPosition> {
+        if let Some(credential) = &claim.credential {
+            return self.by_credential.get_or_insert_default().insert(credential, position);
+        }
         let Some(header) = &claim.header else {
             let first = *self.plain.get_or_insert(position);
             return if first == position { Ok(()) } else { Err(first) };
         };
         let by_header = self
             .by_header
-            .get_or_insert_with(|| ByHeader { name: header.name.clone(), values: HashMap::new() });
+            .get_or_insert_with(|| Box::new(ByHeader { name: header.name.clone(), values: HashMap::new() }));
         if by_header.name != header.name {
             return Err(by_header.first_position().unwrap_or(position));
         }
@@ -90,9 +98,17 @@ impl Claimants {
         if first == position { Ok(()) } else { Err(first) }
     }
 
-    fn find(&self, headers: &Headers) -> Option<TenantIndex> {
-        let by_header = self.by_header.as_ref().and_then(|claims| claims.find(headers));
-        by_header.or(self.plain).map(|position| position.tenant)
+    fn find(&self, headers: &Headers) -> Option<Recognition> {
+        let without_credential = || {
+            let by_header = self.by_header.as_ref().and_then(|claims| claims.find(headers));
+            by_header.or(self.plain).map(|position| Recognition::Tenant(position.tenant))
+        };
+        match &self.by_credential {
+            None => without_credential(),
+            Some(claims) => {
+                claims.find(headers).or_else(without_credential).or(Some(Recognition::Unidentified))
+            }
+        }
     }
 }
 

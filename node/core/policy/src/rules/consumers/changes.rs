@@ -12,10 +12,25 @@ pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &st
             let adds_key = !keys_only_in(new, old, name).is_empty();
             let adds_scope = after.scopes.iter().any(|scope| !before.scopes.contains(scope));
             let adds_place = after.places.iter().any(|place| !before.places.contains(place));
-            Effect::narrows_if(!adds_key && !adds_scope && !adds_place)
+            let is_listed =
+                |key: &ApiKeyDigest| new.is_some_and(|new| new.keys().any(|(listed, _)| listed == key));
+            let extends_key = before.expiries.iter().any(|(key, expiry)| {
+                after.expiry(key).map_or_else(|| is_listed(key), |later| later > *expiry)
+            });
+            let is_approved = before.is_pending && !after.is_pending;
+            Effect::narrows_if(!adds_key && !adds_scope && !adds_place && !extends_key && !is_approved)
         }
         _ => Effect::Widens,
     }
+}
+
+/// Returns whether a consumer is removed, is added with API keys, or changes only in those and in `pending`.
+pub(crate) fn is_about_keys(old: Option<&Consumer>, new: Option<&Consumer>) -> bool {
+    let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
+    new.is_none_or(|new| {
+        has_keys(new)
+            && old.is_none_or(|old| has_keys(old) && old.scopes == new.scopes && old.places == new.places)
+    })
 }
 
 /// Names the API keys that the consumer `name` gains and loses, if there are any.

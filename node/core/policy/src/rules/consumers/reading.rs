@@ -1,12 +1,13 @@
 //! `[consumers.NAME]`: the clients of a tenant, with their API keys, token issuers or certificate authorities.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{mismatch, non_empty, one_of, text, values};
+use graticule_node_reader::value_readers::{boolean, mismatch, non_empty, one_of, text, unix_time, values};
 
 use super::grants::{claims, scopes};
 use super::{
@@ -14,6 +15,7 @@ use super::{
     KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, credential_place, encode_subject,
 };
 use crate::digest::{Canonical, Digest};
+use crate::names::is_id;
 use crate::rules::shared::{GateReader, is_file};
 
 pub(crate) fn read(reader: &GateReader<'_>, node: &Node) -> Option<Consumers> {
@@ -50,19 +52,31 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
         return None;
     }
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
-    let (credential, digests) = credential(reader, &table);
+    let (credential, keys) = credential(reader, &table);
+    let mut expiries: Box<[_]> = keys.iter().filter_map(|key| Some((key.digest, key.expires?))).collect();
+    expiries.sort_unstable();
     let consumer = Consumer {
+        is_pending: table.or("pending", false, boolean),
+        expiries,
         scopes: table.or("scopes", Vec::new(), scopes),
         name: name(diagnostics, entry)?,
         places: credential_place::read(&table),
         credential,
         verifier: verifier(reader, &table),
     };
-    Some((consumer, digests))
+    Some((consumer, keys.into_iter().map(|key| key.digest).collect()))
 }
 
-/// Reads the credential of a consumer, and the digests of its API keys. An invalid one is a key without digests.
-fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<ApiKeyDigest>) {
+/// An API key as it is written.
+#[derive(Clone, Copy)]
+struct ApiKey {
+    digest: ApiKeyDigest,
+    /// The second since 1970 from which it is refused.
+    expires: Option<u64>,
+}
+
+/// Reads the credential of a consumer, and its API keys. An invalid one is a key without digests.
+fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<ApiKey>) {
     match kind(table) {
         Some("issuer") => {
             let issuer = token_issuer(reader, table).map(Box::new);
@@ -120,13 +134,51 @@ fn kind(table: &Table<'_>) -> Option<&'static str> {
 }
 
 /// Reads `keys`. Errors do not show the text, which may be a key itself.
-fn all_api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKeyDigest>> {
+fn all_api_keys(reader: &GateReader<'_>, node: &Node) -> Option<Vec<ApiKey>> {
     if node.as_list().is_none() {
         let message = format!("expected a list of digests in `[..]`, found {}", node.kind());
         reader.diagnostics.error_with(node.location, message, NEW_KEY);
         return None;
     }
-    Some(values(KEYS_MAX, |_, node| api_keys(reader, node))(reader.diagnostics, node)?.concat())
+    let item = |diagnostics: &Diagnostics, node: &Node| match node.as_table() {
+        Some(_) => Some(vec![described_key(&Table::open(diagnostics, node, API_KEY_KEYS)?)?]),
+        None => {
+            Some(api_keys(reader, node)?.into_iter().map(|digest| ApiKey { digest, expires: None }).collect())
+        }
+    };
+    let keys = values(KEYS_MAX, item)(reader.diagnostics, node)?.concat();
+    check_distinct(reader.diagnostics, node, &keys);
+    Some(keys)
+}
+
+/// Reads `{ digest = "..", name = "..", expires = ".." }`.
+fn described_key(table: &Table<'_>) -> Option<ApiKey> {
+    let diagnostics = table.diagnostics();
+    if let Some(name) = table.optional("name", text).filter(|name| !is_id(&name.value)) {
+        diagnostics.error(name.location, "expected a name of 1 to 63 of a-z, 0-9, `-`, `_` and `.`");
+    }
+    let expires = table.optional("expires", unix_time).map(|at| at.value);
+    let digest = table.required("digest", |_, node| {
+        let report = |problem| diagnostics.error_with(node.location, problem, NEW_KEY);
+        key_digest(node.as_text().unwrap_or_default()).map_err(report).ok()
+    });
+    Some(ApiKey { digest: digest?.value, expires })
+}
+
+/// Reports two keys with one name, and a key that expires and is listed twice.
+fn check_distinct(diagnostics: &Diagnostics, list: &Node, keys: &[ApiKey]) {
+    let mut names = BTreeSet::new();
+    let items = list.as_list().unwrap_or_default();
+    for node in items.iter().filter_map(|item| item.get("name")) {
+        if let Some(name) = node.as_text().filter(|name| !names.insert(*name)) {
+            diagnostics.error(node.location, format!("a second key with the name `{}`", shortened(name)));
+        }
+    }
+    let is_repeated = |key: &&ApiKey| keys.iter().filter(|other| other.digest == key.digest).count() > 1;
+    if let Some(key) = keys.iter().filter(|key| key.expires.is_some()).find(is_repeated) {
+        let message = format!("the key {} expires, and is listed twice", key.digest.abbreviated());
+        diagnostics.error_with(list.location, message, "remove one of the two");
+    }
 }
 
 /// Reads a digest, or a file of digests.
@@ -242,8 +294,9 @@ fn boxed_text(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
 const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
-    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds"),
+    keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
 ];
+const API_KEY_KEYS: &[Key] = &[key("digest", "\"SHA-256\""), keys("name expires")];
 /// The key that selects each kind of credential, with the keys that it has and another kind lacks.
 const KINDS: [(&str, &[&str]); 3] = [
     ("keys", &["keys", "header"]),

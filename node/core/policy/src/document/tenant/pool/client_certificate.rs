@@ -33,7 +33,7 @@ impl TenantDocument {
         region: &RegionName,
         inspect: impl Fn(&ClientCertificateId) -> Result<Vec<String>, String>,
     ) -> Vec<Diagnostic> {
-        let diagnostics = Diagnostics::new(&self.file);
+        let diagnostics = self.diagnostics();
         let by_region = self.named_pools.values().map(|at| &at.value).chain([&self.pools]);
         for pool in by_region.filter_map(|pools| pools.get(region)) {
             let id = pool.value.tls.as_ref().and_then(|tls| tls.client_certificate.as_deref());

@@ -1,0 +1,189 @@
+//! Reads one tenant's document with its plan, and resolves it in the fleet.
+
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
+use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
+use graticule_node_reader::value_readers::parsed;
+
+use super::ParsedTenant;
+use crate::digest::Canonical;
+use crate::document::fleet::{FleetDocument, FleetNames};
+use crate::document::plans::{PlanDocument, Plans, Template};
+use crate::document::resolve::{check_names, resolve};
+use crate::document::tenant::TenantParseResult;
+use crate::document::tenant::plan::merge;
+use crate::document::tenant::reading::{self, Origin, is_identity};
+use crate::policy::{PlanName, Tenant};
+use crate::rules::shared::canonical_text;
+use crate::rules::shared::files::Files;
+
+/// Everything that the documents of tenants refer to.
+#[derive(Clone, Copy)]
+pub(in crate::document) struct TenantReader<'r> {
+    pub(in crate::document) fleet: Option<&'r FleetDocument>,
+    /// If the fleet document is invalid, at least these are checked.
+    pub(in crate::document) names: Option<&'r FleetNames>,
+    /// `None` if the plans are not known. Tenants with a plan are then only partly checked.
+    pub(in crate::document) plans: Option<&'r Plans>,
+    pub(in crate::document) files: &'r Files,
+}
+
+impl TenantReader<'_> {
+    pub(in crate::document) fn read(self, source: &Source) -> ParsedTenant {
+        let diagnostics = Diagnostics::new(&source.name);
+        let Some(tree) = Text::of(source, &diagnostics).and_then(|text| parse(&text, &diagnostics)) else {
+            return finished(TenantParseResult::default(), None, diagnostics);
+        };
+        let origin = Origin { signed_by: source.signed_by.as_ref(), ..Origin::default() };
+        let Some(name) = tree.get("plan") else {
+            let reading = reading::read(&tree, &origin, &diagnostics, self.files);
+            return self.resolved(reading, diagnostics);
+        };
+        let Some(plans) = self.plans else { return self.read_without_plan(&tree, name, origin, diagnostics) };
+        let Some(plan) = plans.named_by(name, &diagnostics) else {
+            let id = reading::read_id(&tree, &diagnostics);
+            let plan = name.as_text().and_then(|name| name.parse().ok());
+            return finished(
+                TenantParseResult { id, plan, ..TenantParseResult::default() },
+                None,
+                diagnostics,
+            );
+        };
+        let mut read = self.read_with_plan(&tree, plans, plan, &origin, diagnostics);
+        read.reading.plan = Some(plan.name().clone());
+        read
+    }
+
+    /// Reads the keys that a tenant has itself. Errors in their values are ignored, because the plan may have what
+    /// they refer to.
+    fn read_without_plan(
+        self,
+        tree: &Node,
+        name: &Node,
+        origin: Origin<'_>,
+        diagnostics: Diagnostics,
+    ) -> ParsedTenant {
+        reading::read_id(tree, &diagnostics);
+        let plan: Option<PlanName> = parsed(&diagnostics, name);
+        let tree = merge(&[], tree, |_| true).tree;
+        let ignored = Diagnostics::new(diagnostics.file());
+        let reading = reading::read(&tree, &Origin { is_part: true, ..origin }, &ignored, self.files);
+        if reading.document.is_none() && !diagnostics.has_errors() {
+            return finished(reading, None, ignored);
+        }
+        finished(TenantParseResult { plan, ..reading }, None, diagnostics)
+    }
+
+    fn read_with_plan(
+        self,
+        own: &Node,
+        plans: &Plans,
+        plan: &PlanDocument,
+        origin: &Origin<'_>,
+        mut diagnostics: Diagnostics,
+    ) -> ParsedTenant {
+        diagnostics.inherit_from(&plan.text.file);
+        let entries = own.as_table().unwrap_or_default();
+        let plan_budgets = Arc::clone(&plan.specimen.budgets);
+        let origin = Origin { plan: Some(&plan.text), plan_budgets, own_keys: own_keys(entries), ..*origin };
+        // No two tenants have the same consumers.
+        let key = own.get("consumers").is_none().then(|| self.template_key(entries, plan, &origin));
+        let template = key.as_ref().and_then(|key| plans.template(key));
+        if let Some(template) = template.filter(|template| self.files.are_unchanged(&template.files)) {
+            let identity = merge(&plan.text.entries, own, is_identity).tree;
+            return from_template(&identity, &template, &origin, diagnostics);
+        }
+        let merged = merge(&plan.text.entries, own, |_| true);
+        let reading = reading::read(&merged.tree, &origin, &diagnostics, self.files);
+        let read = self.resolved(reading, diagnostics);
+        // Warnings about the plan are shown once for all its tenants.
+        let is_shared = !merged.uses_id && read.diagnostics.iter().all(|found| found.file == plan.file());
+        let document =
+            read.reading.document.as_ref().filter(|document| is_shared && !document.depends_on_identity());
+        if let Some((key, document)) = key.zip(document.cloned()).filter(|_| !read.has_errors()) {
+            plans.add_template(
+                key,
+                Template { document, tenant: read.tenant.clone(), files: read.reading.files.clone() },
+            );
+        }
+        read
+    }
+
+    /// Returns everything that the body of a tenant with these keys depends on, apart from files.
+    fn template_key(self, own: &[Entry], plan: &PlanDocument, origin: &Origin<'_>) -> Canonical {
+        let key = Canonical::default()
+            .bytes(&plan.text.source_digest.0)
+            .maybe(self.fleet.map(|fleet| Canonical::default().bytes(&fleet.digest().0)))
+            .maybe(origin.signed_by.map(|signer| Canonical::default().bytes(signer.key.as_bytes())));
+        let of_body = own.iter().filter(|entry| !is_identity(&entry.key) && entry.key != "plan");
+        of_body.fold(key, append_entry)
+    }
+
+    fn resolved(self, mut reading: TenantParseResult, diagnostics: Diagnostics) -> ParsedTenant {
+        reading.document.take_if(|_| diagnostics.has_errors());
+        let document = reading.document.as_deref();
+        if let Some((document, names)) = document.zip(self.names) {
+            check_names(document, names, &diagnostics);
+        }
+        let valid = document.zip(self.fleet).filter(|_| !diagnostics.has_errors());
+        let tenant = valid.map(|(document, fleet)| resolve(document, fleet, &diagnostics));
+        let tenant = tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new);
+        ParsedTenant::new(reading, tenant, diagnostics)
+    }
+}
+
+/// Reads the tenant with the keys `identity` that is otherwise like `template`.
+fn from_template(
+    identity: &Node,
+    template: &Template,
+    origin: &Origin<'_>,
+    diagnostics: Diagnostics,
+) -> ParsedTenant {
+    let reading = reading::read_with_body(identity, &template.document.body, origin, &diagnostics);
+    let tenant = reading.document.as_ref().zip(template.tenant.as_ref()).map(|(document, like)| Tenant {
+        id: document.id().clone(),
+        version: document.version(),
+        claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
+        ..Tenant::clone(like)
+    });
+    finished(TenantParseResult { files: template.files.clone(), ..reading }, tenant, diagnostics)
+}
+
+/// Returns the result, without the document if there are errors.
+fn finished(
+    mut reading: TenantParseResult,
+    tenant: Option<Tenant>,
+    diagnostics: Diagnostics,
+) -> ParsedTenant {
+    reading.document.take_if(|_| diagnostics.has_errors());
+    ParsedTenant::new(reading, tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new), diagnostics)
+}
+
+fn own_keys(entries: &[Entry]) -> u64 {
+    let written = entries.iter().filter(|entry| !matches!(entry.key.as_str(), "version" | "id" | "plan"));
+    let written = written.map(|entry| Canonical::of(&entry.key).list([canonical_text(&entry.node)]));
+    let digest = Canonical::default().list(written).digest();
+    digest.0.first_chunk().copied().map_or(0, u64::from_le_bytes)
+}
+
+/// Appends a key with its value and their locations, which later diagnostics show.
+fn append_entry(key: Canonical, entry: &Entry) -> Canonical {
+    append_node(append_location(key.text(&entry.key), entry.location), &entry.node)
+}
+
+fn append_node(key: Canonical, node: &Node) -> Canonical {
+    let key = append_location(key, node.location).text(node.kind());
+    match &node.value {
+        Value::List(items) => items.iter().fold(key.number(items.len() as u64), append_node),
+        Value::Table(entries) => entries.iter().fold(key.number(entries.len() as u64), append_entry),
+        _ => key.list([canonical_text(node)]),
+    }
+}
+
+fn append_location(key: Canonical, location: Location) -> Canonical {
+    let Location::Text { line, column } = location else { return key.number(0) };
+    key.number(u64::from(line) << 32 | u64::from(column))
+}

@@ -1,0 +1,217 @@
+//! Plans: the documents in `plans/`, from which tenants inherit their keys.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
+use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
+use graticule_node_reader::value_readers::integer;
+
+use super::fleet::FleetNames;
+use super::resolve::check_names;
+use super::tenant::TenantDocument;
+use super::tenant::plan::{ID_PLACEHOLDER, PlanText, merge};
+use super::tenant::reading::{self, Origin};
+use crate::digest::Canonical;
+use crate::policy::{Digest, DocumentVersion, PlanName, Tenant};
+use crate::rules::shared::canonical_text;
+use crate::rules::shared::files::{Files, UsedFiles};
+
+mod resolved;
+
+pub use resolved::ResolvedKey;
+
+/// The valid plans of a fleet.
+#[derive(Debug, Default)]
+pub struct Plans {
+    pub(super) by_name: BTreeMap<PlanName, Arc<PlanDocument>>,
+    /// Tenants that were read before, by everything that their bodies depend on.
+    templates: RefCell<BTreeMap<Canonical, Arc<Template>>>,
+}
+
+/// A plan that is valid by itself.
+#[derive(Debug)]
+pub struct PlanDocument {
+    pub(super) text: Arc<PlanText>,
+    /// A tenant that has nothing but this plan, with the id [`SPECIMEN_ID`].
+    pub(super) specimen: Arc<TenantDocument>,
+}
+
+/// A tenant with whom others share everything but id, version and claims.
+#[derive(Debug)]
+pub(super) struct Template {
+    pub(super) document: Arc<TenantDocument>,
+    pub(super) tenant: Option<Arc<Tenant>>,
+    pub(super) files: UsedFiles,
+}
+
+impl Plans {
+    /// Reads plans without the files that they name. Invalid ones are left out.
+    pub fn read(sources: impl IntoIterator<Item = Source>) -> Self {
+        let plans = sources.into_iter().filter_map(|source| read(&source, None, &Files::default()).0);
+        Self { by_name: plans.map(|plan| (plan.name().clone(), plan)).collect(), ..Self::default() }
+    }
+
+    /// Returns whether the tenants of each of these plans claim the same requests with the plans of `other`.
+    pub fn have_claims_of(&self, other: &Self) -> bool {
+        self.by_name.iter().all(|(name, plan)| {
+            other.by_name.get(name).is_some_and(|other| plan.specimen.has_claims_of(&other.specimen))
+        })
+    }
+
+    pub(super) fn template(&self, key: &Canonical) -> Option<Arc<Template>> {
+        self.templates.borrow().get(key).cloned()
+    }
+
+    pub(super) fn add_template(&self, key: Canonical, template: Template) {
+        let mut templates = self.templates.borrow_mut();
+        if templates.len() >= TEMPLATES_MAX {
+            templates.clear();
+        }
+        templates.insert(key, Arc::new(template));
+    }
+
+    /// Forgets the templates, which keep replaced documents alive.
+    pub(super) fn forget_templates(&mut self) {
+        self.templates.get_mut().clear();
+    }
+}
+
+impl PlanDocument {
+    pub fn name(&self) -> &PlanName {
+        &self.text.name
+    }
+
+    /// Returns the name of the file that the plan was read from.
+    pub fn file(&self) -> &str {
+        &self.text.file
+    }
+
+    pub fn version(&self) -> DocumentVersion {
+        self.text.version
+    }
+
+    /// Returns the paths of all files that it names, sorted.
+    pub fn named_files(&self) -> Vec<String> {
+        self.specimen.named_files()
+    }
+
+    /// Returns a digest that covers the files that it names.
+    pub(super) fn digest(&self) -> Digest {
+        self.specimen.digest()
+    }
+}
+
+/// Returns whether the document with this name is a plan, because it is in a directory `plans`.
+pub(super) fn is_plan(name: &str) -> bool {
+    name.rsplit(['/', '\\']).nth(1) == Some("plans")
+}
+
+/// Returns the name of the plan in a file, or what is wrong with it.
+pub(super) fn name_of(file: &str) -> Result<PlanName, String> {
+    let name = file.rsplit(['/', '\\']).next().unwrap_or(file);
+    name.strip_suffix(".toml").unwrap_or(name).parse().map_err(|error| format!("{error}"))
+}
+
+/// Reads a plan, and checks that the fleet has the `names` that it uses.
+pub(super) fn read(
+    source: &Source,
+    names: Option<&FleetNames>,
+    files: &Files,
+) -> (Option<Arc<PlanDocument>>, Vec<Diagnostic>) {
+    let mut diagnostics = Diagnostics::new(&source.name);
+    diagnostics.inherit_from(&Arc::clone(diagnostics.file()));
+    let plan = read_text(source, &diagnostics).and_then(|text| {
+        let text = Arc::new(text);
+        let tree = merge(&text.entries, &specimen_keys(), |_| true).tree;
+        warn_about_placeholders(&tree, &diagnostics);
+        let origin = Origin { plan: Some(&text), is_part: true, ..Origin::default() };
+        let specimen = reading::read(&tree, &origin, &diagnostics, files).document?;
+        if let Some(names) = names {
+            check_names(&specimen, names, &diagnostics);
+        }
+        Some(Arc::new(PlanDocument { text, specimen }))
+    });
+    let plan = plan.filter(|_| !diagnostics.has_errors());
+    let mut found = diagnostics.into_diagnostics();
+    for diagnostic in &mut found {
+        diagnostic.message = diagnostic.message.replace(SPECIMEN_ID, ID_PLACEHOLDER);
+    }
+    (plan, found)
+}
+
+fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
+    let name = name_of(&source.name)
+        .map_err(|problem| diagnostics.error_with(Location::Document, problem, "rename the file"))
+        .ok();
+    let mut tree = parse(&Text::of(source, diagnostics)?, diagnostics)?;
+    let version = tree.get("version").map_or(Some(1), |node| integer(1..=i64::MAX)(diagnostics, node));
+    inherit(&mut tree);
+    let Value::Table(entries) = &mut tree.value else { return None };
+    for entry in entries.iter() {
+        let help = match entry.key.as_str() {
+            "id" => "each tenant has its own; write `{id}` where a host, path or header needs it",
+            "plan" => "plans do not inherit; repeat the keys of the other plan",
+            _ => continue,
+        };
+        diagnostics.error_with(entry.location, format!("a plan cannot have `{}`", entry.key), help);
+    }
+    entries.retain(|entry| !matches!(entry.key.as_str(), "id" | "plan" | "version"));
+    let version = DocumentVersion(version?.unsigned_abs());
+    Some(PlanText {
+        name: name?,
+        file: Arc::clone(diagnostics.file()),
+        version,
+        entries: entries.clone(),
+        digest: Canonical::of("plan/1").number(version.0).list([canonical_text(&tree)]).digest(),
+        source_digest: Canonical::of(&source.name).bytes(&source.text).digest(),
+    })
+}
+
+/// Changes all locations to those that the documents of tenants know them by.
+fn inherit(node: &mut Node) {
+    node.location = node.location.inherited();
+    match &mut node.value {
+        Value::List(items) => items.iter_mut().for_each(inherit),
+        Value::Table(entries) => {
+            for entry in entries {
+                entry.location = entry.location.inherited();
+                inherit(&mut entry.node);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn specimen_keys() -> Node {
+    let location = Location::Document;
+    let entry = |key: &str, value| Entry { key: key.to_owned(), location, node: Node { location, value } };
+    let entries =
+        vec![entry("id", Value::Text(SPECIMEN_ID.to_owned())), entry("version", Value::Integer(Some(1)))];
+    Node { location, value: Value::Table(entries) }
+}
+
+/// Warns about each `{id}` that is left after the replacement.
+fn warn_about_placeholders(node: &Node, diagnostics: &Diagnostics) {
+    match &node.value {
+        Value::Text(text) if text.contains(ID_PLACEHOLDER) => {
+            let help = "it is replaced in hosts, path prefixes, header values and claims";
+            diagnostics.warn(node.location, "`{id}` is not replaced here", help);
+        }
+        Value::List(items) => items.iter().for_each(|item| warn_about_placeholders(item, diagnostics)),
+        Value::Table(entries) => {
+            for entry in entries { warn_about_placeholders(&entry.node, diagnostics); }
+        }
+        _ => {}
+    }
+}
+
+/// An id that is valid wherever `{id}` is replaced, and that operators do not write.
+pub(super) const SPECIMEN_ID: &str = "0id0";
+const TEMPLATES_MAX: usize = 1_024;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! Lists the keys of a tenant together with those of its plan, each with the place where it is written.
+
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
+use graticule_node_reader::toml_tree::{Node, Value, parse};
+use graticule_node_reader::value_readers::parsed;
+
+use super::{PlanDocument, Plans};
+use crate::document::tenant::plan::merge;
+use crate::policy::PlanName;
+
+/// A value of a tenant's document after its plan is merged into it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResolvedKey {
+    /// The path to the value, such as `budgets.rate.burst` or `match[0].host`.
+    pub key: String,
+    /// The value in TOML, with `{id}` replaced.
+    pub value: String,
+    /// The document that has it: the tenant's or the plan's.
+    pub file: String,
+    /// The line in that document, from 1.
+    pub line: u32,
+}
+
+impl Plans {
+    /// Returns all values of a tenant and its plan, ordered by key. Fails if the text is not TOML or the plan is
+    /// unknown; the values are not checked.
+    pub fn resolved(&self, source: &Source) -> Result<Vec<ResolvedKey>, Vec<Diagnostic>> {
+        let mut diagnostics = Diagnostics::new(&source.name);
+        let mut keys = Vec::new();
+        if let Some(mut tree) = Text::of(source, &diagnostics).and_then(|text| parse(&text, &diagnostics)) {
+            if let Some(plan) = tree.get("plan").and_then(|node| self.named_by(node, &diagnostics)) {
+                diagnostics.inherit_from(&plan.text.file);
+                tree = merge(&plan.text.entries, &tree, |_| true).tree;
+            }
+            flatten("", &tree, &diagnostics, &mut keys);
+        }
+        if diagnostics.has_errors() { Err(diagnostics.into_diagnostics()) } else { Ok(keys) }
+    }
+
+    /// Returns the plan that the value of `plan` names, or reports that there is none.
+    pub(in crate::document) fn named_by(
+        &self,
+        node: &Node,
+        diagnostics: &Diagnostics,
+    ) -> Option<&PlanDocument> {
+        let name: PlanName = parsed(diagnostics, node)?;
+        let plan = self.by_name.get(&name);
+        if plan.is_none() && self.by_name.is_empty() {
+            let help = format!("add plans/{name}.toml, or correct its errors");
+            diagnostics.error_with(node.location, format!("unknown plan `{name}`"), help);
+        } else if plan.is_none() {
+            diagnostics.unknown(
+                node.location,
+                "plan",
+                name.as_str(),
+                self.by_name.keys().map(PlanName::as_str),
+            );
+        }
+        plan.map(|plan| &**plan)
+    }
+}
+
+fn flatten(path: &str, node: &Node, diagnostics: &Diagnostics, keys: &mut Vec<ResolvedKey>) {
+    match &node.value {
+        Value::Table(entries) if !entries.is_empty() => {
+            let separator = if path.is_empty() { "" } else { "." };
+            for entry in entries {
+                flatten(&format!("{path}{separator}{}", key(&entry.key)), &entry.node, diagnostics, keys);
+            }
+        }
+        Value::List(items) if items.iter().any(|item| item.as_table().is_some()) => {
+            for (at, item) in items.iter().enumerate() {
+                flatten(&format!("{path}[{at}]"), item, diagnostics, keys);
+            }
+        }
+        _ => keys.push(resolved_key(path, inline(node), node.location, diagnostics)),
+    }
+}
+
+fn resolved_key(key: &str, value: String, location: Location, diagnostics: &Diagnostics) -> ResolvedKey {
+    let (file, line, _) = diagnostics.position(location);
+    ResolvedKey { key: key.to_owned(), value, file, line }
+}
+
+fn inline(node: &Node) -> String {
+    match &node.value {
+        Value::Text(text) | Value::Loose(text) => quoted(text),
+        Value::Integer(Some(number)) => number.to_string(),
+        Value::Float(number) => format!("{number:?}"),
+        Value::Boolean(value) => value.to_string(),
+        Value::Integer(None) | Value::Date => quoted(node.kind()),
+        Value::List(items) => format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", ")),
+        Value::Table(entries) => {
+            let entries =
+                entries.iter().map(|entry| format!("{} = {}", key(&entry.key), inline(&entry.node)));
+            format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+fn key(name: &str) -> String {
+    let is_bare =
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if is_bare { name.to_owned() } else { quoted(name) }
+}
+
+/// The strings of JSON are strings of TOML too.
+fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}

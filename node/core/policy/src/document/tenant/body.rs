@@ -1,0 +1,118 @@
+//! The settings of a tenant's document, without what identifies the tenant. Tenants of one plan share them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_base::signer_key::SignedBy;
+use graticule_node_reader::diagnostics::{Located, Location};
+
+use super::plan::PlanText;
+use super::{ByRegion, GateDocument, RawContentRule, RouteRules, Rules, budgets, pool};
+use crate::digest::Canonical;
+use crate::policy::{AddressMask, Budget, Digest, FixedResponse, GateRoute, Pool, PoolName, RequestLimits};
+use crate::rules::limits;
+
+/// All keys of a tenant and its plan apart from `id`, `version` and `match`.
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
+pub struct TenantBody {
+    pub(in crate::document) plan: Option<Arc<PlanText>>,
+    pub(in crate::document) suspended: bool,
+    pub(in crate::document) residency: Rules,
+    pub(in crate::document) routes: Vec<RouteRules>,
+    pub(in crate::document) pools: ByRegion,
+    /// The pool of the fleet that it uses instead of `pools`.
+    pub(in crate::document) shared_pool: Option<Located<PoolName>>,
+    pub(in crate::document) weight: u32,
+    pub(in crate::document) named_pools: BTreeMap<PoolName, Located<ByRegion>>,
+    pub(in crate::document) content: Vec<RawContentRule>,
+    pub(in crate::document) expose_region: bool,
+    pub(in crate::document) redirect_http: bool,
+    pub(in crate::document) informational: bool,
+    pub(in crate::document) limits: RequestLimits,
+    pub(in crate::document) budgets: Arc<[Budget]>,
+    /// Where each of `budgets` is written.
+    pub(super) budget_locations: Box<[Location]>,
+    pub(in crate::document) addresses: AddressMask,
+    pub(in crate::document) gate: Option<GateDocument>,
+    /// Not part of the digest.
+    pub(in crate::document) signed_by: Option<SignedBy>,
+    /// The files that the gate names.
+    pub(super) files: Vec<Box<str>>,
+    /// The digest of all this, if there is a plan.
+    pub(super) digest: Option<Digest>,
+}
+
+impl TenantBody {
+    /// Returns the unnamed pools and then the named ones, with their regions.
+    pub(in crate::document) fn all_pools(&self) -> impl Iterator<Item = (&RegionName, &Located<Box<Pool>>)> {
+        self.pools.iter().chain(self.named_pools.values().flat_map(|at| &at.value))
+    }
+
+    /// Returns whether the same text may have another meaning, or other errors, with another id or other hosts.
+    pub(in crate::document) fn depends_on_identity(&self) -> bool {
+        let redirects = |route: &GateRoute| {
+            let respond = route.respond.as_ref().map(|respond| &respond.table.response);
+            matches!(respond, Some(FixedResponse::Redirect(target)) if target.contains("//"))
+                || route.ask.as_ref().is_some_and(|ask| ask.table.sign_in.is_some())
+        };
+        let gate = self.gate.as_ref().map(|written| &*written.gate);
+        gate.is_some_and(|gate| gate.redirect_host.is_some() || gate.all_routes().any(redirects))
+            || self
+                .all_pools()
+                .any(|(_, pool)| pool.value.tls.as_ref().is_some_and(|tls| tls.client_certificate.is_some()))
+    }
+
+    /// Returns whether both differ at most in their request policies and in `suspended`.
+    pub(in crate::document) fn has_routing_of(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|body| body.append_routing(Canonical::default(), None));
+        own == others && self.response_timeouts().eq(other.response_timeouts())
+    }
+
+    pub(super) fn response_timeouts(&self) -> impl Iterator<Item = Duration> {
+        self.all_pools().map(|(_, pool)| pool.value.response_timeout())
+    }
+
+    /// Appends the canonical encoding, in which the gate is represented by one of its digests.
+    pub(super) fn append(
+        &self,
+        canonical: Canonical,
+        gate_digest: impl Fn(&GateDocument) -> Digest,
+    ) -> Canonical {
+        let canonical = self.append_routing(canonical, self.gate.as_ref().map(gate_digest));
+        if self.suspended { canonical.text("suspended") } else { canonical }
+    }
+
+    fn append_routing(&self, canonical: Canonical, gate: Option<Digest>) -> Canonical {
+        let mut canonical = canonical
+            .list([self.residency.canonical()])
+            .set(self.routes.iter().map(RouteRules::canonical))
+            .set(pool::canonical_by_region(&self.pools))
+            .set(pool::canonical_by_name(&self.named_pools))
+            .list(self.content.iter().map(RawContentRule::canonical))
+            .number(u64::from(self.expose_region))
+            .number(u64::from(self.redirect_http))
+            .number(u64::from(self.informational))
+            .list([limits::canonical(self.limits)])
+            .number(self.addresses as u64);
+        // Documents without later keys have the same digest as in releases without them.
+        if let Some(gate) = gate {
+            canonical = canonical.text("gate").bytes(&gate.0);
+        }
+        if !self.budgets.is_empty() {
+            canonical = canonical.text("budgets").list(self.budgets.iter().map(budgets::canonical));
+        }
+        if let Some(name) = &self.shared_pool {
+            canonical = canonical.text("shared_pool").text(name.value.as_str());
+        }
+        if self.weight != 1 {
+            canonical = canonical.text("weight").number(self.weight.into());
+        }
+        if let Some(plan) = &self.plan {
+            canonical = canonical.text("plan").text(plan.name.as_str());
+        }
+        canonical
+    }
+}

@@ -1,0 +1,149 @@
+//! Merges a tenant's document into the text of its plan, and replaces `{id}`.
+
+use std::sync::Arc;
+
+use graticule_node_reader::toml_tree::{Entry, Node, Value};
+
+use crate::policy::{Digest, DocumentVersion, PlanName};
+
+/// A plan as it is written.
+#[derive(Debug)]
+pub(in crate::document) struct PlanText {
+    pub(in crate::document) name: PlanName,
+    /// The file name that diagnostics show.
+    pub(in crate::document) file: Arc<str>,
+    pub(in crate::document) version: DocumentVersion,
+    /// Its keys without `version`, with inherited locations.
+    pub(in crate::document) entries: Vec<Entry>,
+    /// The digest of its keys and version, whatever their layout is.
+    pub(in crate::document) digest: Digest,
+    /// The digest of its bytes.
+    pub(in crate::document) source_digest: Digest,
+}
+
+/// The keys of a tenant and of its plan.
+pub(in crate::document) struct Merged {
+    pub(in crate::document) tree: Node,
+    /// Whether the id is used outside of `[[match]]`.
+    pub(in crate::document) uses_id: bool,
+}
+
+/// Merges the tenant's table `own` into the keys of a plan. Only the keys that are `selected` are merged.
+pub(in crate::document) fn merge(plan: &[Entry], own: &Node, selected: impl Fn(&str) -> bool) -> Merged {
+    let id = own.get("id").and_then(Node::as_text).unwrap_or_default();
+    let mut uses_id = false;
+    let [mut entries, own_entries] = [plan, own.as_table().unwrap_or_default()].map(|entries| {
+        let mut entries: Vec<Entry> = entries.iter().filter(|entry| selected(&entry.key)).cloned().collect();
+        for entry in &mut entries {
+            uses_id |= replace_id_in(entry, id) && entry.key != "match";
+        }
+        entries
+    });
+    merge_entries(&mut entries, own_entries, merge_key);
+    Merged { tree: Node { location: own.location, value: Value::Table(entries) }, uses_id }
+}
+
+/// Adds `own` to `inherited`, which stays ordered by key. `combine` decides about keys that both have.
+fn merge_entries(inherited: &mut Vec<Entry>, own: Vec<Entry>, combine: fn(&mut Entry, Entry)) {
+    for entry in own {
+        match inherited.binary_search_by(|other| other.key.cmp(&entry.key)) {
+            Ok(at) => combine(&mut inherited[at], entry),
+            Err(at) => inherited.insert(at, entry),
+        }
+    }
+}
+
+fn merge_key(inherited: &mut Entry, mut own: Entry) {
+    match (own.key.as_str(), &mut inherited.node.value, &mut own.node.value) {
+        ("budgets" | "consumers" | "named_pools", Value::Table(named), Value::Table(more)) => {
+            merge_entries(named, std::mem::take(more), replace);
+        }
+        ("match", Value::List(matches), Value::List(more)) => matches.append(more),
+        ("route", Value::List(routes), Value::List(more)) => merge_routes(routes, std::mem::take(more)),
+        _ => *inherited = own,
+    }
+}
+
+fn replace(inherited: &mut Entry, own: Entry) {
+    *inherited = own;
+}
+
+/// Merges routes with the same path key by key, so that a tenant's route keeps the plan's restrictions.
+fn merge_routes(routes: &mut Vec<Node>, own: Vec<Node>) {
+    let inherited = routes.len();
+    for mut route in own {
+        // A second route of the tenant for one path is not merged, so that it is reported.
+        let is_same = |other: &&mut Node| {
+            other.location.is_inherited() && path(other).is_some() && path(other) == path(&route)
+        };
+        match (routes[..inherited].iter_mut().find(is_same), &mut route.value) {
+            (Some(Node { location, value: Value::Table(entries) }), Value::Table(more)) => {
+                merge_entries(entries, std::mem::take(more), replace);
+                *location = route.location;
+            }
+            _ => routes.push(route),
+        }
+    }
+}
+
+fn path(route: &Node) -> Option<&str> {
+    Some(route.get("path_prefix")?.as_text()?.trim_end_matches('/'))
+}
+
+/// Replaces `{id}` below a key of the document, and returns whether it occurs.
+fn replace_id_in(entry: &mut Entry, id: &str) -> bool {
+    let mut is_used = false;
+    for (_, keys) in PLACES_OF_ID.iter().filter(|(key, _)| *key == entry.key) {
+        is_used |= replace_id(&mut entry.node, keys, id);
+    }
+    is_used
+}
+
+/// Replaces `{id}` in all strings at or below the path `keys`.
+fn replace_id(node: &mut Node, keys: &[&str], id: &str) -> bool {
+    let mut is_used = false;
+    match &mut node.value {
+        Value::Text(text) if keys.is_empty() && text.contains(ID_PLACEHOLDER) => {
+            *text = text.replace(ID_PLACEHOLDER, id);
+            is_used = true;
+        }
+        Value::List(items) => {
+            for item in items {
+                is_used |= replace_id(item, keys, id);
+            }
+        }
+        Value::Table(entries) => {
+            let (key, rest) = keys.split_first().unwrap_or((&"*", &[]));
+            for entry in entries.iter_mut().filter(|entry| *key == "*" || entry.key == *key) {
+                is_used |= replace_id(&mut entry.node, rest, id);
+            }
+        }
+        _ => {}
+    }
+    is_used
+}
+
+pub(in crate::document) const ID_PLACEHOLDER: &str = "{id}";
+
+/// Where `{id}` is replaced: a key of the document, and the path below it, in which `*` stands for any name.
+const PLACES_OF_ID: &[(&str, &[&str])] = &[
+    ("match", &["host"]),
+    ("match", &["hosts"]),
+    ("match", &["path_prefix"]),
+    ("match", &["header", "value"]),
+    ("match", &["claim", "value"]),
+    ("redirect_host", &[]),
+    ("headers", &[]),
+    ("access", &["claims"]),
+    ("access", &["*", "claims"]),
+    ("route", &["path_prefix"]),
+    ("route", &["rewrite"]),
+    ("route", &["headers"]),
+    ("route", &["access", "claims"]),
+    ("route", &["access", "*", "claims"]),
+    ("content", &["path_prefix"]),
+    ("content", &["header", "value"]),
+    ("budgets", &["*", "path_prefix"]),
+    ("budgets", &["*", "header", "value"]),
+    ("consumers", &["*", "claims"]),
+];

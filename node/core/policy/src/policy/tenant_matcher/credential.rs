@@ -1,0 +1,120 @@
+//! Selects among the tenants of one host and path by the API key of a request, or by a claim of its token.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use graticule_node_http::headers::Headers;
+use serde_json::{Map, Value};
+
+use super::{MatchPosition, Recognition};
+use crate::rules::{ApiKeyDigest, ClaimName};
+
+/// The credentials by which a tenant claims requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CredentialMatch {
+    /// Bearer tokens in which the claim `name` is this string, or an integer with these digits.
+    Claim { name: Box<str>, value: Box<str> },
+    /// The API keys of all its consumers, in ascending order.
+    ApiKeys(Arc<[ApiKeyDigest]>),
+}
+
+/// The kind of credential that has selected a tenant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SelectedBy {
+    Claim,
+    ApiKey,
+}
+
+/// The claims with a credential.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ByCredential {
+    keys: HashMap<[u8; 32], MatchPosition>,
+    /// All use the same claim, so that a token can match only one of them. With the first that names it.
+    claim: Option<(ClaimName, MatchPosition)>,
+    values: HashMap<Box<str>, MatchPosition>,
+}
+
+impl CredentialMatch {
+    /// Returns whether one credential can match both.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Claim { name, value }, Self::Claim { name: other_name, value: other_value }) => {
+                name != other_name || value == other_value
+            }
+            (Self::ApiKeys(own), Self::ApiKeys(other)) => {
+                own.iter().any(|key| other.binary_search(key).is_ok())
+            }
+            (Self::Claim { .. }, Self::ApiKeys(_)) | (Self::ApiKeys(_), Self::Claim { .. }) => false,
+        }
+    }
+}
+
+impl ByCredential {
+    /// Adds a claim. If it cannot be told from an earlier one, fails with that.
+    pub(super) fn insert(
+        &mut self,
+        credential: &CredentialMatch,
+        position: MatchPosition,
+    ) -> Result<(), MatchPosition> {
+        let is_first = |first: MatchPosition| if first == position { Ok(()) } else { Err(first) };
+        match credential {
+            CredentialMatch::ApiKeys(keys) => {
+                keys.iter().try_for_each(|key| is_first(*self.keys.entry(key.0).or_insert(position)))
+            }
+            CredentialMatch::Claim { name, value } => {
+                let name = ClaimName::from(&**name);
+                let (known, first) = self.claim.get_or_insert_with(|| (name.clone(), position));
+                if *known != name {
+                    return Err(*first);
+                }
+                is_first(*self.values.entry(value.clone()).or_insert(position))
+            }
+        }
+    }
+
+    /// Returns the owner of the request's credential; `None` if that is no known key and no token with the claim.
+    ///
+    /// A token that names no tenant is not left to other claims, whose responses would show that.
+    pub(super) fn find(&self, headers: &Headers) -> Option<Recognition> {
+        let bearer = headers.get_only("authorization").and_then(bearer);
+        let key = headers.get_only("x-api-key").or(bearer).filter(|_| !self.keys.is_empty());
+        if let Some(position) = key.and_then(|key| self.keys.get(&ApiKeyDigest::of(key).0)) {
+            return Some(Recognition::Unverified(position.tenant, SelectedBy::ApiKey));
+        }
+        let (name, _) = self.claim.as_ref()?;
+        let position = match name.find(&unverified_claims(bearer?)?)? {
+            Value::String(value) => self.values.get(value.as_str()),
+            Value::Number(value) => self.values.get(value.to_string().as_str()),
+            _ => None,
+        };
+        Some(
+            position.map_or(Recognition::Unidentified, |at| {
+                Recognition::Unverified(at.tenant, SelectedBy::Claim)
+            }),
+        )
+    }
+}
+
+fn bearer(authorization: &[u8]) -> Option<&[u8]> {
+    let (scheme, credential) = authorization.split_at_checked(BEARER.len())?;
+    scheme.eq_ignore_ascii_case(BEARER).then(|| credential.trim_ascii())
+}
+
+fn unverified_claims(token: &[u8]) -> Option<Map<String, Value>> {
+    let payload = str::from_utf8(token).ok()?.split('.').nth(1)?;
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload.trim_end_matches('=')).ok()?).ok()
+}
+
+impl fmt::Display for CredentialMatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Claim { name, value } => write!(f, "claim `{name} = {value}`"),
+            Self::ApiKeys(_) => f.write_str("an API key"),
+        }
+    }
+}
+
+const BEARER: &[u8] = b"bearer ";
