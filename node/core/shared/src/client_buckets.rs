@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use graticule_node_time::Moment;
 
-use crate::Quota;
 use crate::atomic::{AtomicU64, Ordering};
+use crate::{BucketLevel, Quota};
 
 /// A lock-free, set-associative table of token buckets. Keys must be uniformly distributed hashes.
 #[derive(Debug)]
@@ -30,6 +30,23 @@ impl ClientBuckets {
         Self { sets: (0..clients.div_ceil(WAYS)).map(|_| Default::default()).collect() }
     }
 
+    /// Returns the key of every bucket that is not full, with the time until it is. A bucket that a worker
+    /// replaces meanwhile may be reported with the time of the other one.
+    pub fn used(&self, now: Moment) -> impl Iterator<Item = (u64, Duration)> {
+        let now = now.as_micros().saturating_mul(1_000);
+        self.sets.iter().flatten().filter_map(move |entry| {
+            let nanos = entry.full_at().checked_sub(now).filter(|nanos| *nanos > 0)?;
+            Some((entry.key.load(Ordering::Acquire), Duration::from_nanos(nanos)))
+        })
+    }
+
+    /// Takes tokens from a bucket, so that it is not full before `full_at`. This never adds tokens.
+    pub fn use_until(&self, key: u64, full_at: Moment) {
+        if let Some(entry) = self.find(key).or_else(|| self.insert(key)) {
+            entry.full_at.fetch_max(full_at.as_micros().saturating_mul(1_000), Ordering::Relaxed);
+        }
+    }
+
     /// Checks that a client has a token, without taking it. The error is the time until the next one.
     pub fn check(&self, key: u64, quota: Quota, now: Moment) -> Result<(), Duration> {
         self.find(key).map_or(Ok(()), |entry| take(entry.full_at(), quota, now).map(drop))
@@ -43,6 +60,19 @@ impl ClientBuckets {
             if entry.replace(full_at, take(full_at, quota, now)?) {
                 return Ok(());
             }
+        }
+    }
+
+    /// Returns what a client's bucket contains.
+    pub fn level(&self, key: u64, quota: Quota, now: Moment) -> BucketLevel {
+        let now = now.as_micros().saturating_mul(1_000);
+        let until_full = self.find(key).map_or(0, |entry| entry.full_at().saturating_sub(now));
+        let interval = interval_nanos(quota);
+        let missing = u32::try_from(until_full.div_ceil(interval)).unwrap_or(u32::MAX);
+        let next_token = until_full.checked_sub(1).map_or(0, |nanos| nanos % interval + 1);
+        BucketLevel {
+            tokens: quota.burst.saturating_sub(missing),
+            next_token: Duration::from_nanos(next_token),
         }
     }
 
@@ -76,14 +106,19 @@ impl Entry {
 }
 
 /// Returns when a bucket is full after one more token was taken.
-fn take(full_at: u64, Quota { rate, burst }: Quota, now: Moment) -> Result<u64, Duration> {
+fn take(full_at: u64, quota: Quota, now: Moment) -> Result<u64, Duration> {
     let now = now.as_micros().saturating_mul(1_000);
-    let interval = (u64::from(rate.seconds()) * 1_000_000_000).div_ceil(rate.requests().into());
+    let interval = interval_nanos(quota);
     let next = full_at.max(now).saturating_add(interval);
-    match (next - now).saturating_sub(interval.saturating_mul(burst.into())) {
+    match (next - now).saturating_sub(interval.saturating_mul(quota.burst.into())) {
         0 => Ok(next),
         wait => Err(Duration::from_nanos(wait)),
     }
+}
+
+/// Returns the time between two tokens, which is never zero.
+fn interval_nanos(Quota { rate, .. }: Quota) -> u64 {
+    (u64::from(rate.seconds()) * 1_000_000_000).div_ceil(rate.requests().into())
 }
 
 /// The number of entries in which a key can be.

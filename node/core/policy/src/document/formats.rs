@@ -50,6 +50,13 @@ impl DocumentFormat {
             }
             // Format 4 has added the name of a shared pool in place of a table.
             Value::Text(name) if self.0 < 4 && table == "pools" => Some(name.clone()),
+            Value::Table(_)
+                if self.0 < 4
+                    && table == "budget"
+                    && let Some(key) = later_budget_value(node) =>
+            {
+                Some(key.to_owned())
+            }
             Value::Table(entries) => {
                 entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
@@ -82,6 +89,19 @@ impl DocumentFormat {
 fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
     url.as_text()?.starts_with("http://").then_some(key)
+}
+
+/// Returns the key of a budget whose value format 4 has added: a period other than these, or `subject`.
+fn later_budget_value(budget: &Node) -> Option<&'static str> {
+    const PERIODS: [&str; 9] = ["s", "sec", "second", "m", "min", "minute", "h", "hr", "hour"];
+    let text = |key| budget.get(key).and_then(Node::as_text);
+    if text("rate")
+        .and_then(|rate| rate.split_once('/'))
+        .is_some_and(|(_, period)| !PERIODS.contains(&period.trim()))
+    {
+        return Some("rate");
+    }
+    (text("per") == Some("subject")).then_some("per")
 }
 
 /// Fails every unit test that reads a valid document with a key that no format has.
@@ -151,6 +171,8 @@ const KEYS: &[FormatRow] = &[
     (4, "claim", "claim:pair api_key"),
     (4, "consumer", "pending"),
     (4, "api_key", "digest name expires"),
+    (4, "budget", "except:budget_except count_refused expose"),
+    (4, "budget_except", "consumers networks"),
 ];
 
 #[cfg(test)]
@@ -179,6 +201,10 @@ mod tests {
             (2, "consumers.a.cookie = 'id'", "consumers.a.cookie"),
             (2, "consumers.a.issuer = 'http://localhost'", "consumers.a.issuer"),
             (2, "mesh = 'atlas'\nremovals_max = 5", "removals_max"),
+            (3, "budgets.a = { rate = '5/hour', expose = true }", "budgets.a.expose"),
+            (3, "budgets.a.except.networks = []", "budgets.a.except"),
+            (3, "budgets.a.rate = '60/60s'", "budgets.a.rate"),
+            (3, "budgets.a.per = 'subject'", "budgets.a.per"),
         ] {
             assert_eq!(unknown(format, text).as_deref(), Some(key));
             assert_eq!(unknown(format + 1, text), None);

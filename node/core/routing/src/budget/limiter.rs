@@ -9,6 +9,7 @@ use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName};
 
 use super::key::BudgetKey;
 use super::meter::Meter;
+use super::tag::Tag;
 
 /// Enforces one version of a budget.
 #[derive(Debug)]
@@ -22,6 +23,7 @@ pub struct Limiter {
     pub meter: Arc<Meter>,
     /// Has hashed everything about a client's bucket except the client.
     hasher: DefaultHasher,
+    tag: Tag,
 }
 
 impl Limiter {
@@ -35,16 +37,33 @@ impl Limiter {
         if let Some(quota) = budget.limit.per_client() {
             (seed, &key, quota).hash(&mut hasher);
         }
-        Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher }
+        let tag = Tag::new(hasher.finish());
+        Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher, tag }
     }
 
-    pub(super) fn bucket_of(&self, client: ClientKey, consumer: Option<&ConsumerName>) -> u64 {
+    pub(super) fn bucket_of(
+        &self,
+        client: ClientKey,
+        consumer: Option<&ConsumerName>,
+        subject: Option<&str>,
+    ) -> u64 {
         let mut hasher = self.hasher.clone();
-        match consumer.filter(|_| matches!(self.budget.limit, BudgetLimit::PerConsumer(_))) {
-            Some(consumer) => consumer.hash(&mut hasher),
-            None => client.hash(&mut hasher),
+        match (self.budget.limit, consumer) {
+            (BudgetLimit::PerConsumer(_), Some(consumer)) => consumer.hash(&mut hasher),
+            // Subjects are unique only at their issuer.
+            (BudgetLimit::PerSubject(_), Some(consumer)) => (consumer, subject).hash(&mut hasher),
+            _ => client.hash(&mut hasher),
         }
-        hasher.finish()
+        if consumer.is_none() || matches!(self.budget.limit, BudgetLimit::PerAddress(_)) {
+            self.tag.key_of_address(hasher.finish())
+        } else {
+            self.tag.key_of_name(hasher.finish())
+        }
+    }
+
+    /// Returns the tag of its buckets, if each client has its own.
+    pub(super) fn tag(&self) -> Option<Tag> {
+        self.budget.limit.per_client().map(|_| self.tag)
     }
 }
 
@@ -53,7 +72,8 @@ fn policy_header(Budget { name, limit, .. }: &Budget) -> String {
     match limit {
         BudgetLimit::Fleet { quota, .. }
         | BudgetLimit::PerAddress(quota)
-        | BudgetLimit::PerConsumer(quota) => {
+        | BudgetLimit::PerConsumer(quota)
+        | BudgetLimit::PerSubject(quota) => {
             format!("\"{name}\";q={};w={}", quota.rate.requests(), quota.rate.seconds())
         }
         BudgetLimit::InFlight(requests) => format!("\"{name}\";q={requests};qu=\"concurrent-requests\""),
@@ -75,7 +95,7 @@ mod tests {
 
     fn bucket(limiter: &Limiter, client: u8, consumer: Option<&str>) -> u64 {
         let consumer = consumer.map(|name| name.parse().unwrap());
-        limiter.bucket_of(ClientKey::of([192, 0, 2, client].into()), consumer.as_ref())
+        limiter.bucket_of(ClientKey::of([192, 0, 2, client].into()), consumer.as_ref(), None)
     }
 
     #[test]
@@ -125,6 +145,24 @@ mod tests {
         assert_ne!(partner, bucket(&limiter, 1, Some("other")));
         assert_ne!(partner, bucket(&limiter, 1, None));
         assert_ne!(bucket(&limiter, 1, None), bucket(&limiter, 2, None));
+    }
+
+    #[test]
+    fn subject_has_one_bucket_at_all_addresses_and_another_with_each_consumer() {
+        let Limiter { key, mut budget, .. } = limiter(EACH, None);
+        budget.limit = BudgetLimit::PerSubject(budget.limit.per_client().unwrap());
+        let limiter = Limiter::new(key, &budget, None, 1);
+        let bucket = |client: u8, consumer: &str, subject| {
+            limiter.bucket_of(
+                ClientKey::of([192, 0, 2, client].into()),
+                Some(&consumer.parse().unwrap()),
+                subject,
+            )
+        };
+        assert_eq!(bucket(1, "app", Some("ada")), bucket(2, "app", Some("ada")));
+        assert_ne!(bucket(1, "app", Some("ada")), bucket(1, "app", Some("bob")));
+        assert_ne!(bucket(1, "app", Some("ada")), bucket(1, "other", Some("ada")));
+        assert_eq!(bucket(1, "app", None), bucket(2, "app", None));
     }
 
     #[test]
