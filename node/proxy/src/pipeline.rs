@@ -55,6 +55,7 @@ mod regional;
 mod relay;
 mod relayed_gate;
 pub(crate) mod responses;
+mod selection;
 
 use admit::AdmittedRelay;
 use edge_body::EdgeBody;
@@ -214,7 +215,10 @@ impl EdgeRequest {
         loop {
             // Route.
             let snapshot = self.gateway.snapshot();
-            let routed = self.failover.route(&snapshot, &self.facts);
+            let mut routed = self.failover.route(&snapshot, &self.facts);
+            if routed.rationale.selected_by.is_some() {
+                Box::pin(selection::verify(self, &snapshot, &mut routed)).await;
+            }
             if routed.decision == Decision::Refuse(Reason::NoCompliantRegion) {
                 if self.failover.has_backend_failure() {
                     // The record keeps the attempt that failed.

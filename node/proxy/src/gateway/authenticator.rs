@@ -4,14 +4,15 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use graticule_node_http::headers::Headers;
 use graticule_node_link::node_state::{Issuer, NodeState};
 use graticule_node_policy::gate::issuer::{IssuerState, MissingKeyOutcome};
 use graticule_node_policy::gate::{
     Caller, CertificateRefusal, CredentialCache, Credentials, Denial, Fingerprint, MissingKey, TokenError,
-    VerifiedToken, WantedKey, authorize, verify_token,
+    VerifiedToken, WantedKey, authorize, authorize_selected, verify_selection, verify_token,
 };
 use graticule_node_policy::policy::{
-    CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes,
+    CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes, SelectedBy,
 };
 use graticule_node_runtime::world::Clock;
 use tokio::time::{Instant, timeout_at};
@@ -34,6 +35,8 @@ pub(crate) struct Authenticator {
 pub(crate) enum Evidence<'a> {
     /// This node is the edge, and the client has presented this certificate, if any.
     Connection(Option<&'a ClientCertificate>),
+    /// This node is the edge, and a key or token has selected the tenant. No other credential counts.
+    Selected,
     /// The edge has verified the client's credential.
     Attested {
         /// The keys or authorities that it has used.
@@ -83,18 +86,41 @@ impl Authenticator {
         let mut verifier =
             Verifier { authenticator: self, evidence, used_issuers: Vec::new(), missing: None };
         let may_wait = || key_deadline.is_none_or(|deadline| Instant::now() < deadline);
-        match authorize(gate, routes, &request.method, &request.headers, &mut verifier) {
+        let UpstreamRequest { method, headers, .. } = request;
+        let authorized = match evidence {
+            Evidence::Selected => authorize_selected(gate, routes, method, headers, &mut verifier).map(Some),
+            Evidence::Connection(_) | Evidence::Attested { .. } => {
+                authorize(gate, routes, method, headers, &mut verifier)
+            }
+        };
+        match authorized {
             Ok(None) => match &verifier.missing {
                 Some(key) if verifier.is_worth_waiting_for(key) && may_wait() => Err(verifier.wait_for(key)),
                 _ => Ok(None),
             },
-            Err(Denial::MissingKey(key)) => Err(match verifier.outcome(&key) {
-                MissingKeyOutcome::Wait if may_wait() => verifier.wait_for(&key),
-                MissingKeyOutcome::Absent => NotAuthorized::Denied(Denial::Unauthenticated("unknown-key")),
-                _ => NotAuthorized::Denied(Denial::MissingKey(key)),
-            }),
-            settled => settled.map_err(NotAuthorized::Denied),
+            Ok(caller) => Ok(caller),
+            Err(denial) => Err(verifier.deny_or_wait(denial, may_wait())),
         }
+    }
+
+    /// Checks that the credential which has selected the tenant is genuine. After `key_deadline`, it does not wait for a
+    /// key.
+    pub(crate) fn verify_selection(
+        &self,
+        gate: &Gate,
+        selected_by: SelectedBy,
+        headers: &Headers,
+        key_deadline: Option<Instant>,
+    ) -> Result<(), NotAuthorized> {
+        let mut verifier = Verifier {
+            authenticator: self,
+            evidence: Evidence::Selected,
+            used_issuers: Vec::new(),
+            missing: None,
+        };
+        verify_selection(gate, selected_by, headers, &mut verifier).map_err(|denial| {
+            verifier.deny_or_wait(denial, key_deadline.is_none_or(|deadline| Instant::now() < deadline))
+        })
     }
 
     /// Waits until the issuer of a missing key has changed, or until `deadline`, which the first wait of a request sets.
@@ -112,6 +138,15 @@ impl Authenticator {
 }
 
 impl Verifier<'_> {
+    fn deny_or_wait(&self, denial: Denial, may_wait: bool) -> NotAuthorized {
+        let Denial::MissingKey(key) = &denial else { return NotAuthorized::Denied(denial) };
+        match self.outcome(key) {
+            MissingKeyOutcome::Wait if may_wait => self.wait_for(key),
+            MissingKeyOutcome::Absent => NotAuthorized::Denied(Denial::Unauthenticated("unknown-key")),
+            _ => NotAuthorized::Denied(denial),
+        }
+    }
+
     /// Returns the issuer of a missing key, and the state in which the key was found missing.
     fn issuer_of(&self, key: &MissingKey) -> Option<(&Arc<Issuer>, &Arc<IssuerState>)> {
         self.used_issuers
@@ -162,6 +197,7 @@ impl Credentials for Verifier<'_> {
             Evidence::Connection(certificate) => {
                 Some(certificate?.subject(consumer.verifier, authorities, self.authenticator.clock.wall()))
             }
+            Evidence::Selected => None,
             Evidence::Attested { verifier, subject } => (verifier == Fingerprint::of(consumer.verifier)
                 && authorities.accepts(subject))
             .then(|| Ok(subject.into())),
@@ -192,7 +228,7 @@ impl Credentials for Verifier<'_> {
             Evidence::Attested { verifier, .. } => {
                 verify_token(gate, token, Some(verifier.toggled_by(place)), keys).map(Rc::new)
             }
-            Evidence::Connection(_) => {
+            Evidence::Connection(_) | Evidence::Selected => {
                 let verify = || verify_token(gate, token, None, keys).map(Rc::new);
                 self.authenticator.tokens.borrow_mut().get_or_verify(gate, issuers.version(), token, verify)
             }

@@ -99,7 +99,10 @@ impl EdgeGate {
         if state.is_authorized || !is_forwarded(routed.decision) {
             return Ok(());
         }
-        let evidence = Evidence::Connection(facts.client_certificate());
+        let evidence = match routed.rationale.selected_by {
+            None => Evidence::Connection(facts.client_certificate()),
+            Some(_) => Evidence::Selected,
+        };
         match gateway.authenticator.authorize(
             gate,
             &state.routes,

@@ -17,6 +17,9 @@ impl DocumentFormat {
     /// The format of this release. Raise it with the first new key after a release.
     pub const CURRENT: Self = Self(4);
 
+    /// The format that has added plans.
+    pub const PLANS: Self = Self(4);
+
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
         match announced {

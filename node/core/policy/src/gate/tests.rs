@@ -25,9 +25,11 @@ mod access;
 mod changes;
 mod documents;
 mod issuers;
+mod lifecycle;
 mod messages;
 mod places;
 mod providers;
+mod selection;
 mod tokens;
 mod vectors;
 

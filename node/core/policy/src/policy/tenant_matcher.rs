@@ -19,6 +19,7 @@ mod credential;
 mod scope;
 
 use crate::names::HostPattern;
+use credential::Search;
 pub use credential::{CredentialMatch, SelectedBy};
 use scope::Scope;
 
@@ -154,16 +155,17 @@ impl TenantMatcher {
     /// Like [`recognise`](Self::recognise), and says whether a credential decides.
     #[inline]
     pub fn identify(&self, host: &str, path: &str, headers: &Headers) -> Option<Recognition> {
+        let search = Search::new(headers);
         let by_host = || {
             // No tenant can claim a longer host or one with an empty first label, and rejecting them
             // limits the search.
             if host.len() > HostPattern::BYTES_MAX || host.starts_with('.') {
                 return None;
             }
-            let exact = self.exact.get(host).and_then(|scope| scope.find(path, headers));
-            exact.or_else(|| suffixes(host).find_map(|suffix| self.wildcard.get(suffix)?.find(path, headers)))
+            let exact = self.exact.get(host).and_then(|scope| scope.find(path, &search));
+            exact.or_else(|| suffixes(host).find_map(|suffix| self.wildcard.get(suffix)?.find(path, &search)))
         };
-        by_host().or_else(|| self.any_host.find(path, headers))
+        by_host().or_else(|| self.any_host.find(path, &search)).or_else(|| search.unidentified())
     }
 
     /// Returns whether `host` (lower case), as named by a client, can mean `tenant`: it claims the host,

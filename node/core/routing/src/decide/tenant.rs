@@ -76,7 +76,7 @@ mod tests {
     use crate::decide::testing::request;
 
     fn recognise<'p>(policy: &'p Policy, host: &str) -> Result<(TenantIndex, &'p Tenant), Reason> {
-        super::recognise(policy, &request(host, &Headers::new()))
+        super::recognise(policy, &request(host, &Headers::new()), &mut Rationale::default())
     }
 
     #[test]

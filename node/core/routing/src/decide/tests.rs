@@ -227,7 +227,7 @@ fn client_without_known_country_is_refused_or_served_at_home_only_if_a_rule_depe
 fn route_has_its_own_rules() {
     let mut tenant = document("shop", &[&[1, 2]]);
     let residency = Residency { permission: permission(&[&[2]]), ..tenant.residency.clone() };
-    tenant.routes.push(Route { path_prefix: PathPrefix::new("/health").unwrap(), residency });
+    tenant.routes = [Route { path_prefix: PathPrefix::new("/health").unwrap(), residency }].into();
     let snapshot = fleet_with(tenant, 0);
     let headers = Headers::new();
     let to = |path| decide(&snapshot, &Request { path, ..request("shop.example", &headers) }).decision;
@@ -476,7 +476,7 @@ mod content {
             split,
         };
         tenant.named = vec![named];
-        tenant.content = vec![rule];
+        tenant.content = [rule].into();
         tenant
     }
 

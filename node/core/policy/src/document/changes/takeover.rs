@@ -225,9 +225,9 @@ mod tests {
         };
         let api = claim("/api", None);
         let version = claim("/api/v1", Some("acme"));
-        assert!(covers(&api, &version) && !covers(&version, &api) && TenantMatch::overlaps(&version, &api));
+        assert!(covers(&api, &version) && !covers(&version, &api) && version.overlaps(&api));
         assert!(specificity(&version) > specificity(&api));
-        assert!(!TenantMatch::overlaps(&version, &claim("/api", Some("beta"))), "a header has one value");
-        assert!(!TenantMatch::overlaps(&api, &claim("/shop", None)));
+        assert!(!version.overlaps(&claim("/api", Some("beta"))), "a header has one value");
+        assert!(!api.overlaps(&claim("/shop", None)));
     }
 }

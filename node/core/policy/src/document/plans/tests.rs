@@ -1,1 +1,359 @@
-//! Tests of plans and shared pools.
+//! Tests of plans and shared pools: merging, sharing, errors, reloads and comparisons.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+
+use super::*;
+use crate::document::changes::{Effect, changes, is_routine, takeovers};
+use crate::document::testing::{FLEET, key_digest, shown};
+use crate::document::{
+    DocumentCache, DocumentFormat, LoadedDocuments, Sources, check_tenant, exceeded_plan_limits, load,
+    load_cached, load_or_keep_previous, load_sources, with_version,
+};
+use crate::policy::Policy;
+
+const PRO: &str = "pools = 'app'
+weight = 4
+access = 'consumers'
+match = [{ host = '{id}.app.example' }]
+residency.allow = ['set:EU']
+budgets.rate = { rate = '100/s' }
+budgets.each = { rate = '10/s', per = 'consumer' }
+route = [{ path_prefix = '/open', access = 'anyone' }]
+";
+
+fn fleet() -> Source {
+    let pools = "[pools.app]\nde.backends = ['10.0.0.1:80']\nus.backends = ['10.0.0.2:80']";
+    Source::new("fleet.toml", format!("{FLEET}{pools}"))
+}
+
+fn plan(text: &str) -> Source {
+    Source::new("plans/pro.toml", text)
+}
+
+fn tenant(id: &str, keys: &str) -> Source {
+    Source::new(format!("tenants/{id}.toml"), format!("version = 1\nid = '{id}'\nplan = 'pro'\n{keys}"))
+}
+
+fn loaded(sources: &[Source]) -> LoadedDocuments {
+    load(&fleet(), sources).unwrap_or_else(|found| panic!("{}", shown(&found)))
+}
+
+fn errors(sources: &[Source]) -> String {
+    shown(&load(&fleet(), sources).expect_err("an error"))
+}
+
+fn described(before: &[Source], after: &[Source]) -> Vec<(Effect, String)> {
+    changes(&loaded(before), &loaded(after))
+        .iter()
+        .map(|change| (change.effect, change.to_string()))
+        .collect()
+}
+
+fn with_key(key: &str) -> String {
+    format!("consumers.app.keys = ['{}']\n", key_digest(key))
+}
+
+fn regions(policy: &Policy, tenant: usize) -> Vec<&str> {
+    let served = policy.tenants[tenant].served_in();
+    served.iter().map(|region| policy.fleet.region(region).unwrap().name.as_str()).collect()
+}
+
+#[test]
+fn tenant_of_three_lines_gets_everything_from_its_plan() {
+    let LoadedDocuments { policy, warnings, .. } = loaded(&[plan(PRO), tenant("a", "")]);
+    assert_eq!(shown(&warnings), "");
+    let a = &policy.tenants[0];
+    assert_eq!((a.weight, a.budgets.len(), a.plan.as_ref().unwrap().as_str()), (4, 2, "pro"));
+    assert_eq!(a.claims[0].to_string(), "host `a.app.example`");
+    assert_eq!(regions(&policy, 0), ["de"]);
+    assert!(Arc::ptr_eq(&a.pools, &policy.fleet.pools[0].pools));
+    assert_eq!(policy.all_pools().count(), 2);
+}
+
+#[test]
+fn keys_are_replaced_named_tables_and_routes_merged_and_matches_added() {
+    let own = "weight = 2\nresidency.allow = ['country:US']\nbudgets.rate = { rate = '7/s' }
+        match = [{ host = 'shop.example' }]\nroute = [{ path_prefix = '/open/', rewrite = '/{id}' }]";
+    let policy = loaded(&[plan(PRO), tenant("a", own)]).policy;
+    let a = &policy.tenants[0];
+    assert_eq!((a.weight, a.claims.len(), regions(&policy, 0)), (2, 2, vec!["us"]));
+    let budgets: Vec<_> = a.budgets.iter().map(|budget| (&*budget.name, budget.limit.to_string())).collect();
+    assert!(budgets[0].0 == "each" && budgets[1].1.contains("7/s"), "{budgets:?}");
+    let [route] = &a.gate.as_ref().unwrap().routes[..] else { panic!("one route") };
+    assert_eq!(&*route.rewrite.as_ref().unwrap().table, "/a");
+    assert_eq!(route.depths.access, "/open".len(), "the plan's `access` stays");
+}
+
+#[test]
+fn tenants_share_what_the_plan_has_compiled() {
+    let all = loaded(&[
+        plan(PRO),
+        tenant("a", ""),
+        tenant("b", "match = [{ host = 'b.example' }]"),
+        tenant("c", &with_key("k")),
+    ]);
+    let [a, b, c] = [0, 1, 2].map(|at| &all.policy.tenants[at]);
+    assert!(Arc::ptr_eq(&all.documents.tenants[0].body, &all.documents.tenants[1].body));
+    assert!(Arc::ptr_eq(a.gate.as_ref().unwrap(), b.gate.as_ref().unwrap()));
+    assert_eq!((b.id.as_str(), b.claims[0].to_string()), ("b", "host `b.app.example`".to_owned()));
+    assert!(Arc::ptr_eq(&a.budgets, &c.budgets));
+    assert_eq!([a, c].map(|tenant| tenant.gate.as_ref().unwrap().consumers.all().len()), [0, 1]);
+}
+
+#[test]
+fn result_does_not_depend_on_which_tenant_is_read_first() {
+    for more in ["", "headers.request.x-tenant = '{id}'", "redirect_host = '{id}.app.example'"] {
+        let plan = plan(&format!("{PRO}{more}"));
+        let alone = loaded(&[plan.clone(), tenant("b", "")]);
+        let second = loaded(&[plan, tenant("a", ""), tenant("b", "")]);
+        assert_eq!(alone.documents.tenants[0].digest(), second.documents.tenants[1].digest(), "{more}");
+    }
+    let plan = plan(&format!("{PRO}headers.request.x-tenant = 'is {{id}}'"));
+    let policy = loaded(&[plan, tenant("a", ""), tenant("b", "")]).policy;
+    let rules = policy.tenants[1].gate.as_ref().unwrap().general.request_headers.as_ref().unwrap();
+    assert_eq!(rules.table.lines.get("x-tenant"), Some(&b"is b"[..]));
+}
+
+#[test]
+fn errors_point_at_the_file_that_has_the_key() {
+    let found = errors(&[plan(&PRO.replace("weight = 4", "weight = 0"))]);
+    assert!(found.starts_with("plans/pro.toml:2:10: error: expected an integer from 1"), "{found}");
+    assert!(errors(&[plan(PRO), tenant("a", "weight = 0")]).starts_with("tenants/a.toml:4:10: "));
+    assert!(errors(&[tenant("a", "")]).starts_with("tenants/a.toml:3:8: error: unknown plan `pro`"));
+    assert!(errors(&[plan(&PRO.replace("'app'", "'apps'"))]).contains("unknown shared pool `apps`"));
+    assert!(errors(&[plan("id = 'a'")]).contains("a plan cannot have `id`"));
+    assert!(errors(&[plan("plan = 'free'")]).contains("plans do not inherit"));
+    assert!(errors(&[plan("weight = 2"), tenant("a", "")]).contains("missing key `residency`"));
+}
+
+#[test]
+fn id_that_is_invalid_in_its_place_is_reported_once() {
+    let found = errors(&[plan(PRO), tenant("a", ""), tenant("b..c", ""), tenant("d..e", "")]);
+    assert!(
+        found.starts_with("plans/pro.toml:4:19: ") && found.contains("(for tenant `b..c` and 1 more)"),
+        "{found}"
+    );
+    assert_eq!(found.matches("error").count(), 1, "{found}");
+}
+
+#[test]
+fn placeholder_in_another_place_is_a_warning() {
+    let warnings = loaded(&[plan(&format!("{PRO}respond = {{ status = 200, body = '{{id}}' }}"))]).warnings;
+    assert!(shown(&warnings).contains("`{id}` is not replaced here"));
+}
+
+#[test]
+fn route_of_a_plan_cannot_leave_the_regions_of_a_tenant() {
+    let plan = plan(&PRO.replace("access = 'anyone'", "residency.allow = ['any']"));
+    let own = "residency.allow = ['country:DE']\n";
+    assert!(
+        errors(&[plan.clone(), tenant("a", own)])
+            .contains("the plan permits `ch`, `fr`, `gb`, `us` for `/open`")
+    );
+    loaded(&[plan, tenant("a", &format!("{own}route = [{{ path_prefix = '/open', {} }}]", own.trim()))]);
+}
+
+#[test]
+fn networks_of_a_plan_apply() {
+    let policy = loaded(&[plan(&format!("{PRO}networks.deny = ['192.0.2.0/24']")), tenant("a", "")]).policy;
+    let networks = &policy.tenants[0].gate.as_ref().unwrap().general.networks[0].table;
+    assert!(
+        networks.check("192.0.2.1".parse().ok()).is_err() && networks.check("192.0.3.1".parse().ok()).is_ok()
+    );
+}
+
+#[test]
+fn shared_pools_are_checked_and_compared() {
+    let with = |old, new| Source::new("fleet.toml", fleet().decoded().unwrap().replace(old, new));
+    assert!(
+        shown(&load(&with("us.backends", "uk.backends"), &[]).unwrap_err()).contains("unknown region `uk`")
+    );
+    let found = changes(&loaded(&[]), &load(&with("10.0.0.2", "10.0.0.3"), &[]).unwrap());
+    assert!(found[0].to_string().starts_with("fleet: pool app in us: backend 10.0.0."), "{found:?}");
+    let own = Source::new("a.toml", "version = 1\nid = 'a'\npools = 'app'");
+    assert_eq!(DocumentFormat(3).unknown_key(&own).as_deref(), Some("pools.app"));
+    assert_eq!(DocumentFormat(3).unknown_key(&fleet()).as_deref(), Some("pools"));
+}
+
+#[test]
+fn changed_plan_is_described_once_and_residency_for_each_tenant() {
+    let with = |text: &str| {
+        [plan(text), tenant("a", ""), tenant("b", ""), tenant("c", "residency.allow = ['country:DE']")]
+    };
+    let lines = |old, new| described(&with(PRO), &with(&PRO.replace(old, new)));
+    let title = "plan pro (3 tenants)";
+    assert_eq!(
+        lines("weight = 4", "weight = 5"),
+        [(Effect::Neutral, format!("{title}: weight 5 instead of 4"))]
+    );
+    assert_eq!(
+        lines("'set:EU'", "'set:EU', 'country:US'"),
+        [(Effect::Widens, format!("{title}: us allowed, for tenants a, b"))]
+    );
+    assert!(
+        lines("app.example", "web.example")
+            .contains(&(Effect::Neutral, format!("{title}: host {{id}}.web.example added")))
+    );
+    assert!(
+        lines("access = 'consumers'", "access = 'anyone'")
+            .iter()
+            .any(|(effect, _)| *effect == Effect::Widens)
+    );
+}
+
+#[test]
+fn tenant_that_moves_to_another_plan_is_compared_as_resolved() {
+    let world = Source::new("plans/world.toml", PRO.replace("set:EU", "country:US"));
+    let moved = Source::new("tenants/a.toml", "version = 2\nid = 'a'\nplan = 'world'");
+    let found = described(&[plan(PRO), world.clone(), tenant("a", "")], &[plan(PRO), world, moved]);
+    assert!(found.contains(&(Effect::Widens, "tenant a: us allowed".to_owned())), "{found:?}");
+    assert!(
+        found.contains(&(Effect::Neutral, "tenant a: plan world instead of pro".to_owned())),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn only_tenants_keys_and_suspensions_are_routine() {
+    let before = loaded(&[plan(PRO), tenant("a", &with_key("old"))]);
+    let is = |keys: &str| is_routine(&before, &loaded(&[plan(PRO), tenant("a", keys), tenant("new", "")]));
+    let key = with_key("new");
+    for keys in [&key, "", "consumers.app = { keys = [], pending = true }", "suspended = true"] {
+        assert!(is(keys), "{keys}");
+    }
+    let issuer = "consumers.staff = { issuer = 'https://login.example', audience = ['api'] }";
+    for more in [
+        "residency.allow = ['any']",
+        "access = 'anyone'",
+        "weight = 9",
+        "consumers.app.scopes = ['all']",
+        issuer,
+    ] {
+        assert!(!is(&format!("{key}{more}")), "{more}");
+    }
+}
+
+#[test]
+fn takeovers_are_claims_within_those_of_another_tenant() {
+    let before = [plan(PRO), tenant("a", "match = [{ host = '*.a.example' }]")];
+    let taken = |matches: &str| {
+        let after = [before[0].clone(), before[1].clone(), tenant("b", &format!("match = [{matches}]"))];
+        takeovers(&loaded(&before), &loaded(&after)).unwrap().len()
+    };
+    assert_eq!(taken("{ host = 'a.app.example', path_prefix = '/pay' }"), 1);
+    assert_eq!(taken("{ host = 'www.a.example' }"), 1);
+    assert_eq!(taken("{ host = 'b.example' }, { host = '*.example' }"), 0);
+}
+
+#[test]
+fn invalid_plan_keeps_its_last_version_and_its_tenants_can_change() {
+    let mut cache = DocumentCache::default();
+    let before =
+        load_cached(&fleet(), &[plan(&format!("version = 2\n{PRO}")), tenant("a", "")], &mut cache).unwrap();
+    for broken in ["weight = ", PRO] {
+        let sources = [plan(broken), tenant("a", ""), tenant("b", "")];
+        let reloaded = load_or_keep_previous(Some(&before.documents), &fleet(), &sources, &mut cache);
+        assert!(reloaded.diagnostics.iter().any(|found| found.is_error() && found.file == "plans/pro.toml"));
+        assert_eq!(reloaded.loaded.unwrap().policy.tenants[1].weight, 4);
+    }
+    let reloaded = load_or_keep_previous(Some(&before.documents), &fleet(), &[tenant("a", "")], &mut cache);
+    assert_eq!((reloaded.kept.len(), reloaded.loaded.unwrap().policy.tenants[0].weight), (1, 4));
+}
+
+/// Sources that never change, and count how often they are read.
+struct Counted(Vec<Source>, Cell<usize>);
+
+impl Sources for Counted {
+    fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    fn name(&self, at: usize) -> Cow<'_, str> {
+        Cow::Borrowed(&self.0[at].name)
+    }
+
+    fn stamp(&self, _: usize) -> Option<u64> {
+        Some(1)
+    }
+
+    fn trusts_stamps(&self) -> bool {
+        true
+    }
+
+    fn read(&self, at: usize) -> Cow<'_, Source> {
+        self.1.set(self.1.get() + 1);
+        Cow::Borrowed(&self.0[at])
+    }
+}
+
+#[test]
+fn added_tenant_is_read_alone_and_a_changed_plan_with_all_its_tenants() {
+    let mut cache = DocumentCache::default();
+    let mut sources = Counted(vec![plan(PRO), tenant("a", ""), tenant("b", "")], Cell::new(0));
+    let first = load_sources(&fleet(), &sources, &mut cache).unwrap();
+    sources.0.push(tenant("c", ""));
+    sources.1.set(0);
+    let second = load_sources(&fleet(), &sources, &mut cache).unwrap();
+    assert_eq!(sources.1.take(), 2, "the plan and the new tenant");
+    assert!(Arc::ptr_eq(&first.policy.tenants[1], &second.policy.tenants[1]));
+    assert!(Arc::ptr_eq(&first.documents.tenants[0].body, &second.documents.tenants[2].body));
+    sources.0[0] = plan(&PRO.replace("weight = 4", "weight = 5"));
+    let third = load_sources(&fleet(), &sources, &mut cache).unwrap();
+    assert!(third.policy.tenants.iter().all(|tenant| tenant.weight == 5));
+}
+
+#[test]
+fn resolved_keys_say_where_they_come_from() {
+    let keys = Plans::read([plan(PRO)]).resolved(&tenant("a", "weight = 2")).unwrap();
+    let lines: Vec<_> =
+        keys.iter().map(|key| format!("{} = {} {}:{}", key.key, key.value, key.file, key.line)).collect();
+    for line in [
+        "weight = 2 tenants/a.toml:4",
+        "match[0].host = \"a.app.example\" plans/pro.toml:4",
+        "residency.allow = [\"set:EU\"] plans/pro.toml:5",
+    ] {
+        assert!(lines.iter().any(|found| found == line), "{lines:#?}");
+    }
+}
+
+#[test]
+fn tenant_without_its_plan_shows_its_own_destinations() {
+    let source = tenant("a", "pools.de.backends = ['192.0.2.1:80']\ncontent = [{ pool = 'of-the-plan' }]");
+    let document = check_tenant(&source, None).0.unwrap();
+    assert_eq!(
+        document.destination_outside(&crate::policy::NetworkSet::default()),
+        "192.0.2.1:80".parse().ok()
+    );
+    assert!(check_tenant(&tenant("a", "wieght = 1"), None).0.is_none());
+}
+
+#[test]
+fn plan_without_a_version_gets_one() {
+    assert_eq!(with_version(&plan("weight = 2"), 7).unwrap(), "version = 7\nweight = 2");
+    assert_eq!(with_version(&plan("version = 1"), 7).unwrap(), "version = 7");
+}
+
+#[test]
+fn signer_with_plans_names_no_backend_file_or_issuer() {
+    let plans = ["pro".parse().unwrap()].into();
+    let exceeded = |source: &Source| exceeded_plan_limits(source, &plans).len();
+    assert_eq!(
+        exceeded(&tenant("a", &format!("suspended = true\nresidency.allow = ['any']\n{}", with_key("k")))),
+        0
+    );
+    for keys in [
+        "pools = 'app'",
+        "weight = 9",
+        "budgets = {}",
+        "consumers.a.issuer = 'x'",
+        "consumers.a.ca = 'x'",
+        "consumers.a.keys = ['file:x']",
+        "x = ",
+    ] {
+        assert!(exceeded(&tenant("a", keys)) > 0, "{keys}");
+    }
+    for text in ["id = 'a'", "plan = 'free'", "plan = ['pro']"] {
+        assert_eq!(exceeded(&Source::new("a.toml", text)), 1, "{text}");
+    }
+}

@@ -217,7 +217,7 @@ mod tests {
 
     fn read(budgets: &str) -> Result<String, String> {
         let (document, found) = check_tenant(&tenant_with_budgets("a", budgets), None);
-        document.map(|document| document.budgets[0].value.limit.to_string()).ok_or_else(|| shown(&found))
+        document.map(|document| document.budgets[0].limit.to_string()).ok_or_else(|| shown(&found))
     }
 
     #[test]

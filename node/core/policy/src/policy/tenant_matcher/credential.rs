@@ -1,5 +1,6 @@
 //! Selects among the tenants of one host and path by the API key of a request, or by a claim of its token.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -35,6 +36,34 @@ pub(super) struct ByCredential {
     /// All use the same claim, so that a token can match only one of them. With the first that names it.
     claim: Option<(ClaimName, MatchPosition)>,
     values: HashMap<Box<str>, MatchPosition>,
+}
+
+/// The search for the owner of one request, from the most specific claims to the least. Claims with credentials that
+/// the request lacks do not end it, so that they hide no other tenant.
+pub(super) struct Search<'h> {
+    pub(super) headers: &'h Headers,
+    /// Whether it has passed claims with credentials.
+    has_missed: Cell<bool>,
+    names_unknown_tenant: Cell<bool>,
+}
+
+impl<'h> Search<'h> {
+    #[inline]
+    pub(super) fn new(headers: &'h Headers) -> Self {
+        Self { headers, has_missed: Cell::new(false), names_unknown_tenant: Cell::new(false) }
+    }
+
+    /// Returns whether the token has a claim that identifies tenants, with the value of none. It is not left to claims
+    /// without credentials, whose responses would show that.
+    #[inline]
+    pub(super) fn names_unknown_tenant(&self) -> bool {
+        self.names_unknown_tenant.get()
+    }
+
+    /// Returns the result if no claim matches.
+    pub(super) fn unidentified(&self) -> Option<Recognition> {
+        self.has_missed.get().then_some(Recognition::Unidentified)
+    }
 }
 
 impl CredentialMatch {
@@ -75,10 +104,10 @@ impl ByCredential {
         }
     }
 
-    /// Returns the owner of the request's credential; `None` if that is no known key and no token with the claim.
-    ///
-    /// A token that names no tenant is not left to other claims, whose responses would show that.
-    pub(super) fn find(&self, headers: &Headers) -> Option<Recognition> {
+    /// Returns the owner of the request's credential.
+    pub(super) fn find(&self, search: &Search<'_>) -> Option<Recognition> {
+        let headers = search.headers;
+        search.has_missed.set(true);
         let bearer = headers.get_only("authorization").and_then(bearer);
         let key = headers.get_only("x-api-key").or(bearer).filter(|_| !self.keys.is_empty());
         if let Some(position) = key.and_then(|key| self.keys.get(&ApiKeyDigest::of(key).0)) {
@@ -90,11 +119,10 @@ impl ByCredential {
             Value::Number(value) => self.values.get(value.to_string().as_str()),
             _ => None,
         };
-        Some(
-            position.map_or(Recognition::Unidentified, |at| {
-                Recognition::Unverified(at.tenant, SelectedBy::Claim)
-            }),
-        )
+        if position.is_none() {
+            search.names_unknown_tenant.set(true);
+        }
+        Some(Recognition::Unverified(position?.tenant, SelectedBy::Claim))
     }
 }
 

@@ -6,7 +6,7 @@ use graticule_node_http::headers::Headers;
 use http::HeaderName;
 use smallvec::SmallVec;
 
-use super::credential::ByCredential;
+use super::credential::{ByCredential, Search};
 use super::{MatchPosition, Recognition, TenantMatch};
 use crate::policy::TenantIndex;
 
@@ -61,11 +61,11 @@ impl Scope {
         self.tenants.binary_search(&tenant).is_ok()
     }
 
-    /// Returns the tenant that claims `path` and `headers`, if any.
-    pub(super) fn find(&self, path: &str, headers: &Headers) -> Option<Recognition> {
+    /// Returns the tenant that claims `path` and the headers of the search, if any.
+    pub(super) fn find(&self, path: &str, search: &Search<'_>) -> Option<Recognition> {
         let by_prefix =
-            prefixes(path, self.segments_max).find_map(|prefix| self.by_prefix.get(prefix)?.find(headers));
-        by_prefix.or_else(|| self.root.find(headers))
+            prefixes(path, self.segments_max).find_map(|prefix| self.by_prefix.get(prefix)?.find(search));
+        by_prefix.or_else(|| self.root.find(search))
     }
 }
 
@@ -98,17 +98,13 @@ impl Claimants {
         if first == position { Ok(()) } else { Err(first) }
     }
 
-    fn find(&self, headers: &Headers) -> Option<Recognition> {
-        let without_credential = || {
-            let by_header = self.by_header.as_ref().and_then(|claims| claims.find(headers));
-            by_header.or(self.plain).map(|position| Recognition::Tenant(position.tenant))
-        };
-        match &self.by_credential {
-            None => without_credential(),
-            Some(claims) => {
-                claims.find(headers).or_else(without_credential).or(Some(Recognition::Unidentified))
-            }
+    fn find(&self, search: &Search<'_>) -> Option<Recognition> {
+        if let Some(found) = self.by_credential.as_ref().and_then(|claims| claims.find(search)) {
+            return Some(found);
         }
+        let by_header = self.by_header.as_ref().and_then(|claims| claims.find(search.headers));
+        let position = by_header.or(self.plain).filter(|_| !search.names_unknown_tenant())?;
+        Some(Recognition::Tenant(position.tenant))
     }
 }
 

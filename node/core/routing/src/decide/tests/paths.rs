@@ -10,7 +10,7 @@ use super::*;
 fn with_route() -> Tenant {
     let mut tenant = document("shop", &[&[0, 1]]);
     let residency = Residency { permission: permission(&[&[1]]), ..tenant.residency.clone() };
-    tenant.routes = vec![Route { path_prefix: PathPrefix::new("/eu").unwrap(), residency }];
+    tenant.routes = [Route { path_prefix: PathPrefix::new("/eu").unwrap(), residency }].into();
     tenant
 }
 
@@ -53,17 +53,18 @@ fn ambiguous_path_cannot_bypass_residency_rules() {
 #[test]
 fn ambiguous_path_is_accepted_if_routes_have_equal_rules() {
     let mut tenant = with_route();
-    tenant.routes[0].residency = tenant.residency.clone();
+    Arc::make_mut(&mut tenant.routes)[0].residency = tenant.residency.clone();
     assert_eq!(decide_path(&fleet_with(tenant, 0), "shop.example", "/eu;v=1/a"), LOCAL);
 }
 
 #[test]
 fn ambiguous_path_is_refused_if_readings_select_different_pools() {
     let mut tenant = document("shop", &[&[0]]);
-    tenant.content = vec![ContentRule {
+    tenant.content = [ContentRule {
         condition: ContentCondition { path_prefix: PathPrefix::new("/api"), ..ContentCondition::default() },
         split: TrafficSplit::all_to(PoolIndex(1)),
-    }];
+    }]
+    .into();
     let snapshot = fleet_with(tenant, 0);
     assert_eq!(decide_path(&snapshot, "shop.example", "/api;v=1"), Decision::Refuse(Reason::BadRequest));
     assert_eq!(decide_path(&snapshot, "shop.example", "/apis;v=1"), LOCAL);
