@@ -1,13 +1,15 @@
-//! Reads the documents on disk, fleet.toml and tenants/*.toml, and validates them together.
+//! Reads the documents on disk, fleet.toml, plans/*.toml and tenants/*.toml, and validates them together.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use graticule_node_core::document::{
-    self, AuthorityFile, Diagnostic, DocumentCache, FileReader, LoadedDocuments, ReloadedDocuments, Severity,
-    Source,
+    self, AuthorityFile, Diagnostic, DocumentCache, FileReader, LoadedDocuments, Plans, ReloadedDocuments,
+    Severity, Source, Sources,
 };
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::{inspection, read_roots};
@@ -19,6 +21,23 @@ mod file_reader;
 pub struct Documents {
     directory: PathBuf,
     disk: Arc<dyn Disk>,
+}
+
+/// The files of the tenant documents at one moment.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TenantFiles<'t> {
+    pub paths: &'t [PathBuf],
+    /// The stamp of each; empty if they are not known.
+    pub stamps: &'t [u64],
+    /// Whether files that have the same stamps as at the last reload need not be read.
+    pub trusts_stamps: bool,
+}
+
+/// The documents of tenants, followed by the plans.
+struct ListedFiles<'l> {
+    documents: &'l Documents,
+    tenants: TenantFiles<'l>,
+    plans: &'l [PathBuf],
 }
 
 impl Documents {
@@ -40,12 +59,17 @@ impl Documents {
         let files = self
             .disk
             .list(&self.tenants())
-            .map_err(|error| vec![self.listing_error(&format!("cannot be listed: {error}"))])?;
+            .map_err(|error| vec![listing_error(&self.tenants(), &format!("cannot be listed: {error}"))])?;
+        let plans = self.plan_files().map_err(|error| vec![error])?;
         cache.set_file_reader(self.file_reader());
         let misnamed = document::misnamed(&files);
-        let tenants: Vec<_> =
-            files.iter().filter(|path| is_document(path)).map(|path| self.source(path)).collect();
-        let mut loaded = match document::load_cached(&self.source(&self.fleet()), &tenants, cache) {
+        let paths: Vec<_> = files.into_iter().filter(|path| is_document(path)).collect();
+        let listed = ListedFiles {
+            documents: self,
+            tenants: TenantFiles { paths: &paths, ..TenantFiles::default() },
+            plans: &plans,
+        };
+        let mut loaded = match document::load_sources(&self.source(&self.fleet()), &listed, cache) {
             Ok(loaded) => loaded,
             Err(found) => return Err(found.into_iter().chain(misnamed).collect()),
         };
@@ -57,7 +81,7 @@ impl Documents {
     /// Returns an error for each unusable CA file that pools refer to. Only called before a node starts:
     /// a running node keeps the CA certificates that it has read before.
     fn unusable_authorities(&self, documents: &document::Documents) -> Vec<Diagnostic> {
-        let files = documents.tenants.iter().flat_map(|tenant| tenant.authority_files());
+        let files = documents.authority_files();
         let error = |file: AuthorityFile| {
             let read = read_roots(&*self.disk, &self.directory.join(&*file.path));
             read.err().map(|problem| file.error(&problem))
@@ -72,7 +96,7 @@ impl Documents {
         documents: &document::Documents,
         now: SystemTime,
     ) -> Vec<Diagnostic> {
-        let files = documents.tenants.iter().flat_map(|tenant| tenant.authority_files());
+        let files = documents.authority_files();
         // Several pools may refer to the same file.
         let mut known = BTreeMap::new();
         let mut warnings = Vec::new();
@@ -86,37 +110,45 @@ impl Documents {
         warnings
     }
 
-    /// Reads the fleet document and the tenant documents, and checks those that have changed. `tenants`
+    /// Reads the fleet document, the plans and the tenant documents, and checks those that have changed. `tenants`
     /// lists the files of the tenant documents, or says why they cannot be listed; then nothing is
     /// reloaded. A document that is invalid or unreadable keeps its last known good version, which is in
     /// `previous`.
     pub fn reload(
         &self,
-        tenants: Result<&[PathBuf], &str>,
+        tenants: Result<TenantFiles<'_>, &str>,
         previous: &document::Documents,
         cache: &mut DocumentCache,
     ) -> ReloadedDocuments {
-        let tenants: Vec<_> = match tenants {
-            Ok(tenants) => tenants.iter().map(|path| self.source(path)).collect(),
-            Err(fault) => return self.keep_all(previous, fault),
+        let (tenants, plans) = match (tenants, self.plan_files()) {
+            (Ok(tenants), Ok(plans)) => (tenants, plans),
+            (Err(fault), _) => return keep_all(previous, listing_error(&self.tenants(), fault)),
+            (_, Err(error)) => return keep_all(previous, error),
         };
+        let listed = ListedFiles { documents: self, tenants, plans: &plans };
         let fleet = self.source(&self.fleet());
         cache.set_file_reader(self.file_reader());
-        let mut reloaded = document::load_or_keep_previous(Some(previous), &fleet, &tenants, cache);
+        let mut reloaded = document::reload_sources(Some(previous), &fleet, &listed, cache);
         // Without this warning, a document that was renamed by mistake would disappear silently.
         let files = self.disk.list(&self.tenants()).unwrap_or_default();
         reloaded.diagnostics.extend(document::misnamed(&files));
         reloaded
     }
 
-    /// Returns the result of a reload if the tenant documents cannot be listed.
-    fn keep_all(&self, previous: &document::Documents, fault: &str) -> ReloadedDocuments {
-        ReloadedDocuments {
-            loaded: None,
-            kept: previous.tenants.iter().map(|tenant| tenant.id().clone()).collect(),
-            absent: Vec::new(),
-            diagnostics: vec![self.listing_error(fault)],
+    /// Returns the files of the plans. Their directory need not exist.
+    pub(crate) fn plan_files(&self) -> Result<Vec<PathBuf>, Diagnostic> {
+        match self.disk.list(&self.plans()) {
+            Ok(files) => Ok(files.into_iter().filter(|path| is_document(path)).collect()),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                Ok(Vec::new())
+            }
+            Err(error) => Err(listing_error(&self.plans(), &format!("cannot be listed: {error}"))),
         }
+    }
+
+    /// Returns the valid plans, without reading the files that they name.
+    pub(crate) fn valid_plans(&self) -> Plans {
+        Plans::read(self.plan_files().unwrap_or_default().iter().map(|path| self.source(path)))
     }
 
     /// Returns a reader for the files that documents name.
@@ -149,15 +181,9 @@ impl Documents {
         self.directory.join("tenants")
     }
 
-    fn listing_error(&self, fault: &str) -> Diagnostic {
-        Diagnostic {
-            file: self.tenants().display().to_string(),
-            line: 0,
-            column: 0,
-            severity: Severity::Error,
-            message: fault.to_owned(),
-            help: None,
-        }
+    /// Returns the directory of the plans.
+    pub fn plans(&self) -> PathBuf {
+        self.directory.join("plans")
     }
 
     /// Reads a document. If that fails, the error is reported for this document only.
@@ -167,6 +193,55 @@ impl Documents {
             Ok((text, signed_by)) => Source { signed_by, ..Source::new(name, text) },
             Err(error) => Source::unreadable(name, error.to_string()),
         }
+    }
+}
+
+impl ListedFiles<'_> {
+    fn path(&self, at: usize) -> &Path {
+        self.tenants.paths.get(at).unwrap_or_else(|| &self.plans[at - self.tenants.paths.len()])
+    }
+}
+
+impl Sources for ListedFiles<'_> {
+    fn count(&self) -> usize {
+        self.tenants.paths.len() + self.plans.len()
+    }
+
+    fn name(&self, at: usize) -> Cow<'_, str> {
+        self.path(at).to_string_lossy()
+    }
+
+    fn stamp(&self, at: usize) -> Option<u64> {
+        self.tenants.stamps.get(at).copied()
+    }
+
+    fn trusts_stamps(&self) -> bool {
+        self.tenants.trusts_stamps
+    }
+
+    fn read(&self, at: usize) -> Cow<'_, Source> {
+        Cow::Owned(self.documents.source(self.path(at)))
+    }
+}
+
+/// Returns the result of a reload if the documents cannot be listed.
+fn keep_all(previous: &document::Documents, error: Diagnostic) -> ReloadedDocuments {
+    ReloadedDocuments {
+        loaded: None,
+        kept: previous.tenants.iter().map(|tenant| tenant.id().clone()).collect(),
+        absent: Vec::new(),
+        diagnostics: vec![error],
+    }
+}
+
+fn listing_error(directory: &Path, fault: &str) -> Diagnostic {
+    Diagnostic {
+        file: directory.display().to_string(),
+        line: 0,
+        column: 0,
+        severity: Severity::Error,
+        message: fault.to_owned(),
+        help: None,
     }
 }
 

@@ -29,6 +29,7 @@ mod interface;
 mod listeners;
 mod messages;
 mod peers;
+mod plans;
 mod policy_examples;
 mod pools;
 mod rehearsals;

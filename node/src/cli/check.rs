@@ -1,9 +1,10 @@
 //! `graticule check`: reports every error of documents or a configuration, with line and column.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{Diagnostic, Source, check_fleet, check_tenant_with_files};
+use graticule_node_core::document::{Diagnostic, FleetDocument, Source, check_fleet, check_plan};
 use graticule_node_runtime::world::World;
 use serde::Serialize;
 
@@ -15,7 +16,7 @@ use crate::node::Node;
 /// Check documents or a node's configuration.
 #[derive(Debug, clap::Args)]
 pub(super) struct CheckOptions {
-    /// A directory of documents (fleet.toml, tenants/), one of its files, or a node's configuration
+    /// A directory of documents (fleet.toml, plans/, tenants/), one of its files, or a node's configuration
     #[arg(value_name = "FILE|DIR")]
     path: PathBuf,
     /// Check only the text of a configuration, and not the files that it names
@@ -60,8 +61,12 @@ fn directory(path: &Path) -> Checked {
     let mut loaded = documents.load()?;
     loaded.warnings.extend(documents.authority_warnings(&loaded.documents, clock.wall()));
     let fleet = &loaded.policy.fleet;
+    let plans = match loaded.policy.plans.len() {
+        0 => String::new(),
+        plans => format!("{plans} plans, "),
+    };
     let summary = format!(
-        "{}: fleet `{}` version {}, {} regions, {} tenants: no errors",
+        "{}: fleet `{}` version {}, {} regions, {plans}{} tenants: no errors",
         path.display(),
         fleet.mesh,
         fleet.version.0,
@@ -79,6 +84,7 @@ fn file(options: &CheckOptions) -> Result<Checked, Failure> {
     Ok(match (name(Some(path)).as_deref(), name(path.parent()).as_deref()) {
         (Some("fleet.toml"), _) => fleet(path, &source),
         (_, Some("tenants")) => tenant(path, &source),
+        (_, Some("plans")) => plan(path, &source),
         _ => configuration(options, &source),
     })
 }
@@ -89,15 +95,33 @@ fn fleet(path: &Path, source: &Source) -> Checked {
 }
 
 fn tenant(path: &Path, source: &Source) -> Checked {
-    // Places and regions can be checked only against a valid fleet document.
-    let beside = path.parent().and_then(Path::parent).map(|directory| directory.join("fleet.toml"));
-    let directory = beside.as_deref().and_then(Path::parent);
-    let files =
-        directory.map(|directory| Documents::new(directory.to_owned(), World::system().disk).file_reader());
-    let fleet = beside.and_then(|path| super::source(&path).ok()).and_then(|fleet| check_fleet(&fleet).0);
-    let (document, found) = check_tenant_with_files(source, fleet.as_deref(), files);
-    let against = if fleet.is_some() { "" } else { ", not compared with a fleet document" };
-    checked(path, document.map(|document| format!("tenant `{}`{against}", document.id())), found)
+    let (documents, fleet) = surroundings(path);
+    let files = Some(documents.file_reader());
+    let (document, found) = documents.valid_plans().check_tenant_with_files(source, fleet.as_deref(), files);
+    checked(
+        path,
+        document.map(|document| format!("tenant `{}`{}", document.id(), caveat(fleet.as_deref()))),
+        found,
+    )
+}
+
+fn plan(path: &Path, source: &Source) -> Checked {
+    let (documents, fleet) = surroundings(path);
+    let (plan, found) = check_plan(source, fleet.as_deref(), Some(documents.file_reader()));
+    checked(path, plan.map(|plan| format!("plan `{}`{}", plan.name(), caveat(fleet.as_deref()))), found)
+}
+
+/// Returns the directory of documents that a tenant or plan is in, and its fleet document if that is valid. Places and
+/// regions can be checked only against that.
+fn surroundings(path: &Path) -> (Documents, Option<Arc<FleetDocument>>) {
+    let directory = path.parent().and_then(Path::parent).unwrap_or(Path::new(""));
+    let documents = Documents::new(directory.to_owned(), World::system().disk);
+    let fleet = super::source(&documents.fleet()).ok().and_then(|fleet| check_fleet(&fleet).0);
+    (documents, fleet)
+}
+
+fn caveat(fleet: Option<&FleetDocument>) -> &'static str {
+    if fleet.is_some() { "" } else { ", not compared with a fleet document" }
 }
 
 fn configuration(options: &CheckOptions, source: &Source) -> Checked {

@@ -1,7 +1,6 @@
 //! Reads the documents of a directory that are to be published.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use graticule_node_api::history::SignedDocument;
@@ -40,8 +39,12 @@ impl LocalDocuments {
     pub(super) fn signed(&self, key: &SigningKey) -> Result<Vec<SignedDocument>, Failure> {
         let signer = DocumentSigner { key, mesh: &self.loaded.policy.fleet.mesh };
         let versions = self.loaded.documents.tenants.iter();
-        let versions: BTreeMap<_, _> =
-            versions.map(|tenant| (DocumentPath::tenant(tenant.id()), tenant.version().0)).collect();
+        let plans =
+            self.loaded.policy.plans.iter().map(|(name, version)| (DocumentPath::plan(name), version.0));
+        let versions: BTreeMap<_, _> = versions
+            .map(|tenant| (DocumentPath::tenant(tenant.id()), tenant.version().0))
+            .chain(plans)
+            .collect();
         let version = |path: &DocumentPath| match path.kind() {
             DocumentKind::Fleet => self.loaded.policy.fleet.version.0,
             _ => versions.get(path).copied().unwrap_or(1),
@@ -53,14 +56,19 @@ impl LocalDocuments {
 /// Reads the texts of the documents, and of the files that they name.
 fn texts(documents: &Documents, loaded: &LoadedDocuments) -> Result<BTreeMap<DocumentPath, String>, Failure> {
     let mut texts = BTreeMap::from([(DocumentPath::fleet(), text_of(&documents.fleet())?)]);
+    let of_fleet = loaded.documents.fleet.authority_files().into_iter().map(|file| file.path.into());
+    let mut files: BTreeSet<String> = of_fleet.collect();
+    for plan in &loaded.documents.plans {
+        texts.insert(DocumentPath::plan(plan.name()), text_of(Path::new(plan.file()))?);
+        files.extend(plan.named_files());
+    }
     for tenant in &loaded.documents.tenants {
         texts.insert(DocumentPath::tenant(tenant.id()), text_of(Path::new(tenant.file()))?);
-        for file in tenant.named_files() {
-            let path = file.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
-            if let Entry::Vacant(vacant) = texts.entry(path) {
-                vacant.insert(named_text(documents, &file)?);
-            }
-        }
+        files.extend(tenant.named_files());
+    }
+    for file in files {
+        let path = file.parse().map_err(|error| Failure::Failed(format!("{error}")))?;
+        texts.insert(path, named_text(documents, &file)?);
     }
     Ok(texts)
 }

@@ -22,8 +22,14 @@ pub(super) struct Plan {
 /// A difference by meaning.
 #[derive(Debug, Serialize)]
 pub(super) struct PlannedChange {
-    /// `fleet`, or the id of a tenant.
+    /// `fleet`, `plans/` with the name of a plan, or the id of a tenant.
     subject: String,
+    /// The number of tenants of a plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenants: Option<usize>,
+    /// The subject in words.
+    #[serde(skip)]
+    title: String,
     text: String,
     /// `widens`, `narrows` or `neutral`.
     effect: &'static str,
@@ -44,11 +50,7 @@ impl Plan {
 
     /// Returns the changes as lines of text.
     pub(super) fn text(&self) -> String {
-        let line = |change: &PlannedChange| {
-            let subject =
-                if change.subject == FLEET { FLEET.to_owned() } else { format!("tenant {}", change.subject) };
-            format!("{subject}: {}", change.text)
-        };
+        let line = |change: &PlannedChange| format!("{}: {}", change.title, change.text);
         let mut lines: Vec<_> = self.changes.iter().map(line).collect();
         let documents = self.documents;
         lines.push(match (documents, lines.is_empty()) {
@@ -65,20 +67,19 @@ impl Plan {
 
 impl PlannedChange {
     fn of(change: Change) -> Self {
-        let subject = match change.subject {
-            Changed::Fleet => FLEET.to_owned(),
-            Changed::Tenant(id) => id.to_string(),
+        let (subject, tenants) = match &change.subject {
+            Changed::Fleet => ("fleet".to_owned(), None),
+            Changed::Plan(name, tenants) => (format!("plans/{name}"), Some(*tenants)),
+            Changed::Tenant(id) => (id.to_string(), None),
         };
         let effect = match change.effect {
             Effect::Widens => "widens",
             Effect::Narrows => "narrows",
             Effect::Neutral => "neutral",
         };
-        Self { subject, text: change.text, effect }
+        Self { subject, tenants, title: change.subject.to_string(), text: change.text, effect }
     }
 }
-
-const FLEET: &str = "fleet";
 
 #[cfg(test)]
 mod tests {

@@ -8,7 +8,7 @@ use graticule_gossip_core::MeshName;
 use graticule_node_api::client;
 use graticule_node_api::history::{History, HistoryDocument, NewRevision, PartialVersion};
 use graticule_node_core::document::{
-    Diagnostic, LoadedDocuments, Source, check_tenant, load_with_files, with_version,
+    Diagnostic, LoadedDocuments, Source, check_fleet, check_plan, check_tenant, load_with_files, with_version,
 };
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_core::policy::TenantId;
@@ -199,7 +199,9 @@ impl PublishedDocuments {
         for (path, text) in texts.into_iter().filter_map(|(path, text)| Some((path, text.clone()?))) {
             match path.kind() {
                 DocumentKind::Fleet => fleet = Source::new(path.as_str(), text),
-                DocumentKind::Tenant(_) => tenants.push(Source::new(path.as_str(), text)),
+                DocumentKind::Tenant(_) | DocumentKind::Plan(_) => {
+                    tenants.push(Source::new(path.as_str(), text));
+                }
                 DocumentKind::File => drop(files.insert(path.to_string(), Bytes::from(text))),
             }
         }
@@ -360,11 +362,18 @@ pub(super) fn is_same_text(path: &DocumentPath, one: Option<&str>, other: Option
             .is_some_and(|(one, other)| without_version(path, one) == without_version(path, other))
 }
 
-fn named_files(path: &DocumentPath, text: &str) -> Vec<String> {
-    check_tenant(&Source::new(path.as_str(), text), None)
-        .0
-        .map(|tenant| tenant.named_files())
-        .unwrap_or_default()
+/// Returns the paths of the files that a document names itself.
+pub(super) fn named_files(path: &DocumentPath, text: &str) -> Vec<String> {
+    let source = Source::new(path.as_str(), text);
+    let named = match path.kind() {
+        DocumentKind::Fleet => check_fleet(&source)
+            .0
+            .map(|fleet| fleet.authority_files().into_iter().map(|file| file.path.into()).collect()),
+        DocumentKind::Plan(_) => check_plan(&source, None, None).0.map(|plan| plan.named_files()),
+        DocumentKind::Tenant(_) => check_tenant(&source, None).0.map(|tenant| tenant.named_files()),
+        DocumentKind::File => None,
+    };
+    named.unwrap_or_default()
 }
 
 /// The state of a change that has reached all nodes.

@@ -12,7 +12,11 @@ fn documents(machine: &Machine) -> Documents {
 fn reload(machine: &Machine, previous: &LoadedDocuments) -> ReloadedDocuments {
     let documents = documents(machine);
     let files = machine.disk.list(&documents.tenants()).unwrap();
-    documents.reload(Ok(&files), &previous.documents, &mut DocumentCache::default())
+    documents.reload(
+        Ok(TenantFiles { paths: &files, ..TenantFiles::default() }),
+        &previous.documents,
+        &mut DocumentCache::default(),
+    )
 }
 
 fn machine() -> Machine {
@@ -43,7 +47,11 @@ fn misnamed_document_causes_a_warning() {
     let loaded = documents(&machine).load().unwrap();
     assert_eq!(loaded.policy.tenants.len(), 1);
     assert!(is_reported(&loaded.warnings), "{:?}", loaded.warnings);
-    let reloaded = documents(&machine).reload(Ok(&[]), &loaded.documents, &mut DocumentCache::default());
+    let reloaded = documents(&machine).reload(
+        Ok(TenantFiles::default()),
+        &loaded.documents,
+        &mut DocumentCache::default(),
+    );
     assert!(is_reported(&reloaded.diagnostics), "also while a node is running");
     machine.disk.put("docs/tenants/acme.toml", "version = ");
     assert!(is_reported(&documents(&machine).load().unwrap_err()), "together with errors, too");

@@ -1,6 +1,7 @@
 //! Presents the documents of the history as files, so that they are read like those of a directory.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::ffi::OsString;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use graticule_node_base::signer_key::SignedBy;
-use graticule_node_consensus::history::{Contents, DocumentsInForce};
+use graticule_node_consensus::history::{Contents, DocumentKind, DocumentsInForce};
 use graticule_node_runtime::world::{Disk, DiskFile};
 
 /// A disk on which the directory of documents contains those of the history, once there are any.
@@ -17,7 +18,23 @@ pub struct DocumentsDisk {
     disk: Arc<dyn Disk>,
     /// The directory of documents.
     directory: PathBuf,
-    documents: ArcSwapOption<BTreeMap<PathBuf, PresentedFile>>,
+    /// The directories of tenants and of plans.
+    listed: [PathBuf; 2],
+    documents: ArcSwapOption<Presented>,
+}
+
+#[derive(Debug, Default)]
+struct Presented {
+    /// By their paths as bytes, which are compared much faster than paths.
+    files: HashMap<OsString, PresentedFile>,
+    /// The documents of tenants and of plans.
+    listings: [Listing; 2],
+}
+
+#[derive(Debug, Default)]
+struct Listing {
+    paths: Vec<PathBuf>,
+    stamp: u64,
 }
 
 #[derive(Debug)]
@@ -31,20 +48,33 @@ struct PresentedFile {
 impl DocumentsDisk {
     /// Creates a disk that presents the real files of `disk`.
     pub fn new(disk: Arc<dyn Disk>, directory: PathBuf) -> Self {
-        Self { disk, directory, documents: ArcSwapOption::empty() }
+        Self {
+            disk,
+            listed: ["tenants", "plans"].map(|name| directory.join(name)),
+            directory,
+            documents: ArcSwapOption::empty(),
+        }
     }
 
     /// Presents these documents from now on.
     pub(crate) fn present(&self, documents: &DocumentsInForce) {
-        let file = |document: &graticule_node_consensus::history::SignedDocument| {
-            let file = PresentedFile {
-                contents: document.contents.clone()?,
-                stamp: hash(document.signature.as_bytes()),
-                signed_by: documents.signed_by(document),
-            };
-            Some((self.directory.join(document.path.as_str()), file))
-        };
-        self.documents.store(Some(Arc::new(documents.documents().filter_map(file).collect())));
+        let mut presented = Presented::default();
+        for document in documents.documents() {
+            let Some(contents) = document.contents.clone() else { continue };
+            let path = self.directory.join(document.path.as_str());
+            let [tenants, plans] = &mut presented.listings;
+            match document.path.kind() {
+                DocumentKind::Tenant(_) => tenants.add(&path),
+                DocumentKind::Plan(_) => plans.add(&path),
+                DocumentKind::Fleet | DocumentKind::File => {}
+            }
+            let stamp = hash(document.signature.as_bytes());
+            presented.files.insert(
+                path.into(),
+                PresentedFile { contents, stamp, signed_by: documents.signed_by(document) },
+            );
+        }
+        self.documents.store(Some(Arc::new(presented)));
     }
 
     /// Returns whether the documents are those of the history.
@@ -61,15 +91,24 @@ impl DocumentsDisk {
         real: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
         let Some(documents) = &*self.documents.load() else { return real() };
-        match documents.get(path) {
+        match documents.files.get(path.as_os_str()) {
             Some(file) => found(file),
-            None if path.starts_with(self.tenants()) => Err(io::ErrorKind::NotFound.into()),
+            None if path.starts_with(&self.listed[0]) => Err(io::ErrorKind::NotFound.into()),
             None => real(),
         }
     }
 
-    fn tenants(&self) -> PathBuf {
-        self.directory.join("tenants")
+    /// Returns what `read` makes of a directory that has only documents of the history.
+    fn listing<T>(&self, directory: &Path, read: impl FnOnce(&Listing) -> T) -> Option<T> {
+        let at = self.listed.iter().position(|listed| listed.as_os_str() == directory)?;
+        self.documents.load().as_ref().map(|documents| read(&documents.listings[at]))
+    }
+}
+
+impl Listing {
+    fn add(&mut self, path: &Path) {
+        self.stamp ^= hash(path.as_os_str());
+        self.paths.push(path.to_owned());
     }
 }
 
@@ -94,27 +133,16 @@ impl Disk for DocumentsDisk {
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
-        match &*self.documents.load() {
-            Some(documents) if directory == self.tenants() => {
-                Ok(documents.keys().filter(|path| path.starts_with(directory)).cloned().collect())
-            }
-            _ => self.disk.list(directory),
-        }
+        self.listing(directory, |listing| listing.paths.clone()).map_or_else(|| self.disk.list(directory), Ok)
     }
 
     fn stamp(&self, path: &Path) -> io::Result<u64> {
-        match &*self.documents.load() {
-            Some(documents) if path == self.tenants() => {
-                let paths = documents.keys().filter(|known| known.starts_with(path));
-                Ok(paths.fold(0, |stamp, path| stamp ^ hash(path)))
-            }
-            _ => self.at(path, |file| Ok(file.stamp), || self.disk.stamp(path)),
-        }
+        let of_file = || self.at(path, |file| Ok(file.stamp), || self.disk.stamp(path));
+        self.listing(path, |listing| listing.stamp).map_or_else(of_file, Ok)
     }
 
     fn directory_id(&self, path: &Path) -> io::Result<u64> {
-        let is_presented = self.documents.load().is_some() && path == self.tenants();
-        if is_presented { Ok(0) } else { self.disk.directory_id(path) }
+        self.listing(path, |_| 0).map_or_else(|| self.disk.directory_id(path), Ok)
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {

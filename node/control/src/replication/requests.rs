@@ -1,5 +1,6 @@
 //! Responds to requests about the history. Only the leader can change it, so other nodes forward requests.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use graticule_gossip_core::NodeName;
 use graticule_node_base::Moment;
 use graticule_node_consensus::history::replica::{Replica, ReplicaError};
 use graticule_node_consensus::history::{
-    Catalogue, Change, ChangeRefusal, Contents, Entry, Halt, Progress, Request, Response, SubmitError,
-    VoterChange, check_change, check_readable, summary,
+    Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Progress, Request, Response,
+    SubmitError, VoterChange, check_change_with, check_readable, summary,
 };
 use graticule_node_consensus::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
 use graticule_node_runtime::task;
@@ -26,6 +27,8 @@ pub(super) struct Requests {
     context: Rc<Context>,
     pending: PendingRequests<Reply>,
     voter_change: PendingVoterChange<Reply>,
+    /// Lent to the background thread while a change is checked.
+    claims: Cell<ClaimIndex>,
 }
 
 type Reply = oneshot::Sender<Response>;
@@ -39,7 +42,12 @@ enum Accepted {
 
 impl Requests {
     pub(super) fn new(context: Rc<Context>) -> Self {
-        Self { context, pending: PendingRequests::default(), voter_change: PendingVoterChange::default() }
+        Self {
+            context,
+            pending: PendingRequests::default(),
+            voter_change: PendingVoterChange::default(),
+            claims: Cell::default(),
+        }
     }
 
     /// Returns whether a request waits for the voters.
@@ -192,7 +200,7 @@ impl Requests {
         let oldest = self.context.mesh.oldest_node();
         let unapplied =
             self.context.consensus.read(|consensus| consensus.replica().commands_after(catalogue.index()));
-        let checking = self.context.background.run(move || {
+        let check = move |claims: &mut ClaimIndex| -> Result<_, ChangeRefusal> {
             let mut catalogue = Catalogue::clone(&catalogue);
             for (index, payload) in unapplied {
                 // Its own request learns if an entry has no effect.
@@ -201,13 +209,15 @@ impl Requests {
             if let Some(index) = catalogue.published(&change) {
                 return Ok(Accepted::Known(index));
             }
-            check_change(&catalogue, keys.root_signers(), &change)?;
+            check_change_with(claims, &catalogue, keys.root_signers(), &change)?;
             oldest.map_or(Ok(()), |(node, format)| check_readable(change.documents(), &node, format))?;
             let summary = Some(summary(&catalogue, &change.revisions));
             Ok(Accepted::New(Entry::Change(Change { summary, ..change })))
-        });
-        let checked: Result<_, ChangeRefusal> =
-            checking.await.ok_or("the check of the documents has panicked")?;
+        };
+        let mut claims = self.claims.take();
+        let checking = self.context.background.run(move || (check(&mut claims), claims));
+        let (checked, claims) = checking.await.ok_or("the check of the documents has panicked")?;
+        self.claims.set(claims);
         checked.map_err(|refusal| {
             if matches!(refusal, ChangeRefusal::Signature(_)) {
                 self.context.count_rejected(1);

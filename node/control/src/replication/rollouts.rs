@@ -169,6 +169,9 @@ fn is_active(change: &ChangeRecord, snapshot: &Snapshot) -> bool {
         let version = match document.path.kind() {
             DocumentKind::Fleet => Some(snapshot.policy.fleet.version),
             DocumentKind::Tenant(id) => version(&id, snapshot),
+            DocumentKind::Plan(name) => {
+                snapshot.policy.plans.iter().find_map(|(plan, version)| (*plan == name).then_some(*version))
+            }
             DocumentKind::File => return true,
         };
         version.map(|version| version.0) == (!document.is_removed).then_some(document.version)
@@ -182,13 +185,23 @@ fn version(id: &TenantId, snapshot: &Snapshot) -> Option<graticule_node_policy::
 
 /// Returns the tenants that a change affects; `None` for those that this node does not know.
 fn tenants(change: &ChangeRecord, snapshot: &Snapshot) -> Vec<Option<TenantIndex>> {
-    let kinds = || change.documents.iter().map(|document| document.path.kind());
-    if kinds().any(|kind| !matches!(kind, DocumentKind::Tenant(_))) {
-        return (0..snapshot.policy.tenants.len()).map(|at| Some(TenantIndex(at as u32))).collect();
+    let policy = &snapshot.policy;
+    let all = || (0..).map(TenantIndex).zip(&policy.tenants);
+    let mut tenants = Vec::new();
+    let mut plans = Vec::new();
+    for document in &change.documents {
+        match document.path.kind() {
+            DocumentKind::Tenant(id) => tenants.push(policy.tenant_by_id(&id)),
+            DocumentKind::Plan(name) => plans.push(name),
+            DocumentKind::Fleet | DocumentKind::File => return all().map(|(index, _)| Some(index)).collect(),
+        }
     }
-    let tenant =
-        |kind| if let DocumentKind::Tenant(id) = kind { snapshot.policy.tenant_by_id(&id) } else { None };
-    kinds().map(tenant).collect()
+    if !plans.is_empty() {
+        let of_plans =
+            all().filter(|(_, tenant)| tenant.plan.as_ref().is_some_and(|plan| plans.contains(plan)));
+        tenants.extend(of_plans.map(|(index, _)| Some(index)));
+    }
+    tenants
 }
 
 fn tenant_report(tenant: TenantIndex, snapshot: &Snapshot) -> TenantReport {

@@ -5,10 +5,12 @@
 
 mod acceptance;
 mod catalogue;
+mod claim_index;
 mod document_path;
 mod entry;
 mod in_force;
 mod messages;
+mod outcome;
 mod peer_histories;
 mod permission;
 mod recovery_order;
@@ -23,19 +25,23 @@ pub(crate) mod testing;
 
 pub use graticule_node_raft as replica;
 
-pub use acceptance::{ChangeRefusal, check_change, check_founding, check_readable};
+pub use acceptance::{
+    ChangeRefusal, MANAGED_MARK, check_change, check_change_with, check_founding, check_readable,
+    check_tenant_document,
+};
 pub use catalogue::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
     ConflictKind, DocumentVersions, Epoch, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof,
     Rejection, Relation, VoterRecord,
 };
+pub use claim_index::ClaimIndex;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
 pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
 pub use graticule_node_base::signer_key::{SignerKey, SignerKeyError};
 pub use in_force::DocumentsInForce;
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
 pub use peer_histories::{Offer, PeerHistories};
-pub use permission::{permits_more, rollback_permits_more};
+pub use permission::{is_routine, permits_more, rollback_permits_more};
 pub use recovery_order::RecoveryOrder;
 pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
 pub use signature::{Contents, Signature, SignedDocument};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use graticule_gossip_core::MeshName;
 use graticule_node_core::document::{
-    Diagnostic, check_fleet, check_tenant, check_tenant_with_files, starter,
+    Diagnostic, check_fleet, check_plan, check_tenant, check_tenant_with_files, starter,
 };
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_runtime::world::World;
@@ -67,10 +67,20 @@ impl Draft {
             return Err(refused("it belongs to another directory of documents than the files before it"));
         }
         self.root = root;
+        let is_document = file.extension().is_some_and(|extension| extension == Documents::EXTENSION);
         if file.file_name().is_some_and(|name| name == starter::FLEET) {
-            self.mesh = Some(valid(check_fleet(&source(file)?))?.fleet().mesh.clone());
+            let fleet = valid(check_fleet(&source(file)?))?;
+            self.mesh = Some(fleet.fleet().mesh.clone());
+            self.add_present(
+                file,
+                fleet.authority_files().into_iter().map(|file| file.path.into()).collect(),
+            )?;
             self.texts.insert(DocumentPath::fleet(), text_of(file)?);
-        } else if file.extension().is_some_and(|extension| extension == Documents::EXTENSION) {
+        } else if is_document && absolute.parent().is_some_and(|parent| parent.ends_with("plans")) {
+            let plan = valid(check_plan(&source(&absolute)?, None, None))?;
+            self.add_present(file, plan.named_files())?;
+            self.texts.insert(DocumentPath::plan(plan.name()), text_of(file)?);
+        } else if is_document {
             self.add_tenant(file)?;
         } else {
             let relative = absolute.strip_prefix(&self.root).ok().and_then(Path::to_str);
@@ -93,10 +103,7 @@ impl Draft {
         if !tenant.gate_files().is_empty() && tenant.gate_files().iter().all(|path| is_here(path)) {
             valid(check_tenant_with_files(&source, None, Some(self.documents().file_reader())))?;
         }
-        let named: Vec<_> = tenant.named_files().into_iter().filter(|path| is_here(path)).collect();
-        for path in named {
-            self.add_named(path.parse().map_err(|error| Failure::with_cause(display_path(file), error))?)?;
-        }
+        self.add_present(file, tenant.named_files())?;
         match self.texts.insert(DocumentPath::tenant(tenant.id()), text_of(file)?) {
             Some(other) if self.texts.get(&DocumentPath::tenant(tenant.id())) != Some(&other) => {
                 Err(Failure::with_cause(
@@ -106,6 +113,14 @@ impl Draft {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Adds those of the files that a document names which are here.
+    fn add_present(&mut self, document: &Path, mut named: Vec<String>) -> Result<(), Failure> {
+        named.retain(|path| self.root.join(path).exists());
+        named.iter().try_for_each(|path| {
+            self.add_named(path.parse().map_err(|error| Failure::with_cause(display_path(document), error))?)
+        })
     }
 
     fn add_named(&mut self, path: DocumentPath) -> Result<(), Failure> {
@@ -123,10 +138,10 @@ impl Draft {
 pub(super) type DesiredText<'d> = Option<&'d str>;
 
 /// Returns the directory of documents that a file belongs to: the nearest one with a fleet document, else that
-/// which contains `tenants/`, else its own.
+/// which contains `tenants/` or `plans/`, else its own.
 fn root_of(file: &Path) -> PathBuf {
     let parent = file.parent().unwrap_or(file);
-    let above_tenants = parent.parent().filter(|_| parent.ends_with("tenants"));
+    let above_tenants = parent.parent().filter(|_| parent.ends_with("tenants") || parent.ends_with("plans"));
     let with_fleet = parent.ancestors().find(|directory| directory.join(starter::FLEET).exists());
     above_tenants.or(with_fleet).unwrap_or(parent).to_owned()
 }

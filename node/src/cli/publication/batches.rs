@@ -8,7 +8,7 @@ use graticule_node_core::document::{Source, TenantDocument, check_tenant};
 use graticule_node_core::history::{DocumentKind, DocumentPath, Entry};
 
 use crate::cli::Failure;
-use crate::cli::published::{Difference, PublishedDocuments};
+use crate::cli::published::{Difference, PublishedDocuments, named_files};
 
 /// Returns the changes that publish `revisions`. Fails before anything is published if there are no such changes.
 pub(in crate::cli) fn batches(
@@ -34,20 +34,34 @@ pub(in crate::cli) fn batches(
     })
 }
 
-/// Returns the revisions that belong together: each tenant with the changed files that it names. Tenants that give
-/// up requests come before those that may take them over, and files are removed when no tenant names them any more.
+/// Returns the revisions that belong together: each plan and tenant with the changed files that it names. Plans come
+/// before their tenants, tenants that give up requests before those that may take them over, and plans and files are
+/// removed when no tenant names them any more.
 fn groups(revisions: Vec<NewRevision>) -> Vec<Vec<NewRevision>> {
     let (files, mut tenants): (Vec<_>, Vec<_>) =
         revisions.into_iter().partition(|revision| kind(revision) == DocumentKind::File);
     let mut files: BTreeMap<_, _> =
         files.into_iter().map(|file| (file.document.path.clone(), file)).collect();
     tenants.sort_by_cached_key(|revision| match [&revision.fallback, &revision.document].map(parsed) {
-        [_, None] => 0,
-        [Some(old), Some(new)] if !old.has_claims_of(&new) => 1,
-        _ => 2,
+        _ if matches!(kind(revision), DocumentKind::Plan(_)) => {
+            if revision.document.text.is_some() {
+                0
+            } else {
+                4
+            }
+        }
+        [_, None] => 1,
+        [Some(old), Some(new)] if !old.has_claims_of(&new) => 2,
+        _ => 3,
     });
     let with_files = |tenant: NewRevision| {
-        let named = parsed(&tenant.document).map(|tenant| tenant.named_files()).unwrap_or_default();
+        let SignedDocument { path, text, .. } = &tenant.document;
+        let named = path
+            .parse()
+            .ok()
+            .zip(text.as_ref())
+            .map(|(path, text)| named_files(&path, text))
+            .unwrap_or_default();
         named.iter().filter_map(|path| files.remove(path)).chain([tenant]).collect()
     };
     let mut groups: Vec<Vec<_>> = tenants.into_iter().map(with_files).collect();

@@ -1,6 +1,7 @@
 //! Reloads changed documents, and keeps the last known good version of those that are invalid.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use graticule_gossip_core::RefusedDocuments;
@@ -11,8 +12,8 @@ use graticule_node_proxy::upstream::{Trust, authority_files};
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::Identity;
 
-use super::{DropQueue, FileWatcher, LogDedup, Updates, own_region, removed};
-use crate::documents::Documents;
+use super::{DropQueue, FileWatcher, LogDedup, ReadReason, Updates, own_region, removed};
+use crate::documents::{Documents, TenantFiles};
 
 /// Reloads the documents and the authority files that their pools name.
 pub(super) struct DocumentFiles {
@@ -38,7 +39,7 @@ impl DocumentFiles {
     pub(super) fn watcher(documents: &Documents, world: &World) -> FileWatcher {
         FileWatcher::directory(
             &world.disk,
-            vec![documents.fleet()],
+            shared_documents(documents),
             documents.tenants(),
             &[Documents::EXTENSION],
         )
@@ -47,10 +48,14 @@ impl DocumentFiles {
     /// Reloads the documents if they are due to be read, and adds the result to `updates`.
     pub(super) fn poll(&mut self, is_requested: bool, updates: &mut Updates) {
         self.drop_queue.drop_unused();
-        if self.watcher.poll(is_requested).is_none() {
-            return;
-        }
-        let reloaded = self.documents.reload(self.watcher.directory_files(), &self.loaded, &mut self.cache);
+        let Some(reason) = self.watcher.poll(is_requested) else { return };
+        // The stamps of a history are exact. Those of a file system may miss a change, which is why files are also read
+        // periodically and on request.
+        let trusts_stamps = self.cache.may_go_back || reason == ReadReason::Changed && !is_requested;
+        let stamps = self.watcher.directory_stamps();
+        let tenants =
+            self.watcher.directory_files().map(|paths| TenantFiles { paths, stamps, trusts_stamps });
+        let reloaded = self.documents.reload(tenants, &self.loaded, &mut self.cache);
         if !self.watcher.finish_read() && !is_requested {
             return;
         }
@@ -120,13 +125,14 @@ impl DocumentFiles {
     /// Reads the authority files that pools name, so that requests need not. Returns an error for each
     /// unusable file.
     fn read_authorities(&mut self, new: Option<&Policy>) -> Vec<String> {
-        let fleet = self.documents.fleet();
+        let shared = shared_documents(&self.documents);
+        let has_plans = shared.len() > 2;
         let directory = self.documents.directory();
         let mut named = authority_files(directory, new.unwrap_or(&self.policy));
         named.extend(self.trust.client_certificate_files(new.unwrap_or(&self.policy)));
         let gate_files = self.cache.named_files().iter().map(|path| directory.join(&**path));
-        if self.watcher.set_named_files(std::iter::once(fleet).chain(gate_files).chain(named).collect())
-            && !self.cache.named_files().is_empty()
+        if self.watcher.set_named_files(shared.into_iter().chain(gate_files).chain(named).collect())
+            && (has_plans || !self.cache.named_files().is_empty())
         {
             // They were read before they were watched.
             self.watcher.read_again();
@@ -157,6 +163,14 @@ impl DocumentFiles {
             tracing::error!(%tenant, "this tenant is not served: its only document is broken");
         }
     }
+}
+
+/// Returns the fleet document, the directory of plans, and the plans.
+fn shared_documents(documents: &Documents) -> Vec<PathBuf> {
+    [documents.fleet(), documents.plans()]
+        .into_iter()
+        .chain(documents.plan_files().unwrap_or_default())
+        .collect()
 }
 
 #[cfg(test)]

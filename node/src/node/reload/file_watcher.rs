@@ -148,6 +148,11 @@ impl FileWatcher {
         }
     }
 
+    /// Returns the stamps of the [files of the directory](Self::directory_files) at the last poll.
+    pub(in crate::node) fn directory_stamps(&self) -> &[u64] {
+        &self.stamps[self.named..]
+    }
+
     /// Returns whether anything has changed since the last poll. Unless `all` is set, checks only the
     /// directory and the next few files, and all files if one of those has changed.
     fn detect_changes(&mut self, all: bool) -> bool {
@@ -163,15 +168,14 @@ impl FileWatcher {
         has_changed
     }
 
-    /// Returns whether the first file or one of the next few has changed. The first one is checked at
-    /// every poll because the others can depend on it, as tenants depend on the fleet document.
+    /// Returns whether one of the first files or of the next few has changed. The first named ones are checked
+    /// at every poll because the others can depend on them, as tenants depend on the fleet document and on plans.
     fn has_next_changed(&mut self) -> bool {
         let count = self.files.len();
         let from = self.next;
         self.next = (from + FILES_PER_POLL) % count.max(1);
         let next = (from..from + count.min(FILES_PER_POLL)).map(|at| at % count);
-        std::iter::once(0)
-            .filter(|_| count > 0)
+        (0..self.named.clamp(1, FIRST_FILES).min(count))
             .chain(next)
             .any(|at| self.stamps[at] != stamp(&*self.disk, &self.files[at]))
     }
@@ -233,6 +237,8 @@ const REPLACED_BY_EMPTY: &str = "is empty and not the directory whose files were
      directory, or delete the last file there";
 /// The number of files that a poll checks if no change is detected. This takes 6 ms of CPU time.
 const FILES_PER_POLL: usize = 2_500;
+/// The fleet document, the directory of plans, and all plans.
+const FIRST_FILES: usize = 258;
 /// Five minutes at one poll a second.
 const POLLS_BETWEEN_READS: u32 = 300;
 const POLLS_UNTIL_RETRY: u32 = 30;

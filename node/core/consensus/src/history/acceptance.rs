@@ -1,22 +1,29 @@
 //! Checks documents before they become part of the history.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_policy::document::changes::takeovers;
 use graticule_node_policy::document::{
-    DocumentFormat, LoadedDocuments, TenantDocument, check_fleet, check_tenant, first_conflict,
-    load_with_files,
+    DocumentFormat, Documents, FleetDocument, LoadedDocuments, Plans, TenantDocument, check_plan,
+    check_tenant, first_conflict, load, load_with_files,
 };
-use graticule_node_policy::policy::Fleet;
-use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_policy::policy::{Fleet, PlanName};
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::source::Source;
 
 use super::catalogue::Catalogue;
+use super::claim_index::ClaimIndex;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
-use super::permission::permits_more;
+use super::outcome::{Outcome, first_error, valid};
+use super::permission::{is_routine, permits_more};
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
+
+/// The beginning of the documents that the tenant API manages. They never take requests from another tenant.
+pub const MANAGED_MARK: &str = "# Managed by the tenant API";
 
 /// The reason why a change is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +34,14 @@ pub enum ChangeRefusal {
     /// The change is invalid, or comes too late.
     #[error("{0}")]
     Invalid(String),
+    /// A tenant claims requests of another.
+    #[error("{prefix}{0}", prefix = Self::CONFLICT_PREFIX)]
+    Conflict(String),
+}
+
+impl ChangeRefusal {
+    /// The beginning of the message of a conflict, by which other nodes recognise it.
+    pub const CONFLICT_PREFIX: &str = "conflict: ";
 }
 
 impl From<String> for ChangeRefusal {
@@ -43,19 +58,62 @@ pub fn check_change(
     root: RootSigners<'_>,
     change: &Change,
 ) -> Result<(), ChangeRefusal> {
-    let proposal = Proposal { catalogue, change, root };
+    check_change_with(&mut ClaimIndex::default(), catalogue, root, change)
+}
+
+/// Like [`check_change`]. With the `index` of the last call, it parses only the tenants that the change concerns.
+pub fn check_change_with(
+    index: &mut ClaimIndex,
+    catalogue: &Catalogue,
+    root: RootSigners<'_>,
+    change: &Change,
+) -> Result<(), ChangeRefusal> {
+    let published = catalogue.active(&DocumentPath::fleet()).and_then(SignedDocument::fleet);
+    index.follow(catalogue);
+    let proposal = Proposal { catalogue, change, root, rights: root.rights(published.as_ref()), index };
     catalogue.check(change).map_err(|rejection| rejection.to_string())?;
     proposal.check_signatures().map_err(ChangeRefusal::Signature)?;
-    let fleet = proposal.check_documents()?;
+    let fleet = proposal.check_documents(&Outcome::active(catalogue))?;
+    let fleet = fleet.fleet();
     change
         .revisions
         .iter()
         .flat_map(|revision| [&revision.document, &revision.fallback])
         .try_for_each(check_identity)?;
-    proposal.check_fleet_change(&fleet)?;
-    proposal.check_conflicts()?;
-    proposal.check_remaining_signers(&fleet)?;
+    proposal.check_fleet_change(fleet)?;
+    proposal.check_count()?;
+    proposal.check_conflicts(&Outcome::active(catalogue))?;
+    if let Some(rolled_out) = Outcome::rolled_out(catalogue) {
+        // Otherwise the nodes would keep different documents, depending on which they had first.
+        if rolled_out.replaced().chain(change.documents().map(|new| &new.path)).any(DocumentPath::is_plan) {
+            proposal
+                .check_documents(&rolled_out)
+                .map_err(|problem| format!("after the rollout in progress: {problem}"))?;
+        }
+        proposal.check_conflicts(&rolled_out)?;
+    }
+    proposal.check_remaining_signers(fleet)?;
     Ok(proposal.check_immediate()?)
+}
+
+/// Returns the errors and warnings of one tenant's document with the active fleet document, plans and files, and with
+/// the limits of its signer. Other tenants are not compared.
+pub fn check_tenant_document(
+    catalogue: &Catalogue,
+    rights: &SignerRights,
+    document: &SignedDocument,
+) -> Vec<Diagnostic> {
+    let Some(source) = document.source() else { return Vec::new() };
+    let mut found = rights.exceeded_plan_limits(&document.key, &source);
+    let active = Outcome::active(catalogue);
+    let (tenant, more) = active.plans().check_tenant(&source, active.fleet().ok().as_deref());
+    found.extend(more.into_iter().filter(|other| !found.contains(other)).collect::<Vec<_>>());
+    if let Some(Err(problem)) = tenant.map(|tenant| active.check_files(&tenant)) {
+        let diagnostics = Diagnostics::new(&source.name);
+        diagnostics.error(Location::Document, problem);
+        found.extend(diagnostics.into_diagnostics());
+    }
+    found
 }
 
 /// Checks the documents with which a history begins.
@@ -78,6 +136,12 @@ pub fn check_readable<'d>(
     format: DocumentFormat,
 ) -> Result<(), String> {
     for document in documents.into_iter().filter(|document| document.path.kind() != DocumentKind::File) {
+        if document.path.is_plan() && format < DocumentFormat::PLANS {
+            return Err(format!(
+                "{}: `{node}` runs an earlier release that has no plans; upgrade all nodes first",
+                document.path
+            ));
+        }
         if let Some(key) = document.source().and_then(|source| format.unknown_key(&source)) {
             return Err(format!(
                 "{}: `{node}` runs an earlier release that cannot read `{key}`, and would keep the document that it \
@@ -94,43 +158,71 @@ struct Proposal<'a> {
     catalogue: &'a Catalogue,
     change: &'a Change,
     root: RootSigners<'a>,
+    /// The rights from before the change.
+    rights: SignerRights,
+    index: &'a ClaimIndex,
 }
 
 impl Proposal<'_> {
-    /// Checks all signatures with the rights from before the change.
+    /// Checks all signatures, and that their signers may replace the active documents.
     fn check_signatures(&self) -> Result<(), String> {
-        let published = self.catalogue.active(&DocumentPath::fleet()).and_then(SignedDocument::fleet);
-        let rights = self.root.rights(published.as_ref());
         let revisions = self.change.revisions.iter();
-        let mut signed = revisions.flat_map(|revision| [&revision.document, &revision.fallback]);
-        signed.try_for_each(|signed| check_new_signature(&rights, signed))
+        revisions.flat_map(|revision| [&revision.document, &revision.fallback]).try_for_each(|signed| {
+            check_new_signature(&self.rights, signed)?;
+            let Some(active) = self.catalogue.active(&signed.path) else { return Ok(()) };
+            self.rights
+                .check_replacement(&signed.key, active)
+                .map_err(|problem| format!("{}: {problem}", signed.path))
+        })
     }
 
-    /// Checks each document by itself, and returns the fleet document that is in force after the change.
-    fn check_documents(&self) -> Result<Fleet, String> {
-        let fleet = self.resulting(&DocumentPath::fleet()).and_then(SignedDocument::source);
-        let (fleet, found) = check_fleet(&fleet.ok_or("the fleet document cannot be removed")?);
-        let fleet = fleet.ok_or_else(|| first_error(&found))?;
-        for document in self.tenants() {
-            let Some(text) = document.source() else { continue };
-            let (tenant, found) = check_tenant(&text, Some(&fleet));
-            let tenant = tenant.ok_or_else(|| first_error(&found))?;
-            self.check_files(&tenant)?;
+    /// Checks each document that the change replaces in `before`, and the tenants of its plans. Returns the resulting
+    /// fleet document.
+    fn check_documents(&self, before: &Outcome<'_>) -> Result<Arc<FleetDocument>, String> {
+        let after = before.clone().with(self.change.documents());
+        let fleet = after.fleet()?;
+        if !self.change.documents().all(|new| new.path.is_tenant()) {
+            after.check_shared(&fleet)?;
         }
-        Ok(fleet.fleet().clone())
+        let plans = after.plans();
+        for signed in self.tenants() {
+            let Some(source) = signed.source() else { continue };
+            let tenant = valid(plans.check_tenant(&source, Some(&fleet)))?;
+            after.check_files(&tenant)?;
+            self.rights
+                .check_shared_pool(&signed.key, &tenant, fleet.fleet())
+                .map_err(|problem| format!("{}: {problem}", signed.path))?;
+        }
+        let changed_plans = self.plans();
+        if changed_plans.is_empty() {
+            return Ok(fleet);
+        }
+        let others =
+            self.index.tenants_of(&changed_plans).chain(before.replaced().filter(|path| path.is_tenant()));
+        for source in others.filter_map(|path| after.get(path)?.source()) {
+            valid(plans.check_tenant(&source, Some(&fleet)))
+                .map_err(|problem| format!("the change would make {} invalid: {problem}", source.name))?;
+        }
+        Ok(fleet)
     }
 
-    /// Checks that the history has the files that a document names. Nodes do not start without them.
-    fn check_files(&self, tenant: &TenantDocument) -> Result<(), String> {
-        let check = |key: &str, path: &str| {
-            let path: DocumentPath = path.parse().map_err(|error| format!("{error}"))?;
-            if self.resulting(&path).is_some_and(|file| file.contents.is_some()) {
-                return Ok(());
-            }
-            Err(format!("{}: {key} names {path}, which is not published", tenant.file()))
-        };
-        tenant.authority_files().into_iter().try_for_each(|file| check("`tls.ca`", &file.path))?;
-        tenant.gate_files().iter().try_for_each(|path| check("a request policy", path))
+    /// Checks that the fleet does not get more tenants than nodes load.
+    fn check_count(&self) -> Result<(), String> {
+        let rolled_out =
+            Outcome::rolled_out(self.catalogue).unwrap_or_else(|| Outcome::active(self.catalogue));
+        let is_new = |path: &&DocumentPath| path.is_tenant() && self.catalogue.active(path).is_none();
+        let added =
+            self.tenants().filter(|new| new.contents.is_some()).map(|new| &new.path).filter(is_new).count();
+        let removed = self.tenants().filter(|new| new.contents.is_none() && !is_new(&&new.path)).count();
+        let count = self.index.len() + rolled_out.replaced().filter(is_new).count() + added - removed;
+        if added > 0 && count > Documents::TENANTS_MAX {
+            return Err(format!("a fleet has at most {} tenants; remove some first", Documents::TENANTS_MAX));
+        }
+        let after = rolled_out.with(self.change.documents());
+        if after.plan_sources().count() > Documents::PLANS_MAX {
+            return Err(format!("a fleet has at most {} plans; remove some first", Documents::PLANS_MAX));
+        }
+        Ok(())
     }
 
     /// Checks that no node stops working because of the fleet document.
@@ -147,35 +239,74 @@ impl Proposal<'_> {
         Err(format!("`{node}` is a voter; run `graticule voter remove {node}` before you revoke it"))
     }
 
-    /// Checks that no two tenants claim the same, whether the rollouts in progress succeed or not. Otherwise the
-    /// nodes would keep different documents, depending on which they had first.
-    fn check_conflicts(&self) -> Result<(), String> {
-        if !self.changes_claims() {
+    /// Checks that no two tenants claim the same after the change is applied to `before`, and that none takes requests
+    /// from another unless an operator rolls that out in stages.
+    fn check_conflicts(&self, before: &Outcome<'_>) -> Result<(), ChangeRefusal> {
+        let after = before.clone().with(self.change.documents());
+        let paths = self.contested(before, &after);
+        if paths.is_empty() {
             return Ok(());
         }
-        let Self { catalogue, change, .. } = self;
-        check_claims(catalogue.all_active().chain(change.documents()))?;
-        let candidates = catalogue.documents().filter_map(|record| record.candidate.as_ref());
-        let candidates: Vec<_> = candidates.map(|candidate| &candidate.revision.document).collect();
-        if candidates.is_empty() {
+        let [old, new] = [before, &after].map(|outcome| {
+            let fleet = outcome.get(&DocumentPath::fleet())?.source()?;
+            let tenants = paths.iter().filter_map(|path| outcome.get(path)?.source());
+            Some((fleet, tenants.chain(outcome.plan_sources()).collect::<Vec<_>>()))
+        });
+        if let Some(conflict) = new.as_ref().and_then(|(fleet, sources)| first_conflict(fleet, sources)) {
+            return Err(ChangeRefusal::Conflict(conflict.to_string()));
+        }
+        if !self.tenants().any(|new| self.must_not_take_over(new)) {
             return Ok(());
         }
-        check_claims(catalogue.all_active().chain(candidates).chain(change.documents()))
+        let [old, new] =
+            [old, new].map(|documents| documents.and_then(|(fleet, sources)| load(&fleet, &sources).ok()));
+        let Some(pairs) = old.zip(new).and_then(|(old, new)| takeovers(&old, &new)) else {
+            let problem = "it is not certain that these matches leave the requests of other tenants to them";
+            return Err(ChangeRefusal::Conflict(format!("{problem}; make them more specific")));
+        };
+        let is_refused =
+            |id| self.changed(&DocumentPath::tenant(id)).is_some_and(|new| self.must_not_take_over(new));
+        pairs.iter().find(|(to, _)| is_refused(to)).map_or(Ok(()), |(to, from)| {
+            Err(ChangeRefusal::Conflict(format!(
+                "tenant `{to}` would take over requests of tenant `{from}`; give it another host or path, or let an operator publish it in stages"
+            )))
+        })
     }
 
-    /// Returns whether the change affects which requests belong to which tenant. Only then, all tenants have to
-    /// be compared.
-    fn changes_claims(&self) -> bool {
-        let read = |document: &SignedDocument| check_tenant(&document.source()?, None).0;
-        let has_same = |new: &SignedDocument| {
-            let old = self.catalogue.active(&new.path).and_then(read);
-            old.zip(read(new)).is_some_and(|(old, new)| old.has_claims_of(&new))
+    fn must_not_take_over(&self, new: &SignedDocument) -> bool {
+        self.change.immediate
+            || self.rights.is_limited_to_plans(&new.key)
+            || new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
+    }
+
+    /// Returns the tenants that have to be compared: none if all keep their claims.
+    fn contested<'p>(&'p self, before: &Outcome<'p>, after: &Outcome<'p>) -> BTreeSet<DocumentPath> {
+        let [old_plans, new_plans] = [before, after].map(Outcome::plans);
+        let read = |outcome: &Outcome<'_>, plans: &Plans, path| -> Option<Arc<TenantDocument>> {
+            plans.check_tenant(&outcome.get(path)?.source()?, None).0
         };
-        !self.tenants().all(|new| new.contents.is_none() || has_same(new))
+        let claimed = self.tenants().filter_map(|signed| {
+            let new = read(after, &new_plans, &signed.path)?;
+            let is_same = read(before, &old_plans, &signed.path).is_some_and(|old| old.has_claims_of(&new));
+            (!is_same).then(|| new.claimed_requests())
+        });
+        let claimed: Vec<_> = claimed.collect();
+        if claimed.is_empty() && old_plans.have_claims_of(&new_plans) {
+            return BTreeSet::new();
+        }
+        let replaced = after.replaced().filter(|path| path.is_tenant()).cloned();
+        if self.index.holds_with(&new_plans) {
+            replaced.chain(self.index.neighbours(&claimed).cloned()).collect()
+        } else {
+            replaced.chain(self.index.all().cloned()).collect()
+        }
     }
 
     /// Checks that the signers of the documents that stay in force keep their rights under `fleet`.
     fn check_remaining_signers(&self, fleet: &Fleet) -> Result<(), String> {
+        if self.changed(&DocumentPath::fleet()).is_none() {
+            return Ok(());
+        }
         let rights = self.root.rights(Some(fleet));
         for active in self.catalogue.all_active().filter(|active| self.changed(&active.path).is_none()) {
             rights.check_permission(active).map_err(|problem| {
@@ -188,17 +319,12 @@ impl Proposal<'_> {
 
     /// Checks that no removal becomes invalid under the new `rights`. Nodes would return to the version before it.
     fn check_remaining_removals(&self, rights: &SignerRights) -> Result<(), String> {
-        if self.changed(&DocumentPath::fleet()).is_none() {
-            return Ok(());
-        }
-        let published = self.catalogue.active(&DocumentPath::fleet()).and_then(SignedDocument::fleet);
-        let former_rights = self.root.rights(published.as_ref());
         let removals = self.catalogue.versions().filter_map(|versions| versions.active);
         for removal in
             removals.filter(|active| active.contents.is_none() && self.changed(&active.path).is_none())
         {
             if let (Ok(()), Err(problem)) =
-                (former_rights.check_permission(removal), rights.check_permission(removal))
+                (self.rights.check_permission(removal), rights.check_permission(removal))
             {
                 let advice =
                     "keep the signer with `retired = true`, or run `graticule apply` with --sign-again";
@@ -211,18 +337,23 @@ impl Proposal<'_> {
         Ok(())
     }
 
-    /// Checks that a change without a staged rollout permits nothing new.
+    /// Checks that a change without a staged rollout permits nothing new, or is routine.
     fn check_immediate(&self) -> Result<(), String> {
-        if self.change.immediate && permits_more(self.catalogue, &self.change.revisions) {
+        let Self { catalogue, change, .. } = self;
+        if change.immediate
+            && !is_routine(catalogue, &change.revisions)
+            && permits_more(catalogue, &change.revisions)
+        {
             let problem = "the documents permit something new or replace a halted change";
             return Err(format!("{problem}, so they need a staged rollout"));
         }
         Ok(())
     }
 
-    /// Returns the version of a document that is in force after the change. It can be a removal.
-    fn resulting(&self, path: &DocumentPath) -> Option<&SignedDocument> {
-        self.changed(path).or_else(|| self.catalogue.active(path))
+    /// Returns the plans that are added, changed or removed.
+    fn plans(&self) -> Vec<PlanName> {
+        let kinds = self.change.documents().map(|new| new.path.kind());
+        kinds.filter_map(|kind| if let DocumentKind::Plan(name) = kind { Some(name) } else { None }).collect()
     }
 
     fn changed(&self, path: &DocumentPath) -> Option<&SignedDocument> {
@@ -247,6 +378,10 @@ fn check_identity(signed: &SignedDocument) -> Result<(), String> {
             let tenant = signed.source().and_then(|source| check_tenant(&source, None).0);
             tenant.map(|tenant| (DocumentPath::tenant(tenant.id()), tenant.version().0))
         }
+        DocumentKind::Plan(_) => {
+            let plan = signed.source().and_then(|source| check_plan(&source, None, None).0);
+            plan.map(|plan| (DocumentPath::plan(plan.name()), plan.version().0))
+        }
         DocumentKind::File => None,
     };
     match written.filter(|(path, version)| *path != signed.path || *version != signed.version) {
@@ -258,32 +393,20 @@ fn check_identity(signed: &SignedDocument) -> Result<(), String> {
     }
 }
 
-/// Returns the first conflict between tenants. Later documents replace earlier ones with the same path.
-fn check_claims<'d>(documents: impl Iterator<Item = &'d SignedDocument>) -> Result<(), String> {
-    let documents: BTreeMap<_, _> = documents.map(|document| (&document.path, document)).collect();
-    let tenants = documents.values().filter(|document| document.path.is_tenant());
-    let tenants: Vec<_> = tenants.filter_map(|document| document.source()).collect();
-    let fleet = documents.get(&DocumentPath::fleet()).and_then(|fleet| fleet.source());
-    let conflict = fleet.and_then(|fleet| first_conflict(&fleet, &tenants));
-    conflict.map_or(Ok(()), |conflict| Err(conflict.to_string()))
-}
-
 /// Loads a complete set of documents, with the files that they name.
 fn load_all(documents: &[SignedDocument]) -> Result<LoadedDocuments, String> {
     let sources = |is_selected: fn(&DocumentPath) -> bool| {
         let selected = documents.iter().filter(move |document| is_selected(&document.path));
-        selected.filter_map(SignedDocument::source).collect::<Vec<_>>()
+        selected.filter_map(SignedDocument::source).collect::<Vec<Source>>()
     };
     let fleet = sources(|path| *path == DocumentPath::fleet());
     let [fleet] = fleet.as_slice() else { return Err("expected one fleet document".to_owned()) };
     let files: BTreeMap<_, _> = documents.iter().filter_map(SignedDocument::file).collect();
-    load_with_files(fleet, &sources(DocumentPath::is_tenant), Arc::new(files))
+    load_with_files(fleet, &sources(|path| path.is_tenant() || path.is_plan()), Arc::new(files))
         .map_err(|found| first_error(&found))
 }
 
-fn first_error(found: &[Diagnostic]) -> String {
-    found.iter().find(|diagnostic| diagnostic.is_error()).map_or_else(String::new, ToString::to_string)
-}
-
+#[cfg(test)]
+mod plan_tests;
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_policy::document::Plans;
 
 use super::document_path::DocumentPath;
 use super::entry::Revision;
@@ -130,6 +131,21 @@ impl Catalogue {
         all.filter_map(
             |record| if let Record::Document(document) = &**record { Some(&**document) } else { None },
         )
+    }
+
+    /// Returns the records of all plans that were ever published.
+    pub(super) fn plan_records(&self) -> impl Iterator<Item = &DocumentRecord> {
+        let paths = DocumentPath::plans();
+        let all = self.records.range(RecordKey::Document(paths.start)..RecordKey::Document(paths.end));
+        all.filter_map(|(_, record)| match &**record {
+            Record::Document(document) if document.path.is_plan() => Some(&**document),
+            _ => None,
+        })
+    }
+
+    /// Returns the plans that are in force where no rollout applies.
+    pub fn plans(&self) -> Plans {
+        Plans::read(self.plan_records().filter_map(|record| record.active.as_ref()?.source()))
     }
 
     pub(super) fn document(&self, path: &DocumentPath) -> Option<&DocumentRecord> {

@@ -1,13 +1,14 @@
 //! The paths of documents and of the files that they refer to.
 
 use std::fmt;
+use std::ops::Range;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{PlanName, TenantId};
 
-/// The path of a document, as in a directory of documents: `fleet.toml`, `tenants/ID.toml`, or another
-/// file that documents refer to.
+/// The path of a document, as in a directory of documents: `fleet.toml`, `tenants/ID.toml`,
+/// `plans/NAME.toml`, or another file that documents refer to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DocumentPath(Arc<str>);
 
@@ -17,6 +18,7 @@ pub enum DocumentKind {
     Fleet,
     /// The document of this tenant.
     Tenant(TenantId),
+    Plan(PlanName),
     /// A file that documents refer to, such as certificates.
     File,
 }
@@ -46,6 +48,15 @@ impl DocumentPath {
         Self(format!("{TENANTS}{id}{EXTENSION}").into())
     }
 
+    pub fn plan(name: &PlanName) -> Self {
+        Self(format!("{PLANS}{name}{EXTENSION}").into())
+    }
+
+    /// Returns a range of paths that includes those of all plans.
+    pub(super) fn plans() -> Range<Self> {
+        Self(PLANS.into())..Self(format!("{PLANS}~").into())
+    }
+
     /// Returns the path as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -56,14 +67,29 @@ impl DocumentPath {
         match tenant_of(&self.0) {
             _ if &*self.0 == FLEET => DocumentKind::Fleet,
             Some(Ok(id)) => DocumentKind::Tenant(id),
-            _ => DocumentKind::File,
+            _ => plan_of(&self.0).map_or(DocumentKind::File, DocumentKind::Plan),
         }
     }
 
     /// Returns whether the path leads to the document of a tenant.
     pub(super) fn is_tenant(&self) -> bool {
-        matches!(self.kind(), DocumentKind::Tenant(_))
+        // The directory contains nothing else.
+        self.0.starts_with(TENANTS)
     }
+
+    /// Returns whether the path leads to a plan.
+    pub(super) fn is_plan(&self) -> bool {
+        plan_of(&self.0).is_some()
+    }
+
+    /// Returns whether the path leads to a file that documents refer to.
+    pub(super) fn is_file(&self) -> bool {
+        !self.is_tenant() && self.kind() == DocumentKind::File
+    }
+}
+
+fn plan_of(path: &str) -> Option<PlanName> {
+    path.strip_prefix(PLANS)?.strip_suffix(EXTENSION)?.parse().ok()
 }
 
 /// Returns the tenant whose document has this path. Returns an error if no tenant can have the id, and
@@ -109,6 +135,7 @@ impl fmt::Debug for DocumentPath {
 
 const FLEET: &str = "fleet.toml";
 const TENANTS: &str = "tenants/";
+const PLANS: &str = "plans/";
 const EXTENSION: &str = ".toml";
 const PATH_BYTES_MAX: usize = 255;
 

@@ -1,9 +1,9 @@
 //! Selects the documents that are in force on one node, and verifies them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::signer_key::SignedBy;
+use graticule_node_base::signer_key::{SignedBy, SignerKey};
 use graticule_node_policy::policy::Fleet;
 
 use super::catalogue::{Catalogue, DocumentRecord};
@@ -17,6 +17,8 @@ use super::signer_rights::{RejectedDocument, RootSigners, SignatureProblem, Sign
 pub struct DocumentsInForce {
     documents: BTreeMap<DocumentPath, SignedDocument>,
     networks: SignerNetworks,
+    /// The keys of the root signers that they were checked with.
+    root: Vec<SignerKey>,
     /// The versions that are not in force because of their signatures.
     pub rejected: Vec<RejectedDocument>,
 }
@@ -27,14 +29,25 @@ impl DocumentsInForce {
     pub fn of(catalogue: &Catalogue, node: &NodeName, root: RootSigners<'_>, previous: &Self) -> Self {
         let fleet = DocumentPath::fleet();
         let versions = |record| Versions::of(record, catalogue, node, previous);
-        let mut selection = Self::default();
+        let mut selection = Self { root: root.keys.to_vec(), ..Self::default() };
         if let Some(versions) = catalogue.document(&fleet).and_then(versions) {
             selection.add(&versions, &root.rights(None));
         }
         let listed = selection.fleet();
         let rights = root.rights(listed.as_ref());
+        let has_same_rights =
+            previous.root == root.keys && previous.documents.get(&fleet) == selection.documents.get(&fleet);
+        let rejected: BTreeSet<_> = previous.rejected.iter().map(|rejected| &rejected.path).collect();
         for versions in catalogue.documents().filter(|record| record.path != fleet).filter_map(versions) {
-            selection.add(&versions, &rights);
+            // The limits of some signers can only be checked by parsing the document.
+            if has_same_rights
+                && versions.last_good == Some(versions.chosen)
+                && !rejected.contains(&versions.chosen.path)
+            {
+                selection.insert(versions.chosen);
+            } else {
+                selection.add(&versions, &rights);
+            }
         }
         selection.networks = previous.networks.follow(listed.as_ref(), root.keys, selection.documents());
         selection

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use graticule_node_policy::document::changes::widens;
+use graticule_node_policy::document::changes::{self, widens};
 use graticule_node_policy::document::{LoadedDocuments, load_with_files};
 
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Revision;
+use super::outcome::Outcome;
 use super::signature::SignedDocument;
 
 /// Returns whether a change permits something that the active documents do not. If this is not certain, it
@@ -24,6 +25,16 @@ pub fn permits_more(catalogue: &Catalogue, revisions: &[Revision]) -> bool {
     }
 }
 
+/// Returns whether a change only adds, suspends, resumes and removes tenants and changes their API keys. It needs no
+/// stages unless a tenant takes over requests of another, which the leader checks.
+pub fn is_routine(catalogue: &Catalogue, revisions: &[Revision]) -> bool {
+    let is_settled_tenant = |path: &DocumentPath| {
+        path.is_tenant() && !catalogue.document(path).is_some_and(DocumentRecord::is_mixed)
+    };
+    revisions.iter().all(|revision| is_settled_tenant(&revision.document.path))
+        && matches!(versions(catalogue, revisions), [Some(old), Some(new)] if changes::is_routine(&old, &new))
+}
+
 /// Returns whether the documents from before a change permit something that those of the change do not.
 /// Documents that cannot be loaded are not in force anywhere, so they forbid nothing.
 pub fn rollback_permits_more(catalogue: &Catalogue, change: u64) -> bool {
@@ -35,57 +46,43 @@ pub fn rollback_permits_more(catalogue: &Catalogue, change: u64) -> bool {
     }
 }
 
-/// Returns the fleet document and the tenants that a change affects, directly or by their files, before and after it.
+/// Returns the fleet document, the plans, and the tenants that a change affects, directly or by their plans and files,
+/// before and after it.
 pub(super) fn versions(catalogue: &Catalogue, revisions: &[Revision]) -> [Option<LoadedDocuments>; 2] {
-    let affected = AffectedPaths::of(catalogue, revisions);
-    let changed =
-        |path: &DocumentPath| revisions.iter().map(|new| &new.document).find(|new| new.path == *path);
-    [
-        affected.load(|path| catalogue.active(path)),
-        affected.load(|path| changed(path).or_else(|| catalogue.active(path))),
-    ]
+    let before = Outcome::active(catalogue);
+    let after = before.clone().with(revisions.iter().map(|revision| &revision.document));
+    let tenants = affected_tenants(catalogue, &after);
+    [&before, &after].map(|outcome| {
+        let sources =
+            tenants.iter().filter_map(|path| outcome.get(path)?.source()).chain(outcome.plan_sources());
+        let files = outcome.documents().filter(|document| document.path.is_file());
+        let files: BTreeMap<_, _> = files.filter_map(SignedDocument::file).collect();
+        let fleet = outcome.get(&DocumentPath::fleet())?.source()?;
+        load_with_files(&fleet, &sources.collect::<Vec<_>>(), Arc::new(files)).ok()
+    })
 }
 
-/// The documents that have to be loaded to judge a change, besides the fleet document.
-struct AffectedPaths<'a> {
-    /// The tenants that change, or that may name a file that changes.
-    tenants: BTreeSet<&'a DocumentPath>,
-    /// All files.
-    files: Vec<&'a DocumentPath>,
-}
-
-impl<'a> AffectedPaths<'a> {
-    fn of(catalogue: &'a Catalogue, revisions: &'a [Revision]) -> Self {
-        let changed = || revisions.iter().map(|revision| &revision.document.path);
-        let is_file = |path: &&DocumentPath| path.kind() == DocumentKind::File;
-        let files: Vec<_> = changed().filter(is_file).collect();
-        let users = catalogue.all_active().filter(|active| files.iter().any(|file| may_name(active, file)));
-        Self {
-            tenants: changed()
-                .chain(users.map(|active| &active.path))
-                .filter(|path| path.is_tenant())
-                .collect(),
-            files: catalogue
-                .all_active()
-                .map(|active| &active.path)
-                .chain(changed())
-                .filter(is_file)
-                .collect(),
+/// Returns the tenants that change, or that may name a plan or file that changes.
+fn affected_tenants<'a>(catalogue: &'a Catalogue, after: &Outcome<'a>) -> BTreeSet<&'a DocumentPath> {
+    let mut names: Vec<String> =
+        after.replaced().filter(|path| path.is_file()).map(ToString::to_string).collect();
+    let plans = catalogue.plan_records().filter_map(|record| record.active.as_ref());
+    let with_files: Vec<_> = plans.filter(|plan| names.iter().any(|file| may_name(plan, file))).collect();
+    for path in after.replaced().chain(with_files.into_iter().map(|plan| &plan.path)) {
+        if let DocumentKind::Plan(name) = path.kind() {
+            names.push(name.to_string());
         }
     }
-
-    /// Loads the versions that `find` returns; `None` if they are invalid.
-    fn load(&self, find: impl Fn(&DocumentPath) -> Option<&'a SignedDocument>) -> Option<LoadedDocuments> {
-        let tenants: Vec<_> = self.tenants.iter().filter_map(|path| find(path)?.source()).collect();
-        let files: BTreeMap<_, _> = self.files.iter().filter_map(|path| find(path)?.file()).collect();
-        load_with_files(&find(&DocumentPath::fleet())?.source()?, &tenants, Arc::new(files)).ok()
-    }
+    let users = catalogue.all_active().take_while(|_| !names.is_empty());
+    let users =
+        users.filter(|active| names.iter().any(|name| may_name(active, name))).map(|active| &active.path);
+    after.replaced().chain(users).filter(|path| path.is_tenant()).collect()
 }
 
-/// Returns whether a document may name a file, without parsing it. An escape can hide any path.
-fn may_name(document: &SignedDocument, file: &DocumentPath) -> bool {
+/// Returns whether a document may name a file or plan, without parsing it. An escape can hide any name.
+fn may_name(document: &SignedDocument, name: &str) -> bool {
     let text = document.contents.as_deref().unwrap_or_default();
-    memchr::memmem::find(text, file.as_str().as_bytes()).is_some() || text.contains(&b'\\')
+    memchr::memmem::find(text, name.as_bytes()).is_some() || text.contains(&b'\\')
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::{Moment, RegionSet};
-use graticule_node_policy::document::{LoadedDocuments, load};
+use graticule_node_policy::document::LoadedDocuments;
+use graticule_node_policy::policy::NamedPools;
 
 use super::catalogue::{Catalogue, ChangeRecord};
-use super::document_path::DocumentPath;
 use super::entry::{Scope, Stage};
-use super::signature::SignedDocument;
+use super::permission::versions;
 
 mod observed;
 mod report;
@@ -48,17 +48,17 @@ type LiveNode = (NodeName, RegionName);
 
 /// Returns the regions that can serve the tenants of a change according to the new documents.
 pub fn serving_regions(catalogue: &Catalogue, change: u64) -> BTreeSet<RegionName> {
-    let new = catalogue.candidates(change);
-    let sources = || new.iter().map(|revision| &revision.document);
-    let fleet = sources().find(|new| new.path == DocumentPath::fleet());
-    let fleet = fleet.or_else(|| catalogue.active(&DocumentPath::fleet())).and_then(SignedDocument::source);
-    let tenants = sources().filter(|new| new.path.is_tenant());
-    let tenants: Vec<_> = tenants.filter_map(SignedDocument::source).collect();
-    let Some(Ok(LoadedDocuments { policy, .. })) = fleet.map(|fleet| load(&fleet, &tenants)) else {
+    let revisions = catalogue.candidates(change);
+    let [before, Some(LoadedDocuments { policy, .. })] = versions(catalogue, &revisions) else {
         return BTreeSet::new();
     };
-    let served =
-        policy.tenants.iter().map(|tenant| tenant.served_in()).fold(RegionSet::EMPTY, RegionSet::union);
+    let is_changed = |shared: &&NamedPools| {
+        let old = before.as_ref().and_then(|before| before.policy.fleet.shared_pool(&shared.name));
+        old.is_none_or(|old| old.pools != shared.pools)
+    };
+    let of_shared_pools = policy.fleet.pools.iter().filter(is_changed).map(|shared| shared.regions);
+    let of_tenants = policy.tenants.iter().map(|tenant| tenant.served_in());
+    let served = of_tenants.chain(of_shared_pools).fold(RegionSet::EMPTY, RegionSet::union);
     served.iter().filter_map(|region| Some(policy.fleet.region(region)?.name.clone())).collect()
 }
 

@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 
 use graticule_gossip_core::MeshName;
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_policy::policy::{Fleet, Signer};
+use graticule_node_policy::document::{TenantDocument, exceeded_plan_limits};
+use graticule_node_policy::policy::{BackendHost, Fleet, Signer};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
 
 use super::document_path::{DocumentKind, DocumentPath};
 use super::signature::SignedDocument;
@@ -55,6 +58,21 @@ pub enum SignatureProblem {
         /// The first such address.
         address: SocketAddr,
     },
+    /// The document has a key that a signer who is limited to plans may not write, or another plan.
+    #[error("signer `{signer}` may not sign it: {problem}")]
+    OutsidePlans {
+        /// The name of the signer.
+        signer: String,
+        /// The first such key, with its location.
+        problem: String,
+    },
+    /// The document uses a shared pool whose backends its signer may not name.
+    #[error("the shared pool `{pool}` is not within the `backend_networks` of signer `{signer}`")]
+    OutsideSharedPool {
+        /// The name of the signer.
+        signer: String,
+        pool: String,
+    },
     /// The signer may no longer sign documents.
     #[error("signer `{signer}` is retired")]
     Retired {
@@ -75,7 +93,9 @@ impl SignatureProblem {
     /// Returns what to do if a fleet document would cause this problem for a document in force.
     pub(super) fn advice(&self) -> &'static str {
         match self {
-            Self::OutsideNetworks { .. } => "change the document first, or publish it with another key",
+            Self::OutsideNetworks { .. } | Self::OutsidePlans { .. } => {
+                "change the document first, or publish it with another key"
+            }
             _ => "keep the signer with `retired = true`, or publish the document again",
         }
     }
@@ -140,10 +160,72 @@ impl SignerRights {
         if !permits(signer, &document.path) {
             return Err(SignatureProblem::NotPermitted { signer: signer.name.to_string() });
         }
+        if let Some(found) = self.first_exceeded_limit(&document.key, document) {
+            let problem = format!("{}:{}: {}", found.line, found.column, found.message);
+            return Err(SignatureProblem::OutsidePlans { signer: signer.name.to_string(), problem });
+        }
         signer_networks::address_outside(signer, document).map_or(Ok(()), |address| {
             let signer = signer.name.to_string();
             Err(SignatureProblem::OutsideNetworks { signer, version: document.version, address })
         })
+    }
+
+    /// Checks that the holder of `key` may replace or remove `active`. One who is limited to plans must have been able
+    /// to write it, and so can neither reach other tenants nor undo what an operator has added.
+    pub(super) fn check_replacement(
+        &self,
+        key: &SignerKey,
+        active: &SignedDocument,
+    ) -> Result<(), SignatureProblem> {
+        self.first_exceeded_limit(key, active).map_or(Ok(()), |found| {
+            let problem = format!("in the published version, {}", found.message);
+            Err(SignatureProblem::OutsidePlans { signer: self.name(key), problem })
+        })
+    }
+
+    /// Checks that a signer with `backend_networks` does not reach other backends through a shared pool. Names are
+    /// resolved once for all tenants, so they cannot be confined. The plans of a signer may use any pool.
+    pub(super) fn check_shared_pool(
+        &self,
+        key: &SignerKey,
+        tenant: &TenantDocument,
+        fleet: &Fleet,
+    ) -> Result<(), SignatureProblem> {
+        let networks = self
+            .listed(key)
+            .filter(|signer| signer.plans.is_none())
+            .and_then(|signer| signer.backend_networks.as_ref());
+        let shared = tenant.shared_pool().and_then(|name| fleet.shared_pool(name));
+        let Some((networks, shared)) = networks.zip(shared) else { return Ok(()) };
+        let mut backends = shared.pools.iter().flat_map(|(_, pool)| &pool.backends);
+        if backends.all(
+            |backend| matches!(backend.host, BackendHost::Address(address) if networks.contains(address)),
+        ) {
+            return Ok(());
+        }
+        Err(SignatureProblem::OutsideSharedPool { signer: self.name(key), pool: shared.name.to_string() })
+    }
+
+    /// Returns whether the holder of `key` may sign only the tenants of certain plans.
+    pub fn is_limited_to_plans(&self, key: &SignerKey) -> bool {
+        self.listed(key).is_some_and(|signer| signer.plans.is_some())
+    }
+
+    /// Returns an error for everything in a tenant's document that the holder of `key` may not write, if it is limited
+    /// to plans.
+    pub(super) fn exceeded_plan_limits(&self, key: &SignerKey, source: &Source) -> Vec<Diagnostic> {
+        let plans = self.listed(key).and_then(|signer| signer.plans.as_ref());
+        plans.map_or_else(Vec::new, |plans| exceeded_plan_limits(source, plans))
+    }
+
+    fn first_exceeded_limit(&self, key: &SignerKey, document: &SignedDocument) -> Option<Diagnostic> {
+        let source = self.is_limited_to_plans(key).then(|| document.source())??;
+        self.exceeded_plan_limits(key, &source).into_iter().next()
+    }
+
+    /// Returns the signer with this key, unless it is a root signer.
+    fn listed(&self, key: &SignerKey) -> Option<&Signer> {
+        self.signers.get(key).filter(|_| !self.root.contains(key))
     }
 
     /// Returns the name of the signer with this key, or the key if no signer has it.
@@ -157,10 +239,15 @@ impl SignerRights {
 }
 
 /// Only root signers may sign the fleet document, because it lists the other signers. Signers for
-/// certain tenants may also sign files in directories that are named after these tenants.
+/// certain tenants may also sign files in directories that are named after these tenants. A plan
+/// concerns any tenant and may name any backend, so it needs a signer without limits.
 fn permits(signer: &Signer, path: &DocumentPath) -> bool {
     let tenant_id = match path.kind() {
         DocumentKind::Fleet => return false,
+        DocumentKind::Plan(_) => {
+            return signer.tenants.is_none() && signer.plans.is_none() && signer.backend_networks.is_none();
+        }
+        DocumentKind::File if signer.plans.is_some() => return false,
         DocumentKind::Tenant(id) => Some(id),
         DocumentKind::File => path.as_str().split_once('/').and_then(|(first, _)| first.parse().ok()),
     };

@@ -202,3 +202,26 @@ fn unreadable_fleet_document_blocks_all_changes() {
     assert_eq!(node.next_errors(), Some((String::new(), 0)));
     assert_eq!(node.files.policy.tenants[0].residency.reach().len(), 2);
 }
+
+#[test]
+fn plans_are_watched_from_the_moment_they_appear() {
+    let mut node = Reloading::new();
+    let plan = |weight: u32| {
+        format!(
+            "weight = {weight}\nmatch = [{{ host = '{{id}}.app.example' }}]\nresidency.allow = ['country:DE']\npools.eu.backends = ['127.0.0.1:1']"
+        )
+    };
+    let weight = |node: &mut Reloading| {
+        while node.next_errors().is_some() {}
+        node.files.policy.tenants[1].weight
+    };
+    fs::create_dir(node.path("plans")).unwrap();
+    node.put("plans/pro.toml", plan(2));
+    node.put("tenants/new.toml", "version = 1\nid = 'new'\nplan = 'pro'");
+    assert_eq!(weight(&mut node), 2);
+    node.put("plans/pro.toml", plan(30));
+    assert_eq!(weight(&mut node), 30);
+    node.put("plans/pro.toml", plan(0));
+    assert!(node.next_errors().unwrap().0.contains("plans/pro.toml:1:10"));
+    assert_eq!(weight(&mut node), 30);
+}

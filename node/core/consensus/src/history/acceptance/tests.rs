@@ -42,7 +42,7 @@ fn invalid_documents_and_signatures_are_refused_with_the_reason() {
         refused(root.revise("acme", 2, ["\"country:FR", BOTH]), false).starts_with("tenants/acme.toml:6:")
     );
     assert!(refused(thief.revise("acme", 2, [GERMANY, BOTH]), false).contains("no signer"));
-    assert!(refused(root.revise("beta", 1, [GERMANY, ""]), true).contains("staged rollout"));
+    assert!(refused(root.revise("beta", 1, [GERMANY, ""]), true).is_empty());
     let other = root.sign("tenants/acme.toml", 2, Some(tenant("beta", 2, GERMANY)));
     let misnamed = Revision { document: other, ..root.revise("acme", 2, [GERMANY, BOTH]) };
     assert!(refused(misnamed, false).contains("another tenant"));

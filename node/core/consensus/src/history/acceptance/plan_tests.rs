@@ -1,0 +1,183 @@
+//! Tests which changes of plans and of their tenants are accepted, and from whom.
+
+use super::*;
+use crate::history::testing::{
+    Author, BOTH, GERMANY, append, change, fleet, immediate, mesh, published, tenant,
+};
+use crate::history::{Revision, serving_regions, summary};
+
+const PRO: &str = "pools = 'app'\naccess = 'consumers'\nmatch = [{ host = '{id}.app.example' }]\nresidency.allow = ['country:DE']\n";
+
+/// A history with the plans `pro` and `big`, the tenant `a` of `pro`, `b` of `big`, and `acme` without a plan.
+struct History {
+    root: Author,
+    /// Limited to `pro`.
+    signup: Author,
+    catalogue: Catalogue,
+    index: ClaimIndex,
+}
+
+fn member(id: &str, version: u64, plan: &str, keys: &str) -> String {
+    format!("version = {version}\nid = '{id}'\nplan = '{plan}'\n{keys}")
+}
+
+/// Returns the first version of a tenant of `pro`.
+fn added(author: &Author, id: &str, keys: &str) -> Revision {
+    let path = format!("tenants/{id}.toml");
+    Revision {
+        document: author.sign(&path, 1, Some(member(id, 1, "pro", keys))),
+        fallback: author.sign(&path, 2, None),
+    }
+}
+
+fn edited(author: &Author, id: &str, keys: &str) -> Revision {
+    author.rewrite(&format!("tenants/{id}.toml"), 2, |version| member(id, version, "pro", keys))
+}
+
+fn removed(author: &Author, path: &str) -> Revision {
+    Revision { document: author.sign(path, 2, None), fallback: author.sign(path, 3, None) }
+}
+
+impl History {
+    fn new() -> Self {
+        let [root, signup] = [1, 2].map(Author::new);
+        let more = format!(
+            "[pools.app]\neu.backends = ['10.0.0.1:80']\nus.backends = ['10.0.0.2:80']\n{}",
+            signup.listed("plans = ['pro']")
+        );
+        let texts = [
+            ("fleet.toml", fleet(1, &more)),
+            ("plans/pro.toml", PRO.to_owned()),
+            ("plans/big.toml", PRO.to_owned()),
+            ("tenants/a.toml", member("a", 1, "pro", "")),
+            ("tenants/b.toml", member("b", 1, "big", "")),
+            ("tenants/acme.toml", tenant("acme", 1, BOTH)),
+        ];
+        let documents = Vec::from(texts.map(|(path, text)| root.sign(path, 1, Some(text))));
+        check_founding(&documents, RootSigners { mesh: &mesh(), keys: &[root.key()] }).unwrap();
+        Self { root, signup, catalogue: Catalogue::found(7, documents, 2, 0), index: ClaimIndex::default() }
+    }
+
+    fn refusal(&mut self, revision: Revision, is_immediate: bool) -> String {
+        let root = RootSigners { mesh: &mesh(), keys: &[self.root.key()] };
+        let checked =
+            check_change_with(&mut self.index, &self.catalogue, root, &change(vec![revision], is_immediate));
+        checked.err().map(|refusal| refusal.to_string()).unwrap_or_default()
+    }
+
+    fn plan(&self, old: &str, new: &str) -> Revision {
+        self.root
+            .rewrite("plans/pro.toml", 2, |version| format!("version = {version}\n{}", PRO.replace(old, new)))
+    }
+}
+
+#[track_caller]
+fn assert_contains(refusal: &str, expected: &str) {
+    assert!(refusal.contains(expected), "`{refusal}`");
+}
+
+#[test]
+fn new_tenants_keys_and_removals_need_no_stages() {
+    let mut history = History::new();
+    let key = format!("consumers.app.keys = ['{}']", "ab".repeat(32));
+    let signup = &history.signup;
+    for revision in [added(signup, "c", ""), edited(signup, "a", &key), removed(signup, "tenants/a.toml")] {
+        assert_eq!(history.refusal(revision, true), "");
+    }
+    let wider = edited(&history.signup, "a", "residency.allow = ['any']");
+    assert_contains(&history.refusal(wider.clone(), true), "staged rollout");
+    assert_eq!(history.refusal(wider, false), "");
+}
+
+#[test]
+fn signer_with_plans_reaches_nothing_else() {
+    let mut history = History::new();
+    let signup = &history.signup;
+    for revision in [
+        added(signup, "c", "pools.eu.backends = ['10.9.9.9:80']"),
+        signup.rewrite("tenants/c.toml", 1, |version| member("c", version, "big", "")),
+        signup.revise("c", 1, [GERMANY, ""]),
+        edited(signup, "b", ""),
+        edited(signup, "acme", ""),
+        removed(signup, "tenants/b.toml"),
+        signup.rewrite("plans/pro.toml", 2, |version| format!("version = {version}\n{PRO}")),
+        signup.rewrite("a/page.html", 1, |_| String::new()),
+    ] {
+        assert_contains(&history.refusal(revision, false), "signer `alice` may not sign it");
+    }
+}
+
+#[test]
+fn only_an_operator_takes_over_requests_and_only_in_stages() {
+    let mut history = History::new();
+    let taking = "match = [{ host = 'acme.example', path_prefix = '/pay' }]";
+    let conflict = "conflict: tenant `c` would take over requests of tenant `acme`";
+    assert_contains(&history.refusal(added(&history.signup, "c", taking), false), conflict);
+    assert_contains(&history.refusal(added(&history.root, "c", taking), true), conflict);
+    let managed = history.root.rewrite("tenants/c.toml", 1, |version| {
+        format!("{MANAGED_MARK}\n{}", member("c", version, "pro", taking))
+    });
+    assert_contains(&history.refusal(managed, false), conflict);
+    assert_eq!(history.refusal(added(&history.root, "c", taking), false), "");
+}
+
+#[test]
+fn index_follows_tenants_and_plans() {
+    let mut history = History::new();
+    let claiming = |history: &History, host: &str| {
+        added(&history.root, "d", &format!("match = [{{ host = '{host}' }}]"))
+    };
+    assert_eq!(history.refusal(claiming(&history, "c.app.example"), true), "");
+    append(&mut history.catalogue, [immediate(added(&history.root, "c", ""))]);
+    assert_contains(&history.refusal(claiming(&history, "c.app.example"), true), "claims already");
+    let moved = history.plan("app.example", "web.example");
+    append(&mut history.catalogue, [immediate(moved)]);
+    assert_eq!(history.refusal(claiming(&history, "c.app.example"), true), "");
+    assert_contains(&history.refusal(claiming(&history, "c.web.example"), true), "claims already");
+}
+
+#[test]
+fn plan_is_refused_if_it_would_make_a_tenant_invalid() {
+    let mut history = History::new();
+    let invalid = "would make tenants/a.toml invalid";
+    assert_contains(&history.refusal(history.plan("pools = 'app'", ""), false), invalid);
+    assert_contains(&history.refusal(removed(&history.root, "plans/pro.toml"), false), invalid);
+    assert_contains(&history.refusal(history.plan("{id}.app", "acme"), false), "claims already");
+    assert_contains(&history.refusal(history.plan("'app'", "'web'"), false), "plans/pro.toml:2:9");
+}
+
+#[test]
+fn plan_that_widens_the_residency_of_a_tenant_needs_stages() {
+    let mut history = History::new();
+    let wider = history.plan("country:DE", "country:US");
+    assert_contains(&history.refusal(wider.clone(), true), "staged rollout");
+    assert_eq!(history.refusal(wider.clone(), false), "");
+    assert_contains(
+        &summary(&history.catalogue, std::slice::from_ref(&wider)).concat(),
+        "plan pro (1 tenant): us allowed, for tenant a",
+    );
+    append(&mut history.catalogue, [published(vec![wider])]);
+    assert_eq!(
+        serving_regions(&history.catalogue, history.catalogue.index()),
+        ["us".parse().unwrap()].into()
+    );
+}
+
+#[test]
+fn tenant_must_fit_a_plan_that_is_being_rolled_out() {
+    let mut history = History::new();
+    let moved = history.plan("app.example", "web.example");
+    append(&mut history.catalogue, [published(vec![moved])]);
+    assert_contains(
+        &history.refusal(added(&history.root, "c", "match = [{ host = 'a.web.example' }]"), true),
+        "claims already",
+    );
+    assert_eq!(history.refusal(added(&history.root, "c", ""), true), "");
+}
+
+#[test]
+fn earlier_releases_get_no_plans() {
+    let plan = Author::new(1).sign("plans/pro.toml", 1, Some("expose_region = false".to_owned()));
+    assert!(check_readable([&plan], &"eu-1".parse().unwrap(), DocumentFormat(3)).is_err());
+    assert!(check_readable([&plan], &"eu-1".parse().unwrap(), DocumentFormat::CURRENT).is_ok());
+}

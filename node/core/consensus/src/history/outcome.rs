@@ -1,0 +1,114 @@
+//! The documents that are in force after a change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use graticule_node_policy::document::{FleetDocument, Plans, TenantDocument, check_fleet, check_plan};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
+
+use super::catalogue::Catalogue;
+use super::document_path::DocumentPath;
+use super::signature::SignedDocument;
+
+/// The active documents of a catalogue, some of which are replaced.
+#[derive(Clone)]
+pub(super) struct Outcome<'a> {
+    catalogue: &'a Catalogue,
+    /// The versions in place of the active ones, including removals.
+    replaced: BTreeMap<&'a DocumentPath, &'a SignedDocument>,
+}
+
+impl<'a> Outcome<'a> {
+    /// Returns the outcome in which all rollouts in progress are halted.
+    pub(super) fn active(catalogue: &'a Catalogue) -> Self {
+        Self { catalogue, replaced: BTreeMap::new() }
+    }
+
+    /// Returns the outcome in which all rollouts in progress succeed, if there are any.
+    pub(super) fn rolled_out(catalogue: &'a Catalogue) -> Option<Self> {
+        let rolling = catalogue.changes().filter(|change| change.state.is_rolling());
+        let records =
+            rolling.flat_map(|change| &change.documents).filter_map(|new| catalogue.document(&new.path));
+        let outcome = Self::active(catalogue)
+            .with(records.filter_map(|record| Some(&record.candidate.as_ref()?.revision.document)));
+        (!outcome.replaced.is_empty()).then_some(outcome)
+    }
+
+    pub(super) fn with(mut self, documents: impl IntoIterator<Item = &'a SignedDocument>) -> Self {
+        self.replaced.extend(documents.into_iter().map(|document| (&document.path, document)));
+        self
+    }
+
+    /// Returns a document, unless it is removed or was never published.
+    pub(super) fn get(&self, path: &DocumentPath) -> Option<&'a SignedDocument> {
+        let document = self.replaced.get(path).copied().or_else(|| self.catalogue.active(path));
+        document.filter(|document| document.contents.is_some())
+    }
+
+    /// Returns the paths of the documents that are not the active ones.
+    pub(super) fn replaced(&self) -> impl Iterator<Item = &'a DocumentPath> {
+        self.replaced.keys().copied()
+    }
+
+    /// Returns all documents.
+    pub(super) fn documents(&self) -> impl Iterator<Item = &'a SignedDocument> {
+        let kept = self.catalogue.all_active().filter(|active| !self.replaced.contains_key(&active.path));
+        kept.chain(self.replaced.values().copied().filter(|document| document.contents.is_some()))
+    }
+
+    pub(super) fn plan_sources(&self) -> impl Iterator<Item = Source> {
+        let published = self.catalogue.plan_records().map(|record| &record.path);
+        let added = self.replaced().filter(|path| path.is_plan() && self.catalogue.document(path).is_none());
+        published.chain(added).filter_map(|path| self.get(path)?.source())
+    }
+
+    pub(super) fn plans(&self) -> Plans {
+        Plans::read(self.plan_sources())
+    }
+
+    /// Returns the fleet document, or its first error.
+    pub(super) fn fleet(&self) -> Result<Arc<FleetDocument>, String> {
+        let source = self.get(&DocumentPath::fleet()).and_then(SignedDocument::source);
+        valid(check_fleet(&source.ok_or("the fleet document cannot be removed")?))
+    }
+
+    /// Checks all plans, and that the history has the files that they and the shared pools name.
+    pub(super) fn check_shared(&self, fleet: &FleetDocument) -> Result<(), String> {
+        for file in fleet.authority_files() {
+            self.check_file(DocumentPath::fleet().as_str(), "`tls.ca`", &file.path)?;
+        }
+        self.plan_sources().try_for_each(|source| {
+            let plan = valid(check_plan(&source, Some(fleet), None))?;
+            plan.named_files().iter().try_for_each(|path| self.check_file(plan.file(), "the plan", path))
+        })
+    }
+
+    /// Checks that the history has the files that a tenant names. Nodes do not start without them.
+    pub(super) fn check_files(&self, tenant: &TenantDocument) -> Result<(), String> {
+        tenant
+            .authority_files()
+            .into_iter()
+            .try_for_each(|file| self.check_file(tenant.file(), "`tls.ca`", &file.path))?;
+        tenant
+            .gate_files()
+            .iter()
+            .try_for_each(|path| self.check_file(tenant.file(), "a request policy", path))
+    }
+
+    fn check_file(&self, document: &str, key: &str, path: &str) -> Result<(), String> {
+        let path: DocumentPath = path.parse().map_err(|error| format!("{error}"))?;
+        self.get(&path)
+            .map(drop)
+            .ok_or_else(|| format!("{document}: {key} names {path}, which is not published"))
+    }
+}
+
+/// Returns a checked document, or its first error.
+pub(super) fn valid<T>((document, found): (Option<T>, Vec<Diagnostic>)) -> Result<T, String> {
+    document.ok_or_else(|| first_error(&found))
+}
+
+pub(super) fn first_error(found: &[Diagnostic]) -> String {
+    found.iter().find(|diagnostic| diagnostic.is_error()).map_or_else(String::new, ToString::to_string)
+}

@@ -1,0 +1,119 @@
+//! Plans with real nodes: tenants on one host, and a plan that changes in a history.
+
+#![expect(clippy::unwrap_used, reason = "helper functions of tests may panic like tests")]
+
+use std::fs;
+use std::time::Duration;
+
+use graticule_tests::{
+    EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Node, Plan, TestRequest, TestResponse, US_EAST, ask,
+    run_test,
+};
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use tokio::net::TcpListener;
+
+const LIMIT: Duration = Duration::from_mins(4);
+
+/// Prepares two regions with the plan `pro`, whose shared pool is in `eu-central`, and its `tenants` with their keys.
+async fn prepare(plan: &str, tenants: &[(&str, &str)]) -> Fleet {
+    let other = "match = [{ host = 'other.test' }]\nresidency.allow = ['country:DE']";
+    let mut fleet =
+        Fleet::prepare(Plan::new([EU_CENTRAL, US_EAST]).tenant_in("other", other, ["eu-central"])).await;
+    let backends: Vec<_> =
+        fleet.backends_in("eu-central").map(|backend| backend.address.to_string()).collect();
+    let documents = fleet.documents();
+    let text = fs::read_to_string(documents.join("fleet.toml")).unwrap();
+    fs::write(
+        documents.join("fleet.toml"),
+        format!("{text}\n[pools.app.eu-central]\nbackends = {backends:?}\n"),
+    )
+    .unwrap();
+    fs::create_dir(documents.join("plans")).unwrap();
+    fs::write(
+        documents.join("plans/pro.toml"),
+        format!("pools = 'app'\nresidency.allow = ['country:DE']\n{plan}\n"),
+    )
+    .unwrap();
+    for (id, keys) in tenants {
+        fs::write(
+            documents.join(format!("tenants/{id}.toml")),
+            format!("version = 1\nid = '{id}'\nplan = 'pro'\n{keys}\n"),
+        )
+        .unwrap();
+    }
+    fleet
+}
+
+/// Returns what a client can tell responses apart by.
+fn appearance(response: &TestResponse) -> (u16, Vec<String>) {
+    let constant =
+        response.headers.iter().filter(|(name, _)| !["date", "x-request-id"].contains(&name.as_str()));
+    (response.status.as_u16(), constant.map(|(name, value)| format!("{name}: {value:?}")).collect())
+}
+
+#[test]
+fn tenants_on_one_host_are_told_apart_by_genuine_credentials_only() {
+    run_test(LIMIT, async {
+        let issuer = Issuer::start(TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let plan = format!(
+            "access = 'anyone'\nheaders.response.x-tenant = '{{id}}'
+            match = [{{ host = 'api.test', claim = {{ name = 'org', value = '{{id}}' }} }}, {{ host = 'api.test', api_key = true }}]
+            consumers.staff = {{ issuer = '{}', issuer_ca = 'ca.pem', audience = ['orders-api'] }}",
+            issuer.url
+        );
+        let key = format!("consumers.app.keys = ['{:x}']", Sha256::digest("key-of-acme"));
+        let mut fleet = prepare(&plan, &[("acme", &key), ("beta", ""), ("late", "suspended = true")]).await;
+        fs::write(fleet.documents().join("ca.pem"), &issuer.authority).unwrap();
+        fleet.nodes.iter_mut().for_each(Node::start);
+        fleet.until_connected().await;
+        fleet.until_able("eu-central", "acme", true).await;
+        let bearer = |org: &str| issuer.bearer(1, &json!({ "org": org }));
+        for edge in ["eu-central", "us-east"].map(|region| fleet.edge(region)) {
+            let with = async |value: &str| {
+                ask(edge, &TestRequest::get("api.test", "/").header("authorization", value)).await
+            };
+            for (credential, tenant) in [
+                (bearer("acme"), "acme"),
+                (bearer("beta"), "beta"),
+                ("Bearer key-of-acme".to_owned(), "acme"),
+            ] {
+                let response = with(&credential).await;
+                assert_eq!((response.status.as_u16(), response.header("x-tenant")), (200, Some(tenant)));
+            }
+            assert_eq!(with(&bearer("late")).await.refusal().as_deref(), Some("tenant-suspended"));
+            let unknown = appearance(&with(&bearer("nobody")).await);
+            assert_eq!(unknown.0, 401);
+            for tenant in ["acme", "late"] {
+                let for_another_audience = issuer.bearer(1, &json!({ "org": tenant, "aud": "other" }));
+                assert_eq!(appearance(&with(&for_another_audience).await), unknown);
+            }
+            assert_eq!(ask(edge, &TestRequest::get("api.test", "/")).await.status, 401);
+        }
+    });
+}
+
+#[test]
+fn changed_plan_is_one_change_for_all_its_tenants() {
+    run_test(LIMIT, async {
+        let plan = "match = [{ host = '{id}.app.test' }]\nheaders.response.x-plan = 'first'";
+        let mut history = FleetWithHistory::prepare(prepare(plan, &[("acme", ""), ("beta", "")]).await).await;
+        for node in &mut history.fleet.nodes {
+            node.configure_also(&history.table);
+            node.start();
+        }
+        history.fleet.until_connected().await;
+        history.found().await;
+        let node = &history.fleet.nodes[0].name;
+        let exported = history.export(node, "exported").await;
+        let file = exported.join("plans/pro.toml");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("first", "second")).unwrap();
+        let applied = history.apply(node, &exported, &[]).await.succeeded();
+        assert_eq!(applied.stdout, "plan pro (2 tenants): headers changed\n1 document changes\n");
+        for host in ["acme.app.test", "beta.app.test"] {
+            let response = ask(history.fleet.edge("us-east"), &TestRequest::get(host, "/")).await;
+            assert_eq!((response.status.as_u16(), response.header("x-plan")), (200, Some("second")));
+        }
+        assert!(history.apply(node, &exported, &[]).await.succeeded().stdout.starts_with("nothing changes"));
+    });
+}
