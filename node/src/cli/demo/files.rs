@@ -1,6 +1,5 @@
 //! The documents of the demo's fleet with their history, and its certificates for clients.
 
-use std::fmt::Write;
 use std::path::Path;
 use std::{fs, io};
 
@@ -12,14 +11,22 @@ use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::ca::HostAuthority;
 
 use super::backend::Backend;
-use super::plan::{REGIONS, TENANTS, Tenant};
+use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant};
 use crate::local_fleet::{Node, fleet_document};
 
-/// Writes the fleet document and the tenant documents to `documents`.
+/// Writes the fleet document, the plans and the tenant documents to `documents`.
 pub(super) fn write_documents(directory: &Path, backends: &[Backend]) -> io::Result<()> {
     let tenants = directory.join("documents/tenants");
     fs::create_dir_all(&tenants)?;
-    fs::write(directory.join("documents/fleet.toml"), fleet_document(MESH, &REGIONS))?;
+    let pools =
+        REGIONS.iter().map(|region| pool(&format!("{SHARED_POOL}.{}", region.name), region.name, backends));
+    fs::write(
+        directory.join("documents/fleet.toml"),
+        fleet_document(MESH, &REGIONS) + &pools.collect::<String>(),
+    )?;
+    let plans = directory.join("documents/plans");
+    fs::create_dir_all(&plans)?;
+    PLANS.iter().try_for_each(|(name, text)| fs::write(plans.join(format!("{name}.toml")), text))?;
     TENANTS.iter().try_for_each(|tenant| {
         fs::write(tenants.join(format!("{}.toml", tenant.id)), tenant_document(tenant, backends))
     })
@@ -37,7 +44,8 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
         key.sign(&mesh, path, 1, Some(Contents(contents.into()))).map_err(io::Error::other)
     };
     let tenants = TENANTS.iter().map(|tenant| format!("tenants/{}.toml", tenant.id));
-    let documents = ["fleet.toml".to_owned()].into_iter().chain(tenants).map(signed);
+    let plans = PLANS.iter().map(|(name, _)| format!("plans/{name}.toml"));
+    let documents = ["fleet.toml".to_owned()].into_iter().chain(plans).chain(tenants).map(signed);
     let prepared = |node: &Node| {
         let name = node.name.parse().map_err(io::Error::other)?;
         Ok(PreparedNode { name, data: node.home.join("data"), is_voter: node.is_seed })
@@ -58,18 +66,22 @@ pub(super) fn write_certificates(directory: &Path) -> io::Result<()> {
 }
 
 fn tenant_document(tenant: &Tenant, backends: &[Backend]) -> String {
-    let mut text = format!(
-        "version = 1\nid = \"{}\"\nexpose_region = true\n\n[[match]]\nhost = \"{}\"\n\n[residency]\n{}",
-        tenant.id, tenant.host, tenant.rules
-    );
-    for region in tenant.pools {
-        let there = backends.iter().filter(|backend| backend.region == *region);
-        let addresses: Vec<_> = there.map(|backend| backend.address.to_string()).collect();
-        // Writing to a string cannot fail.
-        let _ =
-            write!(text, "\n[pools.{region}]\nbackends = {addresses:?}\ncheck = {{ path = \"/healthz\" }}\n");
+    let Tenant { id, host, rules, .. } = tenant;
+    let residency = if rules.is_empty() { String::new() } else { format!("\n[residency]\n{rules}") };
+    let pools: String = tenant.pools.iter().map(|region| pool(region, region, backends)).collect();
+    match tenant.plan {
+        Some(plan) => format!("version = 1\nid = \"{id}\"\nplan = \"{plan}\"\n{residency}"),
+        None => format!(
+            "version = 1\nid = \"{id}\"\nexpose_region = true\n\n[[match]]\nhost = \"{host}\"\n{residency}{pools}"
+        ),
     }
-    text
+}
+
+/// Returns the table `[pools.KEY]` with the backends of a region.
+fn pool(key: &str, region: &str, backends: &[Backend]) -> String {
+    let there = backends.iter().filter(|backend| backend.region == region);
+    let addresses: Vec<_> = there.map(|backend| backend.address.to_string()).collect();
+    format!("\n[pools.{key}]\nbackends = {addresses:?}\ncheck = {{ path = \"/healthz\" }}\n")
 }
 
 /// The name of the mesh.

@@ -1,4 +1,4 @@
-//! The configuration of the demo's fleet: regions, tenants, nodes and their ports.
+//! The configuration of the demo's fleet: regions, plans, tenants, nodes and their ports.
 
 use std::io;
 use std::path::Path;
@@ -11,19 +11,22 @@ pub(super) struct Tenant {
     pub(super) id: &'static str,
     pub(super) host: &'static str,
     pub(super) residency: &'static str,
+    /// Its plan, which has its host and its pools.
+    pub(super) plan: Option<&'static str>,
     /// The contents of the `residency` table in its document, and the tables that follow it.
     pub(super) rules: &'static str,
-    /// The regions in which it has pools.
+    /// The regions in which it has pools of its own.
     pub(super) pools: &'static [&'static str],
 }
 
 pub(super) static REGIONS: [Region; 3] = [EU_CENTRAL, US_EAST, AP_SOUTHEAST];
 
-pub(super) static TENANTS: [Tenant; 3] = [
+pub(super) static TENANTS: [Tenant; 5] = [
     Tenant {
         id: "berlin",
         host: "berlin.example",
         residency: "EU only",
+        plan: None,
         rules: "allow = [\"set:EU\"]\n",
         pools: &["eu-central"],
     },
@@ -31,6 +34,7 @@ pub(super) static TENANTS: [Tenant; 3] = [
         id: "zurich",
         host: "zurich.example",
         residency: "EU, else Switzerland and the UK",
+        plan: None,
         rules: "allow = [\"set:EU\"]\nfallback = [[\"country:CH\", \"country:GB\"]]\n",
         pools: &["eu-central"],
     },
@@ -38,10 +42,66 @@ pub(super) static TENANTS: [Tenant; 3] = [
         id: "globe",
         host: "globe.example",
         residency: "anywhere",
+        plan: None,
         rules: "allow = [\"any\"]\n\n[budgets.search]\npath_prefix = \"/search\"\nrate = \"5/s\"\nburst = 30\n",
         pools: &["eu-central", "us-east", "ap-southeast"],
     },
+    Tenant {
+        id: "acme",
+        host: "acme.app.example",
+        residency: "EU only (plan pro)",
+        plan: Some("pro"),
+        rules: "allow = [\"set:EU\"]\n",
+        pools: &[],
+    },
+    Tenant {
+        id: "hobby",
+        host: "hobby.app.example",
+        residency: "anywhere (plan free)",
+        plan: Some("free"),
+        rules: "",
+        pools: &[],
+    },
 ];
+
+/// The names and texts of the plans. Their tenants share the pool [`SHARED_POOL`].
+pub(super) static PLANS: [(&str, &str); 2] = [
+    (
+        "free",
+        r#"version = 1
+pools = "app"
+
+[[match]]
+host = "{id}.app.example"
+
+[residency]
+allow = ["any"]
+
+[budgets.rate]
+rate = "5/s"
+burst = 20
+"#,
+    ),
+    (
+        "pro",
+        r#"version = 1
+pools = "app"
+weight = 4
+
+[[match]]
+host = "{id}.app.example"
+
+[residency]
+allow = ["any"]
+
+[budgets.rate]
+rate = "100/s"
+"#,
+    ),
+];
+
+/// The name of the fleet's pool, which has the backends of all regions.
+pub(super) const SHARED_POOL: &str = "app";
 
 /// Creates the nodes of the fleet on free ports, or on a fixed range of ports that begins at `base`.
 pub(super) fn nodes(directory: &Path, per_region: u16, base: Option<u16>) -> io::Result<Vec<Node>> {
