@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_tests::{EU_CENTRAL, Fleet, Issuer, Node, Plan, TestRequest, US_EAST, ask, run_test};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 
@@ -59,14 +59,16 @@ async fn four_statuses(edge: SocketAddr, request: &TestRequest) -> [u16; 4] {
 fn each_subject_has_its_own_limit_whichever_token_it_uses() {
     run_test(LIMIT, async {
         let (fleet, issuer) = start("budgets.users = { per = 'subject', rate = '3/d', burst = 3 }").await;
-        let with_token = |subject: &str, id: u8| {
+        let with_token = |subject: Value, id: u8| {
             let bearer = issuer.bearer(1, &json!({ "sub": subject, "jti": id.to_string() }));
             TestRequest::get("acme.test", "/").header("authorization", &bearer).from([192, 0, 2, id].into())
         };
         for edge in edges(&fleet) {
-            assert_eq!(four_statuses(edge, &with_token("alice", 1)).await, [200, 200, 200, 429]);
-            assert_eq!(four_statuses(edge, &with_token("alice", 2)).await, [429; 4]);
-            assert_eq!(four_statuses(edge, &with_token("bob", 1)).await, [200, 200, 200, 429]);
+            assert_eq!(four_statuses(edge, &with_token(json!("alice"), 1)).await, [200, 200, 200, 429]);
+            assert_eq!(four_statuses(edge, &with_token(json!("alice"), 2)).await, [429; 4]);
+            for other in [json!("bob"), json!(1001), json!(1002)] {
+                assert_eq!(four_statuses(edge, &with_token(other, 1)).await, [200, 200, 200, 429]);
+            }
         }
     });
 }
@@ -91,7 +93,7 @@ fn excepted_consumer_has_a_higher_limit_and_an_excepted_network_none() {
 fn wrong_keys_use_up_only_the_budget_that_counts_refused_requests() {
     run_test(LIMIT, async {
         let (fleet, _issuer) = start(
-            "budgets.attempts = { per = 'address', rate = '2/d', burst = 2, count_refused = true }
+            "budgets.attempts = { per = 'address', rate = '2/d', burst = 2, count = 'all' }
             budgets.calls = { per = 'address', rate = '1/d' }",
         )
         .await;
@@ -106,6 +108,19 @@ fn wrong_keys_use_up_only_the_budget_that_counts_refused_requests() {
             }
             assert_eq!(ask(edge, &with_key("none", 2)).await.status, 401);
             assert_eq!(ask(edge, &with_key("gold", 2)).await.status, 200);
+        }
+    });
+}
+
+#[test]
+fn budget_for_refused_requests_never_limits_valid_keys() {
+    run_test(LIMIT, async {
+        let (fleet, _issuer) =
+            start("budgets.failures = { per = 'address', rate = '2/d', burst = 2, count = 'refused' }").await;
+        for edge in edges(&fleet) {
+            assert_eq!(four_statuses(edge, &with_key("gold", 1)).await, [200; 4]);
+            assert_eq!(four_statuses(edge, &with_key("none", 1)).await, [401, 401, 429, 429]);
+            assert_eq!(four_statuses(edge, &with_key("gold", 1)).await, [200; 4]);
         }
     });
 }

@@ -174,7 +174,7 @@ const KEYS: &[FormatRow] = &[
     (4, "claim", "claim:pair api_key"),
     (4, "consumer", "pending"),
     (4, "api_key", "digest name expires"),
-    (4, "budget", "except:budget_except count_refused expose"),
+    (4, "budget", "except:budget_except count expose"),
     (4, "budget_except", "consumers networks"),
 ];
 
