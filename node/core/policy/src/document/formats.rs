@@ -17,6 +17,9 @@ impl DocumentFormat {
     /// The format of this release. Raise it with the first new key after a release.
     pub const CURRENT: Self = Self(4);
 
+    /// The format that has added plans.
+    pub const PLANS: Self = Self(4);
+
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
         match announced {
@@ -48,6 +51,8 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 4 has added the name of a shared pool in place of a table.
+            Value::Text(name) if self.0 < 4 && table == "pools" => Some(name.clone()),
             Value::Table(_)
                 if self.0 < 4
                     && table == "budget"
@@ -154,11 +159,21 @@ const KEYS: &[FormatRow] = &[
     (2, "budget", "rate burst per strict shadow in_flight_max consumer"),
     (2, "budget", "path_prefix methods header:pair query:pair cookie:pair"),
     (2, "consumers", "*:consumer"),
-    (2, "consumer", "issuer audience keys scopes claims:free jwks scopes_claim issuer_ca ca subjects"),
+    (
+        2,
+        "consumer",
+        "issuer audience keys:api_key scopes claims:free jwks scopes_claim issuer_ca ca subjects",
+    ),
     (3, "fleet", "removals_max"),
     (3, "signer", "backend_networks"),
     (3, "consumer", "header cookie allow_kinds"),
     (3, "pool", "idle_timeout header_case buffer_body_bytes_max"),
+    (4, "fleet", "pools:named_pools"),
+    (4, "tenant", "weight plan suspended"),
+    (4, "signer", "plans"),
+    (4, "claim", "claim:pair api_key"),
+    (4, "consumer", "pending"),
+    (4, "api_key", "digest name expires"),
     (4, "budget", "except:budget_except count expose"),
     (4, "budget_except", "consumers networks"),
 ];

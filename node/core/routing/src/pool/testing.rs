@@ -46,9 +46,11 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
             regions: regions.into(),
             revoked: BTreeSet::new(),
             signers: Vec::new(),
+            pools: Vec::new(),
         },
         tenants: pools.into_iter().enumerate().map(|(at, pool)| Arc::new(tenant(at, pool))).collect(),
         claims: Claims::default(),
+        plans: Vec::new(),
         client_authorities: graticule_node_policy::policy::ClientAuthorities::default(),
         digest: Digest([0; 32]),
     }

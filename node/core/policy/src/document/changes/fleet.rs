@@ -3,9 +3,9 @@
 use graticule_geo::CountrySet;
 use graticule_node_base::network_set::NetworkSet;
 
-use super::Effect;
 use super::differences::Difference;
 use super::part::{Part, value};
+use super::{Effect, pool};
 use crate::document::FleetDocument;
 use crate::policy::{Fleet, Region, Signer};
 
@@ -44,8 +44,14 @@ fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
 }
 
 fn description(document: &FleetDocument) -> Part {
-    let Fleet { version: _, mesh, regions, revoked: _, signers } = document.fleet();
+    let Fleet { version: _, mesh, regions, revoked: _, signers, pools: _ } = document.fleet();
+    let pools = document.pools.iter().flat_map(|(name, at)| {
+        at.value
+            .iter()
+            .map(move |(region, at)| (format!("pool {name} in {region}"), pool::description(&at.value)))
+    });
     Part::default()
+        .with_all(pools)
         .with("mesh", value(mesh).permission())
         .with_all(
             document.removals_max().map(|removals_max| ("removals_max".to_owned(), value(&removals_max))),
@@ -58,7 +64,7 @@ fn description(document: &FleetDocument) -> Part {
 }
 
 fn signer(signer: &Signer) -> Part {
-    let Signer { name: _, key, tenants, backend_networks: _, retired } = signer;
+    let Signer { name: _, key, tenants, plans, backend_networks: _, retired } = signer;
     let tenants = tenants.as_ref().map_or_else(
         || vec!["all tenants".to_owned()],
         |tenants| tenants.iter().map(|tenant| format!("tenant {tenant}")).collect(),
@@ -66,6 +72,8 @@ fn signer(signer: &Signer) -> Part {
     Part::default()
         .with("key", value(key))
         .with("retired", value(retired))
+        .with("limit to plans", plans.as_ref().map(|_| Part::default()))
+        .with_all(plans.iter().flatten().map(|plan| (format!("plan {plan}"), Part::default())))
         .with_all(tenants.into_iter().map(|tenant| (tenant, Part::default())))
 }
 

@@ -17,6 +17,10 @@ pub(super) fn read(
     tenant: Option<&TenantId>,
 ) -> Option<Arc<ClientCertificateId>> {
     let name = text(diagnostics, node)?;
+    if tenant.is_none() && !diagnostics.has_errors() {
+        let help = "client certificates belong to one tenant: give the tenant pools of its own";
+        diagnostics.error_with(node.location, "a shared pool cannot have a client certificate", help);
+    }
     let id = ClientCertificateId::new(tenant?.clone(), &name);
     id.map(Arc::new).map_err(|error| diagnostics.error(node.location, error.to_string())).ok()
 }
@@ -29,7 +33,7 @@ impl TenantDocument {
         region: &RegionName,
         inspect: impl Fn(&ClientCertificateId) -> Result<Vec<String>, String>,
     ) -> Vec<Diagnostic> {
-        let diagnostics = Diagnostics::new(&self.file);
+        let diagnostics = self.diagnostics();
         let by_region = self.named_pools.values().map(|at| &at.value).chain([&self.pools]);
         for pool in by_region.filter_map(|pools| pools.get(region)) {
             let id = pool.value.tls.as_ref().and_then(|tls| tls.client_certificate.as_deref());
