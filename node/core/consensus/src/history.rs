@@ -31,8 +31,8 @@ pub use acceptance::{
 };
 pub use catalogue::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
-    ConflictKind, DocumentVersions, Epoch, Lineage, PartialVersion, Reconciled, RecoveryId, RecoveryProof,
-    Rejection, Relation, VoterRecord,
+    ConflictKind, DocumentVersions, Epoch, KeptText, Lineage, PartialVersion, Reconciled, RecoveryId,
+    RecoveryProof, Rejection, Relation, TextOrigin, VoterRecord,
 };
 pub use claim_index::ClaimIndex;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};

@@ -3,6 +3,7 @@
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
+use super::kept_text::Texts;
 use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
@@ -32,6 +33,9 @@ pub(in crate::history) struct DocumentRecord {
     /// Versions that halted changes have left in force on some nodes. No node is in two of them.
     #[n(6)]
     kept: Vec<KeptVersion>,
+    /// The texts before the active one; `None` until the document changes.
+    #[n(7)]
+    pub(super) texts: Option<Box<Texts>>,
 }
 
 /// A version that a halted change has left in force on some nodes, until a later change replaces it on all.
@@ -94,7 +98,7 @@ impl DocumentRecord {
         let active = None;
         let previous = None;
         let candidate = None;
-        Self { path, modified: 0, latest: 0, active, previous, candidate, kept: Vec::new() }
+        Self { path, modified: 0, latest: 0, active, previous, candidate, kept: Vec::new(), texts: None }
     }
 
     /// Returns the record of a document with which a history begins.

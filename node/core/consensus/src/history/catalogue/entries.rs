@@ -36,8 +36,8 @@ impl Catalogue {
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Result<(), Rejection> {
         self.index = index;
         match entry {
-            Entry::Change(change) => self.change(change),
-            Entry::Stage(stage) => self.stage(stage),
+            Entry::Change(change) => self.change(change).map(|()| self.keep_texts(index)),
+            Entry::Stage(stage) => self.stage(stage).map(|()| self.keep_texts(stage.change)),
             Entry::Halt(halt) => self.halt(halt),
             Entry::Holders(nodes) => {
                 self.put(Record::Holders { modified: index, nodes: nodes.clone() });

@@ -1,0 +1,133 @@
+//! Keeps the texts that each document has had on all nodes, however many changes other documents have.
+
+use std::collections::BTreeMap;
+
+use super::Catalogue;
+use super::change_record::{ChangeRecord, ChangeState};
+use super::document_record::DocumentRecord;
+use super::kept_text::{KeptText, TextOrigin, Texts};
+use super::record::Record;
+use crate::history::document_path::{DocumentKind, DocumentPath};
+use crate::history::signature::SignedDocument;
+
+impl Catalogue {
+    /// The maximum number of texts of one document, including the active one.
+    pub const TEXTS_MAX: usize = 100;
+
+    /// The maximum size of the earlier texts of one document together, in bytes.
+    pub const TEXTS_BYTES_MAX: usize = 4 << 20;
+
+    /// The beginning of the note of a change that removes removed documents again, to erase their texts. Unlike a
+    /// new kind of entry, such a change is signed, and earlier releases can apply it.
+    pub const ERASURE_NOTE: &str = "erasure of texts";
+
+    /// Returns the texts of a document, the oldest first. The last one is active.
+    pub fn texts(&self, path: &DocumentPath) -> Vec<KeptText> {
+        let Some(record) = self.document(path) else { return Vec::new() };
+        let Some(active) = &record.active else { return Vec::new() };
+        let mut texts = if let Some(Texts { origin, earlier }) = record.texts.as_deref() {
+            earlier.iter().cloned().chain([KeptText::of(active, Some(origin.clone()))]).collect()
+        } else {
+            let kept = |signed| KeptText::of(signed, self.origins([signed]).remove(path));
+            record.previous.iter().chain([active]).map(kept).collect()
+        };
+        trim(&mut texts, Self::TEXTS_MAX, usize::MAX);
+        texts
+    }
+
+    /// Keeps the texts that a change has replaced, if it has just reached all nodes.
+    pub(super) fn keep_texts(&mut self, change: u64) {
+        let Some(change) = self.change_at(change).filter(|change| change.state == ChangeState::Active) else {
+            return;
+        };
+        let origin = TextOrigin::of(change);
+        let records: Vec<_> =
+            change.documents.iter().filter_map(|changed| self.document(&changed.path)).collect();
+        let without_texts = records.iter().filter(|record| record.texts.is_none());
+        let mut origins = self.origins(without_texts.filter_map(|record| record.previous.as_ref()));
+        let records: Vec<DocumentRecord> = records.into_iter().cloned().collect();
+        for mut record in records {
+            let (replaced_origin, mut earlier) = match record.texts.take() {
+                Some(texts) => (Some(texts.origin), texts.earlier),
+                None => (origins.remove(&record.path), Vec::new()),
+            };
+            earlier.extend(
+                record.previous.iter().map(|replaced| KeptText::of(replaced, replaced_origin.clone())),
+            );
+            let is_removed_again =
+                record.active.iter().chain(&record.previous).all(|signed| signed.contents.is_none());
+            if is_removed_again && origin.note.starts_with(Self::ERASURE_NOTE) {
+                earlier.clear();
+                self.erase_summaries(&record.path);
+            }
+            trim(&mut earlier, Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
+            record.texts = Some(Box::new(Texts { origin: origin.clone(), earlier }));
+            self.put_document(record);
+        }
+    }
+
+    /// Finds the changes that have published these versions, in one pass over all changes.
+    fn origins<'d>(
+        &self,
+        documents: impl IntoIterator<Item = &'d SignedDocument>,
+    ) -> BTreeMap<DocumentPath, TextOrigin> {
+        let versions: BTreeMap<_, _> =
+            documents.into_iter().map(|signed| (&signed.path, signed.version)).collect();
+        let mut origins = BTreeMap::new();
+        if versions.is_empty() {
+            return origins;
+        }
+        // The version after a rollback has the text of the last change that reached all nodes.
+        for change in self.changes().filter(|change| change.state == ChangeState::Active) {
+            for changed in &change.documents {
+                if versions.get(&changed.path).is_some_and(|version| changed.version <= *version) {
+                    origins.insert(changed.path.clone(), TextOrigin::of(change));
+                }
+            }
+        }
+        origins
+    }
+
+    /// Removes what the summaries of changes say about a tenant, because they quote its texts.
+    fn erase_summaries(&mut self, path: &DocumentPath) {
+        let DocumentKind::Tenant(id) = path.kind() else { return };
+        let subject = format!("tenant {id}: ");
+        let is_about = |line: &String| line.starts_with(&subject);
+        let changes = self.changes().filter(|change| change.summary.iter().flatten().any(is_about));
+        for mut change in changes.cloned().collect::<Vec<_>>() {
+            change.summary.iter_mut().for_each(|lines| lines.retain(|line| !is_about(line)));
+            change.modified = self.index;
+            self.put(Record::Change(change));
+        }
+    }
+}
+
+impl KeptText {
+    fn of(document: &SignedDocument, origin: Option<TextOrigin>) -> Self {
+        Self { version: document.version, contents: document.contents.clone(), key: document.key, origin }
+    }
+}
+
+impl TextOrigin {
+    fn of(change: &ChangeRecord) -> Self {
+        let note = change.note.chars().take(NOTE_CHARS_MAX).collect();
+        Self { change: change.index, accepted_ms: change.accepted_ms, note }
+    }
+}
+
+/// Drops the oldest texts until the others are within the limits, and removals that follow no text.
+fn trim(texts: &mut Vec<KeptText>, texts_max: usize, bytes_max: usize) {
+    let mut bytes = 0;
+    let fitting = texts.iter().rev().take(texts_max).take_while(|text| {
+        bytes += text.contents.as_deref().map_or(0, <[u8]>::len);
+        bytes <= bytes_max
+    });
+    let surplus = texts.len() - fitting.count();
+    let removals = texts[surplus..].iter().take_while(|text| text.contents.is_none()).count();
+    texts.drain(..surplus + removals);
+}
+
+const NOTE_CHARS_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests;
