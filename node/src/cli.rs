@@ -26,6 +26,7 @@ mod export_base;
 mod history;
 mod init;
 mod local_documents;
+mod managed;
 pub mod output;
 mod plan;
 mod publication;
@@ -34,6 +35,8 @@ pub(crate) mod run;
 mod signer;
 mod signing;
 mod status;
+mod tenant;
+mod texts;
 mod token;
 mod usage;
 mod verify;
@@ -87,6 +90,9 @@ enum Command {
     Apply(apply::ApplyOptions),
     /// Check that the fleet uses the documents of a directory; exit 1 if not
     Verify(verify::VerifyOptions),
+    /// Sign up, change, suspend and remove tenants, and issue their keys
+    #[command(subcommand)]
+    Tenant(Box<tenant::TenantCommand>),
     /// Generate API keys for the consumers of tenants
     #[command(subcommand)]
     Consumer(consumer::ConsumerCommand),
@@ -166,6 +172,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Plan(options) => apply::plan(&options),
         Command::Apply(options) => apply::apply(&options),
         Command::Verify(options) => verify::run(&options),
+        Command::Tenant(command) => tenant::run(&command),
         Command::Consumer(command) => consumer::run(&command),
         Command::Token(options) => token::run(&options),
         Command::Completions { shell } => {

@@ -10,8 +10,8 @@ use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
-    Committed, HaltQuery, History, HistoryDocument, NewChange, NewHistory, NewRecovery, SignedDocument,
-    VoterQuery,
+    Committed, DocumentTexts, HaltQuery, History, HistoryDocument, NewChange, NewHistory, NewRecovery,
+    SignedDocument, TextsQuery, VoterQuery,
 };
 use crate::reports::Reported;
 use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
@@ -197,6 +197,11 @@ pub fn history_documents() -> Call<Vec<HistoryDocument>> {
     Call::new("/v1/history/documents")
 }
 
+/// Gets the last texts of a document.
+pub fn history_texts(query: &TextsQuery) -> Call<DocumentTexts> {
+    Call::new(format!("/v1/history/texts?{}", encode(query)))
+}
+
 /// Begins the history of a fleet.
 pub fn found_history(history: &NewHistory) -> Call<Committed> {
     Call::new("/v1/history/found").with(history)
@@ -236,7 +241,7 @@ fn encode(query: &impl Serialize) -> String {
     pairs.collect::<Vec<_>>().join("&")
 }
 
-fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
     let byte = |byte: u8| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
     text.bytes().map(byte).collect()

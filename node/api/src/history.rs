@@ -173,6 +173,39 @@ pub struct PartialVersion {
     pub nodes: Vec<String>,
 }
 
+/// The query of `GET /v1/history/texts`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TextsQuery {
+    /// The path of the document; by default `fleet.toml`.
+    pub path: Option<String>,
+}
+
+/// The texts that a document has had on all nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DocumentTexts {
+    /// The path, such as `tenants/acme.toml`.
+    pub path: String,
+    /// The texts, the newest first. Empty if it was never published, or if they were erased.
+    pub texts: Vec<DocumentText>,
+}
+
+/// One text of a document, or its removal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DocumentText {
+    /// The version.
+    pub version: u64,
+    /// The text; `null` for a removal.
+    pub text: Option<String>,
+    /// The name of the signer.
+    pub signer: String,
+    /// The number of its change; `null` if that was forgotten before the document changed again.
+    pub change: Option<u64>,
+    /// When that change was accepted, in milliseconds since 1970.
+    pub accepted_ms: Option<u64>,
+    /// The note of that change. For the tenant API, it names the token.
+    pub note: String,
+}
+
 /// The body of `POST /v1/history/recover`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewRecovery {

@@ -14,6 +14,7 @@ pub mod history;
 mod openapi;
 mod reports;
 mod routes;
+pub mod tenants;
 mod tls;
 mod types;
 mod usage;

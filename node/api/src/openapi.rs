@@ -3,8 +3,8 @@
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 
-use crate::Route;
 use crate::types::Problem;
+use crate::{Route, tenants};
 
 /// Returns the description of the API. `version` is the version of the software.
 pub fn openapi(version: &str) -> Value {
@@ -19,6 +19,7 @@ pub fn openapi(version: &str) -> Value {
         let operation = operation(route, &mut schemas);
         paths.insert(route.path().to_owned(), json!({ method: operation }));
     }
+    tenants::describe(&mut paths, &mut schemas);
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Graticule admin API", "version": version },
@@ -83,7 +84,8 @@ mod tests {
     fn every_path_has_its_method_and_an_existing_schema() {
         let document = openapi("1.2.3");
         let paths = document["paths"].as_object().unwrap();
-        assert_eq!(paths.len(), Route::ALL.len());
+        let operations: usize = paths.values().map(|path| path.as_object().unwrap().len()).sum();
+        assert_eq!(operations, Route::ALL.len() + tenants::TenantRoute::ALL.len());
         for route in Route::ALL {
             let method = if route.is_change() { "post" } else { "get" };
             assert!(paths[route.path()][method].is_object(), "{}", route.path());

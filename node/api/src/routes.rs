@@ -10,8 +10,8 @@ use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
-    Committed, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange, NewHistory,
-    NewRecovery, VoterQuery,
+    Committed, DocumentTexts, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange,
+    NewHistory, NewRecovery, TextsQuery, VoterQuery,
 };
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
 use crate::types::{Change, Health, Node, Pool, Ready, Region, Reload, Tenant, Tunnel};
@@ -110,6 +110,8 @@ routes! {
         query: HistoryQuery, response: Json<History>;
     HistoryDocuments: "/v1/history/documents", "The documents of the history, with their texts",
         response: Json<Vec<HistoryDocument>>;
+    HistoryTexts: "/v1/history/texts", "The last 100 texts of a document",
+        query: TextsQuery, response: Json<DocumentTexts>;
     HistoryFound: "/v1/history/found", "Begins the history of a fleet",
         body: NewHistory, response: Json<Committed>;
     HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter",
@@ -189,7 +191,8 @@ impl Content for AnyJson {
     const MEDIA_TYPE: &'static str = "application/json";
 
     fn schema(_: &mut SchemaGenerator) -> Schema {
-        Schema::from(true)
+        // Some generators of clients do not accept the equivalent `true`.
+        schemars::json_schema!({})
     }
 }
 

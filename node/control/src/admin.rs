@@ -39,6 +39,7 @@ mod problems;
 mod remote;
 mod responses;
 mod server;
+mod tenants;
 mod usage;
 mod why;
 mod why_gate;
@@ -48,6 +49,7 @@ pub use events::Subscribers;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 use server::{LIMITS, Server};
+pub use tenants::TenantPublisher;
 
 /// The state that the admin server serves.
 #[derive(Debug)]
@@ -85,6 +87,8 @@ pub struct AdminState {
     pub background: Arc<Background>,
     /// The history of the fleet's documents, if this node takes part in it.
     pub history: Option<HistoryHandle>,
+    /// Signs and publishes for the tenant API, if this node has a key for that.
+    pub tenant_publisher: Option<TenantPublisher>,
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
 }
@@ -108,7 +112,8 @@ pub fn watchers() -> Arc<Semaphore> {
 
 /// Serves the admin API until the future is dropped, with TLS if `tls` is set.
 pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, state: Arc<AdminState>) {
-    Server::new(router(state), tls, LIMITS).serve(listener).await;
+    let server = Server::new(router(Arc::clone(&state)), tls, LIMITS);
+    tokio::join!(server.serve(listener), tenants::publish(&state));
 }
 
 /// Serves only the metrics, to every caller, until the future is dropped.
@@ -127,7 +132,7 @@ fn router(state: Arc<AdminState>) -> Router {
     let add = |router: Router<Arc<AdminState>>, route: Route| router.route(route.path(), handler(route));
     let router = Route::ALL.into_iter().fold(Router::new(), add);
     let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard);
-    router.fallback(handlers::unknown).layer(guard).with_state(state)
+    router.fallback(handlers::unknown).layer(guard).merge(tenants::router()).with_state(state)
 }
 
 /// Returns the handler of a route.
@@ -153,6 +158,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Drain | Route::Undrain => post(handlers::drain),
         Route::History => get(history::overview),
         Route::HistoryDocuments => get(history::documents),
+        Route::HistoryTexts => get(history::texts),
         Route::HistoryFound => post(history::found).layer(history::body_limit()),
         Route::HistoryRecover => post(history::recover),
         Route::HistoryChanges => post(history::change).layer(history::body_limit()),

@@ -38,7 +38,7 @@ pub struct Settings<'a> {
     pub documents: &'a str,
     /// The directory of the certificates for clients. Without it, the nodes do not accept HTTPS.
     pub certificates: Option<&'a str>,
-    /// Additional tables of the configuration.
+    /// Additional tables of the configuration. Keys before the first of them belong to `[admin]`.
     pub tables: &'a str,
 }
 

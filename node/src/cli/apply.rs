@@ -6,6 +6,7 @@ use graticule_node_core::document::LoadedDocuments;
 
 use super::client::block_on;
 use super::export_base::ExportBase;
+use super::managed::Adoption;
 use super::output::{print, print_error, print_json};
 use super::plan::Plan;
 use super::publication::{self, Publication};
@@ -29,6 +30,9 @@ pub(super) struct PlanOptions {
     /// Also replace what others have changed since the directory was exported
     #[arg(long)]
     overwrite: bool,
+    /// Also publish the files of tenants that the tenant API manages; with --prune, remove those without a file
+    #[arg(long)]
+    adopt: bool,
     #[command(flatten)]
     admin: AdminOptions,
 }
@@ -62,7 +66,7 @@ struct Comparison {
 
 /// Prints what would change.
 pub(super) fn plan(options: &PlanOptions) -> Result<(), Failure> {
-    let draft = Draft::read(&options.paths)?;
+    let draft = options.draft(false)?;
     let published = block_on(PublishedDocuments::get_latest(options.admin.at()))??;
     let comparison = Comparison::new(draft, published, options.overwrite)?;
     comparison
@@ -81,7 +85,7 @@ pub(super) fn plan(options: &PlanOptions) -> Result<(), Failure> {
 /// Publishes documents, and waits until they are in force on all nodes.
 pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
     let admin = &options.plan.admin;
-    let draft = Draft::read(&options.plan.paths)?;
+    let draft = options.plan.draft(options.prune)?;
     let key = options.publish.key()?;
     let published = block_on(PublishedDocuments::get_confirmed(admin.at()))??;
     let mut comparison = Comparison::new(draft, published, options.plan.overwrite)?;
@@ -102,6 +106,18 @@ pub(super) fn apply(options: &ApplyOptions) -> Result<(), Failure> {
     block_on(comparison.publish(admin, publication))?
 }
 
+impl PlanOptions {
+    /// Reads the documents. `prunes` says whether tenants may be removed without asking.
+    fn draft(&self, prunes: bool) -> Result<Draft, Failure> {
+        let draft = Draft::read(&self.paths)?;
+        Ok(if self.adopt {
+            draft.adopting(if prunes { Adoption::All } else { Adoption::Files })
+        } else {
+            draft
+        })
+    }
+}
+
 impl Comparison {
     fn new(draft: Draft, published: PublishedDocuments, overwrite: bool) -> Result<Self, Failure> {
         draft.mesh().map_or(Ok(()), |mesh| published.check_mesh(mesh))?;
@@ -111,7 +127,7 @@ impl Comparison {
         if base.as_ref().is_some_and(|base| base.precedes_recovery(&published.history)) {
             selection.check_no_others()?;
         }
-        selection.note_on_others().iter().for_each(print_error);
+        selection.note_on_others().iter().chain(&selection.note_on_managed()).for_each(print_error);
         Ok(Self { draft, base, published, selection })
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_api as api;
-use graticule_node_api::Call;
+use graticule_node_api::tenants::TenantCall;
+use graticule_node_api::{Call, ClientError};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::Stream;
 use graticule_node_tls::http_client::{self, HttpError};
@@ -43,23 +44,42 @@ pub(crate) async fn call<T: DeserializeOwned>(admin: &str, call: &Call<T>) -> Re
 
 /// Calls an admin API.
 pub(super) async fn call_as<T: DeserializeOwned>(caller: Caller<'_>, call: &Call<T>) -> Result<T, Failure> {
-    let server = caller.server()?;
-    let bearer = caller.authorization()?;
-    let authorization = bearer.as_deref().map(|bearer| (header::AUTHORIZATION, bearer));
-    let headers: Vec<_> = [(header::HOST, server.address)].into_iter().chain(authorization).collect();
     let method = match call.method() {
         api::Method::Get => Method::GET,
         api::Method::Post => Method::POST,
     };
-    let sending = server.send(head(method, call.path(), &headers), Bytes::copy_from_slice(call.body()));
-    let response = timeout(CALL_TIMEOUT, sending)
-        .await
-        .map_err(|_| Failure::with_cause(caller.admin, "the admin API did not answer in time"))?
-        .map_err(|error| caller.unreachable(&error.to_string()))?;
+    let response = caller.send(head(method, call.path(), &[]), call.body(), CALL_TIMEOUT).await?;
     call.read(response.status().as_u16(), response.body()).map_err(|error| Failure::Failed(error.to_string()))
 }
 
+/// Calls the tenant API. The inner error is its response.
+pub(super) async fn call_tenants<T: DeserializeOwned>(
+    caller: Caller<'_>,
+    call: &TenantCall<T>,
+) -> Result<Result<T, ClientError>, Failure> {
+    let head = head(call.method(), call.path(), call.condition().as_slice());
+    let response = caller.send(head, call.body(), TENANT_CALL_TIMEOUT).await?;
+    Ok(call.read(response.status().as_u16(), response.body()))
+}
+
 impl<'a> Caller<'a> {
+    async fn send(
+        &self,
+        head: request::Builder,
+        body: &[u8],
+        time: Duration,
+    ) -> Result<Response<Bytes>, Failure> {
+        let server = self.server()?;
+        let mut head = head.header(header::HOST, server.address);
+        if let Some(bearer) = self.authorization()? {
+            head = head.header(header::AUTHORIZATION, bearer);
+        }
+        timeout(time, server.send(head, Bytes::copy_from_slice(body)))
+            .await
+            .map_err(|_| Failure::with_cause(self.admin, "the admin API did not answer in time"))?
+            .map_err(|error| self.unreachable(&error.to_string()))
+    }
+
     fn server(&self) -> Result<Server<'a>, Failure> {
         let (address, tls) = match self.admin.strip_prefix("https://") {
             Some(address) => (address, Some(tls(self.authorities)?)),
@@ -148,6 +168,8 @@ impl Server<'_> {
 
 /// A call that is forwarded to all nodes of a region can take long.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A call with `?wait` can wait for two rollouts.
+const TENANT_CALL_TIMEOUT: Duration = Duration::from_mins(3);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use super::plan::Plan;
 use super::publication::{self, Publication};
 use super::published::{PublishedDocuments, ROLLING, conflict_notes};
 use super::signing::{DocumentSigner, KeyOption, PublishOptions};
+use super::texts::{self, TextOptions};
 use super::{AdminOptions, Failure};
 
 /// Begin, show and roll back the history of the fleet's documents.
@@ -76,6 +77,18 @@ enum HistoryCommand {
         #[arg(value_name = "TENANT")]
         tenant: Option<TenantId>,
         #[command(flatten)]
+        texts: TextOptions,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Erase the earlier texts of a removed tenant
+    Erase {
+        /// The tenant
+        #[arg(value_name = "TENANT")]
+        tenant: TenantId,
+        #[command(flatten)]
+        key: KeyOption,
+        #[command(flatten)]
         admin: AdminOptions,
     },
     /// Publish the previous version of a tenant's document again
@@ -106,7 +119,11 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
                 .map_err(|error| Failure::with_cause("cannot create the folder `tenants`", error))?;
             ExportBase::of(&published).write(directory)
         }
-        HistoryCommand::Show { tenant, admin } => show(tenant.as_ref(), admin),
+        HistoryCommand::Show { tenant, texts, admin } if texts.are_set() => {
+            texts::show(tenant.as_ref(), texts, admin)
+        }
+        HistoryCommand::Show { tenant, admin, .. } => show(tenant.as_ref(), admin),
+        HistoryCommand::Erase { tenant, key, admin } => block_on(texts::erase(tenant, key, admin))?,
         HistoryCommand::Rollback { tenant, publish, admin } => block_on(rollback(tenant, publish, admin))?,
     }
 }

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::rand;
+use graticule_node_core::policy::TenantId;
 
 use super::{Failure, output};
 
@@ -16,6 +17,9 @@ pub(super) struct TokenOptions {
     /// Role of the token
     #[arg(long, value_enum)]
     role: Role,
+    /// Limit a token of the role `tenants` to this tenant; can be repeated
+    #[arg(long, value_name = "ID")]
+    tenant: Vec<TenantId>,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -24,11 +28,16 @@ enum Role {
     Viewer,
     /// Read, drain and undrain nodes, and publish documents
     Operator,
+    /// Use the tenant API, and nothing else
+    Tenants,
 }
 
 /// Writes the table for node.toml to standard output, and the token itself, which is stored nowhere, to
 /// standard error.
 pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
+    if !options.tenant.is_empty() && !matches!(options.role, Role::Tenants) {
+        return Err(Failure::Failed("--tenant needs `--role tenants`".to_owned()));
+    }
     let Secret { text: token, sha256 } = Secret::generate::<TOKEN_BYTES>("graticule_")?;
     output::print_error(format_args!("the token, which is shown only once: {token}"));
     output::print(options.entry(&sha256));
@@ -41,8 +50,11 @@ impl TokenOptions {
         let role = match self.role {
             Role::Viewer => "viewer",
             Role::Operator => "operator",
+            Role::Tenants => "tenants",
         };
-        format!("[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{sha256}\"", self.name)
+        let ids: Vec<_> = self.tenant.iter().map(TenantId::as_str).collect();
+        let tenants = if ids.is_empty() { String::new() } else { format!("\ntenants = {ids:?}") };
+        format!("[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{sha256}\"{tenants}", self.name)
     }
 }
 
@@ -84,7 +96,8 @@ mod tests {
         let node = "name = 'n'\ndata = 'd'\ndocuments = '.'\n[mesh]\nlisten = '127.0.0.1:7400'\ncertificate = 'c'\nkey = 'k'\nauthorities = 'a'\n";
         for (role, expected) in [(Role::Viewer, AdminRole::Viewer), (Role::Operator, AdminRole::Operator)] {
             let secret = Secret::generate::<TOKEN_BYTES>("graticule_").unwrap();
-            let entry = TokenOptions { name: "olga".to_owned(), role }.entry(&secret.sha256);
+            let entry =
+                TokenOptions { name: "olga".to_owned(), role, tenant: Vec::new() }.entry(&secret.sha256);
             let (config, found) = NodeConfig::parse(&Source::new("node.toml", format!("{node}{entry}")), &[]);
             let token = config.unwrap_or_else(|| panic!("{found:?}")).admin.tokens.remove(0);
             assert_eq!((token.name.as_str(), token.role), ("olga", expected));

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::client::{Caller, block_on};
 use super::drift::{self, NodeDrift};
 use super::local_documents::LocalDocuments;
+use super::managed::Adoption;
 use super::output::{print, print_json};
 use super::plan::Plan;
 use super::published::PublishedDocuments;
@@ -52,6 +53,17 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
     if drift.is_none() { Ok(()) } else { Err(Failure::Found) }
 }
 
+/// Compares the documents, except for the tenants that the tenant API manages.
+fn plan(published: &PublishedDocuments, local: &LocalDocuments) -> Result<Plan, Failure> {
+    let (managed, differences): (Vec<_>, Vec<_>) = published
+        .differences(local)
+        .into_iter()
+        .partition(|new| Adoption::None.leaves(published, &new.path, new.text.as_deref()));
+    // If the managed tenants do not fit the directory, their removal is shown as its consequence.
+    let with_managed = (!managed.is_empty()).then(|| published.load_with(&differences).ok()).flatten();
+    Ok(Plan::of(&published.load()?, with_managed.as_ref().unwrap_or(&local.loaded), differences.len()))
+}
+
 impl Drift {
     async fn find(admin: Caller<'_>, local: &LocalDocuments) -> Result<(Self, History), Failure> {
         let mut published = PublishedDocuments::get_latest(admin).await?;
@@ -61,10 +73,7 @@ impl Drift {
         if has_lost_leader || history.changes != published.history.changes {
             published = PublishedDocuments::get_latest(admin).await?;
         }
-        let plan = Plan {
-            rolling: published.rollouts().collect(),
-            ..Plan::of(&published.load()?, &local.loaded, published.differences(local).len())
-        };
+        let plan = Plan { rolling: published.rollouts().collect(), ..plan(&published, local)? };
         let leader = published.history.leader.clone();
         Ok((
             Self { plan, nodes: behind, leader, conflicts: history.conflicts.clone(), unknown: dead },

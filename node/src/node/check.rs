@@ -10,6 +10,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
 
+use super::control::signing;
 use super::guarded_net::GuardedNet;
 use super::resources::certificates::{load_identity, read_certificates, unlisted};
 use super::{StartError, reload, warnings};
@@ -48,7 +49,14 @@ impl Check<'_> {
         let (admin, unnamed) = self.admin_certificate_faults();
         let documents = documents.err().map(StartError::Documents);
         let region_error = region_error.map(StartError::Region);
-        let errors = [identity.err(), documents, region_error, self.geo_fault(), self.access_log_fault()];
+        let errors = [
+            identity.err(),
+            documents,
+            region_error,
+            self.geo_fault(),
+            self.access_log_fault(),
+            signing::tenant_publisher(self.config).err(),
+        ];
         let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
         errors
             .flat_map(|error| error.diagnostics(self.config))

@@ -27,6 +27,7 @@ use super::{Addresses, StartError, announce, first_documents};
 
 mod mesh;
 mod observability;
+pub(super) mod signing;
 
 use mesh::{GossipHandles, MeshQueues};
 use observability::{admin_state, export, measure_polls, metrics};
@@ -70,6 +71,7 @@ struct FleetState {
 /// Starts all tasks of the control runtime.
 pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Result<Control, StartError> {
     let threads = setup.resources.threads;
+    let tenant_publisher = signing::tenant_publisher(&setup.resources.config)?;
     let polls = measure_polls(&setup.resources);
     let pool_thread = background("pools", threads)?;
     let responses = background("responses", threads)?;
@@ -84,7 +86,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
 
     let metrics = metrics(&setup, &fleet, polls);
     let exporting = export(&mut setup, &metrics, &responses);
-    let admin = admin_state(&setup, &fleet, metrics, responses);
+    let admin = admin_state(&setup, &fleet, metrics, responses, tenant_publisher);
     let mesh = Mesh::new(
         mesh::parts(&setup.resources, &fleet, inbound, Arc::clone(&admin)),
         mesh::settings(&setup.resources.config, seeds),

@@ -34,6 +34,8 @@ pub enum StartError {
     Certificates(String),
     /// The certificates of the admin API cannot be used.
     AdminCertificates(String),
+    /// The key for the tenant API cannot be used.
+    SigningKey(String),
     /// A geo database cannot be used.
     Geo(String),
     /// The access log cannot be opened.
@@ -97,6 +99,7 @@ impl StartError {
             Self::Endpoint(_) => Some("mesh.listen"),
             Self::Certificates(_) => Some("ingress.certificates"),
             Self::AdminCertificates(_) => Some("admin.certificates"),
+            Self::SigningKey(_) => Some("admin.signing_key"),
             Self::History(_) => Some("history"),
             Self::Geo(_) => Some("geo.databases"),
             Self::AccessLog(..) => Some("access_log.path"),

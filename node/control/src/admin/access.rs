@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -13,6 +14,8 @@ use graticule_node_api::{Problem, Route, Session};
 use graticule_node_base::Moment;
 use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_http::headers::gateway_mark;
+use graticule_node_policy::policy::TenantId;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{AdminState, host, problem, problems};
 
@@ -26,21 +29,51 @@ pub struct Access {
     has_warned: AtomicBool,
     /// Whether the warning about calls through a gateway node has been logged.
     has_warned_of_gateway: AtomicBool,
-    /// The number of calls that are currently permitted, and the time of the last call. Only callers of
-    /// this API contend for the lock.
-    calls: Mutex<(f64, Moment)>,
+    /// The limit of all calls outside of the tenant API.
+    calls: CallRate,
+    /// The limits in the tenant API for each of `tokens`, or for all callers if there are none.
+    tenant_limits: Vec<(CallRate, Semaphore)>,
+    /// The calls of the tenant API that are in progress. They can wait long, and must leave connections for others.
+    tenant_calls: Semaphore,
+}
+
+/// The number of calls that are currently permitted, and the time of the last call. Only callers of this API contend
+/// for the lock.
+#[derive(Debug)]
+struct CallRate(Mutex<(f64, Moment)>);
+
+/// A caller of the tenant API.
+#[derive(Debug, Clone)]
+pub(super) struct Caller {
+    /// The name of the token, unless the API has no tokens.
+    pub(super) name: Option<String>,
+    pub(super) role: AdminRole,
+    /// The tenants to which the token is limited.
+    pub(super) tenants: Option<Vec<TenantId>>,
+}
+
+/// Counts a call of the tenant API as in progress until it is dropped.
+pub(super) type Admission<'a> = [SemaphorePermit<'a>; 2];
+
+impl Caller {
+    pub(super) fn may_access(&self, tenant: &TenantId) -> bool {
+        self.tenants.as_ref().is_none_or(|listed| listed.contains(tenant))
+    }
 }
 
 impl Access {
     /// Requires callers to have one of `tokens`; without tokens, every caller that can reach the address
     /// `listen` is accepted.
     pub fn new(tokens: Vec<AdminToken>, listen: IpAddr) -> Self {
+        let limits = || (CallRate::new(), Semaphore::new(TOKEN_CALLS_MAX));
         Self {
+            tenant_limits: std::iter::repeat_with(limits).take(tokens.len().max(1)).collect(),
+            tenant_calls: Semaphore::new(TENANT_CALLS_MAX),
             tokens,
             is_loopback: listen.to_canonical().is_loopback(),
             has_warned: AtomicBool::new(false),
             has_warned_of_gateway: AtomicBool::new(false),
-            calls: Mutex::new((CALLS_BURST, Moment::default())),
+            calls: CallRate::new(),
         }
     }
 
@@ -90,15 +123,45 @@ impl Access {
         }
         let known = self.authenticate(token)?;
         if known.role < role {
-            let detail = format!(
-                "the token of `{}` is a {}'s, and this needs an {}'s",
-                known.name,
-                known.role.label(),
-                role.label()
-            );
-            return Err(problem(403, "role", "Insufficient role", detail));
+            return Err(insufficient_role(known, role));
         }
         Ok(())
+    }
+
+    /// Authorizes a call of the tenant API, and counts it for the limits of its token.
+    pub(super) fn admit_to_tenants(
+        &self,
+        head: &Parts,
+        now: Moment,
+    ) -> Result<(Caller, Admission<'_>), Problem> {
+        self.check_not_through_gateway(&head.headers)?;
+        self.check_host(host::untrusted(&head.uri, &head.headers))?;
+        let token =
+            (!self.tokens.is_empty()).then(|| self.authenticate(bearer(&head.headers))).transpose()?;
+        if !head.method.is_safe() {
+            if let Some(viewer) = token.filter(|token| token.role == AdminRole::Viewer) {
+                return Err(insufficient_role(viewer, AdminRole::Operator));
+            }
+            if head.headers.contains_key(header::ORIGIN) {
+                return Err(problems::by_a_page());
+            }
+        }
+        let position = self.tokens.iter().position(|known| Some(known) == token).unwrap_or_default();
+        let (rate, in_progress) = &self.tenant_limits[position];
+        rate.admit(now)?;
+        let (Ok(own), Ok(shared)) = (in_progress.try_acquire(), self.tenant_calls.try_acquire()) else {
+            let detail = format!(
+                "this node has at most {TOKEN_CALLS_MAX} calls of a token in progress, and {TENANT_CALLS_MAX} of all; \
+                 send fewer at a time"
+            );
+            return Err(problem(429, "too-many-calls", "Too many calls", detail));
+        };
+        let caller = Caller {
+            name: token.map(|token| token.name.clone()),
+            role: token.map_or(AdminRole::Operator, |token| token.role),
+            tenants: token.and_then(|token| token.tenants.clone()),
+        };
+        Ok((caller, [own, shared]))
     }
 
     fn authenticate(&self, token: Option<&str>) -> Result<&AdminToken, Problem> {
@@ -123,11 +186,17 @@ impl Access {
         let hash = digest(&SHA256, token.as_bytes());
         self.tokens.iter().find(|known| known.sha256 == hash.as_ref())
     }
+}
+
+impl CallRate {
+    fn new() -> Self {
+        Self(Mutex::new((CALLS_BURST, Moment::default())))
+    }
 
     /// Counts one call. Fails if the rate limit is exceeded.
     fn admit(&self, now: Moment) -> Result<(), Problem> {
         // The lock guards two numbers, which are valid even if its holder has panicked.
-        let mut calls = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (left, since) = *calls;
         let left = (left + now.since(since).as_secs_f64() * CALLS_PER_SECOND_MAX).min(CALLS_BURST);
         *calls = ((left - 1.0).max(0.0), now);
@@ -139,7 +208,18 @@ impl Access {
     }
 }
 
-/// Middleware for all routes. No route is served through a gateway node. Open routes such as health probes need
+fn insufficient_role(token: &AdminToken, needed: AdminRole) -> Problem {
+    let name = &token.name;
+    let detail = match token.role {
+        AdminRole::Tenants => format!("the token of `{name}` is for the tenant API only"),
+        role => {
+            format!("the token of `{name}` is a {}'s, and this needs an {}'s", role.label(), needed.label())
+        }
+    };
+    problem(403, "role", "Insufficient role", detail)
+}
+
+/// Middleware for all routes outside of the tenant API. No route is served through a gateway node. Open routes such as health probes need
 /// nothing else; the others require a sufficient role and are rate-limited.
 pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
     if let Err(problem) = state.access.check_not_through_gateway(request.headers()) {
@@ -155,7 +235,7 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     let admitted = access
         .check_host(untrusted)
         .and_then(|()| access.check(bearer(request.headers()), role))
-        .and_then(|()| access.admit(state.clock.now()));
+        .and_then(|()| access.calls.admit(state.clock.now()));
     match admitted {
         Ok(()) => next.run(request).await,
         Err(problem) => refusal(problem),
@@ -195,6 +275,10 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
 const CALLS_PER_SECOND_MAX: f64 = 1_000.0;
 /// The maximum number of calls in a burst.
 const CALLS_BURST: f64 = 2_000.0;
+
+/// The maximum number of calls of the tenant API that are in progress, for one token and for all.
+const TOKEN_CALLS_MAX: usize = 48;
+const TENANT_CALLS_MAX: usize = 96;
 
 #[cfg(test)]
 mod tests {

@@ -17,7 +17,7 @@ use graticule_node_consensus::history::{
 use serde::de::DeserializeOwned;
 
 use super::AdminState;
-use super::problems::{bad_query, by_a_page, in_background, parameters, problem};
+use super::problems::{bad_query, by_a_page, in_background, no_history, parameters, problem};
 use crate::history::{HistoryHandle, HistoryState};
 
 /// The limit for the documents in one call.
@@ -147,6 +147,37 @@ fn shown_document(versions: DocumentVersions<'_>) -> api::HistoryDocument {
     }
 }
 
+pub(super) async fn texts(
+    State(state): State<Arc<AdminState>>,
+    query: Result<Query<api::TextsQuery>, QueryRejection>,
+) -> Response {
+    let path = parameters(query).and_then(|query| {
+        query.path.map_or(Ok(DocumentPath::fleet()), |path| path.parse().map_err(bad_query))
+    });
+    let path = match path {
+        Ok(path) => path,
+        Err(error) => return problem(error),
+    };
+    in_background(state, move |state| {
+        let history = state.history.as_ref().map(HistoryHandle::state).unwrap_or_default();
+        Json(document_texts(&history, &path)).into_response()
+    })
+    .await
+}
+
+/// Returns the texts of a document, the newest first.
+pub(super) fn document_texts(history: &HistoryState, path: &DocumentPath) -> api::DocumentTexts {
+    let texts = history.catalogue.texts(path).into_iter().rev().map(|kept| api::DocumentText {
+        version: kept.version,
+        text: kept.contents.map(|contents| String::from_utf8_lossy(&contents).into_owned()),
+        signer: signer_name(history, &kept.key),
+        change: kept.origin.as_ref().map(|origin| origin.change),
+        accepted_ms: kept.origin.as_ref().map(|origin| origin.accepted_ms),
+        note: kept.origin.map(|origin| origin.note).unwrap_or_default(),
+    });
+    api::DocumentTexts { path: path.to_string(), texts: texts.collect() }
+}
+
 pub(super) async fn found(State(state): State<Arc<AdminState>>, headers: HeaderMap, body: Bytes) -> Response {
     let founding = async {
         let history = changeable(&state, &headers)?;
@@ -222,9 +253,7 @@ fn changeable<'s>(state: &'s AdminState, headers: &HeaderMap) -> Result<&'s Hist
     if headers.contains_key(header::ORIGIN) {
         return Err(by_a_page());
     }
-    let detail =
-        "this node reads its documents from a directory; add `[history]` with `root` to its node.toml";
-    state.history.as_ref().ok_or_else(|| super::problem(409, "no-history", "No history", detail.to_owned()))
+    state.history.as_ref().ok_or_else(no_history)
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::problems::for_peer;
 use super::remote::send;
-use super::{AdminState, drain, lists, problem, why};
+use super::{AdminState, drain, lists, problem, tenants, why};
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
 pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAnswer {
@@ -20,11 +20,16 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let input = drain::input(call.path.split('?').next().unwrap_or_default());
     let role = if input.is_some() { AdminRole::Operator } else { AdminRole::Viewer };
     // Membership in the mesh does not give a node the permissions of an operator.
-    if let Err(problem) = state.access.check(call.token.as_deref(), role) {
+    if !tenants::is_remote_call(&call.path)
+        && let Err(problem) = state.access.check(call.token.as_deref(), role)
+    {
         return for_peer(&problem);
     }
     if let Some(node) = target.filter(|node| *node != state.node) {
         return forward(state, &node, call).await;
+    }
+    if tenants::is_remote_call(&call.path) {
+        return tenants::answer_remote(state, &call.path).await;
     }
     if let Some(report) = lists::answer_remote(state, &call.path).await {
         return report;

@@ -44,6 +44,13 @@ pub(super) async fn in_background(
     background.run(move || respond(&state)).await.unwrap_or_else(|| problem(panicked()))
 }
 
+/// Returns the error of a node that takes no part in a history.
+pub(super) fn no_history() -> api::Problem {
+    let detail =
+        "this node reads its documents from a directory; add `[history]` with `root` to its node.toml";
+    super::problem(409, "no-history", "No history", detail.to_owned())
+}
+
 /// Returns the error for a panic on the background thread.
 pub(super) fn panicked() -> api::Problem {
     let detail = "the computation of the response panicked; see the log of this node".to_owned();

@@ -93,6 +93,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         watchers: watchers(),
         background: Arc::new(Background::start("admin", Threads::Own).unwrap()),
         history: None,
+        tenant_publisher: None,
         usage: None,
     };
     (state, calls)

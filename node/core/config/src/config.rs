@@ -154,6 +154,7 @@ impl NodeConfig {
             .into_iter()
             .chain(certificates)
             .chain(&mut self.admin.certificates)
+            .chain(&mut self.admin.signing_key)
             .chain(&mut self.backends.client_certificates)
             .chain(log)
             .chain(&mut self.geo.databases)

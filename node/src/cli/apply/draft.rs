@@ -8,9 +8,11 @@ use graticule_node_core::document::{
     Diagnostic, check_fleet, check_plan, check_tenant, check_tenant_with_files, starter,
 };
 use graticule_node_core::history::{DocumentKind, DocumentPath};
+use graticule_node_editing::unmanaged;
 use graticule_node_runtime::world::World;
 
 use crate::cli::local_documents::{LocalDocuments, named_text, text_of};
+use crate::cli::managed::Adoption;
 use crate::cli::output::print_error;
 use crate::cli::{Failure, display_path, source};
 use crate::documents::Documents;
@@ -23,6 +25,7 @@ pub(super) struct Draft {
     pub(super) is_whole: bool,
     /// The directory that their paths are relative to.
     pub(super) root: PathBuf,
+    pub(super) adoption: Adoption,
     /// The mesh that the fleet document names, if that is among them.
     mesh: Option<MeshName>,
 }
@@ -36,7 +39,7 @@ impl Draft {
             {
                 let LocalDocuments { loaded, texts } = LocalDocuments::read(directory)?;
                 let mesh = Some(loaded.policy.fleet.mesh.clone());
-                Ok(Self { texts, is_whole: true, root: directory.clone(), mesh })
+                Ok(Self { texts, is_whole: true, root: directory.clone(), mesh, ..Self::default() })
             }
             files => {
                 let mut draft = Self::default();
@@ -44,6 +47,14 @@ impl Draft {
                 Ok(draft)
             }
         }
+    }
+
+    /// Makes the documents replace those that the tenant API manages, which ends that.
+    pub(super) fn adopting(mut self, adoption: Adoption) -> Self {
+        for (_, text) in self.texts.iter_mut().filter(|(path, _)| path.kind() != DocumentKind::File) {
+            *text = unmanaged(text).to_owned();
+        }
+        Self { adoption, ..self }
     }
 
     pub(super) fn mesh(&self) -> Option<&MeshName> {

@@ -21,6 +21,10 @@ pub(super) struct Selection {
     pub(super) blocking: BTreeMap<u64, Vec<DocumentPath>>,
     /// Those that only others have changed since the export.
     pub(super) others: Vec<DocumentPath>,
+    /// Those that the tenant API manages.
+    managed: Vec<DocumentPath>,
+    /// Those of them whose files have another text.
+    ignored: Vec<DocumentPath>,
     /// Those that both others and the draft have changed.
     conflicts: Vec<DocumentPath>,
 }
@@ -30,11 +34,18 @@ impl Selection {
         let mut selection = Self::default();
         let paths: BTreeSet<_> = draft.texts.keys().chain(published.paths()).collect();
         for path in paths {
-            if let Some(desired) = draft.desired(path) {
+            let Some(desired) = draft.desired(path) else { continue };
+            if !draft.adoption.leaves(published, path, desired) {
                 selection.add(path, desired, published, base);
+                continue;
+            }
+            selection.managed.push(path.clone());
+            if desired.is_some() && published.differs(path, desired) {
+                selection.ignored.push(path.clone());
             }
         }
-        if !selection.others.is_empty() {
+        if selection.differences.iter().any(|new| new.text.is_none() && new.path.kind() == DocumentKind::File)
+        {
             selection.keep_files_of_others(published);
         }
         selection
@@ -76,7 +87,8 @@ impl Selection {
 
     /// Keeps the files that the draft no longer names, but that documents of other writers do.
     fn keep_files_of_others(&mut self, published: &PublishedDocuments) {
-        let named: BTreeSet<_> = self.others.iter().flat_map(|path| published.named_files(path)).collect();
+        let named: BTreeSet<_> =
+            self.others.iter().chain(&self.managed).flat_map(|path| published.named_files(path)).collect();
         self.differences.retain(|Difference { path, text }| {
             text.is_some() || path.kind() != DocumentKind::File || !named.contains(path.as_str())
         });
@@ -122,6 +134,15 @@ impl Selection {
             format!(
                 "left as they are, because only others have changed them since the export: {}; --overwrite replaces them",
                 listed(&self.others)
+            )
+        })
+    }
+
+    pub(super) fn note_on_managed(&self) -> Option<String> {
+        (!self.ignored.is_empty()).then(|| {
+            format!(
+                "not published, because the tenant API manages them: {}; --adopt takes them over",
+                listed(&self.ignored)
             )
         })
     }

@@ -33,7 +33,8 @@ impl Fleet {
         write_documents(directory.path(), &backends)?;
         write_certificates(directory.path())?;
         let nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
-        let tables = &write_history(directory.path(), &nodes)?;
+        let history = write_history(directory.path(), &nodes)?;
+        let tables = &format!("signing_key = \"../{SIGNER_KEY}\"\n{history}");
         let settings =
             Settings { mesh: MESH, documents: "../documents", certificates: Some("../clients"), tables };
         let link = |from: usize, to: usize| {

@@ -76,7 +76,13 @@ pub(super) fn suggestions(fleet: &Fleet) -> String {
     let (Some(eu), Some(us)) = (fleet.edge("eu-central"), fleet.edge("us-east")) else {
         return String::new();
     };
-    let paragraphs = [try_requests(fleet, us), try_budget(us), try_change(fleet, eu), try_outage(fleet, eu)];
+    let paragraphs = [
+        try_requests(fleet, us),
+        try_budget(us),
+        try_sign_up(eu, us),
+        try_change(fleet, eu),
+        try_outage(fleet, eu),
+    ];
     format!("\n{}\n\nCtrl-C ends everything and leaves nothing behind.", paragraphs.join("\n\n"))
 }
 
@@ -104,6 +110,16 @@ fn try_budget(Node { http, admin, .. }: &Node) -> String {
         "Exceed globe's worldwide budget of 5 searches a second, and see this node get all of it:
   curl -s -o /dev/null -w '%{{http_code}} ' -H 'Host: globe.example' 'http://{http}/search?[1-40]'
   {graticule} budget globe --admin {admin}"
+    )
+}
+
+fn try_sign_up(Node { admin, .. }: &Node, Node { http, .. }: &Node) -> String {
+    let graticule = program("graticule");
+    format!(
+        r#"Sign up a customer at one node, which all nodes serve when the call returns:
+  curl -X PUT http://{admin}/v1/tenants/newco -d '{{"plan": "pro", "residency": {{"allow": ["set:EU"]}}}}'
+  curl -i -H 'Host: newco.app.example' http://{http}/hello
+  {graticule} tenant show newco --resolved --admin {admin}"#
     )
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use graticule_node_control::admin::{self, Access, AdminState, MetricsPage};
+use graticule_node_control::admin::{self, Access, AdminState, MetricsPage, TenantPublisher};
 use graticule_node_control::telemetry::{self, Export, Metrics, MetricsSources, Resource};
 use graticule_node_runtime::task::{self, Background, Polls, Task, Threads};
 use graticule_node_runtime::world::World;
@@ -59,6 +59,7 @@ pub(super) fn admin_state(
     fleet: &FleetState,
     metrics: Arc<Metrics>,
     background: Arc<Background>,
+    tenant_publisher: Option<TenantPublisher>,
 ) -> Arc<AdminState> {
     let Resources { world, config, shared, identity, .. } = &setup.resources;
     let own = identity.own();
@@ -82,5 +83,6 @@ pub(super) fn admin_state(
         background,
         usage: setup.usage.clone(),
         history: fleet.history.clone(),
+        tenant_publisher,
     })
 }

@@ -172,6 +172,7 @@ fn address_in_use_is_reported() {
                 listen: taken,
                 certificates: None,
                 tokens: Vec::new(),
+                signing_key: None,
             },
             ..home.config("node-1", &[])
         })

@@ -10,9 +10,14 @@ fn access() -> Arc<Access> {
         name: token.to_owned(),
         role,
         sha256: digest(&SHA256, token.as_bytes()).as_ref().try_into().unwrap(),
+        tenants: (token == "acme").then(|| vec!["acme".parse().unwrap()]),
     };
     Arc::new(Access::new(
-        vec![token(AdminRole::Viewer, "see"), token(AdminRole::Operator, "do")],
+        vec![
+            token(AdminRole::Viewer, "see"),
+            token(AdminRole::Operator, "do"),
+            token(AdminRole::Tenants, "acme"),
+        ],
         LOOPBACK.ip(),
     ))
 }
@@ -39,6 +44,61 @@ fn only_probes_need_no_token_and_changes_need_operator_role() {
         assert!(!server.state.shared.drain.is_draining());
         assert_eq!(status(&server, "POST", "/v1/drain", "do").await, 200);
         assert_eq!(status(&server, "GET", "/v1/other", "").await, 401, "unknown paths are not revealed");
+    });
+}
+
+#[test]
+fn token_for_one_tenant_reaches_nothing_else() {
+    run(async {
+        let server = start_with(LIMITS, |state| state.access = access());
+        for route in api::Route::ALL.into_iter().filter(|route| !route.is_open()) {
+            let method = if route.is_change() { "POST" } else { "GET" };
+            assert_eq!(status(&server, method, route.path(), "acme").await, 403, "{}", route.path());
+        }
+        for route in api::tenants::TenantRoute::ALL.into_iter().filter(|route| route.path().contains("{id}"))
+        {
+            let method = route.method();
+            let call = async |id, token| {
+                let path = route.path().replace("{id}", id).replace("{change}", "1").replace(['{', '}'], "");
+                status(&server, method.as_str(), &path, token).await
+            };
+            // 409 is the response of a node without a history.
+            assert_eq!(call("acme", "acme").await, 409, "{route:?}");
+            assert_eq!(call("beta", "acme").await, 403, "{route:?}");
+            assert_eq!(call("acme", "").await, 401, "{route:?}");
+            assert_eq!(call("acme", "see").await, if method.is_safe() { 409 } else { 403 }, "{route:?}");
+        }
+        assert_eq!(status(&server, "PUT", "/v1/tenants/acme?adopt", "acme").await, 403);
+        let call = AdminCall { path: "/v1/why?tenant=acme".to_owned(), token: Some("acme".to_owned()) };
+        assert_eq!(answer_remote(Arc::clone(&server.state), call).await.status, 403);
+    });
+}
+
+#[test]
+fn calls_in_progress_are_limited_for_each_token() {
+    let access = access();
+    let head = |token: &str| {
+        let request = http::Request::builder().header("authorization", format!("Bearer {token}"));
+        request.body(()).unwrap().into_parts().0
+    };
+    let admit = |token| access.admit_to_tenants(&head(token), graticule_node_base::Moment::default());
+    let mut admitted: Vec<_> = std::iter::from_fn(|| admit("acme").ok()).collect();
+    assert_eq!((admitted.len(), admit("acme").unwrap_err().status), (48, 429));
+    assert!(admit("do").is_ok());
+    admitted.pop();
+    assert!(admit("acme").is_ok());
+}
+
+#[test]
+fn other_nodes_learn_without_a_token_whether_a_version_is_served() {
+    run(async {
+        let (mut there, _calls) = state();
+        there.access = access();
+        let there = Arc::new(there);
+        for (path, expected) in [("acme/1", 204), ("acme/1000", 404), ("../why?tenant=acme", 404)] {
+            let call = AdminCall { path: format!("/v1/serves/{path}"), token: None };
+            assert_eq!(answer_remote(Arc::clone(&there), call).await.status, expected, "{path}");
+        }
     });
 }
 

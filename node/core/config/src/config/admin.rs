@@ -4,11 +4,12 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, optional, required, settings};
 use graticule_node_reader::table_reader::tables;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{one_of, text};
+use graticule_node_reader::value_readers::{one_of, parsed, text, values};
 
 use super::{address, path};
 
@@ -23,6 +24,8 @@ settings! {
         certificates: Option<PathBuf> = optional(path);
         /// The accepted tokens. If there are none, every client has full access.
         tokens: Vec<AdminToken> = default(Vec::new(), tokens);
+        /// The file of the private key with which this node signs for callers of the tenant API.
+        signing_key: Option<PathBuf> = optional(path);
     }
 }
 
@@ -37,6 +40,8 @@ settings! {
         role: AdminRole = required("\"viewer\"", one_of(ROLES));
         /// SHA-256 of the token. A slower hash is not needed, because tokens are generated randomly.
         sha256: [u8; 32] = required("\"..\"", digest);
+        /// The tenants to which a token of the role `tenants` is limited; `None` for all.
+        tenants: Option<Vec<TenantId>> = optional(values(TOKEN_TENANTS_MAX, parsed));
     }
 }
 
@@ -49,12 +54,14 @@ impl fmt::Debug for AdminToken {
     }
 }
 
-/// A role in the admin API. Higher roles include the permissions of lower ones.
+/// A role in the admin API. Outside of the tenant API, higher roles include the permissions of lower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdminRole {
+    /// Can use the tenant API, and nothing else.
+    Tenants,
     /// Read access.
     Viewer,
-    /// Can also drain nodes, and cancel a drain.
+    /// Can also drain nodes, cancel a drain, and change documents.
     Operator,
 }
 
@@ -62,6 +69,7 @@ impl AdminRole {
     /// Returns the role as written in the configuration.
     pub const fn label(self) -> &'static str {
         match self {
+            Self::Tenants => "tenants",
             Self::Viewer => "viewer",
             Self::Operator => "operator",
         }
@@ -71,7 +79,15 @@ impl AdminRole {
 /// Reads the table, and warns about an address that others can reach without a token or TLS.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig> {
     let config = AdminConfig::read(diagnostics, node)?;
-    let AdminConfig { listen, certificates, tokens } = &config;
+    let AdminConfig { listen, certificates, tokens, .. } = &config;
+    if let Some(written) = node.get("signing_key").filter(|_| tokens.is_empty() && !listen.ip().is_loopback())
+    {
+        diagnostics.error_with(
+            written.location,
+            format!("everyone who can reach `{listen}` could publish tenants with this key"),
+            "add `[[admin.tokens]]` (graticule token writes one), or listen on 127.0.0.1:9901",
+        );
+    }
     let (problem, help) = if tokens.is_empty() {
         (
             format!("`{listen}`, which others can reach, and asks for no token"),
@@ -94,7 +110,19 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig
 
 fn tokens(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<AdminToken>> {
     let written = tables(diagnostics, node, TOKENS_MAX)?;
-    Some(written.into_iter().filter_map(|node| AdminToken::read(diagnostics, node)).collect())
+    Some(written.into_iter().filter_map(|node| token(diagnostics, node)).collect())
+}
+
+fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
+    let token = AdminToken::read(diagnostics, node)?;
+    if let Some(written) = node.get("tenants").filter(|_| token.role != AdminRole::Tenants) {
+        diagnostics.error_with(
+            written.location,
+            format!("a token of the role `{}` cannot be limited to tenants", token.role.label()),
+            "write `role = \"tenants\"`, or remove `tenants`",
+        );
+    }
+    Some(token)
 }
 
 fn digest(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 32]> {
@@ -123,5 +151,7 @@ fn hex(text: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-const ROLES: &[(&str, AdminRole)] = &[("viewer", AdminRole::Viewer), ("operator", AdminRole::Operator)];
+const ROLES: &[(&str, AdminRole)] =
+    &[("viewer", AdminRole::Viewer), ("operator", AdminRole::Operator), ("tenants", AdminRole::Tenants)];
 const TOKENS_MAX: usize = 64;
+const TOKEN_TENANTS_MAX: usize = 1_000;

@@ -284,6 +284,23 @@ fn admin_tokens_are_stored_as_hashes_and_restrict_access() {
 }
 
 #[test]
+fn tenant_api_needs_tokens_on_a_public_address_and_only_its_role_has_tenants() {
+    let admin = |listen: &str| format!("{MINIMAL}[admin]\nlisten = '{listen}'\nsigning_key = 'api.key'\n");
+    let config = read(&admin("127.0.0.1:9901")).relative_to(Path::new("/etc/graticule"));
+    assert_eq!(config.admin.signing_key.as_deref(), Some(Path::new("/etc/graticule/api.key")));
+    assert!(errors(&admin("0.0.0.0:9901"), &[]).contains("could publish tenants with this key"));
+
+    let digest = "00".repeat(32);
+    let token = |role: &str| {
+        format!(
+            "{MINIMAL}[[admin.tokens]]\nname = 'a'\nrole = '{role}'\nsha256 = '{digest}'\ntenants = ['acme']\n"
+        )
+    };
+    assert_eq!(read(&token("tenants")).admin.tokens[0].tenants, Some(vec!["acme".parse().unwrap()]));
+    assert!(errors(&token("operator"), &[]).contains("cannot be limited to tenants"));
+}
+
+#[test]
 fn access_log_path_is_resolved_unless_it_is_standard_output() {
     let log = |path: &str| {
         let config = read(&format!("{MINIMAL}[access_log]\npath = \"{path}\"\n"));

@@ -1,0 +1,144 @@
+//! Describes the routes of the tenant API in `OpenAPI`.
+
+use http::Method;
+use schemars::SchemaGenerator;
+use serde_json::{Map, Value, json};
+
+use super::routes::{Parameter, TenantRoute};
+use super::types::{NAME_PATTERN, TenantProblem};
+
+/// Adds all routes to the paths of a description.
+pub(crate) fn describe(paths: &mut Map<String, Value>, schemas: &mut SchemaGenerator) {
+    for route in TenantRoute::ALL {
+        let method = route.method().as_str().to_ascii_lowercase();
+        paths.entry(route.path()).or_insert_with(|| json!({}))[method] = operation(route, schemas);
+    }
+}
+
+fn operation(route: TenantRoute, schemas: &mut SchemaGenerator) -> Value {
+    let mut operation = json!({
+        "operationId": operation_id(route),
+        "tags": ["tenants"],
+        "summary": route.summary(),
+        "parameters": parameters(route),
+        "responses": responses(route, schemas),
+        "security": [{ "token": [] }],
+    });
+    if let Some(schema) = route.body(schemas) {
+        let is_patch = route.method() == Method::PATCH;
+        let media_type = if is_patch { "application/merge-patch+json" } else { "application/json" };
+        operation["requestBody"] = json!({ "required": route != TenantRoute::CreateKey, "content": { media_type: { "schema": schema } } });
+    }
+    operation
+}
+
+/// Returns `put-tenant` for `PutTenant`.
+fn operation_id(route: TenantRoute) -> String {
+    let mut id = String::new();
+    for letter in format!("{route:?}").chars() {
+        if letter.is_uppercase() && !id.is_empty() {
+            id.push('-');
+        }
+        id.push(letter.to_ascii_lowercase());
+    }
+    id
+}
+
+fn parameters(route: TenantRoute) -> Vec<Value> {
+    let in_path = route.path().split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
+    let in_path = in_path.map(|name| {
+        let schema = match name {
+            "change" => json!({ "type": "integer", "minimum": 0, "maximum": i64::MAX }),
+            _ => json!({ "type": "string", "pattern": NAME_PATTERN }),
+        };
+        json!({ "name": name, "in": "path", "required": true, "schema": schema })
+    });
+    let conditions = CONDITIONS.iter().filter(|_| route.query().contains(&Parameter::DryRun));
+    let conditions = conditions.map(|(name, description)| {
+        json!({ "name": name, "in": "header", "description": description, "schema": { "type": "string" } })
+    });
+    in_path.chain(route.query().iter().copied().map(in_query)).chain(conditions).collect()
+}
+
+fn in_query(parameter: Parameter) -> Value {
+    let flag = json!({ "type": "boolean" });
+    let name = json!({ "type": "string", "pattern": NAME_PATTERN });
+    let (description, schema) = match parameter {
+        Parameter::After => ("The `next` of the previous page", name),
+        Parameter::Limit => (
+            "The maximum number of items; by default 100",
+            json!({ "type": "integer", "minimum": 1, "maximum": Parameter::LIMIT_MAX }),
+        ),
+        Parameter::Plan => ("Only tenants of this plan", name),
+        Parameter::DryRun => ("Checks the change without publishing it", flag),
+        Parameter::Wait => ("Waits up to a minute for the end of the rollout", flag),
+        Parameter::Adopt => ("Takes over a tenant that `graticule apply` manages; for operators only", flag),
+    };
+    json!({ "name": parameter.name(), "in": "query", "description": description, "schema": schema })
+}
+
+fn responses(route: TenantRoute, schemas: &mut SchemaGenerator) -> Map<String, Value> {
+    let method = route.method();
+    let is_change = route.query().contains(&Parameter::DryRun);
+    let content = json!({ "application/json": { "schema": route.response(schemas) } });
+    let headers = json!({
+        "ETag": { "description": "The version of the tenant's document", "schema": { "type": "string" } },
+    });
+    let successes = [
+        Some(("200", route.summary())),
+        (is_change && (method == Method::PUT || method == Method::POST))
+            .then_some(("201", "Created, and served by all live nodes")),
+        is_change.then_some(("202", "Published, but not served by all live nodes yet; see `rollout`")),
+    ];
+    let successes = successes.into_iter().flatten().map(|(status, description)| {
+        (status.to_owned(), json!({ "description": description, "headers": headers, "content": content }))
+    });
+    let problem =
+        json!({ "application/problem+json": { "schema": schemas.subschema_for::<TenantProblem>() } });
+    let errors = ERRORS.iter().chain(CHANGE_ERRORS.iter().filter(|_| is_change));
+    let errors = errors.map(|(status, description)| {
+        ((*status).to_owned(), json!({ "description": description, "content": problem }))
+    });
+    successes.chain(errors).collect()
+}
+
+const CONDITIONS: [(&str, &str); 2] = [
+    ("If-Match", "Changes only this version of the tenant's document"),
+    ("If-None-Match", "With `*`, only creates"),
+];
+
+const ERRORS: [(&str, &str); 8] = [
+    ("400", "A parameter or the body cannot be read"),
+    ("401", "The token is missing or unknown"),
+    ("403", "The token or the node's signer may not do this"),
+    ("404", "There is no such tenant, consumer, key or change"),
+    ("409", "The state of the fleet does not permit this"),
+    ("429", "Too many calls; repeat the call later"),
+    ("503", "The history has no leader; repeat the call"),
+    ("default", "Another error"),
+];
+
+const CHANGE_ERRORS: [(&str, &str); 3] = [
+    ("412", "The condition of a header does not hold"),
+    ("413", "The body is larger than 1 MiB"),
+    ("422", "The resulting document is invalid; see `pointer`"),
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn operations_have_distinct_ids_and_declare_the_parameters_of_their_paths() {
+        let document = crate::openapi("1");
+        let mut ids = BTreeSet::new();
+        for (path, operations) in document["paths"].as_object().unwrap() {
+            for operation in operations.as_object().unwrap().values() {
+                assert!(ids.insert(operation["operationId"].as_str().unwrap()), "{operation}");
+                let declared = operation["parameters"].as_array().unwrap().iter();
+                assert_eq!(declared.filter(|known| known["in"] == "path").count(), path.matches('{').count());
+            }
+        }
+        assert!(ids.contains("put-tenant") && ids.contains("tenants"), "{ids:?}");
+    }
+}

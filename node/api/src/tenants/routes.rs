@@ -1,0 +1,148 @@
+//! The table of routes of the tenant API, from which the server, the client and the description are built.
+
+use http::Method;
+use schemars::{Schema, SchemaGenerator};
+
+use super::types::{
+    ConsumerDocument, ConsumerPage, ConsumerResource, KeyDocument, KeyPage, KeyResource, MergePatch, NewKey,
+    Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
+};
+use crate::history::DocumentTexts;
+
+/// Declares [`TenantRoute`]: for each route its method, path and description, the parameters of its query, and the
+/// types of its body and response.
+macro_rules! routes {
+    ($($name:ident: $method:ident $path:literal, $summary:literal, $query:expr, $($body:ty)? => $response:ty;)*) => {
+        /// A route of the tenant API.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum TenantRoute {
+            $(#[doc = $summary] $name,)*
+        }
+
+        impl TenantRoute {
+            /// All routes.
+            pub const ALL: [Self; [$($path),*].len()] = [$(Self::$name),*];
+
+            /// Returns the method.
+            pub const fn method(self) -> Method {
+                match self {
+                    $(Self::$name => Method::$method,)*
+                }
+            }
+
+            /// Returns the path, with its parameters in braces.
+            pub const fn path(self) -> &'static str {
+                match self {
+                    $(Self::$name => $path,)*
+                }
+            }
+
+            /// Returns the parameters that its query may have.
+            pub const fn query(self) -> &'static [Parameter] {
+                match self {
+                    $(Self::$name => $query,)*
+                }
+            }
+
+            pub(super) const fn summary(self) -> &'static str {
+                match self {
+                    $(Self::$name => $summary,)*
+                }
+            }
+
+            pub(super) fn body(self, schemas: &mut SchemaGenerator) -> Option<Schema> {
+                match self {
+                    $(Self::$name => routes!(@optional $(schemas.subschema_for::<$body>())?),)*
+                }
+            }
+
+            pub(super) fn response(self, schemas: &mut SchemaGenerator) -> Schema {
+                match self {
+                    $(Self::$name => schemas.subschema_for::<$response>(),)*
+                }
+            }
+        }
+    };
+    (@optional) => { None };
+    (@optional $value:expr) => { Some($value) };
+}
+
+routes! {
+    ListTenants: GET "/v1/tenant-documents", "The tenants that the token may see, with their documents, in pages",
+        &[Parameter::After, Parameter::Limit, Parameter::Plan], => TenantPage;
+    GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
+        &[], => TenantResource;
+    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; without `consumers`, it keeps those that it has",
+        CHANGE, TenantDocument => TenantResource;
+    PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
+        CHANGE, MergePatch => TenantResource;
+    DeleteTenant: DELETE "/v1/tenants/{id}", "Removes a tenant",
+        CHANGE, => Removal;
+    GetResolved: GET "/v1/tenants/{id}/resolved", "A tenant's document merged with its plan, and where each key comes from",
+        &[], => ResolvedTenant;
+    GetChange: GET "/v1/tenants/{id}/changes/{change}", "The rollout of a change of a tenant",
+        &[Parameter::Wait], => Rollout;
+    ListTexts: GET "/v1/tenants/{id}/texts", "The last 100 texts of a tenant's document, also after its removal",
+        &[], => DocumentTexts;
+    EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases the texts of a removed tenant",
+        &[Parameter::DryRun, Parameter::Adopt], => Removal;
+    ListConsumers: GET "/v1/tenants/{id}/consumers", "The consumers of a tenant, in pages",
+        PAGE, => ConsumerPage;
+    GetConsumer: GET "/v1/tenants/{id}/consumers/{consumer}", "A consumer",
+        &[], => ConsumerResource;
+    PutConsumer: PUT "/v1/tenants/{id}/consumers/{consumer}", "Creates or replaces a consumer; without `keys`, it keeps those that it has",
+        CHANGE, ConsumerDocument => ConsumerResource;
+    PatchConsumer: PATCH "/v1/tenants/{id}/consumers/{consumer}", "Changes some keys of a consumer, for example to approve it",
+        CHANGE, MergePatch => ConsumerResource;
+    DeleteConsumer: DELETE "/v1/tenants/{id}/consumers/{consumer}", "Removes a consumer with its API keys",
+        CHANGE, => Removal;
+    ListKeys: GET "/v1/tenants/{id}/consumers/{consumer}/keys", "The API keys of a consumer, in pages",
+        PAGE, => KeyPage;
+    CreateKey: POST "/v1/tenants/{id}/consumers/{consumer}/keys", "Generates an API key and returns it once; creates the consumer if necessary",
+        CHANGE, NewKey => KeyResource;
+    GetKey: GET "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "The digest and expiry of an API key",
+        &[], => KeyResource;
+    PutKey: PUT "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Adds or replaces an API key that the caller has generated",
+        CHANGE, KeyDocument => KeyResource;
+    PatchKey: PATCH "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Changes the expiry of an API key",
+        CHANGE, MergePatch => KeyResource;
+    DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key",
+        CHANGE, => Removal;
+}
+
+/// A parameter of a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Parameter {
+    /// The `next` of the previous page.
+    After,
+    /// The maximum number of items of a page.
+    Limit,
+    /// Only tenants of this plan.
+    Plan,
+    /// Checks a change without publishing it.
+    DryRun,
+    /// Waits for rollouts.
+    Wait,
+    /// Takes over a tenant that `graticule apply` manages.
+    Adopt,
+}
+
+impl Parameter {
+    /// The maximum value of `limit`.
+    pub const LIMIT_MAX: usize = 1_000;
+
+    /// Returns the name in a query.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::After => "after",
+            Self::Limit => "limit",
+            Self::Plan => "plan",
+            Self::DryRun => "dry_run",
+            Self::Wait => "wait",
+            Self::Adopt => "adopt",
+        }
+    }
+}
+
+const PAGE: &[Parameter] = &[Parameter::After, Parameter::Limit];
+const CHANGE: &[Parameter] = &[Parameter::DryRun, Parameter::Wait, Parameter::Adopt];

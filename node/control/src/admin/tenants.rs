@@ -1,0 +1,111 @@
+//! The tenant API: reads tenants from the history, and signs and publishes changes on behalf of callers.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, on};
+use graticule_node_api::tenants::TenantRoute;
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_editing::Action;
+use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_policy::policy::TenantId;
+use tokio::sync::{Mutex, MutexGuard};
+
+use super::AdminState;
+
+mod batches;
+mod call;
+mod draft;
+mod reads;
+mod refusal;
+mod resources;
+mod rollouts;
+mod serving;
+mod writes;
+
+use batches::Batches;
+use call::Call;
+use draft::Signer;
+use refusal::Refusal;
+pub(super) use serving::{answer_remote, is_remote_call};
+
+/// What a node with `admin.signing_key` needs to change tenants.
+#[derive(Debug)]
+pub struct TenantPublisher {
+    signer: Arc<Signer>,
+    batches: Batches,
+    /// Calls for one tenant take turns, because all but one would otherwise lose the race for the next version.
+    turns: Box<[Mutex<()>]>,
+}
+
+impl TenantPublisher {
+    /// Creates a publisher that signs with `key`. `root` are the keys of the root signers.
+    pub fn new(key: SigningKey, root: Vec<SignerKey>) -> Self {
+        let turns = std::iter::repeat_with(Mutex::default).take(TURNS).collect();
+        Self { signer: Arc::new(Signer::new(key, root)), batches: Batches::new(), turns }
+    }
+
+    async fn turn(&self, tenant: &TenantId) -> MutexGuard<'_, ()> {
+        let mut hasher = DefaultHasher::new();
+        tenant.hash(&mut hasher);
+        self.turns[hasher.finish() as usize % TURNS].lock().await
+    }
+}
+
+/// Returns the routes, which authorize their callers themselves.
+pub(super) fn router() -> Router<Arc<AdminState>> {
+    TenantRoute::ALL.into_iter().fold(Router::new(), |router, route| {
+        let Ok(method) = MethodFilter::try_from(route.method()) else { return router };
+        let handler = move |State(state): State<Arc<AdminState>>, request: Request| async move {
+            Box::pin(respond(route, state, request)).await.into_response()
+        };
+        router.route(route.path(), on(method, handler))
+    })
+}
+
+/// Sends the changes of callers to the leader, until the future is dropped.
+pub(super) async fn publish(state: &AdminState) {
+    if let Some((publisher, history)) = state.tenant_publisher.as_ref().zip(state.history.as_ref()) {
+        publisher.batches.run(history).await;
+    }
+}
+
+async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -> Result<Response, Refusal> {
+    let (mut head, body) = request.into_parts();
+    let (caller, _admission) = state.access.admit_to_tenants(&head, state.clock.now())?;
+    let call = Call::read(route, caller, &mut head).await?;
+    let history = state.history.as_ref().ok_or_else(super::problems::no_history)?;
+    let read = |respond| reads::in_background(&state, history, call.clone(), respond);
+    let action = match route {
+        TenantRoute::ListTenants => return read(reads::tenants).await,
+        TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey => {
+            return read(reads::one).await;
+        }
+        TenantRoute::ListConsumers => return read(reads::consumers).await,
+        TenantRoute::ListKeys => return read(reads::keys).await,
+        TenantRoute::GetResolved => return read(reads::resolved).await,
+        TenantRoute::ListTexts => return read(reads::texts).await,
+        TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,
+        TenantRoute::CreateKey => {
+            let new = call::body(&state, body, b"{}").await?;
+            return writes::create_key(&state, history, call, new).await;
+        }
+        TenantRoute::PutTenant | TenantRoute::PutConsumer | TenantRoute::PutKey => {
+            Action::Put(call::body(&state, body, b"").await?)
+        }
+        TenantRoute::PatchTenant | TenantRoute::PatchConsumer | TenantRoute::PatchKey => {
+            Action::Patch(call::body(&state, body, b"").await?)
+        }
+        TenantRoute::DeleteTenant
+        | TenantRoute::DeleteConsumer
+        | TenantRoute::DeleteKey
+        | TenantRoute::EraseTexts => Action::Delete,
+    };
+    writes::change(&state, history, call, action).await
+}
+
+/// The number of locks that all tenants share.
+const TURNS: usize = 1_024;

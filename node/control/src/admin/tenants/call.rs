@@ -1,0 +1,155 @@
+//! Reads the path, query, headers and body of a call, and checks that its caller may make it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{FromRequestParts, Path, Query};
+use axum::http::request::Parts;
+use axum::http::{HeaderName, header};
+use graticule_node_api::tenants::{Parameter, TenantRoute};
+use graticule_node_config::config::AdminRole;
+use graticule_node_editing::{Object, Precondition, Target, parse_object};
+use graticule_node_policy::document::Source;
+use graticule_node_policy::policy::{ConsumerName, TenantId};
+use tokio::time::timeout;
+
+use super::refusal::{Refusal, field_error};
+use crate::admin::AdminState;
+use crate::admin::access::Caller;
+use crate::admin::problems::panicked;
+
+/// A call that its caller may make, without its body.
+#[derive(Debug, Clone)]
+pub(super) struct Call {
+    pub(super) route: TenantRoute,
+    pub(super) caller: Caller,
+    /// `None` for the list of tenants.
+    tenant: Option<TenantId>,
+    pub(super) target: Target,
+    /// The number of the change in the path.
+    pub(super) change: Option<u64>,
+    pub(super) options: Options,
+    pub(super) precondition: Precondition,
+}
+
+/// The parameters of a query.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Options {
+    pub(super) after: Option<String>,
+    pub(super) limit: Option<usize>,
+    pub(super) plan: Option<String>,
+    pub(super) dry_run: bool,
+    pub(super) wait: bool,
+    pub(super) adopt: bool,
+}
+
+impl Call {
+    pub(super) async fn read(route: TenantRoute, caller: Caller, head: &mut Parts) -> Result<Self, Refusal> {
+        let names = Path::<BTreeMap<String, String>>::from_request_parts(head, &()).await;
+        let Path(names) = names.map_err(|_| Refusal::parameter("path", "expected UTF-8"))?;
+        let tenant = names.get("id").map(|id| id.parse::<TenantId>()).transpose();
+        let tenant = tenant.map_err(|error| Refusal::parameter("id", error))?;
+        // Before everything else, so that the response reveals nothing about other tenants.
+        if let Some(tenant) = tenant.as_ref().filter(|tenant| !caller.may_access(tenant)) {
+            let detail = format!("this token is limited to other tenants than `{tenant}`");
+            return Err(Refusal::new(403, "other-tenant", "Other tenant", detail));
+        }
+        let valid = |parameter| names.get(parameter).map(|value| name(parameter, value)).transpose();
+        let target = match (valid("consumer")?, valid("key")?) {
+            (Some(consumer), Some(name)) => Target::Key { consumer, name },
+            (Some(consumer), None) => Target::Consumer(consumer),
+            (None, _) => Target::Tenant,
+        };
+        let change = names.get("change").map(|change| change.parse()).transpose();
+        let change = change.map_err(|_| Refusal::parameter("change", "expected the number of a change"))?;
+        let options = Options::read(route, head)?;
+        if options.adopt && caller.role != AdminRole::Operator {
+            return Err(Refusal::new(403, "role", "Insufficient role", "`adopt` needs an operator's token"));
+        }
+        let precondition = Precondition {
+            if_match: list(head, &header::IF_MATCH),
+            if_none_match: list(head, &header::IF_NONE_MATCH),
+        };
+        Ok(Self { route, caller, tenant, target, change, options, precondition })
+    }
+
+    /// Returns the tenant in the path.
+    pub(super) fn tenant(&self) -> Result<&TenantId, Refusal> {
+        self.tenant.as_ref().ok_or_else(|| Refusal::parameter("id", "expected the id of a tenant"))
+    }
+}
+
+impl Options {
+    /// Refuses unknown parameters, because a misspelled `dry_run` must not publish anything.
+    fn read(route: TenantRoute, head: &Parts) -> Result<Self, Refusal> {
+        let pairs = Query::<Vec<(String, String)>>::try_from_uri(&head.uri);
+        let Query(pairs) = pairs.map_err(|_| Refusal::parameter("query", "it cannot be read"))?;
+        let mut options = Self::default();
+        for (at, (key, value)) in pairs.iter().enumerate() {
+            let Some(parameter) = route.query().iter().find(|known| known.name() == key) else {
+                let known: Vec<_> = route.query().iter().map(|known| known.name()).collect();
+                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+                return Err(Refusal::parameter(key, format!("unknown parameter; this call has {known}")));
+            };
+            if pairs[..at].iter().any(|(earlier, _)| earlier == key) {
+                return Err(Refusal::parameter(key, "expected it only once"));
+            }
+            match parameter {
+                Parameter::After => options.after = Some(name(key, value)?),
+                Parameter::Plan => options.plan = Some(name(key, value)?),
+                Parameter::Limit => options.limit = Some(limit(key, value)?),
+                Parameter::DryRun => options.dry_run = flag(key, value)?,
+                Parameter::Wait => options.wait = flag(key, value)?,
+                Parameter::Adopt => options.adopt = flag(key, value)?,
+            }
+        }
+        Ok(options)
+    }
+}
+
+/// Reads the body as a JSON object. `default` stands for an empty body.
+pub(super) async fn body(state: &AdminState, body: Body, default: &'static [u8]) -> Result<Object, Refusal> {
+    let late = format!("the body has not arrived within {} s", BODY_TIMEOUT.as_secs());
+    let large = format!("expected a complete body of at most {} bytes", Source::BYTES_MAX);
+    let bytes = timeout(BODY_TIMEOUT, axum::body::to_bytes(body, Source::BYTES_MAX))
+        .await
+        .map_err(|_| Refusal::new(408, "slow-body", "Slow body", late))?
+        .map_err(|_| Refusal::new(413, "large-body", "Large body", large))?;
+    let parsed = state.background.run(move || parse_object(if bytes.is_empty() { default } else { &bytes }));
+    let bad = |error| Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![field_error(error)]);
+    parsed.await.ok_or_else(panicked)?.map_err(bad)
+}
+
+/// Returns whether a text can be the name of a consumer, a key or a plan.
+pub(super) fn is_name(text: &str) -> bool {
+    text.parse::<ConsumerName>().is_ok()
+}
+
+fn name(parameter: &str, value: &str) -> Result<String, Refusal> {
+    is_name(value).then(|| value.to_owned()).ok_or_else(|| Refusal::parameter(parameter, EXPECTED_NAME))
+}
+
+fn limit(parameter: &str, value: &str) -> Result<usize, Refusal> {
+    let limit = value.parse().ok().filter(|limit| (1..=Parameter::LIMIT_MAX).contains(limit));
+    limit.ok_or_else(|| Refusal::parameter(parameter, format!("expected 1 to {}", Parameter::LIMIT_MAX)))
+}
+
+fn flag(parameter: &str, value: &str) -> Result<bool, Refusal> {
+    match value.to_ascii_lowercase().as_str() {
+        "" | "true" => Ok(true),
+        "false" => Ok(false),
+        _ => Err(Refusal::parameter(parameter, "expected `true`, `false` or no value")),
+    }
+}
+
+/// Returns all values of a header as one list.
+fn list(head: &Parts, name: &HeaderName) -> Option<String> {
+    let values = head.headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let values: Vec<_> = values.collect();
+    (!values.is_empty()).then(|| values.join(","))
+}
+
+pub(super) const EXPECTED_NAME: &str = "expected 1 to 63 of a-z, 0-9, `-`, `_` and `.`";
+
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);

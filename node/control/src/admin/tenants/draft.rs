@@ -1,0 +1,272 @@
+//! Turns a call into the next signed version of a tenant's document, or finds out why there is none.
+
+use std::sync::{Mutex, PoisonError};
+
+use graticule_gossip_core::MeshName;
+use graticule_node_api::tenants::{FieldError, TenantRoute};
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::{
+    Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, Revision, RootSigners,
+    SignedDocument, check_change_with, check_tenant_document,
+};
+use graticule_node_editing::{Edit, EditError, Object, Target, is_managed, pointer_of, to_toml};
+use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_policy::document::{Diagnostic, Documents, Source, with_version};
+use graticule_node_policy::policy::{Policy, TenantId};
+
+use super::call::Call;
+use super::refusal::{IN_PROGRESS, Refusal, field_error};
+use super::resources::Latest;
+use crate::history::HistoryState;
+
+/// Signs on behalf of callers.
+pub(super) struct Signer {
+    key: SigningKey,
+    /// The keys of the root signers.
+    root: Vec<SignerKey>,
+    /// For the checks that the leader would make. Only the background thread locks it.
+    claims: Mutex<ClaimIndex>,
+}
+
+/// A call, and the state that it applies to.
+pub(super) struct Proposal<'p> {
+    pub(super) signer: &'p Signer,
+    pub(super) history: &'p HistoryState,
+    pub(super) policy: &'p Policy,
+    pub(super) call: &'p Call,
+    pub(super) edit: &'p Edit,
+}
+
+/// The result of a call, if the leader accepts it.
+#[derive(Debug)]
+pub(super) struct Draft {
+    /// The document before the call.
+    pub(super) latest: Latest,
+    /// Whether the target existed before the call.
+    pub(super) existed: bool,
+    /// The target after the call; `None` if it is removed.
+    pub(super) result: Option<Object>,
+    /// The change, with one revision; `None` if the document is as the call wants it.
+    pub(super) change: Option<Change>,
+    pub(super) warnings: Vec<FieldError>,
+}
+
+impl Signer {
+    pub(super) fn new(key: SigningKey, root: Vec<SignerKey>) -> Self {
+        Self { key, root, claims: Mutex::default() }
+    }
+}
+
+impl std::fmt::Debug for Signer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Signer").field(&self.key.public()).finish()
+    }
+}
+
+impl Proposal<'_> {
+    /// Drafts the change. If `is_thorough`, or if it needs stages, it is also compared with all other tenants. That
+    /// is otherwise left to the leader, so that the time for a sign-up does not depend on their number.
+    pub(super) fn draft(&self, is_thorough: bool) -> Result<Draft, Refusal> {
+        let tenant = self.call.tenant()?;
+        let latest = Latest::of(&self.history.catalogue, tenant);
+        let old = latest.document()?;
+        let mut existed = old.as_ref().is_some_and(|old| self.edit.target.find(old).is_some());
+        self.check_access(tenant, &latest, existed)?;
+        let new = self.edit.apply(tenant.as_str(), old.as_ref());
+        let new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
+        let result = new.as_ref().and_then(|new| self.edit.target.find(new));
+        let is_erasure =
+            self.call.route == TenantRoute::EraseTexts && self.has_erasable_texts(tenant, &latest)?;
+        existed |= is_erasure;
+        let is_adoption = old.is_some() && !latest.is_managed();
+        if new == old && !is_erasure && !is_adoption && !latest.is_mixed {
+            return Ok(Draft { latest, existed, result, change: None, warnings: Vec::new() });
+        }
+        self.check_room(&latest, old.is_none() && new.is_some())?;
+        let revision = self.revision(tenant, new.as_ref(), &latest)?;
+        let warnings = new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, new))?;
+        self.check_signer(&revision)?;
+        let immediate =
+            old.as_ref().zip(new.as_ref()).is_none_or(|(old, new)| Edit::changes_only_access(old, new));
+        let note = self.note(is_erasure);
+        let mut change = Change { accepted_ms: 0, note, revisions: vec![revision], immediate, summary: None };
+        if is_thorough || !immediate {
+            self.examine(&mut change)?;
+        }
+        Ok(Draft { latest, existed, result, change: Some(change), warnings })
+    }
+
+    fn check_access(&self, tenant: &TenantId, latest: &Latest, exists: bool) -> Result<(), Refusal> {
+        if !self.call.precondition.holds(exists.then_some(latest.version)) {
+            let state =
+                if exists { format!("has version {}", latest.version) } else { "does not exist".to_owned() };
+            let detail =
+                format!("the resource {state}; get it again, and repeat the call if it still applies");
+            return Err(Refusal::new(412, "precondition", "Precondition failed", detail));
+        }
+        self.check_managed(tenant, latest.contents.as_ref())
+    }
+
+    fn check_managed(&self, tenant: &TenantId, text: Option<&Contents>) -> Result<(), Refusal> {
+        if self.call.options.adopt || text.is_none_or(|text| is_managed(text)) {
+            return Ok(());
+        }
+        let detail = format!(
+            "`{tenant}` was published with `graticule apply`; change its file, or let an operator add `?adopt`"
+        );
+        Err(Refusal::new(409, "not-managed", "Not managed by the API", detail))
+    }
+
+    fn has_erasable_texts(&self, tenant: &TenantId, latest: &Latest) -> Result<bool, Refusal> {
+        if latest.contents.is_some() || latest.rollout.is_some() || latest.is_mixed {
+            let detail = format!("`{tenant}` is in force; remove it before you erase its texts");
+            return Err(Refusal::new(409, "not-removed", "Not removed", detail));
+        }
+        let texts = self.history.catalogue.texts(&DocumentPath::tenant(tenant));
+        self.check_managed(tenant, texts.iter().rev().find_map(|text| text.contents.as_ref()))?;
+        Ok(!texts.is_empty())
+    }
+
+    /// Checks that the history can take another version, and the fleet another tenant.
+    fn check_room(&self, latest: &Latest, is_new: bool) -> Result<(), Refusal> {
+        if let Some(change) = latest.rollout.as_ref().and_then(|rollout| rollout.change) {
+            let detail =
+                format!("change {change} of this tenant is being rolled out; repeat the call with `?wait`");
+            return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
+        }
+        if is_new && self.policy.tenants.len() >= Documents::TENANTS_MAX {
+            let detail = format!("a fleet has at most {} tenants; remove one first", Documents::TENANTS_MAX);
+            return Err(Refusal::new(409, "too-many-tenants", "Too many tenants", detail));
+        }
+        Ok(())
+    }
+
+    fn edit_refusal(&self, tenant: &TenantId, error: EditError, has_tenant: bool) -> Refusal {
+        match error {
+            EditError::NotFound if has_tenant => Refusal::not_found(tenant, &self.edit.target),
+            EditError::NotFound => Refusal::not_found(tenant, &Target::Tenant),
+            EditError::Invalid(error) => Refusal::invalid(vec![field_error(error)]),
+            EditError::Exists => {
+                Refusal::new(409, "key-exists", "Key exists", "").with_errors(vec![FieldError {
+                    pointer: "/name".to_owned(),
+                    detail: "the consumer has a key with this name, which cannot be shown again".to_owned(),
+                    help: Some("choose another name, or revoke that key first".to_owned()),
+                }])
+            }
+        }
+    }
+
+    /// Signs the next version, and the one after it with the current text.
+    fn revision(
+        &self,
+        tenant: &TenantId,
+        new: Option<&Object>,
+        latest: &Latest,
+    ) -> Result<Revision, Refusal> {
+        let path = DocumentPath::tenant(tenant);
+        let version = self.history.catalogue.latest_version(&path).saturating_add(1);
+        let old = latest.contents.as_ref().map(|old| Source::new(path.as_str(), old.to_vec()));
+        let old = old.and_then(|old| with_version(&old, version.saturating_add(1)).ok());
+        let sign = |version, text: Option<String>| {
+            let contents = text.map(|text| Contents(text.into()));
+            let signed = self.signer.key.sign(self.mesh(), path.clone(), version, contents);
+            signed.map_err(|error| Refusal::new(500, "cannot-sign", "Internal error", error))
+        };
+        Ok(Revision {
+            document: sign(version, new.map(|new| to_toml(tenant.as_str(), version, new)))?,
+            fallback: sign(version.saturating_add(1), old)?,
+        })
+    }
+
+    /// Checks `signed`, the text of `document`, as `graticule check` does and against the limits of the signer.
+    /// Returns its warnings.
+    fn validate(&self, signed: &SignedDocument, document: &Object) -> Result<Vec<FieldError>, Refusal> {
+        let Some(rights) = &self.history.rights else { return Ok(Vec::new()) };
+        let path = &signed.path;
+        let text = signed.contents.as_deref().unwrap_or_default();
+        let found = check_tenant_document(&self.history.catalogue, rights, signed);
+        if found.is_empty() {
+            return Ok(Vec::new());
+        }
+        let pointer_of = pointer_of(&String::from_utf8_lossy(text));
+        let field = |diagnostic: &Diagnostic| {
+            let is_own = diagnostic.file == path.as_str();
+            let pointer = if is_own { pointer_of(diagnostic) } else { "/plan".to_owned() };
+            let relative = self.edit.target.relative(document, &pointer);
+            let place = match relative {
+                _ if !is_own => format!("{}:{}: ", diagnostic.file, diagnostic.line),
+                None if !pointer.is_empty() => format!("at {pointer} of the tenant: "),
+                _ => String::new(),
+            };
+            FieldError {
+                pointer: relative.unwrap_or_default().to_owned(),
+                detail: place + &diagnostic.message,
+                help: diagnostic.help.clone(),
+            }
+        };
+        let mut errors: Vec<_> =
+            found.iter().filter(|found| found.is_error()).take(FINDINGS_MAX).map(field).collect();
+        if errors.is_empty() {
+            return Ok(found.iter().take(FINDINGS_MAX).map(field).collect());
+        }
+        // Errors that name a value of the body come first.
+        errors.sort_by_key(|error| error.pointer.is_empty());
+        Err(Refusal::invalid(errors))
+    }
+
+    fn check_signer(&self, revision: &Revision) -> Result<(), Refusal> {
+        let Some(rights) = &self.history.rights else { return Ok(()) };
+        let checked =
+            rights.check_new(&revision.document).and_then(|()| rights.check_new(&revision.fallback));
+        checked.map_err(|problem| signer_refusal(&problem.to_string()))
+    }
+
+    /// Makes the checks of the leader. If the change passes them only with stages, it gets those.
+    fn examine(&self, change: &mut Change) -> Result<(), Refusal> {
+        let catalogue = &self.history.catalogue;
+        let root = RootSigners { mesh: self.mesh(), keys: &self.signer.root };
+        let mut claims = self.signer.claims.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checked = check_change_with(&mut claims, catalogue, root, change);
+        if matches!(checked, Err(ChangeRefusal::Invalid(_))) && change.immediate {
+            change.immediate = false;
+            checked = check_change_with(&mut claims, catalogue, root, change);
+        }
+        checked.map_err(|refusal| match refusal {
+            ChangeRefusal::Signature(problem) => signer_refusal(&problem),
+            ChangeRefusal::Conflict(problem) => conflict(self.call, &problem),
+            ChangeRefusal::Invalid(detail) => {
+                Refusal::invalid(vec![FieldError { pointer: String::new(), detail, help: None }])
+            }
+        })
+    }
+
+    fn note(&self, is_erasure: bool) -> String {
+        let caller = match &self.call.caller.name {
+            Some(name) => format!("tenant API, token `{name}`"),
+            None => "tenant API, no token".to_owned(),
+        };
+        if is_erasure { format!("{}: {caller}", Catalogue::ERASURE_NOTE) } else { caller }
+    }
+
+    fn mesh(&self) -> &MeshName {
+        &self.policy.fleet.mesh
+    }
+}
+
+/// Refuses a claim of another tenant's requests. A token for certain tenants does not learn whose they are.
+pub(super) fn conflict(call: &Call, problem: &str) -> Refusal {
+    let anonymous = "the tenant would take requests or hosts from another one";
+    Refusal::new(409, "match-taken", "Match taken", "").with_errors(vec![FieldError {
+        pointer: if call.target == Target::Tenant { "/match" } else { "" }.to_owned(),
+        detail: if call.caller.tenants.is_some() { anonymous } else { problem }.to_owned(),
+        help: Some("choose a host, path, header value or key that no other tenant has".to_owned()),
+    }])
+}
+
+fn signer_refusal(problem: &str) -> Refusal {
+    let detail = format!("`admin.signing_key` of this node may not publish this: {problem}");
+    Refusal::new(403, "signer", "Not permitted to the signer", detail)
+}
+
+/// The maximum number of errors or warnings in a response.
+const FINDINGS_MAX: usize = 20;

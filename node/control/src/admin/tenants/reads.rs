@@ -1,0 +1,155 @@
+//! Responds to the calls that only read, from this node's copy of the history.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::tenants::{
+    ConsumerPage, ConsumerResource, KeyPage, ResolvedKey, ResolvedTenant, TenantPage,
+};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions};
+use graticule_node_editing::{self as editing, Object, Target};
+use graticule_node_policy::document::Source;
+use graticule_node_policy::policy::TenantId;
+
+use super::call::{Call, Options};
+use super::refusal::Refusal;
+use super::resources::{self, Latest, Shown};
+use crate::admin::AdminState;
+use crate::admin::history::document_texts;
+use crate::admin::problems::panicked;
+use crate::history::{HistoryHandle, HistoryState};
+
+type Read = fn(&HistoryState, &Call) -> Result<Response, Refusal>;
+
+/// Responds on the background thread, because documents can be large.
+pub(super) async fn in_background(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: Call,
+    respond: Read,
+) -> Result<Response, Refusal> {
+    let known = history.state();
+    state.background.run(move || respond(&known, &call)).await.ok_or_else(panicked)?
+}
+
+/// Returns a tenant, a consumer or a key.
+pub(super) fn one(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
+    let tenant = call.tenant()?;
+    let latest = Latest::of(&history.catalogue, tenant);
+    let found = find(&latest, call)?;
+    Ok(shown(tenant, latest).respond(&call.target, found, None))
+}
+
+/// Returns a page of tenants. It ends early once it has read too much.
+pub(super) fn tenants(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
+    let Options { after, limit, plan, .. } = &call.options;
+    let start = after.as_ref().map_or_else(|| "tenants".to_owned(), |after| format!("tenants/{after}.toml"));
+    let start: DocumentPath = start.parse().map_err(|error| Refusal::parameter("after", error))?;
+    let catalogue = &history.catalogue;
+    let candidates: Box<dyn Iterator<Item = DocumentVersions<'_>>> =
+        if let Some(listed) = &call.caller.tenants {
+            let mut paths: Vec<_> =
+                listed.iter().map(DocumentPath::tenant).filter(|path| *path > start).collect();
+            paths.sort_unstable();
+            paths.dedup();
+            Box::new(paths.into_iter().filter_map(|path| catalogue.versions_of(&path)))
+        } else {
+            Box::new(catalogue.versions_after(&start))
+        };
+    let mut page = TenantPage { items: Vec::new(), next: None };
+    let mut bytes = 0;
+    let mut last = None;
+    for versions in candidates {
+        let DocumentKind::Tenant(tenant) = versions.path.kind() else { continue };
+        let latest = Latest::among(&versions);
+        let Some(contents) = &latest.contents else { continue };
+        if page.items.len() >= limit.unwrap_or(LIMIT_DEFAULT) || bytes >= PAGE_BYTES_MAX {
+            page.next = last.as_ref().map(TenantId::to_string);
+            break;
+        }
+        bytes += contents.len();
+        // One unreadable document must not hide the others.
+        let document = latest.document().ok().flatten().unwrap_or_default();
+        let item = shown(&tenant, latest).tenant(document);
+        if plan.is_none() || item.plan == *plan {
+            page.items.push(item);
+        }
+        last = Some(tenant);
+    }
+    Ok(Json(page).into_response())
+}
+
+pub(super) fn consumers(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
+    let document = find(&Latest::of(&history.catalogue, call.tenant()?), call)?;
+    let all = editing::consumers(&document).map(|(name, document)| ConsumerResource {
+        name: name.clone(),
+        document: document.clone(),
+        rollout: None,
+    });
+    let (items, next) = page(all.collect(), |consumer| &consumer.name, &call.options);
+    Ok(Json(ConsumerPage { items, next }).into_response())
+}
+
+pub(super) fn keys(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
+    let consumer = find(&Latest::of(&history.catalogue, call.tenant()?), call)?;
+    let all = editing::keys(&consumer).map(|key| resources::key(&key));
+    let (items, next) = page(all.collect(), |key| &key.name, &call.options);
+    Ok(Json(KeyPage { items, next }).into_response())
+}
+
+pub(super) fn resolved(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
+    let tenant = call.tenant()?;
+    let contents = Latest::of(&history.catalogue, tenant).contents;
+    let contents = contents.ok_or_else(|| Refusal::not_found(tenant, &Target::Tenant))?;
+    let source = Source::new(DocumentPath::tenant(tenant).as_str(), contents.to_vec());
+    let keys = history.catalogue.plans().resolved(&source).map_err(|found| {
+        let detail = found.first().map(ToString::to_string).unwrap_or_default();
+        Refusal::new(409, "unreadable-document", "Unreadable document", detail)
+    })?;
+    let keys = keys.into_iter().map(|key| ResolvedKey {
+        key: key.key,
+        value: key.value,
+        file: key.file,
+        line: key.line,
+    });
+    Ok(Json(ResolvedTenant { keys: keys.collect() }).into_response())
+}
+
+pub(super) fn texts(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
+    let tenant = call.tenant()?;
+    let texts = document_texts(history, &DocumentPath::tenant(tenant));
+    if texts.texts.is_empty() {
+        return Err(Refusal::not_found(tenant, &Target::Tenant));
+    }
+    Ok(Json(texts).into_response())
+}
+
+fn find(latest: &Latest, call: &Call) -> Result<Object, Refusal> {
+    let tenant = call.tenant()?;
+    let document = latest.document()?.ok_or_else(|| Refusal::not_found(tenant, &Target::Tenant))?;
+    call.target.find(&document).ok_or_else(|| Refusal::not_found(tenant, &call.target))
+}
+
+fn shown(tenant: &TenantId, latest: Latest) -> Shown {
+    Shown {
+        tenant: tenant.clone(),
+        version: latest.version,
+        is_managed: latest.is_managed(),
+        rollout: latest.rollout,
+    }
+}
+
+/// Returns the items after the cursor in the order of their names, and the cursor of the next page.
+fn page<T>(mut items: Vec<T>, name: fn(&T) -> &String, options: &Options) -> (Vec<T>, Option<String>) {
+    items.retain(|item| Some(name(item)) > options.after.as_ref());
+    items.sort_by(|one, other| name(one).cmp(name(other)));
+    let limit = options.limit.unwrap_or(LIMIT_DEFAULT);
+    let has_more = items.len() > limit;
+    items.truncate(limit);
+    let next = items.last().filter(|_| has_more).map(|last| name(last).clone());
+    (items, next)
+}
+
+const LIMIT_DEFAULT: usize = 100;
+
+/// The size of the documents after which a page ends, including those of other plans.
+const PAGE_BYTES_MAX: usize = 1 << 20;

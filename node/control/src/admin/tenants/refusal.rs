@@ -1,0 +1,120 @@
+//! The errors of the tenant API.
+
+use std::fmt::Display;
+
+use axum::Json;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::Problem;
+use graticule_node_api::tenants::{FieldError, TenantProblem};
+use graticule_node_consensus::history::SubmitError;
+use graticule_node_editing::{InvalidValue, Target};
+use graticule_node_policy::policy::TenantId;
+
+use crate::admin::problem;
+
+/// The response to a call that has failed.
+#[derive(Debug)]
+pub(super) struct Refusal(Box<TenantProblem>);
+
+impl Refusal {
+    pub(super) fn new(status: u16, kind: &str, title: &str, detail: impl Display) -> Self {
+        problem(status, kind, title, detail.to_string()).into()
+    }
+
+    /// Refuses a parameter of the path or the query.
+    pub(super) fn parameter(name: &str, detail: impl Display) -> Self {
+        let name: String = name.chars().take(NAME_CHARS_MAX).collect();
+        let mut refusal = Self::new(400, "bad-parameter", "Bad parameter", format!("`{name}`: {detail}"));
+        refusal.0.parameter = Some(name);
+        refusal
+    }
+
+    /// Refuses a document with these errors.
+    pub(super) fn invalid(errors: Vec<FieldError>) -> Self {
+        Self::new(INVALID, "invalid-document", "Invalid document", "").with_errors(errors)
+    }
+
+    pub(super) fn not_found(tenant: &TenantId, target: &Target) -> Self {
+        match target {
+            Target::Tenant => {
+                Self::new(404, "unknown-tenant", "Unknown tenant", format!("there is no tenant `{tenant}`"))
+            }
+            Target::Consumer(name) => {
+                let detail = format!("the document of `{tenant}` has no consumer `{name}`");
+                Self::new(404, "unknown-consumer", "Unknown consumer", detail)
+            }
+            Target::Key { consumer, name } => {
+                let detail =
+                    format!("the document of `{tenant}` has no key `{name}` of a consumer `{consumer}`");
+                Self::new(404, "unknown-key", "Unknown key", detail)
+            }
+        }
+    }
+
+    /// Refuses a call whose result is unknown.
+    pub(super) fn unavailable(reason: impl Display) -> Self {
+        Self::new(503, "no-majority", "No majority", format!("{reason}; repeat the call"))
+    }
+
+    /// Lists the values of the body that are at fault. The first one becomes the detail.
+    pub(super) fn with_errors(mut self, errors: Vec<FieldError>) -> Self {
+        if let Some(FieldError { pointer, detail, help }) = errors.first().cloned() {
+            self.0.pointer = Some(pointer);
+            self.0.problem.detail = detail;
+            self.0.help = help;
+        }
+        self.0.errors = errors;
+        self
+    }
+
+    /// Returns whether the body is at fault, and not the state of the tenant.
+    pub(super) fn is_invalid(&self) -> bool {
+        self.0.problem.status == INVALID
+    }
+}
+
+impl From<Problem> for Refusal {
+    fn from(problem: Problem) -> Self {
+        Self(Box::new(TenantProblem {
+            problem,
+            pointer: None,
+            parameter: None,
+            help: None,
+            errors: Vec::new(),
+        }))
+    }
+}
+
+impl From<SubmitError> for Refusal {
+    fn from(error: SubmitError) -> Self {
+        match error {
+            SubmitError::Rejected(reason) => Self::new(409, "rejected", "Rejected", reason),
+            SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => Self::unavailable(error),
+        }
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let Problem { status, r#type, .. } = &self.0.problem;
+        let hint = match status {
+            401 => Some([(header::WWW_AUTHENTICATE, "Bearer")]),
+            429 | 503 => Some([(header::RETRY_AFTER, "1")]),
+            _ => r#type.ends_with(IN_PROGRESS).then_some([(header::RETRY_AFTER, "10")]),
+        };
+        let status = StatusCode::from_u16(*status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        (status, hint, [(header::CONTENT_TYPE, "application/problem+json")], Json(self.0)).into_response()
+    }
+}
+
+/// Converts an error of an edit.
+pub(super) fn field_error(InvalidValue { pointer, message, help }: InvalidValue) -> FieldError {
+    FieldError { pointer, detail: message, help }
+}
+
+/// The kind of error for a tenant whose last change is still being rolled out.
+pub(super) const IN_PROGRESS: &str = "rollout-in-progress";
+
+const INVALID: u16 = 422;
+const NAME_CHARS_MAX: usize = 64;

@@ -1,0 +1,117 @@
+//! The latest document of a tenant in the catalogue, and its parts as the API shows them.
+
+use axum::Json;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::tenants::{ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource};
+use graticule_node_consensus::history::{Catalogue, Contents, DocumentPath, DocumentVersions};
+use graticule_node_editing::{Object, Target, entity_tag, from_toml, is_managed};
+use graticule_node_policy::policy::TenantId;
+use serde_json::Value;
+
+use super::refusal::Refusal;
+
+/// The document that a tenant has, or is about to have when its rollout has ended.
+#[derive(Debug, Default)]
+pub(super) struct Latest {
+    /// 0 if there has never been one.
+    pub(super) version: u64,
+    /// `None` if the tenant does not exist.
+    pub(super) contents: Option<Contents>,
+    /// The rollout in progress.
+    pub(super) rollout: Option<Rollout>,
+    /// Whether a halted change has left another version in force on some nodes.
+    pub(super) is_mixed: bool,
+}
+
+impl Latest {
+    pub(super) fn of(catalogue: &Catalogue, tenant: &TenantId) -> Self {
+        catalogue.versions_of(&DocumentPath::tenant(tenant)).as_ref().map(Self::among).unwrap_or_default()
+    }
+
+    pub(super) fn among(versions: &DocumentVersions<'_>) -> Self {
+        let rolling = versions.partial.iter().find(|partial| partial.rolling.is_some());
+        let signed = rolling.map(|rolling| rolling.document).or(versions.active);
+        Self {
+            version: signed.map_or(0, |signed| signed.version),
+            contents: signed.and_then(|signed| signed.contents.clone()),
+            rollout: rolling.map(|rolling| Rollout {
+                change: rolling.rolling,
+                version: rolling.document.version,
+                state: RolloutState::Rolling,
+                nodes: rolling.nodes.iter().map(ToString::to_string).collect(),
+                ..Rollout::default()
+            }),
+            is_mixed: rolling.is_none() && !versions.partial.is_empty(),
+        }
+    }
+
+    pub(super) fn is_managed(&self) -> bool {
+        self.contents.as_deref().is_some_and(is_managed)
+    }
+
+    /// Returns the keys of the document, if the tenant exists.
+    pub(super) fn document(&self) -> Result<Option<Object>, Refusal> {
+        let parse = |contents: &Contents| {
+            let text = String::from_utf8_lossy(contents);
+            from_toml(text.trim_start_matches('\u{feff}'))
+        };
+        self.contents.as_ref().map(parse).transpose().map_err(|error| {
+            let detail =
+                format!("the published document is no TOML ({error}); replace it with `graticule apply`");
+            Refusal::new(409, "unreadable-document", "Unreadable document", detail)
+        })
+    }
+}
+
+/// A version of a tenant's document.
+#[derive(Debug)]
+pub(super) struct Shown {
+    pub(super) tenant: TenantId,
+    pub(super) version: u64,
+    pub(super) is_managed: bool,
+    pub(super) rollout: Option<Rollout>,
+}
+
+impl Shown {
+    /// Returns the response with the part `found` of the document. `secret` is the key that the call has generated.
+    pub(super) fn respond(self, target: &Target, found: Object, secret: Option<String>) -> Response {
+        let tag = [(header::ETAG, entity_tag(self.version))];
+        match target {
+            Target::Tenant => (tag, Json(self.tenant(found))).into_response(),
+            Target::Consumer(name) => {
+                let consumer =
+                    ConsumerResource { name: name.clone(), document: found, rollout: self.rollout };
+                (tag, Json(consumer)).into_response()
+            }
+            Target::Key { .. } => {
+                (tag, Json(KeyResource { key: secret, rollout: self.rollout, ..key(&found) })).into_response()
+            }
+        }
+    }
+
+    pub(super) fn tenant(self, document: Object) -> TenantResource {
+        TenantResource {
+            id: self.tenant.to_string(),
+            version: self.version,
+            plan: text(&document, "plan"),
+            managed: self.is_managed,
+            document,
+            rollout: self.rollout,
+        }
+    }
+}
+
+pub(super) fn key(key: &Object) -> KeyResource {
+    KeyResource {
+        name: text(key, "name").unwrap_or_default(),
+        digest: text(key, "digest").unwrap_or_default(),
+        expires: text(key, "expires"),
+        key: None,
+        rollout: None,
+    }
+}
+
+fn text(object: &Object, key: &str) -> Option<String> {
+    object.get(key).and_then(Value::as_str).map(str::to_owned)
+}

@@ -1,0 +1,109 @@
+//! Shows the rollout of a change of one tenant, and waits for its end.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::tenants::{Rollout, RolloutState};
+use graticule_node_consensus::history::{ChangeState, DocumentPath};
+use graticule_node_policy::policy::TenantId;
+use tokio::time::{sleep, timeout};
+
+use super::call::Call;
+use super::refusal::Refusal;
+use super::serving;
+use crate::admin::AdminState;
+use crate::history::{HistoryHandle, HistoryState};
+
+/// Responds with the rollout of the change in the path.
+pub(super) async fn respond(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: &Call,
+) -> Result<Response, Refusal> {
+    let tenant = call.tenant()?;
+    let change = call.change.unwrap_or_default();
+    if history.state().catalogue.index() < change {
+        history.confirmed_state().await?;
+    }
+    let rollout = find(&history.state(), tenant, change).ok_or_else(|| {
+        let detail =
+            format!("none of the last 1,000 changes has the number {change} and concerns `{tenant}`");
+        Refusal::new(404, "unknown-change", "Unknown change", detail)
+    })?;
+    Ok(Json(follow(state, history, tenant, rollout, call.options.wait).await).into_response())
+}
+
+/// Returns a rollout after its end if `waits`. For an active change, it waits until all live nodes serve it.
+pub(super) async fn follow(
+    state: &AdminState,
+    history: &HistoryHandle,
+    tenant: &TenantId,
+    mut rollout: Rollout,
+    waits: bool,
+) -> Rollout {
+    if let Some(change) = rollout.change.filter(|_| waits && rollout.state == RolloutState::Rolling) {
+        until_ended(history, change).await;
+        if let Some(later) = find(&history.state(), tenant, change) {
+            rollout = Rollout { warnings: rollout.warnings, ..later };
+        }
+    }
+    if rollout.state == RolloutState::Active && rollout.version > 0 {
+        rollout.pending_nodes = serving::pending_nodes(state, tenant, rollout.version).await;
+    }
+    rollout
+}
+
+/// Waits until a change is no longer being rolled out, or for [`WAIT_MAX`].
+pub(super) async fn until_ended(history: &HistoryHandle, change: u64) {
+    let has_ended = |known: &HistoryState| {
+        let record = known.catalogue.change_at(change);
+        known.catalogue.index() >= change && record.is_none_or(|record| !record.state.is_rolling())
+    };
+    until(history, has_ended, WAIT_MAX, END_POLL_INTERVAL).await;
+}
+
+/// Waits until this node has applied an entry, so that the caller reads what it has written.
+pub(super) async fn until_applied(history: &HistoryHandle, index: u64) {
+    until(history, |known| known.catalogue.index() >= index, APPLY_TIME_MAX, APPLY_POLL_INTERVAL).await;
+}
+
+async fn until(
+    history: &HistoryHandle,
+    holds: impl Fn(&HistoryState) -> bool,
+    time: Duration,
+    interval: Duration,
+) {
+    let polling = async {
+        while !holds(&history.state()) {
+            sleep(interval).await;
+        }
+    };
+    let _ = timeout(time, polling).await;
+}
+
+fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Option<Rollout> {
+    let record = history.catalogue.change_at(change)?;
+    let path = DocumentPath::tenant(tenant);
+    let (state, reason) = match &record.state {
+        ChangeState::Rolling { .. } => (RolloutState::Rolling, None),
+        ChangeState::Active => (RolloutState::Active, None),
+        ChangeState::RolledBack { reason } => (RolloutState::RolledBack, Some(reason)),
+        ChangeState::Halted { reason, .. } => (RolloutState::Halted, Some(reason)),
+    };
+    Some(Rollout {
+        change: Some(change),
+        version: record.documents.iter().find(|document| document.path == path)?.version,
+        state,
+        // The reason for a change of several documents can quote the others.
+        reason: reason.filter(|_| record.documents.len() == 1).cloned(),
+        nodes: record.state.nodes().iter().map(ToString::to_string).collect(),
+        ..Rollout::default()
+    })
+}
+
+/// A rollout without complaints takes about 25 s.
+const WAIT_MAX: Duration = Duration::from_mins(1);
+const END_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const APPLY_TIME_MAX: Duration = Duration::from_secs(5);
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);

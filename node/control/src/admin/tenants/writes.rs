@@ -1,0 +1,281 @@
+//! Publishes the change of a call exactly once, also while the leader changes or others change the same tenant.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use axum::Json;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState};
+use graticule_node_consensus::history::{Change, ChangeRefusal, SubmitError};
+use graticule_node_editing::{Action, Edit, Object, Target};
+use graticule_node_policy::document::DocumentFormat;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::call::{Call, EXPECTED_NAME, is_name};
+use super::draft::{Draft, Proposal, conflict};
+use super::refusal::Refusal;
+use super::resources::{Latest, Shown};
+use super::{TenantPublisher, rollouts};
+use crate::admin::AdminState;
+use crate::admin::problems::panicked;
+use crate::history::{HistoryHandle, HistoryState};
+
+/// Applies an action to the target of a call.
+pub(super) async fn change(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: Call,
+    action: Action,
+) -> Result<Response, Refusal> {
+    let edit = Edit { target: call.target.clone(), action };
+    Write::new(state, history, call, edit)?.respond(None).await
+}
+
+/// Generates a key for the consumer of a call. `new` has its name and expiry.
+pub(super) async fn create_key(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: Call,
+    mut new: Object,
+) -> Result<Response, Refusal> {
+    let invalid = |pointer: &str, detail: &str| {
+        Refusal::invalid(vec![FieldError {
+            pointer: pointer.to_owned(),
+            detail: detail.to_owned(),
+            help: None,
+        }])
+    };
+    let Target::Consumer(consumer) = call.target.clone() else {
+        return Err(Refusal::parameter("consumer", EXPECTED_NAME));
+    };
+    let mut random = [0; KEY_BYTES];
+    aws_lc_rs::rand::fill(&mut random)
+        .map_err(|_| Refusal::new(500, "no-randomness", "Internal error", "cannot get random numbers"))?;
+    let secret = format!("gk_{}", hex(&random));
+    let digest = hex(digest(&SHA256, secret.as_bytes()).as_ref());
+    let name = match new.get("name") {
+        None | Some(Value::Null) => digest.chars().take(GENERATED_NAME_DIGITS).collect(),
+        Some(Value::String(name)) if is_name(name) => name.clone(),
+        Some(_) => return Err(invalid("/name", EXPECTED_NAME)),
+    };
+    if new.insert("digest".to_owned(), digest.into()).is_some() {
+        return Err(invalid("/digest", "POST generates the key; add a key of your own with PUT"));
+    }
+    let edit = Edit { target: Target::Key { consumer, name }, action: Action::Create(new) };
+    let secret = Some(secret).filter(|_| !call.options.dry_run);
+    Write::new(state, history, call, edit)?.respond(secret).await
+}
+
+/// A call that changes a tenant.
+struct Write<'w> {
+    state: &'w AdminState,
+    history: &'w HistoryHandle,
+    publisher: &'w TenantPublisher,
+    call: Arc<Call>,
+    edit: Arc<Edit>,
+}
+
+/// A draft with the index of its entry, if it was published.
+struct Outcome {
+    draft: Draft,
+    index: Option<u64>,
+}
+
+/// An attempt that the leader has rejected, or has not responded to.
+struct Failed {
+    draft: Draft,
+    change: Change,
+    error: SubmitError,
+}
+
+impl Failed {
+    fn is_rejected(&self) -> bool {
+        matches!(self.error, SubmitError::Rejected(_))
+    }
+}
+
+impl<'w> Write<'w> {
+    fn new(
+        state: &'w AdminState,
+        history: &'w HistoryHandle,
+        call: Call,
+        edit: Edit,
+    ) -> Result<Self, Refusal> {
+        let Some(publisher) = &state.tenant_publisher else {
+            let detail = "this node cannot sign; set `admin.signing_key` in its node.toml, or call a node that has one";
+            return Err(Refusal::new(409, "no-signing-key", "No signing key", detail));
+        };
+        if history.state().catalogue.index() == 0 {
+            let detail = "the fleet has no history yet; begin one with `graticule history found DIR`";
+            return Err(Refusal::new(409, "no-history", "No history", detail));
+        }
+        let view = state.view.borrow();
+        let mut live = view.live();
+        let earlier = live.find(|node| {
+            DocumentFormat::of_node(node.document_format, &node.software) < DocumentFormat::PLANS
+        });
+        if let Some(earlier) = earlier {
+            let detail = format!("`{}` runs an earlier release; upgrade all nodes first", earlier.node);
+            return Err(Refusal::new(409, "earlier-release", "Earlier release", detail));
+        }
+        Ok(Self { state, history, publisher, call: Arc::new(call), edit: Arc::new(edit) })
+    }
+
+    /// Publishes the change, and waits for the nodes. `secret` is the key that the call has generated.
+    async fn respond(self, secret: Option<String>) -> Result<Response, Refusal> {
+        let tenant = self.call.tenant()?;
+        let options = &self.call.options;
+        let earlier = Latest::of(&self.history.state().catalogue, tenant).rollout;
+        if let Some(change) = earlier.and_then(|rollout| rollout.change).filter(|_| options.wait) {
+            rollouts::until_ended(self.history, change).await;
+        }
+        let late = |_| {
+            Refusal::unavailable("the leader has not responded in time, and the change may still take effect")
+        };
+        let outcome = timeout(PUBLISH_TIME_MAX, self.publish()).await.map_err(late)??;
+        let mut rollout = outcome.rollout(options.dry_run);
+        if !options.dry_run {
+            rollout = rollouts::follow(self.state, self.history, tenant, rollout, options.wait).await;
+        }
+        if matches!(rollout.state, RolloutState::RolledBack | RolloutState::Halted) {
+            let detail =
+                format!("the change has not reached all nodes: {}", rollout.reason.unwrap_or_default());
+            return Err(Refusal::new(409, "rollout-failed", "Rollout failed", detail));
+        }
+        let Draft { existed, result, .. } = outcome.draft;
+        let status = match &result {
+            _ if !rollout.has_ended() => StatusCode::ACCEPTED,
+            Some(_) if !existed && !options.dry_run => StatusCode::CREATED,
+            _ => StatusCode::OK,
+        };
+        let location = rollout.change.filter(|_| status == StatusCode::ACCEPTED);
+        let location =
+            location.map(|change| [(header::LOCATION, format!("/v1/tenants/{tenant}/changes/{change}"))]);
+        let body = match result {
+            None => Json(Removal { existed, rollout }).into_response(),
+            Some(found) => {
+                let version = rollout.version;
+                let shown =
+                    Shown { tenant: tenant.clone(), version, is_managed: true, rollout: Some(rollout) };
+                let target = self.edit.target.clone();
+                let encode = move || shown.respond(&target, found, secret);
+                self.state.background.run(encode).await.ok_or_else(panicked)?
+            }
+        };
+        Ok((status, location, [(header::CACHE_CONTROL, "no-store")], body).into_response())
+    }
+
+    /// Drafts and submits until the leader accepts. The first attempt relies on this node's copy of the history,
+    /// because the leader rejects a draft that is based on an outdated version.
+    async fn publish(&self) -> Result<Outcome, Refusal> {
+        let _turn = self.publisher.turn(self.call.tenant()?).await;
+        let dry_run = self.call.options.dry_run;
+        let mut known = self.history.state();
+        let mut is_confirmed = false;
+        let mut failed: Option<Failed> = None;
+        loop {
+            // This node looks for the reason of a rejection, unless another version has come first.
+            let rejected =
+                failed.filter(|failed| failed.is_rejected() && known.catalogue.check(&failed.change).is_ok());
+            failed = match self.draft(known, dry_run || rejected.is_some()).await {
+                Err(refusal) if is_confirmed || refusal.is_invalid() => return Err(refusal),
+                Err(_) => None,
+                Ok(draft) => match draft.change.clone().filter(|_| !dry_run) {
+                    None if is_confirmed => return Ok(Outcome { draft, index: None }),
+                    None => None,
+                    Some(change) => {
+                        if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
+                            return Err(self.rejection(rejected.error));
+                        }
+                        match self.submit(&change).await? {
+                            Ok(index) => return Ok(Outcome { draft, index: Some(index) }),
+                            Err(error) => Some(Failed { draft, change, error }),
+                        }
+                    }
+                },
+            };
+            known = self.history.confirmed_state().await?;
+            is_confirmed = true;
+            // The response to an entry that has taken effect can be lost with the leader.
+            let index = failed.as_ref().and_then(|failed| published_at(&known, &failed.change));
+            if let Some(Failed { draft, .. }) = failed.take_if(|_| index.is_some()) {
+                return Ok(Outcome { draft, index });
+            }
+        }
+    }
+
+    /// Returns the index of the change once this node has it. The outer error is final.
+    async fn submit(&self, change: &Change) -> Result<Result<u64, SubmitError>, Refusal> {
+        let submitted = self.publisher.batches.submit(change.clone()).await;
+        match &submitted {
+            Ok(index) => rollouts::until_applied(self.history, *index).await,
+            Err(error) => {
+                if let Some(problem) = error.to_string().strip_prefix(ChangeRefusal::CONFLICT_PREFIX) {
+                    return Err(conflict(&self.call, problem));
+                }
+            }
+        }
+        Ok(submitted)
+    }
+
+    async fn draft(&self, history: Arc<HistoryState>, is_thorough: bool) -> Result<Draft, Refusal> {
+        let signer = Arc::clone(&self.publisher.signer);
+        let policy = Arc::clone(&self.state.shared.snapshot().policy);
+        let call = Arc::clone(&self.call);
+        let edit = Arc::clone(&self.edit);
+        let drafting = self.state.background.run(move || {
+            Proposal { signer: &signer, history: &history, policy: &policy, call: &call, edit: &edit }
+                .draft(is_thorough)
+        });
+        drafting.await.ok_or_else(panicked)?
+    }
+
+    /// Passes on a reason of the leader that this node has not found itself. It can name other tenants.
+    fn rejection(&self, error: SubmitError) -> Refusal {
+        match self.call.caller.tenants {
+            None => error.into(),
+            Some(_) => {
+                SubmitError::Rejected("the leader has rejected the change; repeat the call".to_owned()).into()
+            }
+        }
+    }
+}
+
+impl Outcome {
+    /// Returns the state in which the change begins. If there is none, returns that of the latest document.
+    fn rollout(&self, dry_run: bool) -> Rollout {
+        let Draft { latest, change, warnings, .. } = &self.draft;
+        let rollout = match change {
+            None => {
+                latest.rollout.clone().unwrap_or(Rollout { version: latest.version, ..Rollout::default() })
+            }
+            Some(change) => Rollout {
+                change: self.index,
+                version: change.documents().next().map_or(0, |document| document.version),
+                state: if change.immediate { RolloutState::Active } else { RolloutState::Rolling },
+                ..Rollout::default()
+            },
+        };
+        Rollout { dry_run, warnings: warnings.clone(), ..rollout }
+    }
+}
+
+fn published_at(history: &HistoryState, change: &Change) -> Option<u64> {
+    let document = change.documents().next()?;
+    Some(history.catalogue.change_with(document)?.index)
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+/// The time for all attempts, including elections.
+const PUBLISH_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// As many as `graticule consumer key` draws.
+const KEY_BYTES: usize = 24;
+const GENERATED_NAME_DIGITS: usize = 12;

@@ -1,0 +1,233 @@
+//! Applies one call of the tenant API to the document of a tenant.
+
+use serde_json::Value;
+
+use crate::json::{InvalidValue, Object, merge, without_nulls};
+use crate::pointer::child;
+
+/// A change of a tenant, of one of its consumers, or of one of their keys.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Edit {
+    pub target: Target,
+    pub action: Action,
+}
+
+/// The part of a document that a call is about.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    Tenant,
+    Consumer(String),
+    Key { consumer: String, name: String },
+}
+
+/// What happens to a target.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Action {
+    /// Creates or replaces it. A tenant keeps its consumers, and a consumer its keys, unless the object has them.
+    Put(Object),
+    /// Creates it, and fails if it exists with other contents.
+    Create(Object),
+    /// Applies a merge patch to it.
+    Patch(Object),
+    /// Removes it, if it exists.
+    Delete,
+}
+
+/// The reason why an edit does not apply.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EditError {
+    /// The target or its tenant does not exist.
+    NotFound,
+    /// The target exists already.
+    Exists,
+    /// The pointer is relative to the object of the action.
+    Invalid(InvalidValue),
+}
+
+impl Edit {
+    /// Returns the document of the tenant `id` after the edit. `None` is a tenant that does not exist.
+    pub fn apply(&self, id: &str, current: Option<&Object>) -> Result<Option<Object>, EditError> {
+        let old = current.and_then(|document| self.target.find(document));
+        let new = match (&self.action, &old) {
+            (Action::Delete, None) => return Ok(current.cloned()),
+            (Action::Delete, Some(_)) => None,
+            (Action::Patch(_), None) => return Err(EditError::NotFound),
+            (Action::Patch(patch), Some(old)) => {
+                let mut new = old.clone();
+                merge(&mut new, patch);
+                Some(new)
+            }
+            (Action::Put(new) | Action::Create(new), _) => Some(self.target.with_children(new, old.as_ref())),
+        };
+        let new = new.map(|new| self.target.identified(id, new)).transpose().map_err(EditError::Invalid)?;
+        if new == old {
+            return Ok(current.cloned());
+        }
+        if old.is_some() && matches!(self.action, Action::Create(_)) {
+            return Err(EditError::Exists);
+        }
+        self.target.replace(current, new)
+    }
+
+    /// Returns whether the edit changes nothing but who may send requests, which needs no test in stages.
+    pub fn changes_only_access(old: &Object, new: &Object) -> bool {
+        let mut keys = old.keys().chain(new.keys());
+        keys.all(|key| key == CONSUMERS || key == SUSPENDED || old.get(key) == new.get(key))
+    }
+}
+
+impl Target {
+    /// Returns this part of a document.
+    pub fn find(&self, document: &Object) -> Option<Object> {
+        match self {
+            Self::Tenant => Some(document.clone()),
+            Self::Consumer(name) => consumer(document, name).cloned(),
+            Self::Key { consumer: owner, name } => {
+                keys(consumer(document, owner)?).find(|key| is_named(key, name))
+            }
+        }
+    }
+
+    /// Converts a pointer into `document` to one into this part of it. Returns `None` if it leads elsewhere.
+    pub fn relative<'p>(&self, document: &Object, pointer: &'p str) -> Option<&'p str> {
+        let prefix = match self {
+            Self::Tenant => String::new(),
+            Self::Consumer(name) => child("/consumers", name),
+            Self::Key { consumer: owner, name } => {
+                let at = position(consumer(document, owner)?.get(KEYS)?.as_array()?, name)?;
+                format!("{}/{KEYS}/{at}", child("/consumers", owner))
+            }
+        };
+        pointer.strip_prefix(&prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Completes the object that replaces `old`, so that a repeated sign-up revokes no keys.
+    fn with_children(&self, new: &Object, old: Option<&Object>) -> Object {
+        let mut new = without_nulls(new);
+        let children = match self {
+            Self::Tenant => CONSUMERS,
+            Self::Consumer(_) if OTHER_CREDENTIALS.iter().all(|key| !new.contains_key(*key)) => KEYS,
+            Self::Consumer(_) | Self::Key { .. } => return new,
+        };
+        let none_yet = (children == KEYS).then(|| Value::Array(Vec::new()));
+        if let Some(kept) = old.and_then(|old| old.get(children)).cloned().or(none_yet) {
+            new.entry(children).or_insert(kept);
+        }
+        new
+    }
+
+    /// Checks the members that the path of a call determines.
+    fn identified(&self, id: &str, mut new: Object) -> Result<Object, InvalidValue> {
+        let (key, expected) = match self {
+            Self::Tenant if new.contains_key("version") => {
+                let error = InvalidValue::new("/version", "the API sets the version");
+                return Err(error.with_help("leave it out; to change only a known version, send If-Match"));
+            }
+            Self::Tenant => ("id", id),
+            Self::Consumer(_) => return Ok(new),
+            Self::Key { name, .. } => (NAME, name.as_str()),
+        };
+        if new.remove(key).is_some_and(|written| written != expected) {
+            let message = format!("expected `{expected}`, as in the path");
+            return Err(InvalidValue::new(child("", key), message).with_help("leave it out"));
+        }
+        if key == NAME {
+            new.insert(key.to_owned(), expected.into());
+        }
+        Ok(new)
+    }
+
+    /// Returns the document with `new` in place of this part. The first key of a consumer creates it.
+    fn replace(&self, current: Option<&Object>, new: Option<Object>) -> Result<Option<Object>, EditError> {
+        let (name, new) = match self {
+            Self::Tenant => return Ok(new),
+            Self::Consumer(name) => (name, new),
+            Self::Key { consumer: owner, name } => {
+                let old = current.and_then(|document| consumer(document, owner));
+                (owner, Some(with_key(old.cloned().unwrap_or_default(), name, new)))
+            }
+        };
+        let mut document = current.ok_or(EditError::NotFound)?.clone();
+        let mut all = match document.remove(CONSUMERS) {
+            Some(Value::Object(all)) => all,
+            _ => Object::new(),
+        };
+        match new {
+            Some(new) => all.insert(name.clone(), Value::Object(new)),
+            None => all.remove(name),
+        };
+        if !all.is_empty() {
+            document.insert(CONSUMERS.to_owned(), Value::Object(all));
+        }
+        Ok(Some(document))
+    }
+}
+
+/// Returns the consumers of a document by name.
+pub fn consumers(document: &Object) -> impl Iterator<Item = (&String, &Object)> {
+    let all = document.get(CONSUMERS).and_then(Value::as_object).into_iter().flatten();
+    all.filter_map(|(name, consumer)| Some((name, consumer.as_object()?)))
+}
+
+/// Returns the keys of a consumer, each with `name` and `digest`. Lists of keys in files are left out.
+pub fn keys(consumer: &Object) -> impl Iterator<Item = Object> {
+    consumer.get(KEYS).and_then(Value::as_array).into_iter().flatten().filter_map(named_key)
+}
+
+fn consumer<'d>(document: &'d Object, name: &str) -> Option<&'d Object> {
+    document.get(CONSUMERS)?.get(name)?.as_object()
+}
+
+/// Returns a key as an object. One without a name is known by the beginning of its digest.
+fn named_key(written: &Value) -> Option<Object> {
+    let mut key = match written {
+        Value::Object(key) => key.clone(),
+        Value::String(digest) if !digest.starts_with("file:") => {
+            Object::from_iter([(DIGEST.to_owned(), written.clone())])
+        }
+        _ => return None,
+    };
+    if !key.contains_key(NAME) {
+        let digest = key.get(DIGEST)?.as_str()?;
+        let name = digest.chars().take(UNNAMED_DIGITS).collect::<String>().to_ascii_lowercase();
+        key.insert(NAME.to_owned(), name.into());
+    }
+    Some(key)
+}
+
+fn is_named(key: &Object, name: &str) -> bool {
+    key.get(NAME).is_some_and(|written| written == name)
+}
+
+fn position(keys: &[Value], name: &str) -> Option<usize> {
+    keys.iter().position(|key| named_key(key).is_some_and(|key| is_named(&key, name)))
+}
+
+/// Returns a consumer with `new` in place of all keys with this name.
+fn with_key(mut consumer: Object, name: &str, new: Option<Object>) -> Object {
+    let mut keys = match consumer.remove(KEYS) {
+        Some(Value::Array(keys)) => keys,
+        _ => Vec::new(),
+    };
+    let at = position(&keys, name).unwrap_or(keys.len());
+    keys.retain(|key| !named_key(key).is_some_and(|key| is_named(&key, name)));
+    if let Some(new) = new {
+        keys.insert(at, Value::Object(new));
+    }
+    consumer.insert(KEYS.to_owned(), Value::Array(keys));
+    consumer
+}
+
+const CONSUMERS: &str = "consumers";
+const SUSPENDED: &str = "suspended";
+const KEYS: &str = "keys";
+const NAME: &str = "name";
+const DIGEST: &str = "digest";
+
+/// The keys of consumers that are identified by tokens or certificates.
+const OTHER_CREDENTIALS: [&str; 2] = ["issuer", "ca"];
+
+const UNNAMED_DIGITS: usize = 12;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,36 @@
+//! Keeps `apply` and `verify` away from the tenants that the tenant API manages.
+
+use graticule_node_core::history::{DocumentKind, DocumentPath};
+use graticule_node_editing::is_managed;
+
+use super::published::PublishedDocuments;
+
+/// What becomes of the tenants that the API manages.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Adoption {
+    /// They stay as they are.
+    #[default]
+    None,
+    /// Those that have a file get its text.
+    Files,
+    /// In addition, those without a file are removed.
+    All,
+}
+
+impl Adoption {
+    /// Returns whether a document stays as it is, although its file has the text `local`, or is missing. An exported
+    /// file of a managed tenant counts too, so that it does not bring back a tenant that the API has removed since.
+    pub(super) fn leaves(
+        self,
+        published: &PublishedDocuments,
+        path: &DocumentPath,
+        local: Option<&str>,
+    ) -> bool {
+        let is_adopted = self == Self::All || self == Self::Files && local.is_some();
+        let partial = published.partial(path).iter().filter_map(|version| version.text.as_deref());
+        let mut texts = partial.chain(published.text(path)).chain(local);
+        !is_adopted
+            && matches!(path.kind(), DocumentKind::Tenant(_))
+            && texts.any(|text| is_managed(text.as_bytes()))
+    }
+}

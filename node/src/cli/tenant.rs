@@ -1,0 +1,242 @@
+//! `graticule tenant`: manages tenants through the tenant API.
+
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use graticule_node_api::ClientError;
+use graticule_node_api::tenants::{
+    Parameter, Removal, ResolvedTenant, TenantCall, TenantPage, TenantResource, TenantRoute,
+};
+use graticule_node_core::policy::TenantId;
+use graticule_node_editing::{Object, from_toml, parse_object, to_toml, unmanaged};
+use serde_json::{Value, json};
+
+use super::client::{block_on, call_tenants};
+use super::output::{print, print_error, print_json, table};
+use super::{AdminOptions, Failure, display_path, source};
+
+mod change;
+mod consumers;
+mod settings;
+
+use change::{ChangeOptions, all_pages, get};
+use consumers::{ConsumerCommand, KeyCommand};
+use settings::Settings;
+
+/// Manage tenants through the tenant API.
+#[derive(Debug, Subcommand)]
+pub(super) enum TenantCommand {
+    /// List tenants with their plans
+    List {
+        /// Only tenants of this plan
+        #[arg(long)]
+        plan: Option<String>,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Show the document of a tenant
+    Show {
+        /// The tenant
+        id: TenantId,
+        /// Merge it with its plan, and show where each key comes from
+        #[arg(long)]
+        resolved: bool,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Create a tenant, and wait until all live nodes serve it
+    Add {
+        /// The tenant
+        id: TenantId,
+        /// Begin with the keys in this file: TOML, or JSON if its name ends with `.json`
+        #[arg(long)]
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        settings: Settings,
+        #[command(flatten)]
+        change: ChangeOptions,
+    },
+    /// Change some keys of a tenant, and follow the rollout
+    Set {
+        /// The tenant
+        id: TenantId,
+        #[command(flatten)]
+        settings: Settings,
+        /// Remove this key, such as `budgets.rate`
+        #[arg(long, value_name = "KEY")]
+        unset: Vec<String>,
+        #[command(flatten)]
+        change: ChangeOptions,
+    },
+    /// Refuse all requests of a tenant, and keep its document
+    Suspend(TenantChange),
+    /// Serve a suspended tenant again
+    Resume(TenantChange),
+    /// Announce the end of a tenant's route in its responses
+    Deprecate(Deprecation),
+    /// Remove a tenant
+    Remove {
+        #[command(flatten)]
+        tenant: TenantChange,
+        /// Also erase its earlier texts from the history
+        #[arg(long)]
+        erase: bool,
+    },
+    /// List, add, approve and remove the consumers of a tenant
+    #[command(subcommand)]
+    Consumer(ConsumerCommand),
+    /// List, issue, expire and revoke API keys
+    #[command(subcommand)]
+    Key(KeyCommand),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TenantChange {
+    /// The tenant
+    id: TenantId,
+    #[command(flatten)]
+    change: ChangeOptions,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Deprecation {
+    #[command(flatten)]
+    tenant: TenantChange,
+    /// The path prefix of the route
+    path_prefix: String,
+    /// When it is deprecated, such as 2030-01-31
+    #[arg(long, value_name = "TIME")]
+    since: String,
+    /// When its requests begin to get 410
+    #[arg(long, value_name = "TIME")]
+    sunset: Option<String>,
+    /// A page that says what to use instead
+    #[arg(long, value_name = "URL")]
+    link: Option<String>,
+}
+
+pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
+    match command {
+        TenantCommand::List { plan, admin } => list(plan.as_deref(), admin),
+        TenantCommand::Show { id, resolved: false, admin } => show(id, admin),
+        TenantCommand::Show { id, resolved: true, admin } => show_resolved(id, admin),
+        TenantCommand::Add { id, file, settings, change } => {
+            let document = file.as_deref().map(read_document).transpose()?.unwrap_or_default();
+            add(id, &settings.added_to(document)?, change)
+        }
+        TenantCommand::Set { id, settings, unset, change } => {
+            change.send(id, patch(id, &Value::Object(settings.patch(unset)?)))
+        }
+        TenantCommand::Suspend(TenantChange { id, change }) => {
+            change.send(id, patch(id, &json!({ "suspended": true })))
+        }
+        TenantCommand::Resume(TenantChange { id, change }) => {
+            change.send(id, patch(id, &json!({ "suspended": null })))
+        }
+        TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
+        TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => {
+            change.send(id, TenantCall::<Removal>::new(TenantRoute::DeleteTenant, &[id.as_str()]))?;
+            if *erase && !change.dry_run {
+                change.send(id, TenantCall::<Removal>::new(TenantRoute::EraseTexts, &[id.as_str()]))?;
+            }
+            Ok(())
+        }
+        TenantCommand::Consumer(command) => consumers::run_consumer(command),
+        TenantCommand::Key(command) => consumers::run_key(command),
+    }
+}
+
+fn list(plan: Option<&str>, admin: &AdminOptions) -> Result<(), Failure> {
+    let call = TenantCall::new(TenantRoute::ListTenants, &[]).with(Parameter::Plan, plan);
+    let tenants = all_pages(admin, &call, |page: TenantPage| (page.items, page.next))?;
+    if admin.json {
+        return print_json(&tenants);
+    }
+    let row = |tenant: TenantResource| {
+        let is_suspended = tenant.document.get("suspended") == Some(&Value::Bool(true));
+        let state = match tenant.rollout {
+            Some(_) => "rolling",
+            None if is_suspended => "suspended",
+            None => "active",
+        };
+        let manager = if tenant.managed { "API" } else { "apply" };
+        let plan = tenant.plan.unwrap_or_else(|| "-".to_owned());
+        vec![tenant.id, plan, state.to_owned(), tenant.version.to_string(), manager.to_owned()]
+    };
+    let rows: Vec<_> = tenants.into_iter().map(row).collect();
+    print(table(&["TENANT", "PLAN", "STATE", "VERSION", "MANAGED BY"], &rows));
+    Ok(())
+}
+
+fn show(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
+    let tenant = get_tenant(id, admin)?;
+    if admin.json {
+        return print_json(&tenant);
+    }
+    if let Some(change) = tenant.rollout.and_then(|rollout| rollout.change) {
+        print_error(format_args!("change {change} is rolling this version out"));
+    }
+    print(unmanaged(&to_toml(id.as_str(), tenant.version, &tenant.document)).trim_end());
+    Ok(())
+}
+
+fn show_resolved(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
+    let resolved: ResolvedTenant = get(admin, &TenantCall::new(TenantRoute::GetResolved, &[id.as_str()]))?;
+    if admin.json {
+        return print_json(&resolved);
+    }
+    let rows =
+        resolved.keys.into_iter().map(|key| vec![format!("{}:{}", key.file, key.line), key.key, key.value]);
+    print(table(&["FROM", "KEY", "VALUE"], &rows.collect::<Vec<_>>()));
+    Ok(())
+}
+
+/// Creates a tenant. One that exists is not replaced, but is no error if it has the same keys.
+fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), Failure> {
+    let call = TenantCall::new(TenantRoute::GetTenant, &[id.as_str()]);
+    let existing: Option<TenantResource> = match block_on(call_tenants(change.admin.at(), &call))?? {
+        Err(ClientError::Problem(problem)) if problem.status == 404 => None,
+        found => Some(found.map_err(|error| Failure::Failed(error.to_string()))?),
+    };
+    let differs = |mut known: Object| {
+        known.retain(|key, _| key != "consumers" || document.contains_key(key));
+        known != *document
+    };
+    let version = existing.as_ref().map(|existing| existing.version);
+    if existing.is_some_and(|existing| differs(existing.document)) {
+        let advice = "change it with `graticule tenant set`";
+        return Err(Failure::Failed(format!("the tenant `{id}` exists with other keys; {advice}")));
+    }
+    let call = TenantCall::<TenantResource>::new(TenantRoute::PutTenant, &[id.as_str()]);
+    change.send(id, call.with_body(&Value::Object(document.clone())).expecting(version))
+}
+
+fn deprecate(deprecation: &Deprecation) -> Result<(), Failure> {
+    let Deprecation { tenant: TenantChange { id, change }, path_prefix, since, sunset, link } = deprecation;
+    let tenant = get_tenant(id, &change.admin)?;
+    let mut routes = tenant.document.get("route").and_then(Value::as_array).cloned().unwrap_or_default();
+    let deprecated = json!({ "since": since, "sunset": sunset, "link": link });
+    match routes.iter_mut().find(|route| route["path_prefix"] == *path_prefix) {
+        Some(route) => route["deprecated"] = deprecated,
+        None => routes.push(json!({ "path_prefix": path_prefix, "deprecated": deprecated })),
+    }
+    change.send(id, patch(id, &json!({ "route": routes })).expecting(Some(tenant.version)))
+}
+
+fn get_tenant(id: &TenantId, admin: &AdminOptions) -> Result<TenantResource, Failure> {
+    get(admin, &TenantCall::new(TenantRoute::GetTenant, &[id.as_str()]))
+}
+
+fn patch(id: &TenantId, patch: &Value) -> TenantCall<TenantResource> {
+    TenantCall::new(TenantRoute::PatchTenant, &[id.as_str()]).with_body(patch)
+}
+
+fn read_document(path: &Path) -> Result<Object, Failure> {
+    let text = source(path)?.text;
+    let document = if path.extension().is_some_and(|extension| extension == "json") {
+        parse_object(&text).map_err(|error| error.message)
+    } else {
+        String::from_utf8(text).map_err(|error| error.to_string()).and_then(|text| from_toml(&text))
+    };
+    document.map_err(|error| Failure::with_cause(display_path(path), error))
+}

@@ -1,0 +1,133 @@
+//! Sends calls of the tenant API, and reports how far their changes have got.
+
+use graticule_node_api::tenants::{
+    ConsumerResource, KeyResource, Parameter, Removal, Rollout, RolloutState, TenantCall, TenantResource,
+};
+use graticule_node_core::policy::TenantId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::cli::client::{block_on, call_tenants};
+use crate::cli::output::{listed, print, print_error, print_json};
+use crate::cli::{AdminOptions, Failure};
+
+/// The options of commands that change a tenant.
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct ChangeOptions {
+    /// Check the change without publishing it
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Do not wait for the end of a staged rollout
+    #[arg(long)]
+    no_wait: bool,
+    /// Take over a tenant that was published with `graticule apply`; for operators only
+    #[arg(long)]
+    adopt: bool,
+    #[command(flatten)]
+    pub(super) admin: AdminOptions,
+}
+
+/// The response to a change.
+pub(super) trait Changed: DeserializeOwned + Serialize {
+    fn rollout(&self) -> Option<&Rollout>;
+
+    /// Returns the key that the call has generated.
+    fn secret(&self) -> Option<&str> {
+        None
+    }
+}
+
+impl ChangeOptions {
+    /// Sends a change of `tenant`. Fails unless all live nodes serve it, or the options say not to wait.
+    pub(super) fn send<T: Changed>(&self, tenant: &TenantId, call: TenantCall<T>) -> Result<(), Failure> {
+        let flag = |is_set: bool| is_set.then_some("true");
+        let call = call
+            .with(Parameter::DryRun, flag(self.dry_run))
+            .with(Parameter::Wait, flag(!self.no_wait))
+            .with(Parameter::Adopt, flag(self.adopt));
+        let changed = get(&self.admin, &call)?;
+        let rollout = changed.rollout().cloned().unwrap_or_default();
+        rollout.warnings.iter().for_each(|warning| print_error(format_args!("warning: {warning}")));
+        let result = format!("{tenant}: {}", described(&rollout));
+        match changed.secret() {
+            _ if self.admin.json => print_json(&changed)?,
+            Some(secret) => {
+                print_error(format_args!("{result}; the key is shown only once"));
+                print(secret);
+            }
+            None => print(result),
+        }
+        let is_as_requested = rollout.has_ended() || self.no_wait && rollout.state == RolloutState::Rolling;
+        if is_as_requested { Ok(()) } else { Err(Failure::Found) }
+    }
+}
+
+fn described(rollout: &Rollout) -> String {
+    let Rollout { change, version, state, dry_run, pending_nodes, .. } = rollout;
+    match change {
+        _ if *dry_run && *state == RolloutState::Rolling => {
+            "valid, and needs stages; nothing was published".to_owned()
+        }
+        _ if *dry_run => "valid; nothing was published".to_owned(),
+        Some(change) if *state == RolloutState::Rolling => {
+            format!("change {change} is rolling version {version} out; see `graticule history show`")
+        }
+        _ if !pending_nodes.is_empty() => {
+            format!("version {version} is published, but not confirmed by {}", listed(pending_nodes))
+        }
+        Some(change) => format!("all live nodes have change {change}, version {version}"),
+        None => "nothing to change".to_owned(),
+    }
+}
+
+/// Returns the response to a call.
+pub(super) fn get<T: DeserializeOwned>(admin: &AdminOptions, call: &TenantCall<T>) -> Result<T, Failure> {
+    block_on(call_tenants(admin.at(), call))??.map_err(|error| Failure::Failed(error.to_string()))
+}
+
+/// Returns the items of all pages of a list. `parts` returns the items and the cursor of a page.
+pub(super) fn all_pages<P: DeserializeOwned + Clone, T>(
+    admin: &AdminOptions,
+    call: &TenantCall<P>,
+    parts: fn(P) -> (Vec<T>, Option<String>),
+) -> Result<Vec<T>, Failure> {
+    let call = call.clone().with(Parameter::Limit, Some(&Parameter::LIMIT_MAX.to_string()));
+    let mut all = Vec::new();
+    let mut after = None;
+    loop {
+        let (items, next) = parts(get(admin, &call.clone().with(Parameter::After, after.as_deref()))?);
+        all.extend(items);
+        if next.is_none() {
+            return Ok(all);
+        }
+        after = next;
+    }
+}
+
+impl Changed for TenantResource {
+    fn rollout(&self) -> Option<&Rollout> {
+        self.rollout.as_ref()
+    }
+}
+
+impl Changed for ConsumerResource {
+    fn rollout(&self) -> Option<&Rollout> {
+        self.rollout.as_ref()
+    }
+}
+
+impl Changed for KeyResource {
+    fn rollout(&self) -> Option<&Rollout> {
+        self.rollout.as_ref()
+    }
+
+    fn secret(&self) -> Option<&str> {
+        self.key.as_deref()
+    }
+}
+
+impl Changed for Removal {
+    fn rollout(&self) -> Option<&Rollout> {
+        Some(&self.rollout)
+    }
+}

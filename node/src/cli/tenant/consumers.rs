@@ -1,0 +1,168 @@
+//! `graticule tenant consumer` and `graticule tenant key`.
+
+use clap::Subcommand;
+use graticule_node_api::tenants::{
+    ConsumerPage, ConsumerResource, KeyPage, KeyResource, Removal, TenantCall, TenantRoute,
+};
+use graticule_node_core::policy::{ConsumerName, TenantId};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::change::{ChangeOptions, all_pages};
+use crate::cli::output::{print, print_json, table};
+use crate::cli::{AdminOptions, Failure};
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum ConsumerCommand {
+    /// List the consumers in a tenant's document
+    List {
+        /// The tenant
+        id: TenantId,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Add a consumer for API keys, or replace its settings
+    Add {
+        #[command(flatten)]
+        consumer: Consumer,
+        /// Refuse its requests until it is approved
+        #[arg(long)]
+        pending: bool,
+        /// A scope that it always has
+        #[arg(long)]
+        scope: Vec<String>,
+        #[command(flatten)]
+        change: ChangeOptions,
+    },
+    /// Let a pending consumer send requests
+    Approve(ConsumerChange),
+    /// Remove a consumer with its keys
+    Remove(ConsumerChange),
+}
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum KeyCommand {
+    /// List the keys of a consumer
+    List {
+        #[command(flatten)]
+        consumer: Consumer,
+        #[command(flatten)]
+        admin: AdminOptions,
+    },
+    /// Issue a key and print it once; creates the consumer if necessary
+    Add {
+        #[command(flatten)]
+        target: ConsumerChange,
+        /// The name of the key; by default the beginning of its digest
+        #[arg(long)]
+        name: Option<String>,
+        /// When it stops working, such as 2030-01-31T12:00:00Z
+        #[arg(long, value_name = "TIME")]
+        expires: Option<String>,
+    },
+    /// Set the time at which a key stops working
+    Expire {
+        #[command(flatten)]
+        target: ConsumerChange,
+        /// The name of the key
+        name: String,
+        /// A time such as 2030-01-31T12:00:00Z, or `never`
+        time: String,
+    },
+    /// Revoke a key, and wait until no live node accepts it
+    Revoke {
+        #[command(flatten)]
+        target: ConsumerChange,
+        /// The name of the key
+        name: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct Consumer {
+    /// The tenant
+    id: TenantId,
+    /// The name of the consumer
+    consumer: ConsumerName,
+}
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct ConsumerChange {
+    #[command(flatten)]
+    consumer: Consumer,
+    #[command(flatten)]
+    change: ChangeOptions,
+}
+
+impl Consumer {
+    /// Returns a call for this consumer, or for its key with the name `key`.
+    fn call<T: DeserializeOwned>(&self, route: TenantRoute, key: &str) -> TenantCall<T> {
+        TenantCall::new(route, &[self.id.as_str(), self.consumer.as_str(), key])
+    }
+}
+
+pub(super) fn run_consumer(command: &ConsumerCommand) -> Result<(), Failure> {
+    match command {
+        ConsumerCommand::List { id, admin } => list_consumers(id, admin),
+        ConsumerCommand::Add { consumer, pending, scope, change } => {
+            let body =
+                json!({ "pending": pending.then_some(true), "scopes": (!scope.is_empty()).then_some(scope) });
+            change.send(
+                &consumer.id,
+                consumer.call::<ConsumerResource>(TenantRoute::PutConsumer, "").with_body(&body),
+            )
+        }
+        ConsumerCommand::Approve(ConsumerChange { consumer, change }) => {
+            let call = consumer.call::<ConsumerResource>(TenantRoute::PatchConsumer, "");
+            change.send(&consumer.id, call.with_body(&json!({ "pending": null })))
+        }
+        ConsumerCommand::Remove(ConsumerChange { consumer, change }) => {
+            change.send(&consumer.id, consumer.call::<Removal>(TenantRoute::DeleteConsumer, ""))
+        }
+    }
+}
+
+pub(super) fn run_key(command: &KeyCommand) -> Result<(), Failure> {
+    match command {
+        KeyCommand::List { consumer, admin } => list_keys(consumer, admin),
+        KeyCommand::Add { target: ConsumerChange { consumer, change }, name, expires } => {
+            let call = consumer.call::<KeyResource>(TenantRoute::CreateKey, "");
+            change.send(&consumer.id, call.with_body(&json!({ "name": name, "expires": expires })))
+        }
+        KeyCommand::Expire { target: ConsumerChange { consumer, change }, name, time } => {
+            let call = consumer.call::<KeyResource>(TenantRoute::PatchKey, name);
+            change
+                .send(&consumer.id, call.with_body(&json!({ "expires": (time != "never").then_some(time) })))
+        }
+        KeyCommand::Revoke { target: ConsumerChange { consumer, change }, name } => {
+            change.send(&consumer.id, consumer.call::<Removal>(TenantRoute::DeleteKey, name))
+        }
+    }
+}
+
+fn list_consumers(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
+    let call = TenantCall::new(TenantRoute::ListConsumers, &[id.as_str()]);
+    let consumers = all_pages(admin, &call, |page: ConsumerPage| (page.items, page.next))?;
+    if admin.json {
+        return print_json(&consumers);
+    }
+    let row = |ConsumerResource { name, document, .. }| {
+        let state = if document.get("pending") == Some(&Value::Bool(true)) { "pending" } else { "approved" };
+        let keys = document.get("keys").and_then(Value::as_array).map(|keys| keys.len().to_string());
+        vec![name, state.to_owned(), keys.unwrap_or_else(|| "-".to_owned())]
+    };
+    print(table(&["CONSUMER", "STATE", "KEYS"], &consumers.into_iter().map(row).collect::<Vec<_>>()));
+    Ok(())
+}
+
+fn list_keys(consumer: &Consumer, admin: &AdminOptions) -> Result<(), Failure> {
+    let keys =
+        all_pages(admin, &consumer.call(TenantRoute::ListKeys, ""), |page: KeyPage| (page.items, page.next))?;
+    if admin.json {
+        return print_json(&keys);
+    }
+    let row =
+        |key: KeyResource| vec![key.name, key.expires.unwrap_or_else(|| "never".to_owned()), key.digest];
+    print(table(&["KEY", "EXPIRES", "DIGEST"], &keys.into_iter().map(row).collect::<Vec<_>>()));
+    Ok(())
+}

@@ -1,0 +1,116 @@
+//! The keys of a tenant's document on the command line.
+
+use graticule_node_editing::{Object, from_toml};
+use serde_json::{Value, json};
+
+use crate::cli::Failure;
+
+/// Keys of a tenant's document.
+#[derive(Debug, Default, clap::Args)]
+pub(in crate::cli) struct Settings {
+    /// The plan
+    #[arg(long)]
+    plan: Option<String>,
+    /// The places where its requests may be served, such as `set:EU` or `any`
+    #[arg(long, value_name = "PLACE", value_delimiter = ',')]
+    allow: Vec<String>,
+    /// Its own hosts, besides those of its plan
+    #[arg(long, value_delimiter = ',')]
+    host: Vec<String>,
+    /// Any other key, such as `budgets.rate.rate=50/s`; a value that is no TOML is a string
+    #[arg(value_name = "KEY=VALUE")]
+    keys: Vec<String>,
+}
+
+impl Settings {
+    /// Returns a document with these keys in place of its own.
+    pub(super) fn added_to(&self, mut document: Object) -> Result<Object, Failure> {
+        if let Some(plan) = &self.plan {
+            set(&mut document, &["plan"], plan.as_str().into());
+        }
+        if !self.allow.is_empty() {
+            set(&mut document, &["residency", "allow"], self.allow.clone().into());
+        }
+        if !self.host.is_empty() {
+            set(&mut document, &["match"], json!([{ "hosts": self.host }]));
+        }
+        for assignment in &self.keys {
+            let expected = || Failure::Failed(format!("expected KEY=VALUE, found `{assignment}`"));
+            let (key, written) = assignment.split_once('=').ok_or_else(expected)?;
+            let parsed = from_toml(&format!("value = {written}")).ok().filter(|parsed| parsed.len() == 1);
+            let value = parsed.and_then(|mut parsed| parsed.remove("value"));
+            set(&mut document, &parts(key)?, value.unwrap_or_else(|| written.into()));
+        }
+        Ok(document)
+    }
+
+    /// Returns the merge patch that sets these keys, and removes those of `unset`.
+    pub(super) fn patch(&self, unset: &[String]) -> Result<Object, Failure> {
+        let mut patch = Object::new();
+        for key in unset {
+            set(&mut patch, &parts(key)?, Value::Null);
+        }
+        self.added_to(patch)
+    }
+}
+
+/// Splits a dotted key, in which a part with dots has quotes as in TOML.
+fn parts(key: &str) -> Result<Vec<String>, Failure> {
+    let invalid = || Failure::Failed(format!("expected a key such as `budgets.rate.rate`, found `{key}`"));
+    let mut table = from_toml(&format!("key.{key} = 0")).map_err(|_| invalid())?.remove("key");
+    let mut parts = Vec::new();
+    while let Some(Value::Object(inner)) = table {
+        let (part, rest) = inner.into_iter().next().ok_or_else(invalid)?;
+        parts.push(part);
+        table = Some(rest);
+    }
+    Ok(parts)
+}
+
+fn set(table: &mut Object, key: &[impl AsRef<str>], value: Value) {
+    let Some((first, rest)) = key.split_first() else { return };
+    let first = first.as_ref();
+    if rest.is_empty() {
+        table.insert(first.to_owned(), value);
+        return;
+    }
+    let mut inner = match table.remove(first) {
+        Some(Value::Object(inner)) => inner,
+        _ => Object::new(),
+    };
+    set(&mut inner, rest, value);
+    table.insert(first.to_owned(), Value::Object(inner));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_and_assignments_become_one_patch() {
+        let keys = ["budgets.rate.rate=50/s", "budgets.rate.burst=5", "consumers.\"a.b\".scopes=['x']"];
+        let settings = Settings {
+            plan: Some("pro".to_owned()),
+            allow: vec!["set:EU".to_owned()],
+            host: Vec::new(),
+            keys: keys.map(str::to_owned).into(),
+        };
+        let expected = json!({
+            "plan": "pro",
+            "residency": { "allow": ["set:EU"], "deny": null },
+            "budgets": { "rate": { "rate": "50/s", "burst": 5 } },
+            "consumers": { "a.b": { "scopes": ["x"] } },
+        });
+        assert_eq!(Value::Object(settings.patch(&["residency.deny".to_owned()]).unwrap()), expected);
+    }
+
+    #[test]
+    fn assignment_needs_a_key_and_a_value() {
+        for wrong in ["plan", "=x", "a..b=1"] {
+            assert!(
+                Settings { keys: vec![wrong.to_owned()], ..Settings::default() }.patch(&[]).is_err(),
+                "{wrong}"
+            );
+        }
+    }
+}

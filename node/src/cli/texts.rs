@@ -1,0 +1,204 @@
+//! `graticule history show --diff` and `--at`: the earlier texts of a document. Also erases those of a tenant.
+
+use graticule_node_api::client;
+use graticule_node_api::history::{DocumentText, DocumentTexts, TextsQuery};
+use graticule_node_api::tenants::{TenantCall, TenantRoute};
+use graticule_node_core::history::{Catalogue, DocumentPath};
+use graticule_node_core::policy::TenantId;
+use similar::TextDiff;
+use time::{Date, Month, Time, UtcDateTime};
+
+use super::client::{block_on, call_as, call_tenants};
+use super::output::{print, print_error, print_json};
+use super::publication::{self, Publication};
+use super::published::{Difference, PublishedDocuments};
+use super::signing::KeyOption;
+use super::{AdminOptions, Failure};
+
+/// The options that show texts instead of changes.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct TextOptions {
+    /// Show how each of the last 100 texts differs from the one before it
+    #[arg(long)]
+    diff: bool,
+    /// Show the text at this time in UTC, such as 2030-01-31 or 2030-01-31T12:00:00Z; with --diff, the changes since
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: Option<u64>,
+    /// Show the texts of this document instead of a tenant's, such as fleet.toml or plans/pro.toml
+    #[arg(long, value_name = "PATH", conflicts_with = "tenant")]
+    document: Option<DocumentPath>,
+}
+
+impl TextOptions {
+    pub(super) fn are_set(&self) -> bool {
+        self.diff || self.at.is_some() || self.document.is_some()
+    }
+}
+
+/// Prints a text of a document, or the differences between its texts.
+pub(super) fn show(
+    tenant: Option<&TenantId>,
+    options: &TextOptions,
+    admin: &AdminOptions,
+) -> Result<(), Failure> {
+    let DocumentTexts { path, mut texts } = get(tenant, options.document.as_ref(), admin)?;
+    let at = in_force_at(&texts, options.at.unwrap_or(u64::MAX));
+    if options.diff {
+        texts.truncate(at.filter(|_| options.at.is_some()).map_or(texts.len(), |at| at + 1));
+        if admin.json {
+            return print_json(&DocumentTexts { path, texts });
+        }
+        print(printable(differences(&path, &texts, options.at.is_none() || at.is_none()).trim_end()));
+        return Ok(());
+    }
+    let oldest =
+        texts.last().map(|oldest| format!("; the oldest is {}", heading(oldest))).unwrap_or_default();
+    let text = at.and_then(|at| texts.get(at));
+    let text = text
+        .ok_or_else(|| Failure::Failed(format!("the history has no text of {path} for that time{oldest}")))?;
+    if admin.json {
+        return print_json(text);
+    }
+    print_error(printable(&heading(text)));
+    let removed = || Failure::Failed(format!("{path} was removed by then"));
+    print(printable(text.text.as_deref().ok_or_else(removed)?.trim_end()));
+    Ok(())
+}
+
+/// Erases the texts of a removed tenant, by removing it again with the note for that.
+pub(super) async fn erase(tenant: &TenantId, key: &KeyOption, admin: &AdminOptions) -> Result<(), Failure> {
+    let key = key.read()?;
+    let published = PublishedDocuments::get_confirmed(admin.at()).await?;
+    let path = DocumentPath::tenant(tenant);
+    if !published.paths().any(|known| *known == path) {
+        return Err(Failure::Failed(format!("{path} was never published")));
+    }
+    if published.text(&path).is_some() || !published.is_settled(&path) {
+        return Err(Failure::Failed(format!("`{tenant}` is in force; remove it before you erase its texts")));
+    }
+    let batches =
+        publication::batches(&published, published.revisions(&key, &[Difference { path, text: None }])?)?;
+    let note = Catalogue::ERASURE_NOTE.to_owned();
+    Publication { note, now: true, batches }.publish(admin, &published.history).await
+}
+
+/// Gets the texts of a tenant from the tenant API, which tokens for that tenant may use too.
+fn get(
+    tenant: Option<&TenantId>,
+    document: Option<&DocumentPath>,
+    admin: &AdminOptions,
+) -> Result<DocumentTexts, Failure> {
+    match (tenant, document) {
+        (Some(tenant), _) => {
+            let call = TenantCall::new(TenantRoute::ListTexts, &[tenant.as_str()]);
+            block_on(call_tenants(admin.at(), &call))??.map_err(|error| Failure::Failed(error.to_string()))
+        }
+        (None, Some(path)) => block_on(call_as(
+            admin.at(),
+            &client::history_texts(&TextsQuery { path: Some(path.to_string()) }),
+        ))?,
+        (None, None) => Err(Failure::Failed("--diff and --at need a TENANT, or --document".to_owned())),
+    }
+}
+
+/// Returns the position of the text that was the latest at a time. One of unknown age is as old as the history.
+fn in_force_at(texts: &[DocumentText], time_ms: u64) -> Option<usize> {
+    texts.iter().position(|text| text.accepted_ms.unwrap_or_default() <= time_ms)
+}
+
+/// Returns a unified diff for each text, the newest first. The oldest is shown whole if `with_oldest`.
+fn differences(path: &str, texts: &[DocumentText], with_oldest: bool) -> String {
+    let mut all = String::new();
+    for (at, new) in texts.iter().enumerate() {
+        let old = texts.get(at + 1);
+        if old.is_none() && !with_oldest {
+            break;
+        }
+        let old = old.and_then(|old| old.text.as_deref());
+        let name = |text: Option<&str>| text.map_or("/dev/null", |_| path);
+        let diff = TextDiff::from_lines(old.unwrap_or_default(), new.text.as_deref().unwrap_or_default());
+        let diff = diff.unified_diff().header(name(old), name(new.text.as_deref())).to_string();
+        all.extend([heading(new).as_str(), "\n", &diff, "\n"]);
+    }
+    all
+}
+
+fn heading(text: &DocumentText) -> String {
+    let DocumentText { version, signer, note, .. } = text;
+    let time = text
+        .accepted_ms
+        .and_then(|ms| UtcDateTime::from_unix_timestamp(i64::try_from(ms / 1_000).ok()?).ok());
+    let origin = text.change.zip(time).map_or_else(
+        || "of unknown age".to_owned(),
+        |(change, time)| {
+            let (hour, minute, second) = time.as_hms();
+            format!("change {change}, {}T{hour:02}:{minute:02}:{second:02}Z", time.date())
+        },
+    );
+    let note = if note.is_empty() { String::new() } else { format!(": {}", note.replace('\n', " ")) };
+    format!("version {version}, {origin}, signed by {signer}{note}")
+}
+
+/// Keeps the texts of other people from sending escape sequences to the terminal.
+fn printable(text: &str) -> String {
+    let is_hidden = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
+    text.replace("\r\n", "\n").replace(is_hidden, "\u{fffd}")
+}
+
+/// Parses a time in UTC, and returns the last millisecond of its second, as times are printed in seconds.
+fn parse_time(written: &str) -> Result<u64, String> {
+    let parse = || {
+        let (date, time) = written.split_once(['T', ' ']).unwrap_or((written, "00:00"));
+        let mut date = date.splitn(3, '-');
+        let year = date.next()?.parse().ok()?;
+        let month = Month::try_from(date.next()?.parse::<u8>().ok()?).ok()?;
+        let date = Date::from_calendar_date(year, month, date.next()?.parse().ok()?).ok()?;
+        let mut time = time.strip_suffix('Z').unwrap_or(time).splitn(3, ':').map(|part| part.parse().ok());
+        let time = Time::from_hms(time.next()??, time.next()??, time.next().unwrap_or(Some(0))?).ok()?;
+        u64::try_from(UtcDateTime::new(date, time).unix_timestamp()).ok()
+    };
+    let expected = "expected a time in UTC, such as 2030-01-31 or 2030-01-31T12:00:00Z";
+    parse().map(|seconds| seconds * 1_000 + 999).ok_or_else(|| expected.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts() -> Vec<DocumentText> {
+        let text = |version, text: Option<&str>| DocumentText {
+            version,
+            text: text.map(str::to_owned),
+            signer: "signup".to_owned(),
+            change: Some(version + 10),
+            accepted_ms: Some(version * 1_000),
+            note: String::new(),
+        };
+        vec![text(5, None), text(3, Some("a\nc\n")), text(1, Some("a\nb\n"))]
+    }
+
+    #[test]
+    fn text_is_in_force_from_its_change_until_the_next() {
+        let found = [999, 1_000, 2_999, 3_000, 9_000].map(|time| in_force_at(&texts(), time));
+        assert_eq!(found, [None, Some(2), Some(2), Some(1), Some(0)]);
+    }
+
+    #[test]
+    fn differences_begin_with_the_newest() {
+        let expected = "version 5, change 15, 1970-01-01T00:00:05Z, signed by signup\n\
+            --- t\n+++ /dev/null\n@@ -1,2 +0,0 @@\n-a\n-c\n\n\
+            version 3, change 13, 1970-01-01T00:00:03Z, signed by signup\n--- t\n+++ t\n@@ -1,2 +1,2 @@\n a\n-b\n+c\n\n";
+        assert_eq!(differences("t", &texts(), false), expected);
+        assert!(differences("t", &texts(), true).ends_with("+a\n+b\n\n"));
+    }
+
+    #[test]
+    fn times_are_in_utc() {
+        assert_eq!(parse_time("1970-01-02"), Ok(86_400_999));
+        assert_eq!(parse_time("1970-01-01T00:01:02Z"), Ok(62_999));
+        assert_eq!(parse_time("1970-01-01 01:00"), Ok(3_600_999));
+        for wrong in ["", "today", "2030-02-30", "1969-12-31", "2030-01-01T12:00:00+02:00"] {
+            assert!(parse_time(wrong).is_err(), "{wrong}");
+        }
+    }
+}

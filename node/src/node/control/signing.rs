@@ -1,0 +1,18 @@
+//! Reads the key with which a node signs for callers of the tenant API.
+
+use graticule_node_control::admin::TenantPublisher;
+use graticule_node_core::config::NodeConfig;
+use graticule_node_identity::signing_key::SigningKey;
+
+use crate::node::StartError;
+
+/// Returns the publisher of a node with `admin.signing_key`.
+pub(in crate::node) fn tenant_publisher(config: &NodeConfig) -> Result<Option<TenantPublisher>, StartError> {
+    let Some(path) = &config.admin.signing_key else { return Ok(None) };
+    let Some(history) = &config.history else {
+        let problem = "the tenant API publishes to a history; add `[history]`, or remove `admin.signing_key`";
+        return Err(StartError::SigningKey(problem.to_owned()));
+    };
+    let key = SigningKey::read(path).map_err(StartError::SigningKey)?;
+    Ok(Some(TenantPublisher::new(key, history.root.clone())))
+}
