@@ -45,6 +45,7 @@ mod socket_activation;
 mod streaming;
 mod supervision;
 mod telemetry;
+mod tenant_api;
 mod tls;
 mod upgrades;
 mod usage;

@@ -1,0 +1,388 @@
+//! The tenant API and `graticule tenant`, on fleets of real processes.
+
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::fmt::Write;
+use std::fs;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use graticule_tests::{
+    AP_SOUTHEAST, CommandOutput, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, Region, TestRequest,
+    TestResponse, US_EAST, ask, run, run_test,
+};
+use serde_json::{Value, json};
+
+const LIMIT: Duration = Duration::from_mins(4);
+const LEADER: &str = "eu-central-1";
+const OTHER: &str = "us-east-1";
+
+/// A fleet with the plans `free` and `pro`, the tenant `filed` from a file, and a signer that is limited to plans.
+struct Saas {
+    published: FleetWithHistory,
+    operator: String,
+    signup: String,
+    /// Limited to the tenant `acme`.
+    portal: String,
+}
+
+#[derive(Debug)]
+struct Reply {
+    status: u16,
+    body: Value,
+    response: TestResponse,
+}
+
+impl Saas {
+    async fn start(regions: impl IntoIterator<Item = Region>) -> Self {
+        let rules = "[[match]]\nhost = \"filed.test\"\n[residency]\nallow = [\"any\"]\n";
+        let mut published =
+            FleetWithHistory::prepare(Fleet::prepare(Plan::new(regions).tenant("filed", rules)).await).await;
+        let key = published.fleet.scratch("signup.key").display().to_string();
+        write_plans(&published.fleet, run(["signer", "new", &key]).await.succeeded().stdout.trim());
+        for node in &mut published.fleet.nodes {
+            node.configure_also(&published.table);
+            node.reconfigure("[admin]\n", &format!("[admin]\nsigning_key = \"{key}\"\n"));
+            node.start();
+        }
+        published.fleet.until_connected().await;
+        published.found().await;
+        published.add_voters().await;
+        Self { published, operator: String::new(), signup: String::new(), portal: String::new() }
+    }
+
+    /// Restarts the second node with tokens. The others keep none, so that the test can observe them.
+    async fn with_tokens(mut self) -> Self {
+        let node = self.published.fleet.node_mut(OTHER);
+        let mut tokens = Vec::new();
+        for options in [
+            "--name olga --role operator",
+            "--name signup --role tenants",
+            "--name portal --role tenants --tenant acme",
+        ] {
+            let created = run(["token"].into_iter().chain(options.split(' '))).await.succeeded();
+            node.configure_also(&created.stdout);
+            tokens.push(created.stderr.trim().rsplit(' ').next().unwrap().to_owned());
+        }
+        node.restart().await;
+        [self.operator, self.signup, self.portal] = <[String; 3]>::try_from(tokens).unwrap();
+        self
+    }
+
+    /// Calls the second node, which does not lead, with the token for all tenants.
+    async fn call(&self, line: &str, body: Value) -> Reply {
+        self.call_with(&[("authorization", &format!("Bearer {}", self.signup))], line, body).await
+    }
+
+    async fn call_with(&self, headers: &[(&str, &str)], line: &str, body: Value) -> Reply {
+        call(self.published.fleet.node(OTHER), headers, line, body).await
+    }
+
+    async fn command(&self, line: &str) -> CommandOutput {
+        self.published.run(OTHER, &line.split(' ').collect::<Vec<_>>()).await
+    }
+
+    /// Checks without any delay that every running node responds to a tenant's client with this status.
+    async fn assert_everywhere(&self, tenant: &str, key: Option<&str>, status: u16) {
+        let mut request = TestRequest::get(&format!("{tenant}.app.test"), "/");
+        if let Some(key) = key {
+            request = request.header("x-api-key", key);
+        }
+        for node in self.published.fleet.nodes.iter().filter(|node| node.is_running()) {
+            let response = ask(node.http, &request).await;
+            assert_eq!(response.status, status, "{tenant} at {}: {:?}", node.name, response.refusal());
+        }
+    }
+}
+
+fn write_plans(fleet: &Fleet, signer: &str) {
+    let documents = fleet.documents();
+    let mut text = fs::read_to_string(documents.join("fleet.toml")).unwrap();
+    for backend in &fleet.backends {
+        write!(text, "\n[pools.app.{}]\nbackends = [\"{}\"]\n", backend.region, backend.address).unwrap();
+    }
+    write!(text, "[signers.signup]\nkey = \"{signer}\"\nplans = [\"free\", \"pro\"]\n").unwrap();
+    fs::write(documents.join("fleet.toml"), text).unwrap();
+    fs::create_dir(documents.join("plans")).unwrap();
+    for (plan, more) in [("free", ""), ("pro", "access = \"consumers\"\n")] {
+        let text = format!("version = 1\npools = \"app\"\n{more}[[match]]\nhost = \"{{id}}.app.test\"\n");
+        fs::write(documents.join(format!("plans/{plan}.toml")), text).unwrap();
+    }
+}
+
+/// Sends `line`, a method and a path below `/v1/`.
+async fn call(node: &Node, headers: &[(&str, &str)], line: &str, body: Value) -> Reply {
+    let (method, path) = line.split_once(' ').unwrap();
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let request = TestRequest::with(method.parse().unwrap(), "localhost", &format!("/v1/{path}"), body);
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
+    let response = ask(node.admin, &request).await;
+    Reply {
+        status: response.status.as_u16(),
+        body: serde_json::from_slice(&response.body).unwrap(),
+        response,
+    }
+}
+
+impl Reply {
+    #[track_caller]
+    fn has(self, status: u16) -> Value {
+        assert_eq!(self.status, status, "{}", self.body);
+        self.body
+    }
+}
+
+fn on(plan: &str) -> Value {
+    json!({ "plan": plan, "residency": { "allow": ["any"] } })
+}
+
+const NONE: Value = Value::Null;
+
+#[test]
+fn tenant_is_served_by_all_nodes_when_each_call_returns() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        assert_eq!(
+            saas.call("PUT tenants/acme?dry_run", on("pro")).await.has(200)["rollout"]["dry_run"],
+            true
+        );
+        saas.assert_everywhere("acme", None, 404).await;
+        assert_eq!(saas.call("PUT tenants/acme", on("pro")).await.has(201)["rollout"]["state"], "active");
+        saas.assert_everywhere("acme", None, 401).await;
+
+        let keys = "tenants/acme/consumers/app/keys";
+        let issued = saas.call(&format!("POST {keys}"), json!({ "name": "ci" })).await.has(201);
+        let key = issued["key"].as_str();
+        saas.assert_everywhere("acme", key, 200).await;
+        assert_eq!(
+            saas.call(&format!("POST {keys}"), json!({ "name": "ci" })).await.has(409)["pointer"],
+            "/name"
+        );
+        let listed = saas.call(&format!("GET {keys}"), NONE).await.has(200);
+        assert_eq!(listed["items"], json!([{ "name": "ci", "digest": issued["digest"], "expires": null }]));
+        assert_eq!(saas.call("PUT tenants/acme", on("pro")).await.has(200)["rollout"]["change"], NONE);
+
+        for (path, patch, status) in [
+            ("tenants/acme", json!({ "suspended": true }), 403),
+            ("tenants/acme", json!({ "suspended": null }), 200),
+            ("tenants/acme/consumers/app", json!({ "pending": true }), 403),
+            ("tenants/acme/consumers/app", json!({ "pending": null }), 200),
+            ("tenants/acme/consumers/app/keys/ci", json!({ "expires": "2020-01-01T00:00:00Z" }), 401),
+            ("tenants/acme/consumers/app/keys/ci", json!({ "expires": null }), 200),
+        ] {
+            saas.call(&format!("PATCH {path}"), patch).await.has(200);
+            saas.assert_everywhere("acme", key, status).await;
+        }
+        for existed in [true, false] {
+            assert_eq!(saas.call(&format!("DELETE {keys}/ci"), NONE).await.has(200)["existed"], existed);
+            saas.assert_everywhere("acme", key, 401).await;
+        }
+
+        saas.call("DELETE tenants/acme/texts", NONE).await.has(409);
+        saas.call("DELETE tenants/acme", NONE).await.has(200);
+        saas.assert_everywhere("acme", None, 404).await;
+        let texts = saas.call("GET tenants/acme/texts", NONE).await.has(200);
+        assert_eq!(texts["texts"].as_array().unwrap().len(), 10);
+        assert!(!texts.to_string().contains(key.unwrap()));
+        saas.call("DELETE tenants/acme/texts", NONE).await.has(200);
+        let leader = saas.published.fleet.node(LEADER);
+        call(leader, &[], "GET tenants/acme/texts", NONE).await.has(404);
+        let documents = call(leader, &[], "GET history/documents", NONE).await.has(200);
+        assert!(!documents.to_string().contains("id = \\\"acme"), "{documents}");
+    });
+}
+
+#[test]
+fn invalid_calls_name_the_field_and_change_nothing() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        let created = saas.call("PUT tenants/acme", on("free")).await;
+        let tag = created.response.header("etag").unwrap();
+        let before = saas.call("GET history", NONE).await.has(200)["changes"].clone();
+        let syntax = "x\"\n[pools.eu-central]\nbackends = [\"127.0.0.1:1\"]\n#";
+        for (line, body, status, pointer) in [
+            ("PUT tenants/beta", json!({ "plan": "gold", "residency": { "allow": ["any"] } }), 422, "/plan"),
+            ("PUT tenants/beta", json!({ "plan": "free" }), 422, "/residency"),
+            ("PUT tenants/beta", json!([]), 400, ""),
+            (
+                "PATCH tenants/acme",
+                json!({ "residency": { "allow": ["country:DE", "mars"] } }),
+                422,
+                "/residency/allow/1",
+            ),
+            ("PATCH tenants/acme", json!({ "plan": syntax }), 422, "/plan"),
+            ("PATCH tenants/acme", json!({ "suspnded": true }), 422, "/suspnded"),
+            ("PATCH tenants/acme", json!({ "id": "beta" }), 422, "/id"),
+            (
+                "PATCH tenants/acme",
+                json!({ "pools": { "us-east": { "backends": ["127.0.0.1:1"] } } }),
+                422,
+                "/pools",
+            ),
+            (
+                "PATCH tenants/acme",
+                json!({ "match": [{ "host": "filed.test", "path_prefix": "/a" }] }),
+                409,
+                "/match",
+            ),
+            (
+                "PUT tenants/beta",
+                json!({ "plan": "free", "residency": { "allow": ["any"] }, "match": [{ "host": "filed.test", "path_prefix": "/a" }] }),
+                409,
+                "/match",
+            ),
+            ("POST tenants/acme/consumers/app/keys", json!({ "expires": "soon" }), 422, "/expires"),
+        ] {
+            let refused = saas.call(line, body).await;
+            assert_eq!(refused.response.header("content-type"), Some("application/problem+json"));
+            let problem = refused.has(status);
+            assert_eq!(problem["pointer"], pointer, "{problem}");
+        }
+        assert_eq!(saas.call("DELETE tenants/acme?dryrun", NONE).await.has(400)["parameter"], "dryrun");
+        assert_eq!(saas.call("PUT tenants/Acme", on("free")).await.has(400)["parameter"], "id");
+        saas.call("PATCH tenants/beta", json!({})).await.has(404);
+        saas.call("DELETE tenants/filed", NONE).await.has(409);
+        saas.call_with(&[("if-match", "\"77\"")], "DELETE tenants/acme", NONE).await.has(412);
+        saas.call_with(&[("if-none-match", "*")], "PUT tenants/acme", on("pro")).await.has(412);
+        saas.call_with(&[("origin", "https://page.test")], "DELETE tenants/acme", NONE).await.has(403);
+        assert_eq!(saas.call("GET history", NONE).await.has(200)["changes"], before);
+        saas.call_with(&[("if-match", tag)], "DELETE tenants/acme", NONE).await.has(200);
+    });
+}
+
+#[test]
+fn tokens_reach_only_their_tenants_and_are_named_in_the_history() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await.with_tokens().await;
+        for id in ["acme", "beta", "gamma"] {
+            saas.call(&format!("PUT tenants/{id}"), on("free")).await.has(201);
+        }
+        let ids = |page: &Value| {
+            page["items"].as_array().unwrap().iter().map(|item| item["id"].clone()).collect::<Value>()
+        };
+        let first = saas.call("GET tenant-documents?limit=2&plan=free", NONE).await.has(200);
+        assert_eq!((ids(&first), &first["next"]), (json!(["acme", "beta"]), &json!("beta")));
+        let second = saas.call("GET tenant-documents?limit=2&after=beta", NONE).await.has(200);
+        assert_eq!((ids(&second), &second["next"]), (json!(["filed", "gamma"]), &NONE));
+        saas.call("GET tenants", NONE).await.has(403);
+
+        let portal = format!("Bearer {}", saas.portal);
+        let portal = [("authorization", portal.as_str())];
+        assert_eq!(
+            ids(&saas.call_with(&portal, "GET tenant-documents", NONE).await.has(200)),
+            json!(["acme"])
+        );
+        saas.call_with(&portal, "DELETE tenants/beta", NONE).await.has(403);
+        let takeover = json!({ "match": [{ "host": "filed.test", "path_prefix": "/a" }] });
+        let refused = saas.call_with(&portal, "PATCH tenants/acme", takeover).await.has(409);
+        assert!(!refused.to_string().contains("filed"), "{refused}");
+        saas.call_with(&portal, "PATCH tenants/acme", json!({ "suspended": true })).await.has(200);
+
+        let shown =
+            saas.command(&format!("history show acme --token {}", saas.operator)).await.succeeded().stdout;
+        assert!(shown.contains("token `portal`") && shown.contains("token `signup`"), "{shown}");
+    });
+}
+
+#[test]
+fn other_changes_are_rolled_out_in_stages() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        let accepted = saas.call("PATCH tenants/acme", json!({ "plan": "free" })).await;
+        let location = accepted.response.header("location").unwrap().strip_prefix("/v1/").unwrap().to_owned();
+        let rollout = accepted.has(202)["rollout"].clone();
+        assert_eq!(rollout["state"], "rolling");
+        let repeated = saas.call("PATCH tenants/acme", json!({ "plan": "free" })).await.has(202);
+        assert_eq!(repeated["rollout"]["change"], rollout["change"]);
+        saas.call("PATCH tenants/acme", json!({ "suspended": true })).await.has(409);
+        saas.call(&format!("GET {}", location.replace("acme", "filed")), NONE).await.has(404);
+
+        assert_eq!(saas.call(&format!("GET {location}?wait"), NONE).await.has(200)["state"], "active");
+        saas.assert_everywhere("acme", None, 200).await;
+        let shown = saas.command("history show acme --diff").await.succeeded().stdout;
+        assert!(shown.contains("-plan = \"pro\"\n+plan = \"free\"\n"), "{shown}");
+        let latest = saas.command("history show acme --at 2200-01-01").await.succeeded().stdout;
+        assert!(latest.contains("plan = \"free\""), "{latest}");
+        saas.command("history show acme --at 2001-01-01").await.ended_with(2);
+    });
+}
+
+#[test]
+fn concurrent_calls_lose_nothing_while_the_leader_is_killed() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST, AP_SOUTHEAST]).await;
+        let fleet = &saas.published.fleet;
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        let leader = saas.published.history(&fleet.nodes[0]).await.leader.unwrap();
+        let others: Vec<_> = fleet.nodes.iter().filter(|node| node.name != leader).collect();
+        let writer = async |number: usize| {
+            let node = others[number % others.len()];
+            for round in 0..3 {
+                if (number, round) == (0, 1) {
+                    fleet.node(&leader).kill();
+                }
+                let id = format!("t{number}-{round}");
+                call(node, &[], &format!("PUT tenants/{id}"), on("free")).await.has(201);
+                for node in &others {
+                    let response = ask(node.http, &TestRequest::get(&format!("{id}.app.test"), "/")).await;
+                    assert_eq!(response.status, 200, "{id} at {}", node.name);
+                }
+            }
+            call(node, &[], "POST tenants/acme/consumers/app/keys", NONE).await.has(201)
+        };
+        for issued in join_all((0..20).map(writer)).await {
+            saas.assert_everywhere("acme", issued["key"].as_str(), 200).await;
+        }
+        let listed = call(others[0], &[], "GET tenants/acme/consumers/app/keys", NONE).await.has(200);
+        assert_eq!(listed["items"].as_array().unwrap().len(), 20);
+        assert_eq!(call(others[1], &[], "GET tenants", NONE).await.has(200).as_array().unwrap().len(), 62);
+    });
+}
+
+#[test]
+fn commands_manage_tenants_and_apply_leaves_them_alone() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        let published = &saas.published;
+        for id in ["acme", "acme", "beta"] {
+            saas.command(&format!("tenant add {id} --plan pro --allow any")).await.succeeded();
+        }
+        saas.command("tenant add acme --plan free --allow any").await.ended_with(2);
+        let issued = saas.command("tenant key add acme app --name ci").await.succeeded().stdout;
+        let key = Some(issued.trim());
+        saas.assert_everywhere("acme", key, 200).await;
+        let resolved = saas.command("tenant show acme --resolved").await.succeeded().stdout;
+        assert!(resolved.contains("plans/pro.toml") && resolved.contains("acme.app.test"), "{resolved}");
+
+        // Neither a directory without the tenants nor an outdated export changes them.
+        let export = published.export(OTHER, "export").await;
+        saas.command("tenant remove beta --erase").await.succeeded();
+        saas.command("tenant suspend acme").await.succeeded();
+        for directory in [&published.fleet.documents(), &export] {
+            published.apply(OTHER, directory, &["--overwrite", "--prune"]).await.succeeded();
+            saas.command(&format!("verify {}", directory.display())).await.succeeded();
+        }
+        saas.assert_everywhere("acme", key, 403).await;
+        saas.assert_everywhere("beta", None, 404).await;
+        let listed = saas.command("tenant list --plan pro").await.succeeded().stdout;
+        assert_eq!(
+            listed.lines().skip(1).flat_map(str::split_whitespace).collect::<Vec<_>>(),
+            ["acme", "pro", "suspended", "5", "API"]
+        );
+
+        published
+            .apply(OTHER, &export.join("tenants/acme.toml"), &["--overwrite", "--adopt"])
+            .await
+            .succeeded();
+        saas.assert_everywhere("acme", key, 200).await;
+        assert!(saas.command("tenant suspend acme").await.ended_with(2).stderr.contains("graticule apply"));
+        saas.command("tenant key revoke acme app ci --adopt").await.succeeded();
+        saas.assert_everywhere("acme", key, 401).await;
+
+        saas.command("tenant remove acme").await.succeeded();
+        saas.command("history show acme --diff").await.succeeded();
+        saas.command(&format!("history erase acme --key {}", published.key)).await.succeeded();
+        saas.command("history show acme --diff").await.ended_with(2);
+    });
+}
