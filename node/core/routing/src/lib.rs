@@ -2,6 +2,7 @@
 
 pub mod budget;
 pub mod decide;
+pub mod fair;
 pub mod forecast;
 pub mod pool;
 pub mod request_counters;

@@ -1,0 +1,36 @@
+//! Shares a pool among tenants: an adaptive concurrency limit, and weighted fair queues in front of it.
+//!
+//! Without a limit, the queue of an overloaded pool forms in its backends, which serve it in the order of arrival.
+//! The limit moves that queue into the node, where a tenant only waits behind its own requests.
+
+use graticule_node_policy::policy::{Pool, PoolLimits};
+
+mod baseline;
+mod flow;
+mod limit;
+mod scheduler;
+
+pub use flow::HELD_BACK_MEMORY;
+pub use scheduler::{
+    Arrival, Capacity, Ending, HeldBack, Scheduler, SharingStatus, Ticket, Verdict, WAITING_MAX,
+};
+
+impl Capacity {
+    /// Returns the capacity of a shared pool. Any `requests_max` other than the default fixes it.
+    pub fn of(pool: &Pool) -> Self {
+        match pool.limits.requests_max {
+            requests_max if requests_max == PoolLimits::default().requests_max => {
+                Self::Adaptive(requests_max)
+            }
+            requests_max => Self::Fixed(requests_max),
+        }
+    }
+}
+
+/// Returns how many requests a shared pool may have until the ends of their responses. Its [`Capacity`] ends at their
+/// heads, so this only bounds long polls and the bodies that are being passed on.
+pub fn open_requests_max(pool: &Pool) -> u32 {
+    pool.limits.requests_max.saturating_add(STREAMING_REQUESTS_MAX)
+}
+
+const STREAMING_REQUESTS_MAX: u32 = 16_384;

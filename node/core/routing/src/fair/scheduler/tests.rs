@@ -1,0 +1,199 @@
+//! The rules of the scheduler, and its effect on tenants in a model of floods.
+
+use super::model::{Load, Model, Pace, Work};
+use super::*;
+
+/// The mean service time in seconds. Eight servers answer 200 requests a second.
+const SERVICE: f64 = 0.04;
+const STEADY: Work = Work::Steady(SERVICE);
+const QUIET: Load = Load { weight: 1, pace: Pace::PerSecond(10.0), work: STEADY, from: 0.0 };
+const FLOOD: Load = Load { weight: 1, pace: Pace::PerSecond(2_000.0), work: STEADY, from: 4.0 };
+
+/// Returns a quiet tenant beside one that sends ten times the capacity.
+fn flood(nodes: usize) -> Model {
+    Model {
+        tenants: vec![QUIET, FLOOD],
+        nodes,
+        clock_skew: 0.002,
+        capacity: Capacity::Adaptive(1_024),
+        servers: |_| 8,
+        slowness: |_| 1.0,
+        measured: 15.0..45.0,
+    }
+}
+
+/// Asserts that the first tenant's p99 grows by at most `factor`, that none of its requests fails, and that the
+/// backends stay busy.
+#[track_caller]
+fn assert_protected(model: &Model, factor: f64) {
+    let alone = Model { tenants: model.tenants[..1].to_vec(), ..model.clone() };
+    for seed in 0..SEEDS {
+        let report = model.run(seed);
+        let growth = report.tenants[0].p99() / alone.run(seed).tenants[0].p99();
+        assert!(growth <= factor, "seed {seed}: p99 grows by a factor of {growth}");
+        assert_eq!(report.tenants[0].refused, 0, "seed {seed}");
+        assert!(report.busy >= 0.9, "seed {seed}: busy for {} of the time", report.busy);
+    }
+}
+
+#[test]
+fn flood_at_most_doubles_the_p99_of_a_neighbour() {
+    assert_protected(&flood(1), 2.0);
+}
+
+#[test]
+fn several_nodes_share_the_capacity() {
+    assert_protected(&flood(3), 2.0);
+}
+
+#[test]
+fn nodes_whose_probes_do_not_meet_keep_a_longer_queue() {
+    assert_protected(&Model { clock_skew: 0.77, ..flood(3) }, 3.5);
+}
+
+#[test]
+fn flood_may_be_there_from_the_first_request() {
+    for pace in [FLOOD.pace, Pace::Clients(80)] {
+        assert_protected(&Model { tenants: vec![QUIET, Load { pace, from: 0.0, ..FLOOD }], ..flood(1) }, 2.0);
+    }
+}
+
+#[test]
+fn neighbour_may_arrive_during_a_flood() {
+    let tenants = vec![Load { from: 8.0, ..QUIET }, Load { pace: Pace::Clients(80), from: 0.0, ..FLOOD }];
+    assert_protected(&Model { tenants, ..flood(3) }, 2.0);
+}
+
+#[test]
+fn varying_response_times_are_not_taken_for_a_queue() {
+    for work in [Work::Exponential(SERVICE), Work::Mixed(0.01, 0.31)] {
+        let tenants = vec![Load { work, ..QUIET }, Load { work, ..FLOOD }];
+        assert_protected(&Model { tenants, ..flood(1) }, 2.0);
+    }
+}
+
+#[test]
+fn long_polls_neither_count_nor_wait() {
+    let mut model = flood(1);
+    model.tenants.push(Load { pace: Pace::Clients(300), work: Work::LongPoll(20.0), ..QUIET });
+    assert_protected(&model, 2.0);
+    let polls = &model.run(0).tenants[2];
+    assert!(polls.answered() > 300 && polls.refused == 0, "{} refused", polls.refused);
+}
+
+#[test]
+fn limit_follows_a_backend_that_becomes_slower_for_good() {
+    let slowness = |time| if time > 10.0 { 2.0 } else { 1.0 };
+    assert_protected(&Model { slowness, measured: 22.0..52.0, ..flood(1) }, 2.0);
+}
+
+#[test]
+fn limit_follows_backends_that_are_added_or_removed() {
+    assert_protected(&Model { servers: |time| if time > 11.0 { 32 } else { 8 }, ..flood(3) }, 2.0);
+    assert_protected(&Model { servers: |time| if time < 11.0 { 32 } else { 8 }, ..flood(1) }, 2.0);
+}
+
+#[test]
+fn floods_share_the_pool_by_weight() {
+    for nodes in [1, 3] {
+        let report = Model { tenants: vec![Load { weight: 4, ..FLOOD }, FLOOD], ..flood(nodes) }.run(0);
+        let ratio = report.tenants[0].backend_time / report.tenants[1].backend_time;
+        assert!((3.5..=4.5).contains(&ratio), "{nodes} nodes: {ratio}");
+        assert!(report.busy >= 0.9, "{nodes} nodes: {}", report.busy);
+    }
+}
+
+#[test]
+fn few_slow_requests_weigh_as_much_as_many_fast_ones() {
+    let slow = Load { work: Work::Steady(SERVICE * 5.0), ..FLOOD };
+    let report = Model { tenants: vec![slow, FLOOD, QUIET], ..flood(1) }.run(0);
+    let ratio = report.tenants[0].backend_time / report.tenants[1].backend_time;
+    assert!((0.7..=1.4).contains(&ratio), "{ratio}");
+}
+
+#[test]
+fn tenant_that_is_alone_is_never_limited() {
+    let report = Model { tenants: vec![Load { pace: Pace::Clients(500), ..FLOOD }], ..flood(1) }.run(0);
+    assert_eq!(report.tenants[0].waited, 0);
+}
+
+#[test]
+fn pool_with_spare_capacity_holds_nobody_back() {
+    for work in [STEADY, Work::Exponential(SERVICE), Work::Mixed(0.01, 0.31)] {
+        let tenants = vec![Load { work, ..QUIET }, Load { work, ..FLOOD }];
+        let report = Model { tenants, servers: |_| 10_000, measured: 8.0..20.0, ..flood(1) }.run(0);
+        assert_eq!((report.tenants[0].waited, report.tenants[1].waited), (0, 0));
+    }
+}
+
+#[test]
+fn slower_responses_of_a_pool_with_spare_capacity_fail_no_request() {
+    let tenants = vec![QUIET, Load { pace: Pace::PerSecond(500.0), ..FLOOD }];
+    let slowness = |time| if time > 17.0 { 3.0 } else { 1.0 };
+    let report = Model { tenants, servers: |_| 10_000, slowness, ..flood(3) }.run(0);
+    assert_eq!((report.tenants[0].waited, report.tenants[1].refused), (0, 0));
+}
+
+#[test]
+fn fixed_limit_is_shared_too() {
+    assert_protected(&Model { capacity: Capacity::Fixed(8), ..flood(1) }, 2.0);
+}
+
+fn arrival(id: u64, tenant: char) -> Arrival<char> {
+    Arrival { id, tenant, weight: 1, at: Moment::default() }
+}
+
+/// Returns a scheduler whose only place is taken, and the ticket for that place.
+fn full() -> (Scheduler<char, u64>, Ticket<char>) {
+    let mut scheduler = Scheduler::new(Capacity::Fixed(1));
+    let ticket = scheduler.try_start(&arrival(0, 'a')).unwrap();
+    (scheduler, ticket)
+}
+
+fn queue(scheduler: &mut Scheduler<char, u64>, id: u64, tenant: char) {
+    assert_eq!(scheduler.try_start(&arrival(id, tenant)), None);
+    scheduler.enqueue(&arrival(id, tenant), id, Duration::ZERO);
+}
+
+#[test]
+fn longest_queue_overflows_first() {
+    let (mut scheduler, _) = full();
+    let last = WAITING_MAX as u64;
+    (1..=last).for_each(|id| queue(&mut scheduler, id, 'a'));
+    queue(&mut scheduler, 1_000, 'a');
+    assert_eq!(scheduler.poll_output(Moment::default()), Some((1_000, Verdict::Overflow)));
+    queue(&mut scheduler, 1_001, 'b');
+    assert_eq!(scheduler.poll_output(Moment::default()), Some((last, Verdict::Overflow)));
+    assert_eq!(scheduler.poll_output(Moment::default()), None);
+
+    let status = scheduler.status(Moment::default());
+    assert_eq!((status.waiting as usize, status.overflowed), (WAITING_MAX, 2));
+    assert_eq!(status.held_back.iter().map(|held| held.tenant).collect::<String>(), "ab");
+    assert_eq!(scheduler.status(Moment::from_millis(10_000)).held_back, []);
+}
+
+#[test]
+fn free_place_goes_to_the_tenant_that_has_used_least_and_still_waits() {
+    let (mut scheduler, ticket) = full();
+    for (id, tenant) in [(1, 'a'), (2, 'b'), (3, 'b')] {
+        queue(&mut scheduler, id, tenant);
+    }
+    scheduler.cancel(&'b', 2, false);
+    let now = Moment::from_millis(10);
+    scheduler.handle_end(&ticket, Ending::Answered, now);
+    assert!(matches!(scheduler.poll_output(now), Some((3, Verdict::Start(_)))));
+    assert_eq!(scheduler.poll_output(now), None);
+}
+
+#[test]
+fn idle_tenants_take_no_memory() {
+    let mut scheduler = Scheduler::<u64, ()>::new(Capacity::Adaptive(1_024));
+    for id in 0..10_000 {
+        let at = Moment::from_millis(id);
+        let ticket = scheduler.try_start(&Arrival { id, tenant: id, weight: 1, at }).unwrap();
+        scheduler.handle_end(&ticket, Ending::Answered, at + Duration::from_millis(1));
+    }
+    assert!(scheduler.flows.is_empty() && scheduler.running.is_empty());
+}
+
+const SEEDS: u64 = 2;
