@@ -22,10 +22,14 @@ pub(super) const SCREEN: Screen = Screen {
         let name = name(&reported.item);
         let limits = format!("{requests} of {requests_max}");
         let waiting = format!("{connecting} of {connecting_max}");
-        Some(json!({
+        let mut detail = json!({
             "region": reported.reporter_region, "seen_by": reported.reporter, "tenant": tenant, "pool": name,
             "requests": limits, "connecting": waiting, "panic": panic, "backend": backend,
-        }))
+        });
+        if let Some(sharing) = &reported.item.sharing {
+            detail["sharing"] = json!(sharing);
+        }
+        Some(detail)
     },
     ..Screen::PLAIN
 };
@@ -52,9 +56,17 @@ fn row(pool: &Reported<Pool>, backend: &PoolBackend) -> Row {
         || backend.condition.clone(),
         |left| format!("{} {}", backend.condition, super::format_duration(Duration::from_millis(left))),
     );
+    let sharing = pool.item.sharing.iter();
+    let held_back: Vec<_> =
+        sharing.flat_map(|sharing| &sharing.held_back).map(|held| held.tenant.as_str()).collect();
+    let tenant = match held_back[..] {
+        [] => Cell::text(&pool.item.tenant),
+        [first] => Cell::text(format!("holds back {first}")).at(Level::Warning),
+        [first, ..] => Cell::text(format!("holds back {first} +{}", held_back.len() - 1)).at(Level::Warning),
+    };
     let cells = vec![
         Cell::text(pool.reporter_region.as_str()),
-        Cell::text(&pool.item.tenant),
+        tenant,
         Cell::text(name(&pool.item)),
         Cell::text(backend.address.to_string()),
         Cell::text(condition).at(level),

@@ -61,7 +61,8 @@ fn decision(fleet: &Fleet) -> String {
                 country => format!(", from {country}"),
             };
             let budgets: String = why.budgets.iter().flat_map(|budget| ["; budget ", &budget.name]).collect();
-            format!("{tenant} {path} at {edge}{client}: {outcome}{budgets}")
+            let sharing = why.shared_pool.as_ref().map_or_else(String::new, |sharing| format!("; {sharing}"));
+            format!("{tenant} {path} at {edge}{client}: {outcome}{budgets}{sharing}")
         }
     }
 }

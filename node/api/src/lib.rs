@@ -14,6 +14,7 @@ pub mod history;
 mod openapi;
 mod reports;
 mod routes;
+mod sharing;
 mod tls;
 mod types;
 mod usage;
@@ -27,6 +28,7 @@ pub use forecast::{Forecast, ForecastMove, ForecastQuery, ForecastRegion};
 pub use openapi::openapi;
 pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
 pub use routes::Route;
+pub use sharing::{HeldBackTenant, PoolSharing};
 pub use tls::{client_tls, connection_advice};
 pub use types::{
     Change, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload, Tenant, Tunnel, TunnelTraffic,

@@ -153,7 +153,7 @@ pub struct Reload {
 /// An element of `GET /v1/pools`: a tenant's backends in the called node's region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Pool {
-    /// The tenant's id.
+    /// The tenant's id, or `(shared)` for a pool that tenants share.
     pub tenant: String,
     /// The name of the pool; none for the tenant's pool without a name.
     pub name: Option<String>,
@@ -169,6 +169,9 @@ pub struct Pool {
     pub connecting_max: u32,
     /// The backends of the pool.
     pub backends: Vec<PoolBackend>,
+    /// The limit and the queues, if tenants share the pool.
+    #[serde(default)]
+    pub sharing: Option<crate::PoolSharing>,
 }
 
 /// A backend of a pool.

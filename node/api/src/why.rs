@@ -77,6 +77,9 @@ pub struct Why {
     /// reason.
     #[serde(default)]
     pub refused_backends: Vec<String>,
+    /// The state at the edge of the pool that the tenant shares with others, if the edge's region has it.
+    #[serde(default)]
+    pub shared_pool: Option<crate::PoolSharing>,
 }
 
 /// A request policy in the response to `GET /v1/why`.

@@ -35,6 +35,7 @@ mod lists;
 mod metrics_page;
 mod paced;
 mod peer_calls;
+mod pools;
 mod problems;
 mod remote;
 mod responses;

@@ -65,12 +65,13 @@ pub(crate) fn explain(why: &Why) -> String {
     let Why { tenant, path, edge, edge_region, .. } = why;
     let record = if why.record_here { "may" } else { "may not" };
     format!(
-        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request\n\n{}{}{}{}",
+        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request\n\n{}{}{}{}{}",
         outcome(why),
         country(why),
         stages(why),
         candidates(why),
         refused_backends(why),
+        why.shared_pool.as_ref().map_or_else(String::new, |sharing| format!("\n\n{sharing}")),
         budgets(why)
     )
 }

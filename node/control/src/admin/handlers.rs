@@ -38,7 +38,7 @@ pub(super) async fn tenants(State(state): State<Arc<AdminState>>) -> Response {
 }
 
 pub(super) async fn pools(State(state): State<Arc<AdminState>>) -> Response {
-    let pools = |state: &AdminState| Json(responses::pools(&state.shared.snapshot(), state.clock.now()));
+    let pools = |state: &AdminState| Json(super::pools::list(&state.shared, state.clock.now()));
     in_background(state, move |state| pools(state).into_response()).await
 }
 

@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_api as api;
-use graticule_node_base::Moment;
 use graticule_node_link::node_state::Reloadable;
 use graticule_node_mesh::mesh::{self, Cost, PeerId};
-use graticule_node_policy::policy::{PoolIndex, Receive, Tenant, TenantId, TenantIndex};
+use graticule_node_policy::policy::{Receive, Tenant, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::pool::{Condition, Fault, Member, PoolState};
 
 use super::AdminState;
 
@@ -139,61 +137,6 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
         pools: names(tenant.pool_regions),
     };
     snapshot.policy.tenants.iter().map(tenant).collect()
-}
-
-pub(super) fn pools(snapshot: &Snapshot, now: Moment) -> Vec<api::Pool> {
-    let tenants = (0..).map(TenantIndex).zip(&snapshot.policy.tenants);
-    let pools = tenants.flat_map(|(at, tenant)| {
-        tenant.pool_indexes().filter_map(move |index| pool(snapshot, at, index, now))
-    });
-    pools.collect()
-}
-
-/// Describes a pool of a tenant, if this node's region has it.
-fn pool(snapshot: &Snapshot, tenant: TenantIndex, index: PoolIndex, now: Moment) -> Option<api::Pool> {
-    let state = snapshot.pools.pool(tenant, index)?;
-    let tenant = snapshot.policy.tenant(tenant)?;
-    let document = tenant.pool_at(snapshot.here.region, index)?;
-    Some(api::Pool {
-        tenant: tenant.id.to_string(),
-        name: tenant.pool_name(index).map(ToString::to_string),
-        panic: state.is_panic(),
-        requests: state.counts().requests.in_flight(),
-        requests_max: document.limits.requests_max,
-        connecting: state.counts().connecting.in_flight(),
-        connecting_max: document.limits.connecting_max,
-        backends: backends(state, now),
-    })
-}
-
-fn backends(pool: &PoolState, now: Moment) -> Vec<api::PoolBackend> {
-    let backend = |(at, member): (usize, &Member)| api::PoolBackend {
-        address: member.address,
-        weight: member.weight,
-        healthy: pool.is_usable(at),
-        condition: backend_condition(member).to_owned(),
-        ejected_for_ms: match member.condition {
-            Condition::Ejected(until) => Some(until.since(now).as_millis() as u64),
-            Condition::Usable | Condition::Failed | Condition::Unchecked | Condition::Refused(_) => None,
-        },
-        failures: member.streak.failures(),
-        last_failure: match member.refusal() {
-            Some(refusal) => Some(format!("refused: {refusal}")),
-            None => Fault::from_number(member.streak.last()).map(|fault| fault.to_string()),
-        },
-    };
-    pool.members().iter().enumerate().map(backend).collect()
-}
-
-/// Returns the condition of a backend in one word.
-pub(super) fn backend_condition(member: &Member) -> &'static str {
-    match member.condition {
-        Condition::Usable => "usable",
-        Condition::Failed => "failed",
-        Condition::Unchecked => "unchecked",
-        Condition::Ejected(_) => "ejected",
-        Condition::Refused(_) => "refused",
-    }
 }
 
 pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {

@@ -9,7 +9,7 @@ use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain};
 
 use super::why_gate::{self, Request};
-use super::{AdminState, budget_states, problem, problems, remote, responses};
+use super::{AdminState, budget_states, pools, problem, problems, remote, responses};
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
 /// client has sent it.
@@ -75,12 +75,18 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();
     let names = RegionNames { snapshot: &snapshot, own: &state.region };
     let refused_backends = refused_backends(&snapshot, tenant);
-    Ok(Why { budgets, stages: gate.stages, refused_backends, ..describe(&names, &decided, &request) })
+    let shared_pool = pools::shared_by(&state.shared, &snapshot, tenant, state.clock.now());
+    Ok(Why {
+        budgets,
+        stages: gate.stages,
+        refused_backends,
+        shared_pool,
+        ..describe(&names, &decided, &request)
+    })
 }
 
 fn refused_backends(snapshot: &Snapshot, tenant: TenantIndex) -> Vec<String> {
-    let pools = snapshot.pools.of(tenant).into_iter().flat_map(|known| known.pools.iter().flatten());
-    let members = pools.flat_map(|pool| pool.members());
+    let members = snapshot.pools.pools(tenant).flat_map(|pool| pool.members());
     let refused = members.filter_map(|member| Some(format!("{}: {}", member.address, member.refusal()?)));
     refused.take(REFUSED_BACKENDS_MAX).collect()
 }
@@ -138,6 +144,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         budgets: Vec::new(),
         stages: Vec::new(),
         refused_backends: Vec::new(),
+        shared_pool: None,
     }
 }
 

@@ -15,7 +15,6 @@ use graticule_node_consensus::replication::CatchUp;
 use graticule_node_link::node_state::Reloadable;
 use graticule_node_policy::policy::{TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::pool::TenantPools;
 use graticule_node_runtime::task;
 
 use super::context::Context;
@@ -192,7 +191,7 @@ fn tenants(change: &ChangeRecord, snapshot: &Snapshot) -> Vec<Option<TenantIndex
 }
 
 fn tenant_report(tenant: TenantIndex, snapshot: &Snapshot) -> TenantReport {
-    let lacks_backends = snapshot.pools.of(tenant).is_some_and(TenantPools::is_exhausted);
+    let lacks_backends = snapshot.pools.is_exhausted(tenant);
     let mut report = TenantReport { lacks_backends, ..TenantReport::default() };
     for role in Role::ALL {
         let totals = snapshot.request_counters.totals(Some(tenant), role);

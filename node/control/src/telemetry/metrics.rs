@@ -27,6 +27,7 @@ mod certificates;
 mod history;
 mod issuers;
 mod reloads;
+mod shared_pools;
 
 /// The sources of the metrics.
 #[derive(Debug)]
@@ -86,6 +87,8 @@ impl Metrics {
         self.records(&mut page);
         self.tenants(&snapshot, &mut page);
         activity::write_events(&self.sources.shared, &mut page);
+        let queues = &self.sources.shared.capacity.fair_queues;
+        shared_pools::write(&snapshot, queues, self.sources.clock.now(), &mut page);
         self.mesh(&snapshot, &mut page);
         self.components(&mut page);
         page

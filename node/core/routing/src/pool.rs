@@ -7,6 +7,7 @@ mod fault;
 mod health;
 mod maglev;
 mod names;
+mod owner;
 mod peak_ewma;
 mod plan;
 mod pools;

@@ -8,6 +8,8 @@ pub struct Streak {
     failures: AtomicU32,
     /// The reason for the last failure, as a number defined by the caller.
     last: AtomicU32,
+    /// The tenant of the last failure that a request may have provoked.
+    tenant: AtomicU32,
 }
 
 /// The effect of a failure on the count of consecutive failures.
@@ -22,7 +24,7 @@ pub enum StreakEvent {
 impl Streak {
     /// Creates a count without failures.
     pub fn new() -> Self {
-        Self { failures: AtomicU32::new(0), last: AtomicU32::new(0) }
+        Self { failures: AtomicU32::new(0), last: AtomicU32::new(0), tenant: AtomicU32::new(0) }
     }
 
     /// Records a successful request.
@@ -45,6 +47,13 @@ impl Streak {
         }
     }
 
+    /// Records a failure at a backend that tenants share, which the request of `tenant` may have provoked. It counts
+    /// only if the failure before was another tenant's, so that one tenant never causes [`StreakEvent::Full`].
+    pub fn failed_for(&self, tenant: u32, limit: u32, why: u32) -> Option<StreakEvent> {
+        let is_repeated = self.tenant.swap(tenant, Ordering::Relaxed) == tenant && self.failures() > 0;
+        if is_repeated { None } else { self.failed(limit.max(2), why) }
+    }
+
     /// Returns the number of failures since the last success, for reports.
     pub fn failures(&self) -> u32 {
         self.failures.load(Ordering::Relaxed)
@@ -61,6 +70,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn failures_of_a_shared_backend_must_come_from_several_tenants() {
+        let streak = Streak::new();
+        assert!((0..100).all(|_| streak.failed_for(7, 1, 500) != Some(StreakEvent::Full)));
+        let events = [8, 8, 7].map(|tenant| streak.failed_for(tenant, 3, 500));
+        assert_eq!(events, [None, None, Some(StreakEvent::Full)]);
+    }
 
     proptest! {
         #[test]

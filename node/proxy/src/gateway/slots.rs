@@ -334,12 +334,10 @@ impl Slot {
         let client = self.client;
         let usage = SlotUsage {
             held: self.slots.holders.on_all_workers(HolderKey::new(resource, client)),
-            slots_max: target.pool.limits.requests_max,
+            slots_max: target.requests_max(),
             is_full: !has_free_slot(target),
             others_wait: counts.waiting.in_flight() > 0,
-            is_blocked_by_clients: self
-                .slots
-                .is_blocked_by_clients(resource, target.pool.limits.requests_max),
+            is_blocked_by_clients: self.slots.is_blocked_by_clients(resource, target.requests_max()),
         };
         let has_evicted = usage.is_full && self.slots.evict(resource, client);
         let intervals = match admit(usage) {
@@ -375,7 +373,7 @@ impl Drop for Slot {
 }
 
 fn has_free_slot(target: &TargetPool<'_>) -> bool {
-    target.state.counts().requests.in_flight() < target.pool.limits.requests_max
+    target.state.counts().requests.in_flight() < target.requests_max()
 }
 
 impl<'s> QueueEntry<'s> {

@@ -34,6 +34,7 @@ mod accounts;
 mod heads;
 mod readiness;
 mod relaying;
+mod shared_pools;
 mod streams;
 
 mod fairness;

@@ -2,8 +2,9 @@
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::{self, Headers};
-use graticule_node_policy::policy::{HashKey, PoolIndex, TenantIndex};
+use graticule_node_policy::policy::{HashKey, Policy, PoolIndex, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::fair::{Capacity, Ending};
 use graticule_node_routing::retry::Failure;
 
 use crate::gateway::{Eviction, Gateway, Slot, UnlessEvicted};
@@ -23,8 +24,11 @@ pub(super) fn target<'s>(
     let by_address = pool.balance.hash_key() == Some(&HashKey::Address);
     let rule = &gateway.settings.client_address;
     let client = by_address.then(|| headers::forwarded_client_address(headers, rule)).flatten();
-    let state = pools.pool(index)?;
-    Some(TargetPool { tenant, index, pool, state, budget: &pools.budget, client, last_attempt: None })
+    let (state, shared) = match pools.own_pool(index) {
+        Some(state) => (state, None),
+        None => (snapshot.pools.pool_of(pools, index)?, Some(&*snapshot.policy)),
+    };
+    Some(TargetPool { tenant, index, pool, state, budget: &pools.budget, shared, client, last_attempt: None })
 }
 
 /// Sends a request to a backend once the pool has a free slot for it.
@@ -39,6 +43,10 @@ pub(super) async fn send(
     may_wait: impl FnOnce() -> bool,
     eviction: Option<&Eviction>,
 ) -> Result<Response<PooledBody>, Failure> {
+    if let Some(policy) = target.shared {
+        // Boxed, because it would enlarge the future of every request.
+        return Box::pin(send_to_shared(gateway, slot, target, policy, outgoing, eviction)).await;
+    }
     if !slot.try_enter_pool(target) {
         // Boxed, because it would enlarge the future of every request.
         Box::pin(slot.queue_for_pool(target, may_wait())).await.map_err(Failure::not_sent)?;
@@ -46,4 +54,39 @@ pub(super) async fn send(
     UnlessEvicted::new(eviction, gateway.backends.send(target, gateway.random.next_u32(), outgoing))
         .await
         .unwrap_or(Err(Failure::sent(Reason::RequestTimeout)))
+}
+
+/// Sends a request to a shared pool when it is its tenant's turn. A request that overflows fails as overloaded, so
+/// that it may go to another region.
+async fn send_to_shared(
+    gateway: &Gateway,
+    slot: &Slot,
+    target: &TargetPool<'_>,
+    policy: &Policy,
+    outgoing: OutgoingRequest<'_>,
+    eviction: Option<&Eviction>,
+) -> Result<Response<PooledBody>, Failure> {
+    let named = policy.tenant(target.tenant).and_then(|tenant| Some((tenant, tenant.shared_pool.as_ref()?)));
+    let (tenant, name) = named.ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+    let capacity = Capacity::of(target.pool);
+    let queue = gateway.shared.capacity.fair_queues.get(name, capacity, &policy.fleet);
+    let Some(place) = queue.enter(tenant, capacity, &*gateway.world.clock).await else {
+        target.state.counts().requests.refuse();
+        return Err(Failure::not_sent(Reason::Overloaded));
+    };
+    if !slot.try_enter_pool(target)
+        && let Err(reason) = Box::pin(slot.queue_for_pool(target, true)).await
+    {
+        place.release(Ending::Failed);
+        return Err(Failure::not_sent(reason));
+    }
+    let sending = gateway.backends.send(target, gateway.random.next_u32(), outgoing);
+    let result =
+        UnlessEvicted::new(eviction, sending).await.unwrap_or(Err(Failure::sent(Reason::RequestTimeout)));
+    place.release(match &result {
+        Ok(response) if !response.status().is_server_error() => Ending::Answered,
+        Err(failure) if failure.reason == Reason::BackendTimeout => Ending::Abandoned,
+        _ => Ending::Failed,
+    });
+    result
 }

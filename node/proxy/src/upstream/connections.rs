@@ -16,7 +16,8 @@ use std::task::Poll;
 use graticule_node_base::shared::{RetryBudget, StreakEvent};
 use graticule_node_base::{Moment, Reason};
 use graticule_node_http::headers::ConnectionAuth;
-use graticule_node_policy::policy::{Pool, PoolIndex, Protocol, TenantIndex};
+use graticule_node_policy::policy::{Policy, Pool, PoolIndex, Protocol, TenantIndex};
+use graticule_node_routing::fair;
 use graticule_node_routing::pool::{Fault, MemberId, PoolState, SelectionContext, request_key};
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use graticule_node_runtime::task::{self, Task};
@@ -87,7 +88,7 @@ pub struct PoolContext {
 /// The pool that a request is sent to, as of one snapshot.
 #[derive(Debug, Clone, Copy)]
 pub struct TargetPool<'a> {
-    /// The tenant that owns the pool.
+    /// The tenant of the request.
     pub tenant: TenantIndex,
     /// The index of the pool within the tenant.
     pub index: PoolIndex,
@@ -96,6 +97,8 @@ pub struct TargetPool<'a> {
     /// The state of its backends.
     pub state: &'a Arc<PoolState>,
     pub budget: &'a RetryBudget,
+    /// The policy that has the pool, if tenants share it.
+    pub shared: Option<&'a Policy>,
     /// The client's address, for pools that select backends by it.
     pub client: Option<IpAddr>,
     /// Records the last attempt, if it is needed for logs.
@@ -129,6 +132,12 @@ pub struct OutgoingRequest<'r> {
 type SendResult = Result<Response<PooledBody>, Failure>;
 
 impl TargetPool<'_> {
+    /// Returns how many requests the pool may have, from the selection of a backend to the end of the response.
+    #[inline]
+    pub(crate) fn requests_max(&self) -> u32 {
+        if self.shared.is_some() { fair::open_requests_max(self.pool) } else { self.pool.limits.requests_max }
+    }
+
     fn record_attempt(&self, backend: SocketAddr) {
         let Some(last_attempt) = self.last_attempt else { return };
         let before = last_attempt.get().map_or(0, |attempt| attempt.attempts);
@@ -254,7 +263,7 @@ impl PoolRequest<'_> {
             },
         };
         let now = self.connections.world.clock.now();
-        self.handle.report(member, fault, now.since(started_at), now);
+        self.handle.report(member, self.target.tenant, fault, now.since(started_at), now);
         result
     }
 
@@ -262,7 +271,7 @@ impl PoolRequest<'_> {
     /// there is none, the backend closed the open one before it processed the request, or it was stale.
     async fn exchange_with(&self, member: usize) -> SendResult {
         let Self { connections, target, handle, outgoing, auth } = self;
-        let in_flight = connections.enter(handle, member)?;
+        let in_flight = connections.enter(handle, member, target.tenant)?;
         let address = in_flight.backend().endpoint.address;
         target.record_attempt(address);
         let load = RequestContent::of(outgoing, *auth);
@@ -280,7 +289,9 @@ impl PoolRequest<'_> {
         if may_be_processed {
             target.record_attempt(address);
         }
-        let again = async { self.exchange_on_new_connection(connections.enter(handle, member)?, load).await };
+        let again = async {
+            self.exchange_on_new_connection(connections.enter(handle, member, target.tenant)?, load).await
+        };
         match Box::pin(again).await {
             Err(failure) if may_be_processed && failure.is_unprocessed() => Err(BROKEN),
             done => done,
@@ -331,8 +342,13 @@ async fn read_first(outgoing: &OutgoingRequest<'_>) {
 }
 
 impl Connections {
-    fn enter(&self, handle: &Rc<PoolHandle>, member: usize) -> Result<InFlight, Failure> {
-        InFlight::enter(&self.backends, handle, member).ok_or(Failure::not_sent(Reason::Overloaded))
+    fn enter(
+        &self,
+        handle: &Rc<PoolHandle>,
+        member: usize,
+        tenant: TenantIndex,
+    ) -> Result<InFlight, Failure> {
+        InFlight::enter(&self.backends, handle, member, tenant).ok_or(Failure::not_sent(Reason::Overloaded))
     }
 
     /// Returns an open connection that can take the request.

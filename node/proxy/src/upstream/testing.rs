@@ -40,6 +40,7 @@ impl OnePool {
             pool: &self.pool,
             state: &self.state,
             budget: &self.budget,
+            shared: None,
             client: None,
             last_attempt: None,
         }

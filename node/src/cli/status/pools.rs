@@ -19,6 +19,9 @@ pub(super) fn summary(pools: &[Pool]) -> Option<String> {
             format!("\nand {more} more, {down} of them down; --json lists all")
         }
     };
+    let sharing = pools.iter().filter_map(|pool| pool.sharing.as_ref());
+    let busy = sharing.filter(|sharing| !sharing.held_back.is_empty());
+    let more = busy.take(POOLS_MAX).fold(more, |text, sharing| format!("{text}\n{sharing}"));
     let headings = ["POOL", "STATE", "BACKENDS USABLE", "REQUESTS", "LAST FAILURE"];
     (!rows.is_empty()).then(|| table(&headings, &rows) + &more)
 }
@@ -76,6 +79,7 @@ mod tests {
             connecting: 0,
             connecting_max: 256,
             backends: backends.iter().enumerate().map(backend).collect(),
+            sharing: None,
         }
     }
 

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use graticule_node_api::Change;
+use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::{Policy, PoolName, TenantIndex};
-use graticule_node_routing::pool::PoolStates;
+use graticule_node_routing::pool::{PoolId, PoolState, PoolStates};
 
-use super::super::{AdminState, responses};
+use super::super::{AdminState, pools, responses};
 
 /// The node state that events report, at one moment.
 #[derive(Debug)]
@@ -18,6 +19,7 @@ pub(in crate::admin) struct ObservedState {
     /// Everything except the backends.
     state: State,
     policy: Arc<Policy>,
+    region: RegionIndex,
     /// Contains the conditions of the backends.
     pools: Arc<PoolStates>,
 }
@@ -39,7 +41,12 @@ impl ObservedState {
         for tunnel in responses::tunnels(state) {
             conditions.insert(("peer", tunnel.node.to_string()), tunnel.condition);
         }
-        Self { state: conditions, policy: Arc::clone(&snapshot.policy), pools: Arc::clone(&snapshot.pools) }
+        Self {
+            state: conditions,
+            policy: Arc::clone(&snapshot.policy),
+            region: snapshot.here.region,
+            pools: Arc::clone(&snapshot.pools),
+        }
     }
 
     /// Returns whether nothing can have changed since `before`.
@@ -69,17 +76,24 @@ impl ObservedState {
         (0..self.policy.tenants.len()).map(|at| TenantIndex(at as u32))
     }
 
-    /// Returns the state with the conditions of the backends of `tenants`.
+    /// Returns the state with the conditions of the backends of `tenants` and of all shared pools.
     fn with_backends(&self, tenants: impl Iterator<Item = TenantIndex>) -> State {
         let mut state = self.state.clone();
-        for (at, tenant) in tenants.filter_map(|at| Some((at, self.policy.tenant(at)?))) {
-            let pools = tenant.pool_indexes().filter_map(|index| Some((index, self.pools.pool(at, index)?)));
-            for (index, pool) in pools {
-                let name = tenant.pool_name(index).map_or("default", PoolName::as_str);
-                for member in pool.members() {
-                    let subject = format!("{}/{name}/{}", tenant.id, member.address);
-                    state.insert(("backend", subject), responses::backend_condition(member).to_owned());
-                }
+        let mut add = |owner: &str, name: Option<&PoolName>, pool: &PoolState| {
+            let name = name.map_or("default", PoolName::as_str);
+            for member in pool.members() {
+                let subject = format!("{owner}/{name}/{}", member.address);
+                state.insert(("backend", subject), pools::backend_condition(member).to_owned());
+            }
+        };
+        for (name, _, pool) in self.pools.shared(&self.policy.fleet, self.region) {
+            add(PoolId::SHARED, Some(name), pool);
+        }
+        for (tenant, known) in tenants.filter_map(|at| Some((self.policy.tenant(at)?, self.pools.of(at)?))) {
+            for (index, pool) in
+                tenant.pool_indexes().filter_map(|index| Some((index, known.own_pool(index)?)))
+            {
+                add(tenant.id.as_str(), tenant.pool_name(index), pool);
             }
         }
         state
@@ -159,6 +173,7 @@ mod tests {
         let observe = |pools: &Pools, policy: &Arc<Policy>| ObservedState {
             state: State::new(),
             policy: Arc::clone(policy),
+            region: region.unwrap(),
             pools: Arc::new(pools.states()),
         };
         pools.adopt(&one, region, &Names::default(), Moment::default());

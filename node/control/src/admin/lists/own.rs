@@ -179,7 +179,7 @@ fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap
             by_key([status], |_| STATUS_KEY.to_owned())
         }
         List::Tunnels => by_key(responses::tunnels(state), |tunnel| tunnel.node.to_string()),
-        List::Pools => by_key(responses::pools(&state.shared.snapshot(), now), |pool| {
+        List::Pools => by_key(crate::admin::pools::list(&state.shared, now), |pool| {
             format!("{}/{}", pool.tenant, pool.name.as_deref().unwrap_or_default())
         }),
         List::Reloads => by_key(responses::reloads(state), |reload| reload.what.clone()),

@@ -139,7 +139,7 @@ fn all_down(snapshot: &Snapshot) -> PoolStates {
     };
     let tenant = |known: &TenantPools| TenantPools {
         pools: known.pools.iter().map(|pool| pool.as_ref().map(failed)).collect(),
-        budget: Arc::clone(&known.budget),
+        ..known.clone()
     };
     let tenants = (0..).map_while(|at| snapshot.pools.of(TenantIndex(at)));
     PoolStates::new(tenants.map(tenant).collect())

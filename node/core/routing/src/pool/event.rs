@@ -99,12 +99,21 @@ pub struct AffectedPools {
 /// Identifies a pool of this region.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PoolId {
-    pub tenant: TenantId,
+    /// `None` for a pool that tenants share.
+    pub tenant: Option<TenantId>,
     /// The name of the pool; `None` for the tenant's unnamed pool.
     pub name: Option<PoolName>,
 }
 
 impl PoolId {
+    /// Stands for the tenant of a shared pool in logs, metrics and lists. It is not a valid tenant id.
+    pub const SHARED: &str = "(shared)";
+
+    /// Returns the id of the pool's tenant, or [`SHARED`](Self::SHARED).
+    pub fn owner(&self) -> &str {
+        self.tenant.as_ref().map_or(Self::SHARED, TenantId::as_str)
+    }
+
     /// Returns the name of the pool in documents, which is `default` for the unnamed pool.
     pub fn document_name(&self) -> &str {
         self.name.as_ref().map_or("default", PoolName::as_str)
@@ -113,7 +122,7 @@ impl PoolId {
 
 impl fmt::Display for PoolId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.tenant.fmt(f)?;
+        f.write_str(self.owner())?;
         self.name.iter().try_for_each(|name| write!(f, "/{name}"))
     }
 }
@@ -127,7 +136,7 @@ mod tests {
 
     #[test]
     fn unnamed_pool_is_called_default_in_documents_only() {
-        let unnamed = PoolId { tenant: "acme".parse().unwrap(), name: None };
+        let unnamed = PoolId { tenant: Some("acme".parse().unwrap()), name: None };
         assert_eq!((unnamed.to_string(), unnamed.document_name()), ("acme".to_owned(), "default"));
         let named = PoolId { name: Some("v2".parse().unwrap()), ..unnamed };
         assert_eq!((named.to_string(), named.document_name()), ("acme/v2".to_owned(), "v2"));
@@ -137,7 +146,7 @@ mod tests {
     fn changes_of_backends_are_counted_by_kind_and_failing_requests_are_not() {
         let counts = PoolEventCounts::default();
         let address = SocketAddr::from(([10, 0, 0, 1], 80));
-        let pool = PoolId { tenant: "acme".parse().unwrap(), name: None };
+        let pool = PoolId { tenant: Some("acme".parse().unwrap()), name: None };
         counts.count(&PoolEvent::BackendFailing { pool: pool.clone(), address, fault: Fault::Unreachable });
         counts.count(&PoolEvent::BackendReturned { pool, address });
         let counted: Vec<_> = counts.counts().filter(|(_, count)| *count > 0).collect();

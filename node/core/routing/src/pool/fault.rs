@@ -54,6 +54,11 @@ impl Fault {
         plain.or_else(status)
     }
 
+    /// Returns whether the content of a request can cause this at a healthy backend.
+    pub fn may_be_provoked(self) -> bool {
+        matches!(self, Self::Broken | Self::Late | Self::Status(_))
+    }
+
     /// Returns whether there was a response.
     pub(crate) fn is_answer(self) -> bool {
         matches!(self, Self::Status(_))

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::PoolId;
+use super::owner::Owner;
 pub use graticule_node_base::resolved::{Family, Resolved};
-use graticule_node_base::{Moment, RegionIndex, RegionSet};
+use graticule_node_base::{Moment, RegionIndex};
 use graticule_node_policy::policy::{BackendHost, Policy};
 
 /// The host names of one region's backends, with their last known addresses.
@@ -70,18 +71,13 @@ impl Names {
     /// Replaces the names by those of `region`'s backends under `policy`. Names that remain keep their
     /// state.
     pub fn adopt(&mut self, policy: &Policy, region: Option<RegionIndex>, now: Moment) {
-        let here: RegionSet = region.into_iter().collect();
         let mut required = BTreeMap::new();
-        for tenant in &policy.tenants {
-            let indexes = tenant.pool_indexes().flat_map(|index| here.iter().map(move |at| (at, index)));
-            let pools = indexes.filter_map(|(at, index)| Some((index, tenant.pool_at(at, index)?)));
-            let backends = pools.flat_map(|(index, pool)| pool.backends.iter().map(move |b| (index, b)));
-            for (index, backend) in backends {
+        for (owner, pool) in region.into_iter().flat_map(|region| Owner::pools(policy, region)) {
+            for backend in &pool.backends {
                 if let BackendHost::Name(name) = &backend.host {
                     let known = self.names.remove(name);
-                    let asker =
-                        || PoolId { tenant: tenant.id.clone(), name: tenant.pool_name(index).cloned() };
-                    let fresh = || Name { asker: Some(asker()), ..known.unwrap_or_else(|| Name::new(now)) };
+                    let fresh =
+                        || Name { asker: owner.id(policy), ..known.unwrap_or_else(|| Name::new(now)) };
                     required.entry(name.clone()).or_insert_with(fresh);
                 }
             }

@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
-use graticule_node_policy::policy::{
-    Backend, BackendHost, HealthCheck, Policy, Pool, PoolIndex, TenantIndex,
-};
+use graticule_node_policy::policy::{Backend, BackendHost, HealthCheck, Policy, Pool};
 
 use super::Names;
+use super::owner::Owner;
 
 /// A backend and a health check for it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,9 +31,7 @@ pub struct Plan {
 /// A pool of the region.
 #[derive(Debug, Clone)]
 pub(super) struct PlannedPool {
-    pub(super) tenant: TenantIndex,
-    /// The index of the pool among those of the tenant.
-    pub(super) index: PoolIndex,
+    pub(super) owner: Owner,
     /// The backends, with host names replaced by their addresses.
     pub(super) members: Vec<PlannedMember>,
 }
@@ -59,8 +56,7 @@ impl Plan {
         destinations: Option<&dyn DestinationCheck>,
     ) -> Self {
         let mut pools = planned_pools(policy, region, names, destinations);
-        let check =
-            |pool: &PlannedPool| policy.tenant(pool.tenant)?.pool_at(region, pool.index)?.check.as_ref();
+        let check = |pool: &PlannedPool| pool.owner.pool(policy, region)?.check.as_ref();
         let checking_pools = assign_targets(&mut pools, check);
         let target = |(address, check): &(SocketAddr, &HealthCheck)| {
             Arc::new(CheckTarget { address: *address, check: HealthCheck::clone(check) })
@@ -89,7 +85,7 @@ impl Plan {
         (first..).take_while(at)
     }
 
-    /// Returns the pools of the region, ordered by tenant and index.
+    /// Returns the pools of the region, in the order of [`Owner::pools`].
     pub(super) fn pools(&self) -> &[PlannedPool] {
         &self.pools
     }
@@ -100,30 +96,31 @@ impl Plan {
     }
 }
 
-/// Returns the pools of `region`, ordered by tenant and index, without the targets of their members.
+/// Returns the pools of `region`, without the targets of their members.
 fn planned_pools(
     policy: &Policy,
     region: RegionIndex,
     names: &Names,
     destinations: Option<&dyn DestinationCheck>,
 ) -> Vec<PlannedPool> {
-    let mut pools = Vec::new();
-    for (at, tenant) in (0..).map(TenantIndex).zip(&policy.tenants) {
-        let refusal = |address: SocketAddr| match &tenant.backend_networks {
-            Some(networks) if !networks.contains(address.ip()) => {
-                Some(DestinationRefusal::OutsideSignerNetworks)
+    let plan = |(owner, pool)| {
+        let networks = match owner {
+            Owner::Fleet(_) => None,
+            Owner::Tenant(tenant, _) => {
+                policy.tenant(tenant).and_then(|tenant| tenant.backend_networks.as_ref())
             }
-            _ => destinations?.refusal(address),
         };
-        pools.extend(tenant.pool_indexes().filter_map(|index| {
-            let mut members = members(tenant.pool_at(region, index)?, names);
-            for member in &mut members {
-                member.refusal = refusal(member.address);
-            }
-            Some(PlannedPool { tenant: at, index, members })
-        }));
-    }
-    pools
+        let mut members = members(pool, names);
+        for member in &mut members {
+            member.refusal = if networks.is_some_and(|networks| !networks.contains(member.address.ip())) {
+                Some(DestinationRefusal::OutsideSignerNetworks)
+            } else {
+                destinations.and_then(|destinations| destinations.refusal(member.address))
+            };
+        }
+        PlannedPool { owner, members }
+    };
+    Owner::pools(policy, region).map(plan).collect()
 }
 
 /// Sets the target of each member that is checked. Returns the distinct targets, each with the positions of the pools

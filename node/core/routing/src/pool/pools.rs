@@ -9,9 +9,10 @@ use std::time::Duration;
 use graticule_node_base::shared::StreakEvent;
 use graticule_node_base::{Moment, RegionIndex};
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
-use graticule_node_policy::policy::{Policy, Pool, PoolIndex, TenantId, TenantIndex};
+use graticule_node_policy::policy::{Policy, Pool, PoolIndex, PoolName, TenantId, TenantIndex};
 
 use super::health::HealthStatus;
+use super::owner::Owner;
 use super::plan::{PlannedMember, PlannedPool};
 use super::{
     AffectedPools, CheckFailure, CheckTarget, Checks, MemberId, Names, Plan, PoolEvent, PoolId, PoolStates,
@@ -218,7 +219,7 @@ impl Pools {
             return;
         };
         entry.rebuild(|target| self.checks.health_status(target), now);
-        self.states.replace(planned.tenant, planned.index, Arc::clone(entry.state()));
+        self.states.replace(planned.owner, Arc::clone(entry.state()));
     }
 
     fn affected_pools(&self, target: usize) -> Option<AffectedPools> {
@@ -243,22 +244,31 @@ impl Pools {
     /// budgets.
     fn build_states(&self, policy: &Policy) -> PoolStates {
         let mut pools: Vec<Vec<_>> = vec![Vec::new(); policy.tenants.len()];
+        let mut shared = Vec::new();
         for (planned, entry) in self.checks.plan().pools().iter().zip(&self.entries) {
-            let Some(pools) = pools.get_mut(planned.tenant.0 as usize) else { continue };
-            let PoolIndex(at) = planned.index;
-            pools.resize(usize::from(at), None);
+            let (pools, at) = match planned.owner {
+                Owner::Fleet(at) => (Some(&mut shared), at),
+                Owner::Tenant(TenantIndex(tenant), PoolIndex(at)) => {
+                    (pools.get_mut(tenant as usize), at.into())
+                }
+            };
+            let Some(pools) = pools else { continue };
+            pools.resize(at, None);
             pools.push(Some(Arc::clone(entry.state())));
         }
         let budget = |tenant: &TenantId| {
             let known = self.tenants.get(tenant).and_then(|at| self.states.of(*at));
             known.map_or_else(Arc::default, |known| Arc::clone(&known.budget))
         };
+        let position =
+            |name: &PoolName| policy.fleet.pools.binary_search_by(|pools| pools.name.cmp(name)).ok();
         let tenants = pools.into_iter().zip(&policy.tenants);
         let tenants = tenants.map(|(pools, tenant)| TenantPools {
             pools: pools.into_boxed_slice(),
+            shared: tenant.shared_pool.as_ref().and_then(position),
             budget: budget(&tenant.id),
         });
-        PoolStates::new(tenants.collect())
+        PoolStates::new(tenants.collect()).with_shared(shared)
     }
 
     fn index(&mut self, policy: &Policy) {
@@ -279,9 +289,7 @@ fn describe<'p>(
     region: Option<RegionIndex>,
     planned: &PlannedPool,
 ) -> Option<(PoolId, &'p Pool)> {
-    let tenant = policy.tenant(planned.tenant)?;
-    let id = PoolId { tenant: tenant.id.clone(), name: tenant.pool_name(planned.index).cloned() };
-    Some((id, tenant.pool_at(region?, planned.index)?))
+    Some((planned.owner.id(policy)?, planned.owner.pool(policy, region?)?))
 }
 
 #[cfg(test)]

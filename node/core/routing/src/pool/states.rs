@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
+use graticule_node_base::RegionIndex;
 use graticule_node_base::shared::RetryBudget;
-use graticule_node_policy::policy::{PoolIndex, TenantIndex, TrafficSplit};
+use graticule_node_policy::policy::{Fleet, Pool, PoolIndex, PoolName, TenantIndex, TrafficSplit};
 
+use super::owner::Owner;
 use super::{PoolState, weighted_selection};
 
 /// The states of all pools in this node's region. Part of a snapshot, which is replaced as a whole.
@@ -16,21 +18,25 @@ use super::{PoolState, weighted_selection};
 pub struct PoolStates {
     /// Indexed by [`TenantIndex`], with [`PAGE_TENANTS`] tenants on each page but the last.
     pages: Vec<Arc<Page>>,
+    /// The pools that tenants share, by their positions in the fleet; `None` if this region has none of that name.
+    shared: Vec<Option<Arc<PoolState>>>,
 }
 
 #[derive(Debug, Clone)]
 struct Page {
     tenants: Vec<TenantPools>,
-    /// A bit mask by position on the page: set for each tenant that [`TenantPools::is_exhausted`].
+    /// A bit mask by position on the page: set for each tenant whose own pools have no usable backend.
     exhausted: u64,
 }
 
 /// One tenant's pools in this region.
 #[derive(Debug, Clone, Default)]
 pub struct TenantPools {
-    /// Indexed by [`PoolIndex`], up to the last pool in this region; `None` if the region has no pool of
-    /// that name.
+    /// Its own pools. Indexed by [`PoolIndex`], up to the last pool in this region; `None` if the region has no
+    /// pool of that name.
     pub pools: Box<[Option<Arc<PoolState>>]>,
+    /// The position in the fleet of the shared pool that is its unnamed pool.
+    pub shared: Option<usize>,
     pub budget: Arc<RetryBudget>,
 }
 
@@ -53,7 +59,23 @@ impl PoolStates {
             let tenants: Vec<_> = tenants.by_ref().take(PAGE_TENANTS).collect();
             (!tenants.is_empty()).then(|| Arc::new(Page::new(tenants)))
         };
-        Self { pages: std::iter::from_fn(page).collect() }
+        Self { pages: std::iter::from_fn(page).collect(), shared: Vec::new() }
+    }
+
+    pub(super) fn with_shared(self, shared: Vec<Option<Arc<PoolState>>>) -> Self {
+        Self { shared, ..self }
+    }
+
+    /// Returns the names, settings and states of the shared pools. `fleet` and `region` are those of this table.
+    pub fn shared<'s>(
+        &'s self,
+        fleet: &'s Fleet,
+        region: RegionIndex,
+    ) -> impl Iterator<Item = (&'s PoolName, &'s Pool, &'s PoolState)> {
+        fleet.pools.iter().zip(&self.shared).filter_map(move |(named, state)| {
+            let (_, pool) = named.pools.iter().find(|(of, _)| *of == region)?;
+            Some((&named.name, pool, &**state.as_ref()?))
+        })
     }
 
     /// Returns the tenant's pools in this region; `None` if the index is out of range.
@@ -66,13 +88,34 @@ impl PoolStates {
     /// Returns one pool; `None` if this region does not have it.
     #[inline]
     pub fn pool(&self, tenant: TenantIndex, index: PoolIndex) -> Option<&Arc<PoolState>> {
-        self.of(tenant)?.pool(index)
+        self.pool_of(self.of(tenant)?, index)
+    }
+
+    /// Returns one of a tenant's pools, its own or a shared one.
+    #[inline]
+    pub fn pool_of<'s>(&'s self, tenant: &'s TenantPools, index: PoolIndex) -> Option<&'s Arc<PoolState>> {
+        tenant.own_pool(index).or_else(|| self.shared_of(tenant).filter(|_| index == PoolIndex::UNNAMED))
+    }
+
+    /// Returns all pools of a tenant in this region, including a shared one.
+    pub fn pools(&self, tenant: TenantIndex) -> impl Iterator<Item = &Arc<PoolState>> {
+        let known = self.of(tenant).into_iter();
+        known.flat_map(|known| self.shared_of(known).into_iter().chain(known.pools.iter().flatten()))
+    }
+
+    /// Returns whether the tenant has pools in this region, but no usable backend in any of them.
+    pub fn is_exhausted(&self, tenant: TenantIndex) -> bool {
+        are_exhausted(self.pools(tenant))
+    }
+
+    fn shared_of(&self, tenant: &TenantPools) -> Option<&Arc<PoolState>> {
+        self.shared.get(tenant.shared?)?.as_ref()
     }
 
     /// Returns whether this region can serve a request of `tenant` that is distributed by `split`.
     pub fn availability(&self, tenant: TenantIndex, split: &TrafficSplit) -> Availability {
         let Some(pools) = self.of(tenant) else { return Availability::NoPool };
-        let mut here = split.shares().iter().filter_map(|share| pools.pool(share.pool)).peekable();
+        let mut here = split.shares().iter().filter_map(|share| self.pool_of(pools, share.pool)).peekable();
         if here.peek().is_none() {
             Availability::NoPool
         } else if here.any(|pool| pool.has_usable_backend()) {
@@ -88,20 +131,24 @@ impl PoolStates {
     pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, random: u32) -> Option<PoolIndex> {
         let pools = self.of(tenant)?;
         split.draw(
-            |index| pools.pool(index).is_some_and(|pool| pool.has_usable_backend()),
+            |index| self.pool_of(pools, index).is_some_and(|pool| pool.has_usable_backend()),
             weighted_selection::derive_random(random),
         )
     }
 
     /// Returns the tenants that have pools in this region but no usable backend, in ascending order.
     pub fn exhausted(&self) -> impl Iterator<Item = TenantIndex> {
-        self.pages.iter().enumerate().flat_map(|(page, content)| {
-            let on_page = (0..PAGE_TENANTS).filter(|at| content.exhausted & bit(*at) != 0);
+        // Pages know nothing of shared pools, so all tenants are candidates while one of those is down.
+        let is_any_shared_down = self.shared.iter().flatten().any(|pool| !pool.has_usable_backend());
+        let candidates = self.pages.iter().enumerate().flat_map(move |(page, content)| {
+            let on_page =
+                (0..PAGE_TENANTS).filter(move |at| is_any_shared_down || content.exhausted & bit(*at) != 0);
             on_page.map(move |at| TenantIndex((page * PAGE_TENANTS + at) as u32))
-        })
+        });
+        candidates.filter(|tenant| self.is_exhausted(*tenant))
     }
 
-    /// Returns the tenants whose pools may differ from those in `before`, in ascending order. The
+    /// Returns the tenants whose own pools may differ from those in `before`, in ascending order. The
     /// granularity is a page, and `before` must have the same tenants.
     pub fn changed_since(&self, before: &Self) -> impl Iterator<Item = TenantIndex> {
         let same = |page: usize, now| before.pages.get(page).is_some_and(|before| Arc::ptr_eq(before, now));
@@ -112,7 +159,18 @@ impl PoolStates {
     }
 
     /// Replaces the state of a pool that the table already has.
-    pub(super) fn replace(&mut self, tenant: TenantIndex, index: PoolIndex, state: Arc<PoolState>) {
+    pub(super) fn replace(&mut self, owner: Owner, state: Arc<PoolState>) {
+        match owner {
+            Owner::Fleet(at) => {
+                if let Some(known) = self.shared.get_mut(at) {
+                    *known = Some(state);
+                }
+            }
+            Owner::Tenant(tenant, index) => self.replace_own(tenant, index, state),
+        }
+    }
+
+    fn replace_own(&mut self, tenant: TenantIndex, index: PoolIndex, state: Arc<PoolState>) {
         let page = tenant.0 as usize / PAGE_TENANTS;
         let at = tenant.0 as usize % PAGE_TENANTS;
         let Some(page) = self.pages.get_mut(page).map(Arc::make_mut) else { return };
@@ -120,30 +178,33 @@ impl PoolStates {
         if let Some(known) = tenant.pools.get_mut(usize::from(index.0)) {
             *known = Some(state);
         }
-        page.exhausted = page.exhausted & !bit(at) | if tenant.is_exhausted() { bit(at) } else { 0 };
+        page.exhausted = page.exhausted & !bit(at) | if tenant.are_own_exhausted() { bit(at) } else { 0 };
     }
 }
 
 impl Page {
     fn new(tenants: Vec<TenantPools>) -> Self {
-        let exhausted = tenants.iter().enumerate().filter(|(_, tenant)| tenant.is_exhausted());
+        let exhausted = tenants.iter().enumerate().filter(|(_, tenant)| tenant.are_own_exhausted());
         Self { exhausted: exhausted.fold(0, |bits, (at, _)| bits | bit(at)), tenants }
     }
 }
 
 impl TenantPools {
-    /// Returns one pool; `None` if this region does not have it.
+    /// Returns one of its own pools; `None` if this region does not have it.
     #[inline]
-    pub fn pool(&self, index: PoolIndex) -> Option<&Arc<PoolState>> {
+    pub fn own_pool(&self, index: PoolIndex) -> Option<&Arc<PoolState>> {
         self.pools.get(usize::from(index.0))?.as_ref()
     }
 
-    /// Returns whether the tenant has pools in this region, but no usable backend in any of them.
-    #[inline]
-    pub fn is_exhausted(&self) -> bool {
-        let mut here = self.pools.iter().flatten().peekable();
-        here.peek().is_some() && !here.any(|pool| pool.has_usable_backend())
+    fn are_own_exhausted(&self) -> bool {
+        are_exhausted(self.pools.iter().flatten())
     }
+}
+
+/// Returns whether there are pools, but none with a usable backend.
+fn are_exhausted<'p>(pools: impl Iterator<Item = &'p Arc<PoolState>>) -> bool {
+    let mut pools = pools.peekable();
+    pools.peek().is_some() && !pools.any(|pool| pool.has_usable_backend())
 }
 
 fn bit(position: usize) -> u64 {
@@ -190,7 +251,7 @@ mod tests {
         let mut after = before.clone();
         assert_eq!(after.changed_since(&before).count(), 0);
         let changed = TenantIndex(PAGE_TENANTS as u32 + 3);
-        after.replace(changed, PoolIndex::UNNAMED, state(Condition::Failed));
+        after.replace_own(changed, PoolIndex::UNNAMED, state(Condition::Failed));
         assert!(before.pool(changed, PoolIndex::UNNAMED).unwrap().has_usable_backend());
         assert!(!after.pool(changed, PoolIndex::UNNAMED).unwrap().has_usable_backend());
         let second_page = PAGE_TENANTS as u32..2 * PAGE_TENANTS as u32;
@@ -203,10 +264,10 @@ mod tests {
         let mut table = many();
         let last = TenantIndex(2 * PAGE_TENANTS as u32);
         for tenant in [last, TenantIndex(0), TenantIndex(63)] {
-            table.replace(tenant, PoolIndex::UNNAMED, state(Condition::Failed));
+            table.replace_own(tenant, PoolIndex::UNNAMED, state(Condition::Failed));
         }
         assert_eq!(table.exhausted().collect::<Vec<_>>(), [TenantIndex(0), TenantIndex(63), last]);
-        table.replace(TenantIndex(0), PoolIndex::UNNAMED, state(Condition::Usable));
+        table.replace_own(TenantIndex(0), PoolIndex::UNNAMED, state(Condition::Usable));
         assert_eq!(table.exhausted().collect::<Vec<_>>(), [TenantIndex(63), last]);
         let without_pools = states([None, Some(Vec::new())]);
         assert_eq!(without_pools.exhausted().collect::<Vec<_>>(), [TenantIndex(1)]);

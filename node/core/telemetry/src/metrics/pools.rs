@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_policy::policy::{PoolIndex, PoolName, Tenant, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::pool::{Condition, PoolState, TenantPools};
+use graticule_node_routing::pool::{Condition, PoolId, PoolState, TenantPools};
 
 use super::{Exposition, Kind, MonotonicSums, TenantSeries};
 
@@ -120,6 +120,9 @@ fn sums<'s>(snapshot: &'s Snapshot, tenants: &TenantSeries) -> Sums<'s> {
             pools.entry((label, pool_label(label, tenant, index))).or_default().add(state);
         }
     }
+    for (name, _, state) in snapshot.pools.shared(&snapshot.policy.fleet, snapshot.here.region) {
+        pools.entry((PoolId::SHARED, name.to_string())).or_default().add(state);
+    }
     (pools, saved)
 }
 
@@ -144,7 +147,7 @@ fn known(snapshot: &Snapshot) -> impl Iterator<Item = (&Tenant, &TenantPools)> {
 }
 
 fn states<'s>(tenant: &Tenant, known: &'s TenantPools) -> impl Iterator<Item = (PoolIndex, &'s PoolState)> {
-    tenant.pool_indexes().filter_map(|index| Some((index, &**known.pool(index)?)))
+    tenant.pool_indexes().filter_map(|index| Some((index, &**known.own_pool(index)?)))
 }
 
 fn pool_label(label: &str, tenant: &Tenant, index: PoolIndex) -> String {

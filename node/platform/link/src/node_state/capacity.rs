@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use graticule_node_base::shared::InFlightGauges;
 use graticule_node_routing::slots::SharedSlots;
 
+use crate::fair_queue::FairQueues;
+
 /// The requests and connections of all workers, and the load that follows from them.
 #[derive(Debug)]
 pub struct Capacity {
@@ -14,6 +16,8 @@ pub struct Capacity {
     /// The request slots of its workers and pools: which clients hold them, and in which pools requests
     /// wait for one.
     pub slots: SharedSlots,
+    /// The limits and queues of the pools that tenants share.
+    pub fair_queues: FairQueues,
     /// Client connections by worker. While a worker accepts connections, its listener counts as one more.
     pub connections: Arc<InFlightGauges>,
     load: AtomicU32,
@@ -24,6 +28,7 @@ impl Capacity {
         Self {
             in_flight: InFlightGauges::new(workers),
             slots: SharedSlots::new(workers),
+            fair_queues: FairQueues::default(),
             connections: InFlightGauges::new(workers),
             load: AtomicU32::new(0),
         }

@@ -13,41 +13,41 @@ pub(super) fn event(event: &PoolEvent, counts: &PoolEventCounts) {
     match event {
         PoolEvent::BackendFailed { target, askers, failure } => {
             tracing::warn!(
-                tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
+                tenant = %askers.first.owner(), pool = askers.first.document_name(), pools = askers.count,
                 address = %target.address, check = check_label(target), reason = %failure,
                 "a backend fails its check and gets no more requests"
             );
         }
         PoolEvent::BackendRecovered { target, askers } => {
             tracing::info!(
-                tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
+                tenant = %askers.first.owner(), pool = askers.first.document_name(), pools = askers.count,
                 address = %target.address, check = check_label(target),
                 "backend passed its health check and receives requests again"
             );
         }
         PoolEvent::BackendAdmitted { target, askers } => {
             tracing::info!(
-                tenant = %askers.first.tenant, pool = askers.first.document_name(), pools = askers.count,
+                tenant = %askers.first.owner(), pool = askers.first.document_name(), pools = askers.count,
                 address = %target.address, check = check_label(target),
                 "new backend passed its first health check and receives requests"
             );
         }
         PoolEvent::BackendFailing { pool, address, fault } => {
             tracing::warn!(
-                tenant = %pool.tenant, pool = pool.document_name(), %address, reason = %fault,
+                tenant = %pool.owner(), pool = pool.document_name(), %address, reason = %fault,
                 "requests get no answer from a backend"
             );
         }
         PoolEvent::BackendEjected { pool, address, out, fault } => {
             tracing::warn!(
-                tenant = %pool.tenant, pool = pool.document_name(), %address, out_s = out.as_secs(),
+                tenant = %pool.owner(), pool = pool.document_name(), %address, out_s = out.as_secs(),
                 reason = fault.map(tracing::field::display),
                 "requests fail at a backend again and again; it gets none for a while"
             );
         }
         PoolEvent::BackendReturned { pool, address } => {
             tracing::info!(
-                tenant = %pool.tenant, pool = pool.document_name(), %address,
+                tenant = %pool.owner(), pool = pool.document_name(), %address,
                 "ejection ended; backend receives requests again"
             );
         }
@@ -57,7 +57,7 @@ pub(super) fn event(event: &PoolEvent, counts: &PoolEventCounts) {
 /// Logs that a backend is refused.
 pub(super) fn refused(RefusedBackend { pool, address, refusal }: &RefusedBackend) {
     tracing::error!(
-        tenant = %pool.tenant, pool = pool.document_name(), %address, reason = %refusal,
+        tenant = %pool.owner(), pool = pool.document_name(), %address, reason = %refusal,
         "backend is refused and gets no requests"
     );
 }
@@ -65,7 +65,7 @@ pub(super) fn refused(RefusedBackend { pool, address, refusal }: &RefusedBackend
 /// Logs a change in the resolution of a backend's name.
 pub(super) fn name(event: NameEvent, name: &str, names: &Names, error: Option<&io::Error>) {
     let Some(pool) = names.asker(name) else { return };
-    let tenant = &pool.tenant;
+    let tenant = pool.owner();
     let pool = pool.document_name();
     let addresses = names.addresses(name);
     // Without an error, the response contained no address.

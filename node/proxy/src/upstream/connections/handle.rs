@@ -1,6 +1,8 @@
 //! One worker's handle to a pool: selects members, and records the outcome of each request.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,6 +22,8 @@ use crate::upstream::transport::Endpoint;
 #[derive(Debug)]
 pub(super) struct PoolHandles {
     pools: RefCell<Vec<Vec<Option<Rc<PoolHandle>>>>>,
+    /// The pools that tenants share, by the keys of their counts.
+    shared: RefCell<BTreeMap<NonZeroU64, Rc<PoolHandle>>>,
     failing: mpsc::Sender<(MemberId, StreakEvent)>,
 }
 
@@ -33,6 +37,7 @@ pub(super) struct PoolHandle {
     connecting_max: u32,
     /// The number of consecutive failures for which the pool ejects a backend.
     failures: u32,
+    is_shared: bool,
     turn: Cell<u32>,
     /// The sweeper's tick when the pool was last used.
     used: Cell<u32>,
@@ -43,7 +48,7 @@ impl PoolHandles {
     /// Creates an empty set. `failing` receives a report when a streak of failures begins or reaches the
     /// limit.
     pub(super) fn new(failing: mpsc::Sender<(MemberId, StreakEvent)>) -> Self {
-        Self { pools: RefCell::default(), failing }
+        Self { pools: RefCell::default(), shared: RefCell::default(), failing }
     }
 
     /// Returns the handle for a pool in its current state.
@@ -58,6 +63,9 @@ impl PoolHandles {
             handle.used.set(backends.ticks());
             return Rc::clone(handle);
         }
+        if target.shared.is_some() {
+            return self.get_shared(target, backends);
+        }
         let turn = known.map_or(0, |handle| handle.turn.get());
         let handle = Rc::new(PoolHandle::new(target, turn, backends, self.failing.clone()));
         if pools.len() <= tenant {
@@ -70,11 +78,23 @@ impl PoolHandles {
         handle
     }
 
+    fn get_shared(&self, target: &TargetPool<'_>, backends: &Backends) -> Rc<PoolHandle> {
+        let create = |turn| Rc::new(PoolHandle::new(target, turn, backends, self.failing.clone()));
+        let mut shared = self.shared.borrow_mut();
+        let handle = shared.entry(target.state.counts().key()).or_insert_with(|| create(0));
+        if !Arc::ptr_eq(&handle.state, target.state) {
+            *handle = create(handle.turn.get());
+        }
+        handle.used.set(backends.ticks());
+        Rc::clone(handle)
+    }
+
     /// Removes pools that have not been used for `ticks_max` ticks.
     pub(super) fn sweep(&self, now: u32, ticks_max: u32) {
         for pool in self.pools.borrow_mut().iter_mut().flatten() {
             pool.take_if(|handle| now.wrapping_sub(handle.used.get()) > ticks_max);
         }
+        self.shared.borrow_mut().retain(|_, handle| now.wrapping_sub(handle.used.get()) <= ticks_max);
     }
 }
 
@@ -99,9 +119,10 @@ impl PoolHandle {
                 .map(|member| backends.get(endpoint(member), *idle_timeout))
                 .collect(),
             state: Arc::clone(target.state),
-            requests_max: limits.requests_max,
+            requests_max: target.requests_max(),
             connecting_max: limits.connecting_max,
             failures: ejection.map_or(u32::MAX, |rule| rule.failures),
+            is_shared: target.shared.is_some(),
             turn: Cell::new(turn),
             used: Cell::new(backends.ticks()),
             failing,
@@ -144,30 +165,47 @@ impl PoolHandle {
         }
     }
 
-    /// Records that a member has responded after `latency`, or failed with `fault`.
-    pub(super) fn report(&self, member: usize, fault: Option<Fault>, latency: Duration, now: Moment) {
-        if let Some(backend) = self.members.get(member) {
-            backend.learn(|ewma| match fault {
-                None => ewma.answered(latency, now),
-                Some(_) => ewma.failed(latency, now),
-            });
+    /// Records that a member has responded to a request of `tenant` after `latency`, or failed with `fault`.
+    pub(super) fn report(
+        &self,
+        member: usize,
+        tenant: TenantIndex,
+        fault: Option<Fault>,
+        latency: Duration,
+        now: Moment,
+    ) {
+        self.count(member, tenant, fault);
+        let Some(backend) = self.members.get(member) else { return };
+        match fault {
+            None => backend.learn(|ewma| ewma.answered(latency, now)),
+            // One tenant's errors must not steer the requests of others away from the backend.
+            Some(fault) if self.may_blame_tenant(fault) && self.failures_at(member) < 2 => {}
+            Some(_) => backend.learn(|ewma| ewma.failed(latency, now)),
         }
-        self.count(member, fault);
     }
 
     /// Counts a success of a member, or a failure with `fault`. The control runtime is notified when a
     /// series of failures begins, and when it reaches the pool's limit.
-    pub(super) fn count(&self, member: usize, fault: Option<Fault>) {
+    pub(super) fn count(&self, member: usize, tenant: TenantIndex, fault: Option<Fault>) {
         let Some(member) = self.state.members().get(member) else { return };
-        match fault {
-            None => member.streak.succeeded(),
-            Some(fault) => {
-                if let Some(row) = member.streak.failed(self.failures, fault.number()) {
-                    // If the channel is full, the next streak that reaches the limit is reported.
-                    let _ = self.failing.try_send((member.id, row));
-                }
-            }
+        let Some(fault) = fault else { return member.streak.succeeded() };
+        let event = if self.may_blame_tenant(fault) {
+            member.streak.failed_for(tenant.0, self.failures, fault.number())
+        } else {
+            member.streak.failed(self.failures, fault.number())
+        };
+        if let Some(event) = event {
+            // If the channel is full, the next streak that reaches the limit is reported.
+            let _ = self.failing.try_send((member.id, event));
         }
+    }
+
+    fn may_blame_tenant(&self, fault: Fault) -> bool {
+        self.is_shared && fault.may_be_provoked()
+    }
+
+    fn failures_at(&self, member: usize) -> u32 {
+        self.state.members().get(member).map_or(0, |member| member.streak.failures())
     }
 }
 

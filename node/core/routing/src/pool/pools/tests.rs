@@ -92,7 +92,7 @@ fn backend_that_fails_requests_is_ejected_and_returns() {
     let mut pools = adopted(vec![Some(pool(&[1, 2, 3], None))]);
     let first = id(&pools, 1);
     let event = pools.handle_failures(first, StreakEvent::Full, START);
-    let pool = PoolId { tenant: "tenant-00000".parse().unwrap(), name: None };
+    let pool = PoolId { tenant: Some("tenant-00000".parse().unwrap()), name: None };
     let out = Duration::from_secs(30);
     assert_eq!(
         event,
@@ -120,7 +120,7 @@ fn only_backend_without_responses_is_reported_once_a_minute() {
     answering.failed(5, Fault::Status(500).number());
     let first = id(&pools, 1);
     let second = id(&pools, 2);
-    let pool = PoolId { tenant: "tenant-00000".parse().unwrap(), name: None };
+    let pool = PoolId { tenant: Some("tenant-00000".parse().unwrap()), name: None };
     let failing = PoolEvent::BackendFailing { pool, address: address(1), fault: Fault::Refused };
     assert_eq!(pools.handle_failures(first, StreakEvent::Begun, seconds(0)), Some(failing.clone()));
     assert_eq!(pools.handle_failures(second, StreakEvent::Begun, seconds(0)), None);
@@ -195,8 +195,10 @@ fn backend_added_to_healthy_ones_waits_for_its_first_check() {
     assert!((3..=7).all(|last| due.contains(&address(last))), "they are checked at once: {due:?}");
 
     let event = pools.handle_result(&target(3, "/"), Ok(()), seconds(6));
-    let askers =
-        AffectedPools { first: PoolId { tenant: "tenant-00000".parse().unwrap(), name: None }, count: 1 };
+    let askers = AffectedPools {
+        first: PoolId { tenant: Some("tenant-00000".parse().unwrap()), name: None },
+        count: 1,
+    };
     assert_eq!(event, Some(PoolEvent::BackendAdmitted { target: target(3, "/"), askers }));
     let event = pools.handle_result(&target(4, "/"), Err(CheckFailure::Unreachable), seconds(6));
     assert!(matches!(event, Some(PoolEvent::BackendFailed { .. })));
@@ -293,4 +295,48 @@ proptest! {
             prop_assert_eq!(state.has_usable_backend(), passes);
         }
     }
+}
+
+/// Returns a policy in which all tenants but the last share the pool `app`.
+fn sharing(tenants: usize, shared: Pool) -> Policy {
+    let mut policy = policy((0..tenants).map(|at| (at + 1 == tenants).then(|| pool(&[9], None))).collect());
+    let name: PoolName = "app".parse().unwrap();
+    let pools: Arc<[_]> = Arc::new([(region(0), shared)]);
+    let regions = [region(0)].into_iter().collect();
+    for tenant in policy.tenants[..tenants - 1].iter_mut().map(Arc::make_mut) {
+        tenant.pools = Arc::clone(&pools);
+        tenant.pool_regions = regions;
+        tenant.shared_pool = Some(name.clone());
+    }
+    policy.fleet.pools = vec![graticule_node_policy::policy::NamedPools { name, pools, regions }];
+    policy
+}
+
+#[test]
+fn shared_pool_exists_once_and_changes_without_touching_its_tenants() {
+    let mut pools = Pools::default();
+    pools.adopt(&sharing(200, pool(&[1], Some(check("/a")))), Some(region(0)), &Names::default(), START);
+    assert_eq!(pools.count(), 2);
+    assert!(Arc::ptr_eq(&state(&pools, 0), &state(&pools, 198)));
+    assert!(pools.states().pool(TenantIndex(0), PoolIndex(1)).is_none());
+
+    let before = pools.states();
+    let event = pools.handle_result(&target(1, "/a"), Err(CheckFailure::Broken), START);
+    let Some(PoolEvent::BackendFailed { askers, .. }) = event else { panic!("{event:?}") };
+    assert_eq!((askers.first.to_string(), askers.count), ("(shared)/app".to_owned(), 1));
+    assert_eq!(pools.states().changed_since(&before).count(), 0);
+    assert_eq!(usable(&pools, 198), []);
+    assert_eq!(pools.states().exhausted().collect::<Vec<_>>(), (0..199).map(TenantIndex).collect::<Vec<_>>());
+    assert_eq!(before.exhausted().count(), 0);
+}
+
+#[test]
+fn shared_pool_keeps_its_state_when_tenants_come_and_go() {
+    let mut pools = Pools::default();
+    pools.adopt(&sharing(2, pool(&[1, 2], None)), Some(region(0)), &Names::default(), START);
+    let counts = Arc::clone(state(&pools, 0).counts());
+    pools.handle_failures(id(&pools, 1), StreakEvent::Full, START).unwrap();
+    pools.adopt(&sharing(5, pool(&[1, 2], None)), Some(region(0)), &Names::default(), seconds(1));
+    assert_eq!(usable(&pools, 3), addresses(&[2]));
+    assert!(Arc::ptr_eq(&counts, state(&pools, 3).counts()));
 }
