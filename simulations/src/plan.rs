@@ -55,6 +55,8 @@ pub struct RegionPlan {
     pub backends: u8,
     /// The response time of its backends.
     pub backend_latency: Duration,
+    /// How many requests each of its backends serves at a time; any number if `None`.
+    pub backend_concurrency: Option<u32>,
 }
 
 #[derive(Debug, Clone)]
@@ -71,6 +73,8 @@ pub struct TenantPlan {
     pub response_timeout: Option<Duration>,
     /// The budget for all its requests.
     pub budget: Option<BudgetPlan>,
+    /// Its weight in the fleet's shared pool, which is in all regions; `None` if it has pools of its own.
+    pub shared_weight: Option<u32>,
 }
 
 /// A fleet-wide budget.
@@ -107,6 +111,7 @@ impl RegionPlan {
             nodes: 1,
             backends: 1,
             backend_latency: Duration::ZERO,
+            backend_concurrency: None,
         }
     }
 

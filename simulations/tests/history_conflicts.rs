@@ -39,6 +39,7 @@ fn story(voters: u8, tell: impl AsyncFnOnce(&Fleet) + Send + 'static) {
         gate: String::new(),
         response_timeout: None,
         budget: None,
+        shared_weight: None,
     };
     let plan = FleetPlan {
         tenants: vec![tenant("acme"), tenant("beta")],

@@ -30,6 +30,7 @@ fn plan(nodes_per_region: u8) -> FleetPlan {
         gate: String::new(),
         response_timeout: None,
         budget: None,
+        shared_weight: None,
     };
     FleetPlan {
         regions: vec![region("eu-central", "DE", 50.11, 8.68), region("us-east", "US", 39.04, -77.49)],

@@ -16,4 +16,5 @@ mod planted_policies;
 mod policies;
 mod regressions;
 mod schema;
+mod sharing;
 mod three_nodes;

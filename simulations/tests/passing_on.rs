@@ -31,6 +31,7 @@ fn plan() -> FleetPlan {
             gate: String::new(),
             response_timeout: None,
             budget: None,
+            shared_weight: None,
         }],
     }
 }

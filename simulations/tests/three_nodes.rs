@@ -42,6 +42,7 @@ fn plan(third: &str) -> FleetPlan {
         gate: String::new(),
         response_timeout: None,
         budget: None,
+        shared_weight: None,
     };
     let third_region = match third {
         "ap-southeast" => region(third, "SG", 1.29, 103.85),

@@ -22,7 +22,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use rand::Rng;
 use rand::rngs::SmallRng;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use crate::Process;
@@ -148,6 +148,7 @@ pub(crate) fn start(site: Site, region: &RegionPlan, journal: &Journal) -> io::R
         origin,
         region: region.name.clone(),
         latency: region.backend_latency,
+        servers: region.backend_concurrency.map(|count| Semaphore::new(count as usize)),
         journal: journal.clone(),
         random: RefCell::new(random),
     });
@@ -168,6 +169,8 @@ struct Backend {
     origin: Instant,
     region: String,
     latency: Duration,
+    /// One permit for each request that it serves at a time, if that number is limited.
+    servers: Option<Semaphore>,
     journal: Journal,
     random: RefCell<SmallRng>,
 }
@@ -207,11 +210,16 @@ impl Backend {
         let receipt = self.receipt(head);
         let is_check = receipt.target == CHECK_PATH;
         let (trouble, errors) = self.journal.trouble(&self.region, &receipt.host, is_check);
+        let needs_server = !is_check && !receipt.target.starts_with(LONG_POLL_PATH);
         let body_bytes = self.read(body, &receipt.target).await?;
         if !is_check {
             self.journal.0.receipts.borrow_mut().push(ReceivedRequest { body_bytes, ..receipt });
         }
         let latency = trouble + if is_check { Duration::ZERO } else { self.latency };
+        let _server = match self.servers.as_ref().filter(|_| needs_server) {
+            Some(servers) => servers.acquire().await.ok(),
+            None => None,
+        };
         if !latency.is_zero() {
             tokio::time::sleep(latency).await;
         }
@@ -277,6 +285,8 @@ fn other_headers(headers: &HeaderMap) -> Vec<(String, String)> {
 
 /// The header with which a request asks for a response body of some length.
 pub(crate) const X_RESPONSE_BYTES: &str = "x-response-bytes";
+/// The prefix of the paths that a backend answers without counting them towards its concurrency.
+const LONG_POLL_PATH: &str = "/poll";
 /// Headers that every request has. Keeping them would multiply the memory of a long run.
 const USUAL_HEADERS: [&str; 10] = [
     "content-length",

@@ -94,7 +94,10 @@ impl LiveFleet {
 
     fn write_documents(&self) -> io::Result<()> {
         for node in &self.nodes {
-            files::write_documents(&node.local.home, &self.plan.document())?;
+            files::write_documents(
+                &node.local.home,
+                &self.plan.document_with(|region| self.backend_addresses(region)),
+            )?;
             self.restore_documents(node)?;
         }
         Ok(())
@@ -146,12 +149,13 @@ impl LiveFleet {
 
     /// Replaces a tenant document of a node.
     pub(super) fn put_document(&self, node: &LiveNode, tenant: &TenantPlan, version: u64) -> io::Result<()> {
-        let backends = |region: &str| {
-            let there = self.backends.iter().filter(|backend| backend.region == region);
-            there.map(|backend| backend.address).collect()
-        };
-        let document = tenant.document(version, backends);
+        let document = tenant.document(version, |region| self.backend_addresses(region));
         files::replace_document(&node.local.home, &tenant.id, &document)
+    }
+
+    fn backend_addresses(&self, region: &str) -> Vec<SocketAddr> {
+        let there = self.backends.iter().filter(|backend| backend.region == region);
+        there.map(|backend| backend.address).collect()
     }
 
     /// Returns a node by name, or an error if there is none.

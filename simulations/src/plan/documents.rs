@@ -11,7 +11,14 @@ use super::{
 };
 
 impl FleetPlan {
+    /// Returns the fleet document for a fleet in memory.
     pub fn document(&self) -> String {
+        self.document_with(|region| self.backend_addresses(region))
+    }
+
+    /// Returns the fleet document. `backends` returns the backend addresses of a region.
+    pub(crate) fn document_with(&self, backends: impl Fn(&str) -> Vec<SocketAddr>) -> String {
+        let has_shared_pool = self.tenants.iter().any(|tenant| tenant.shared_weight.is_some());
         let mut text = format!("version = 1\nmesh = \"{MESH}\"\n");
         for region in &self.regions {
             let latitude = region.coordinates.latitude();
@@ -24,6 +31,10 @@ impl FleetPlan {
                 region.country,
                 labels.join(", ")
             );
+            if has_shared_pool {
+                let name = format!("{SHARED_POOL}.{}", region.name);
+                text.extend(pool_table(&name, &backends(&region.name), "shared.example"));
+            }
         }
         text + "\n" + STARTER_SETS
     }
@@ -39,15 +50,15 @@ impl FleetPlan {
 
     /// Returns a tenant document for a fleet in memory.
     pub(crate) fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> String {
-        let backends = |name: &str| {
-            let found = (1..).zip(&self.regions).find(|(_, region)| region.name == name);
-            let addresses = found.map(|(number, region)| {
-                (1..=region.backends).map(move |backend| address(number, Role::Backend(backend)))
-            });
-            let addresses = addresses.into_iter().flatten();
-            addresses.map(|address| SocketAddr::new(address, BACKEND_PORT)).collect()
-        };
-        tenant.document(version, backends)
+        tenant.document(version, |region| self.backend_addresses(region))
+    }
+
+    fn backend_addresses(&self, name: &str) -> Vec<SocketAddr> {
+        let found = (1..).zip(&self.regions).find(|(_, region)| region.name == name);
+        let addresses = found.map(|(number, region)| {
+            (1..=region.backends).map(move |backend| address(number, Role::Backend(backend)))
+        });
+        addresses.into_iter().flatten().map(|address| SocketAddr::new(address, BACKEND_PORT)).collect()
     }
 }
 
@@ -56,31 +67,36 @@ impl TenantPlan {
     /// region; a region without addresses gets no pool.
     pub fn document(&self, version: u64, backends: impl Fn(&str) -> Vec<SocketAddr>) -> String {
         let Self { id, residency, gate, .. } = self;
+        let sharing =
+            self.shared_weight.map(|weight| format!("pools = \"{SHARED_POOL}\"\nweight = {weight}\n"));
+        let sharing = sharing.unwrap_or_default();
         let mut text = format!(
-            "version = {version}\nid = \"{id}\"\n{gate}\n[[match]]\nhost = \"{}\"\n\n[residency]\n{residency}\n",
+            "version = {version}\nid = \"{id}\"\n{sharing}{gate}\n[[match]]\nhost = \"{}\"\n\n[residency]\n{residency}\n",
             self.host(),
         );
-        text.extend(self.pools.iter().filter_map(|region| self.pool_table(region, &backends(region))));
+        let own = self.pools.iter().filter(|_| self.shared_weight.is_none());
+        text.extend(own.filter_map(|region| self.pool_table(region, &backends(region))));
         text.extend(self.budget.map(BudgetPlan::table));
         text
     }
 
     /// Returns the table of the pool in a region, or `None` if it has no backends.
     fn pool_table(&self, region: &str, backends: &[SocketAddr]) -> Option<String> {
-        if backends.is_empty() {
-            return None;
-        }
-        let backends: Vec<_> = backends.iter().map(|at| format!("\"{at}\"")).collect();
-        let mut table = format!(
-            "\n[pools.{region}]\nbackends = [{}]\ncheck = {{ path = \"{CHECK_PATH}\", host = \"{}\" }}\n",
-            backends.join(", "),
-            self.host(),
-        );
+        let mut table = pool_table(region, backends, &self.host())?;
         table.extend(
             self.response_timeout.map(|time| format!("response_timeout = \"{}ms\"\n", time.as_millis())),
         );
         Some(table)
     }
+}
+
+/// Returns the table `pools.NAME`, whose health checks ask for `host`, or `None` without backends.
+fn pool_table(name: &str, backends: &[SocketAddr], host: &str) -> Option<String> {
+    let backends: Vec<_> = backends.iter().map(|at| format!("\"{at}\"")).collect();
+    let backends = Some(backends.join(", ")).filter(|backends| !backends.is_empty())?;
+    Some(format!(
+        "\n[pools.{name}]\nbackends = [{backends}]\ncheck = {{ path = \"{CHECK_PATH}\", host = \"{host}\" }}\n"
+    ))
 }
 
 impl BudgetPlan {
@@ -89,6 +105,8 @@ impl BudgetPlan {
         format!("\n[budgets.all]\nrate = \"{per_second}/s\"\nburst = {burst}\nstrict = {strict}\n")
     }
 }
+
+const SHARED_POOL: &str = "shared";
 
 #[cfg(test)]
 mod tests {

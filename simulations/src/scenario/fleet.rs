@@ -53,6 +53,8 @@ written! {
         backends: u8 = integer(1..=RegionPlan::BACKENDS_MAX.into()).or("1"),
         /// Response time of the backends.
         backend_latency: Duration = time(Duration::ZERO..=Duration::from_mins(1)).optional(),
+        /// Number of requests that each backend serves at a time; others wait in its queue. Unlimited if absent.
+        backend_concurrency: Option<u32> = integer::<u32>(1..=100_000).optional(),
     }
 }
 
@@ -68,6 +70,8 @@ written! {
             time(Duration::from_millis(1)..=Duration::from_mins(10)).optional(),
         /// The budget for all its requests at all nodes together.
         budget: Option<Budget> = table::<Budget>().optional(),
+        /// Makes it use the pool that tenants share, with this weight; needs pools in all regions.
+        shared_weight: Option<u32> = integer::<u32>(1..=1_000).optional(),
         /// Its request policies.
         gate: Gate = Flat(Gate::visit),
     }
@@ -138,10 +142,28 @@ fn region(context: &Context<'_>, entry: &Entry, written: Option<Region>) -> Opti
         context.diagnostics.error_with(entry.location, message, "give the region a shorter name");
         return None;
     }
-    let Region { country, latitude, longitude, labels, nodes, backends, backend_latency } = written?;
+    let Region {
+        country,
+        latitude,
+        longitude,
+        labels,
+        nodes,
+        backends,
+        backend_latency,
+        backend_concurrency,
+    } = written?;
     let name = name.as_str().to_owned();
     let coordinates = Coordinates::new(latitude, longitude).ok()?;
-    Some(RegionPlan { name, country, coordinates, labels, nodes, backends, backend_latency })
+    Some(RegionPlan {
+        name,
+        country,
+        coordinates,
+        labels,
+        nodes,
+        backends,
+        backend_latency,
+        backend_concurrency,
+    })
 }
 
 fn region_name(context: &Context<'_>, entry: &Entry) -> Option<RegionName> {
@@ -173,7 +195,14 @@ pub(super) fn tenant(
     written: Option<Tenant>,
 ) -> Option<(TenantPlan, Rules)> {
     let id: Option<TenantId> = name(context.diagnostics, entry);
-    let Tenant { pools, residency, response_timeout, budget, gate } = written?;
+    let Tenant { pools, residency, response_timeout, budget, shared_weight, gate } = written?;
+    if shared_weight.is_some() && (pools.len() < context.fleet.regions.len() || response_timeout.is_some()) {
+        let message = "the shared pool is in all regions, and has the default response timeout";
+        let help =
+            "write `pools = [\"any\"]` without `response_timeout`, and select regions with `residency`";
+        context.diagnostics.error_with(entry.location, message, help);
+        return None;
+    }
     let rules = Rules { gate, ..residency };
     let plan = TenantPlan {
         id: id?.as_str().to_owned(),
@@ -182,9 +211,11 @@ pub(super) fn tenant(
         pools,
         response_timeout,
         budget: budget.as_ref().map(Budget::plan),
+        shared_weight: None,
     };
+    // The fleet document gets its shared pool only from the tenants that use it.
     documents::tenant(context, &entry.node, &plan);
-    Some((plan, rules))
+    Some((TenantPlan { shared_weight, ..plan }, rules))
 }
 
 /// Maximum number of nodes in all regions together; equal to the maximum of `graticule-sim scale`.
@@ -236,6 +267,13 @@ mod tests {
         let name = "a".repeat(61);
         assert!(is_valid(&[&region(&name, "nodes = 9")]));
         assert_error(&[&region(&name, "nodes = 10")], "names have at most 63 characters");
+    }
+
+    #[test]
+    fn shared_pool_is_in_all_regions() {
+        let weight = "tenants.shop.shared_weight = 4";
+        assert!(is_valid(&[weight, "tenants.shop.pools = ['any']"]));
+        assert_error(&[weight, "tenants.shop.pools = ['region:us']"], "the shared pool is in all regions");
     }
 
     #[test]

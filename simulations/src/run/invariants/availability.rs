@@ -84,6 +84,7 @@ impl FinishedRequest<'_> {
         let is_sound = |tenant| self.is_sound(&Component::Backends(region.name.clone(), tenant));
         is_sound(None)
             && is_sound(Some(self.load.tenant.clone()))
+            && region.backend_concurrency.is_none()
             && region.backend_latency < self.response_timeout()
     }
 

@@ -54,7 +54,7 @@ impl FinishedRequest<'_> {
         promised.max(SUSPECTED_WITHIN_MIN) + notice_delay + MOMENT + self.context.driver.delay_max()
     }
 
-    /// Returns whether a fault can delay the response, or the edge relays bodies so large that other
+    /// Returns whether a fault or a queue can delay the response, or the edge relays bodies so large that other
     /// requests wait behind them.
     fn may_be_delayed(&self) -> bool {
         let scenario = &self.context.scenario;
@@ -63,7 +63,9 @@ impl FinishedRequest<'_> {
                 && load.edges.contains(&self.sample.last_edge)
                 && (load.from..load.until + SETTLED).contains(&self.sample.sent)
         });
-        is_behind_bodies || scenario.faults.iter().any(|timed| delays(&timed.fault))
+        let has_queues = scenario.fleet.regions.iter().any(|region| region.backend_concurrency.is_some())
+            || scenario.fleet.tenant(&self.load.tenant).is_some_and(|tenant| tenant.shared_weight.is_some());
+        is_behind_bodies || has_queues || scenario.faults.iter().any(|timed| delays(&timed.fault))
     }
 }
 
