@@ -65,6 +65,14 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }}/{{ $labels.pool }}: over its limits at {{ $labels.instance }}"
           action: Add backends, or raise the pool's limits if the backends can bear more.
+      - alert: GraticuleTenantHeldBack
+        expr: max by (tenant, pool) (graticule_shared_pool_held_back) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.tenant }}: its requests wait for the busy shared pool {{ $labels.pool }}"
+          action: Other tenants keep their shares. Add backends, raise the tenant's weight, or give it a rate limit.
       - alert: GraticuleRetriesExhausted
         expr: rate(graticule_retries_denied_total[5m]) > 0
         for: 5m

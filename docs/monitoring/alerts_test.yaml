@@ -380,6 +380,21 @@ tests:
           - {labels: '{alertname="GraticuleRetriesExhausted"}', value: 1}
           - {labels: '{alertname="GraticuleBackendEjected"}', value: 1}
 
+  - name: one tenant is held back at two nodes, and another only for a moment
+    interval: 1m
+    input_series:
+      - series: graticule_shared_pool_held_back{instance="a",pool="app",tenant="acme"}
+        values: 1x15
+      - series: graticule_shared_pool_held_back{instance="b",pool="app",tenant="acme"}
+        values: 1x15
+      - series: graticule_shared_pool_held_back{instance="a",pool="app",tenant="beta"}
+        values: _x8 1 1 stale
+    promql_expr_test:
+      - expr: count by (alertname, tenant) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="GraticuleTenantHeldBack",tenant="acme"}', value: 1}
+
   - name: a node has no steward, another has a drifting clock, and a third lacks a lease only for a moment
     interval: 1m
     input_series:
