@@ -18,14 +18,14 @@ use super::baseline::{Baseline, LogMoments};
 pub(super) struct AdaptiveLimit {
     limit: f64,
     baseline: Baseline,
-    /// Whether the last probe was no faster than the baseline. Until then, probes are more frequent.
+    /// Whether the last probe has agreed with the baseline. Until then, probes are more frequent.
     is_baseline_confirmed: bool,
     round: Round,
     /// When the backends last had a queue.
     congested_at: Option<Moment>,
     /// The requests in flight at the latest start.
     latest_concurrency: u32,
-    /// The last round that was not a probe.
+    /// The last round, unless it was a probe.
     last: Option<Measurement>,
     /// The last round, while it is not certain that there is a queue: no cut has shortened the response times yet.
     suspicion: Option<Measurement>,
@@ -144,6 +144,7 @@ impl AdaptiveLimit {
         if let Some(due) = self.probe_at.take_if(|due| *due <= now)
             && now.since(due) < self.probe_duration()
             && !self.round.is_probe
+            && self.last.is_some()
         {
             // The queue takes about one response time to drain.
             self.begin_round(true, due + self.response_time() * 3 / 2);
@@ -190,37 +191,31 @@ impl AdaptiveLimit {
     }
 
     fn evaluate(&mut self, now: Moment) {
-        let samples = &self.round.samples;
-        if samples.len() < SAMPLES_MIN {
+        if self.round.samples.len() < SAMPLES_MIN {
             return;
         }
-        let logs = LogMoments::of(samples);
+        let logs = LogMoments::of(&self.round.samples);
         let concurrency = self.round.concurrency_sum as f64 / f64::from(self.round.members);
-        let is_slower = self.baseline.is_exceeded_by(logs);
-        if self.round.is_probe {
-            self.is_baseline_confirmed = !self.baseline.is_undercut_by(logs);
-        }
-        // A slow probe may have met a queue that other nodes keep. If so, it differs from the round before.
-        let is_slower_for_good = is_slower
-            && self.round.is_probe
-            && self.is_drained(concurrency)
-            && self.last.is_some_and(|last| last.logs.resembles(logs));
-        if is_slower_for_good {
-            if let Some(suspicion) = self.suspicion.take() {
-                return self.refute(suspicion, now);
-            }
-            self.baseline.replace(samples);
-            self.rounds_without_queue = ROUNDS_BEFORE_FAST_GROWTH;
-        } else if self.baseline.is_empty() || self.baseline.is_undercut_by(logs) {
-            self.baseline.replace(samples);
-        } else if !is_slower && (self.round.is_probe || self.baseline.is_sparse() && !self.is_congested(now))
-        {
-            self.baseline.extend(samples);
+        let measured = Measurement { concurrency, logs };
+        let is_faster = self.baseline.is_empty() || self.baseline.is_undercut_by(logs);
+        let is_slower = !is_faster && self.baseline.is_exceeded_by(logs);
+        let is_wanted = self.round.is_probe || self.baseline.is_sparse() && !self.is_congested(now);
+        if is_faster {
+            self.baseline.replace(&self.round.samples);
+        } else if !is_slower && is_wanted {
+            self.baseline.extend(&self.round.samples);
         }
         if !self.round.is_probe {
-            let measured = Measurement { concurrency, logs };
             self.adjust(measured, is_slower, now);
             self.last = Some(measured);
+            return;
+        }
+        self.is_baseline_confirmed = !is_faster && !is_slower;
+        // A slow probe may have met a queue that other nodes keep. If so, it differs from the round before.
+        let was_in_vain = self.last.take().is_some_and(|last| last.logs.resembles(logs));
+        if is_slower && was_in_vain && self.is_drained(concurrency) {
+            self.cuts_in_vain += 1;
+            self.accept_slower_responses(now);
         }
     }
 
@@ -233,9 +228,9 @@ impl AdaptiveLimit {
             self.round.has_held_back && self.is_drained(concurrency) && inflation < INFLATION_IMPLAUSIBLE;
         let in_vain = suspicion.filter(|before| was_cut && before.was_cut_in_vain(measured));
         self.cuts_in_vain = if in_vain.is_some() { self.cuts_in_vain + 1 } else { 0 };
-        // One cut proves little while the load rises, because other nodes may fill the queue meanwhile.
-        if let Some(before) = in_vain.filter(|_| !self.has_load_risen || self.cuts_in_vain > 1) {
-            self.refute(before, now);
+        if in_vain.is_some() && self.is_suspicion_refuted() {
+            self.suspicion = in_vain;
+            self.accept_slower_responses(now);
         } else if suspicion.is_none() && self.is_congested(now) {
             self.follow_capacity(concurrency, inflation, now);
         } else if is_clear {
@@ -248,7 +243,8 @@ impl AdaptiveLimit {
             }
             // Slower responses raise the concurrency, which the round has seen only in part.
             let peak = concurrency.max(self.latest_concurrency.into());
-            self.has_load_risen |= peak > (self.usual_concurrency + 2.0) * inflation * LOAD_RISE;
+            self.has_load_risen |= inflation >= INFLATION_SEVERE && self.round.has_held_back
+                || peak > (self.usual_concurrency + 2.0) * inflation * LOAD_RISE;
             self.suspicion = Some(Measurement { concurrency: peak, logs });
             let is_severe = inflation >= INFLATION_SEVERE;
             self.limit = if is_severe { target(concurrency, inflation) } else { target(peak, 2.0) }.max(1.0);
@@ -260,12 +256,22 @@ impl AdaptiveLimit {
         }
     }
 
-    /// Concludes that the backends or the requests have become slower, but that as many are served at once as before.
-    fn refute(&mut self, suspicion: Measurement, now: Moment) {
-        self.replaced = Some((std::mem::take(&mut self.baseline), now));
+    /// Returns whether a cut in vain shows that there never was a queue. One proves little while the load rises,
+    /// because other nodes may fill the queue meanwhile.
+    fn is_suspicion_refuted(&self) -> bool {
+        !self.has_load_risen || self.cuts_in_vain > 1
+    }
+
+    /// Concludes that the backends or the requests have become slower, and lets the limit recover.
+    fn accept_slower_responses(&mut self, now: Moment) {
+        let before = std::mem::take(&mut self.baseline);
         self.baseline.replace(&self.round.samples);
-        self.congested_at = None;
-        self.limit = (suspicion.concurrency * UNCONGESTED_HEADROOM).max(UNCONGESTED_LIMIT_MIN);
+        self.rounds_without_queue = ROUNDS_BEFORE_FAST_GROWTH;
+        if let Some(suspicion) = self.suspicion.take().filter(|_| self.is_suspicion_refuted()) {
+            self.replaced = Some((before, now));
+            self.congested_at = None;
+            self.limit = (suspicion.concurrency * 2.0).max(UNCONGESTED_LIMIT_MIN);
+        }
     }
 
     /// Adjusts the limit of a pool that has recently had a queue.
