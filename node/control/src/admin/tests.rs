@@ -21,6 +21,7 @@ use super::*;
 mod described;
 mod events;
 mod forecast;
+mod shared_pools;
 mod tls;
 mod tokens;
 mod usage;

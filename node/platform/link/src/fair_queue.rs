@@ -103,11 +103,15 @@ impl FairQueues {
     /// Returns the state of a pool's queue, which is up to a quarter of a second old.
     pub fn status(&self, name: &PoolName, capacity: Capacity, now: Moment) -> SharingStatus<TenantId> {
         let queues = self.0.load();
-        let Some(queue) = queues.get(name) else {
-            return Scheduler::<_, ()>::new(capacity).status(now);
-        };
+        let unused = Scheduler::<_, ()>::new(capacity).status(now);
+        let Some(queue) = queues.get(name) else { return unused };
         let published = queue.published.load();
         let mut status = published.status.clone();
+        // The scheduler learns of a changed capacity only with the next request.
+        if !(status.is_adaptive && unused.is_adaptive) {
+            status.limit = unused.limit;
+            status.is_adaptive = unused.is_adaptive;
+        }
         if now.since(published.at) >= HELD_BACK_MEMORY {
             status.held_back.clear();
         }

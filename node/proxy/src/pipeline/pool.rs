@@ -70,10 +70,8 @@ async fn send_to_shared(
     let (tenant, name) = named.ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
     let capacity = Capacity::of(target.pool);
     let queue = gateway.shared.capacity.fair_queues.get(name, capacity, &policy.fleet);
-    let Some(place) = queue.enter(tenant, capacity, &*gateway.world.clock).await else {
-        target.state.counts().requests.refuse();
-        return Err(Failure::not_sent(Reason::Overloaded));
-    };
+    let place = queue.enter(tenant, capacity, &*gateway.world.clock).await;
+    let place = place.ok_or(Failure::not_sent(Reason::Overloaded))?;
     if !slot.try_enter_pool(target)
         && let Err(reason) = Box::pin(slot.queue_for_pool(target, true)).await
     {

@@ -222,3 +222,43 @@ fn tunnel_metrics_count_what_a_peer_has_acknowledged_until_its_last_tunnel_close
         assert_eq!(delivered(), 0);
     });
 }
+
+#[test]
+fn shared_pool_has_one_series_of_each_metric_and_names_the_tenant_that_is_held_back() {
+    use graticule_node_reader::source::Source;
+    use graticule_node_routing::fair::Capacity;
+
+    run(async {
+        let pool = "[pools.app.eu]\nbackends = [\"127.0.0.1:1\"]\nlimits.requests_max = 1\n";
+        let fleet = Source::new("fleet.toml", format!("{}{pool}", graticule_node_link::testing::FLEET));
+        let source =
+            |id| Source::new(format!("{id}.toml"), format!("pools = \"app\"\n{}", tenant(id, &["DE"], &[])));
+        let policy =
+            graticule_node_policy::document::load(&fleet, &["acme", "beta"].map(source)).unwrap().policy;
+        let metrics = metrics(10).await;
+        let MetricsSources { shared, clock, .. } = &metrics.sources;
+        let Snapshot { policy, pools, .. } = snapshot(policy, ("node-1", "eu"), &[]);
+        shared.update(|snapshot| (snapshot.policy, snapshot.pools) = (Arc::clone(&policy), pools));
+
+        let capacity = Capacity::Fixed(1);
+        let queue = shared.capacity.fair_queues.get(&"app".parse().unwrap(), capacity, &policy.fleet);
+        let enter = |tenant: usize| queue.enter(&policy.tenants[tenant], capacity, &**clock);
+        let place = enter(0).await;
+        assert!(tokio::time::timeout(Duration::from_millis(1), enter(1)).await.is_err());
+        drop(place);
+
+        let page = samples(&metrics.now().text());
+        for name in [
+            r#"graticule_shared_pool_limit{pool="app"}"#,
+            r#"graticule_shared_pool_delayed_total{pool="app"}"#,
+            r#"graticule_shared_pool_held_back{pool="app",tenant="beta"}"#,
+            r#"graticule_pool_backends{tenant="(shared)",pool="app",condition="usable"}"#,
+        ] {
+            assert_eq!(page.get(name), Some(&1.0), "{name}");
+        }
+        assert_eq!(
+            page.keys().filter(|name| name.starts_with("graticule_pool_requests_in_flight")).count(),
+            1
+        );
+    });
+}

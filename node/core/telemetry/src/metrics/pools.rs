@@ -28,7 +28,7 @@ pub struct PoolCounters {
     /// Retries that the budget permitted, and those that it denied.
     retries: MonotonicSums<TenantId, String, 2>,
     /// The number of refusals by the limits of a pool.
-    refusals: MonotonicSums<(TenantId, String), Labels, 1>,
+    refusals: MonotonicSums<(Option<TenantId>, String), Labels, 1>,
 }
 
 /// Tenant and pool.
@@ -166,16 +166,21 @@ impl PoolCounters {
             (tenant.id.clone(), tenants.label(&tenant.id).to_owned(), counts)
         });
         self.retries.collect(retries, |tenant| tenant == TenantSeries::OTHER);
+        let refused =
+            |state: &PoolState| [state.counts().requests.refused() + state.counts().connecting.refused()];
         let refusals = known(snapshot).flat_map(|(tenant, known)| {
             states(tenant, known).map(|(index, state)| {
-                let counts = state.counts();
                 let label = tenants.label(&tenant.id);
-                let source = (tenant.id.clone(), own_name(tenant, index).to_owned());
+                let source = (Some(tenant.id.clone()), own_name(tenant, index).to_owned());
                 let labels = (label.to_owned(), pool_label(label, tenant, index));
-                (source, labels, [counts.requests.refused() + counts.connecting.refused()])
+                (source, labels, refused(state))
             })
         });
-        self.refusals.collect(refusals, |(tenant, _)| tenant == TenantSeries::OTHER);
+        let shared =
+            snapshot.pools.shared(&snapshot.policy.fleet, snapshot.here.region).map(|(name, _, state)| {
+                ((None, name.to_string()), (PoolId::SHARED.to_owned(), name.to_string()), refused(state))
+            });
+        self.refusals.collect(refusals.chain(shared), |(tenant, _)| tenant == TenantSeries::OTHER);
     }
 }
 
