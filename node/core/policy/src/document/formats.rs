@@ -17,6 +17,9 @@ impl DocumentFormat {
     /// The format of this release. Raise it with the first new key after a release.
     pub const CURRENT: Self = Self(4);
 
+    /// The format that has added plans.
+    pub const PLANS: Self = Self(4);
+
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
         match announced {
@@ -171,7 +174,7 @@ const KEYS: &[FormatRow] = &[
     (4, "claim", "claim:pair api_key"),
     (4, "consumer", "pending"),
     (4, "api_key", "digest name expires"),
-    (4, "budget", "except:budget_except count_refused expose"),
+    (4, "budget", "except:budget_except count expose"),
     (4, "budget_except", "consumers networks"),
 ];
 
