@@ -15,6 +15,7 @@ mod openapi;
 mod reports;
 mod routes;
 pub mod tenants;
+mod sharing;
 mod tls;
 mod types;
 mod usage;
@@ -28,6 +29,7 @@ pub use forecast::{Forecast, ForecastMove, ForecastQuery, ForecastRegion};
 pub use openapi::openapi;
 pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
 pub use routes::Route;
+pub use sharing::{HeldBackTenant, PoolSharing};
 pub use tls::{client_tls, connection_advice};
 pub use types::{
     Change, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload, Tenant, Tunnel, TunnelTraffic,
