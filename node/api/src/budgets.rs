@@ -42,6 +42,58 @@ pub struct Budget {
     pub steward: Option<NodeName>,
     /// Why even a strict budget may be exceeded, if that is so.
     pub problem: Option<String>,
+    /// What is left of a quota that the node has used lately, as far as it knows; the least of any consumer.
+    #[serde(default)]
+    pub remaining: Option<u64>,
+}
+
+/// The query of `GET /v1/quotas`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct QuotaQuery {
+    /// The tenant's id.
+    pub tenant: String,
+    /// Only the counts of this consumer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+}
+
+/// The query of `POST /v1/quotas/reset`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct QuotaResetQuery {
+    /// The tenant's id.
+    pub tenant: String,
+    /// The name of the quota.
+    pub budget: String,
+    /// Only the count of this consumer. Without it, all counts of the quota are reset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+}
+
+/// What a tenant or a consumer has used of a quota in the current period, in the whole fleet.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct QuotaUsage {
+    /// The tenant's id.
+    pub tenant: String,
+    /// The name of the quota.
+    pub budget: String,
+    /// The consumer, if each has its own count. The count without one is then that of anonymous requests.
+    pub consumer: Option<String>,
+    /// How much may be used in a period.
+    pub limit: u64,
+    /// The period in words, such as `month` or `month from day 15`.
+    pub period: String,
+    /// What was used since the period began, or since the last reset.
+    pub used: u64,
+    /// What is left.
+    pub remaining: u64,
+    /// When the period began, in seconds since 1970.
+    pub began_s: u64,
+    /// When the next period begins, in seconds since 1970.
+    pub resets_s: u64,
+    /// False if more may be used, because the leader or a node has not answered.
+    pub complete: bool,
 }
 
 impl Budget {
@@ -50,9 +102,10 @@ impl Budget {
         format!("{}/{}", self.tenant, self.name)
     }
 
-    /// Returns the limit in words, marked if it rejects nothing.
+    /// Returns the limit in words, with what is left of a quota, and marked if it rejects nothing.
     pub fn limit_shown(&self) -> String {
-        format!("{}{}", self.limit, if self.shadow { " (shadow)" } else { "" })
+        let left = self.remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
+        format!("{}{left}{}", self.limit, if self.shadow { " (shadow)" } else { "" })
     }
 
     /// Returns the share in percent, or `-`.
@@ -90,6 +143,11 @@ impl Budget {
         self.exceeded = self.exceeded.saturating_add(other.exceeded);
         self.used_per_s += other.used_per_s;
         self.in_flight = self.in_flight.map(|sum| sum.saturating_add(other.in_flight.unwrap_or(0)));
+        // Without a history, each node knows only its own share.
+        let has_shares = self.steward.is_none() && other.steward.is_none();
+        let both = self.remaining.into_iter().chain(other.remaining);
+        self.remaining =
+            both.reduce(|one, other| if has_shares { one.saturating_add(other) } else { one.min(other) });
         self.steward = self.steward.take().or_else(|| other.steward.clone());
         self.problem = self.problem.take().or_else(|| other.problem.clone());
     }

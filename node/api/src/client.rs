@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::budgets::{Budget, BudgetQuery};
+use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -143,6 +143,16 @@ pub fn session() -> Call<Session> {
 /// Returns the budgets of tenants at every node.
 pub fn budgets(query: &BudgetQuery) -> Call<Vec<Reported<Budget>>> {
     Call::new(format!("/v1/budgets?{}", encode(query)))
+}
+
+/// Gets what a tenant has used of its quotas.
+pub fn quotas(query: &QuotaQuery) -> Call<Vec<QuotaUsage>> {
+    Call::new(format!("/v1/quotas?{}", encode(query)))
+}
+
+/// Sets what is used of a quota to 0.
+pub fn reset_quota(query: &QuotaResetQuery) -> Call<Vec<QuotaUsage>> {
+    Call::new(format!("/v1/quotas/reset?{}", encode(query))).posting()
 }
 
 /// Gets what the called node has served in a month.

@@ -19,7 +19,7 @@ mod types;
 mod usage;
 mod why;
 
-pub use budgets::{Budget, BudgetQuery};
+pub use budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 pub use client::{Call, ClientError, Method};
 pub use drain::{DrainQuery, Drained};
 pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use schemars::generate::SchemaGenerator;
 use schemars::{JsonSchema, Schema};
 
-use crate::budgets::{Budget, BudgetQuery};
+use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -94,6 +94,10 @@ routes! {
         query: ForecastQuery, response: Json<Forecast>;
     Budgets: "/v1/budgets", "The budgets of tenants at every node",
         query: BudgetQuery, response: Json<Vec<Reported<Budget>>>;
+    Quotas: "/v1/quotas", "What a tenant has used of its quotas in the whole fleet, and when they begin again",
+        query: QuotaQuery, response: Json<Vec<QuotaUsage>>;
+    QuotaReset: "/v1/quotas/reset", "Sets what is used of a quota to 0",
+        query: QuotaResetQuery, response: Json<Vec<QuotaUsage>>;
     Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer",
         query: UsageQuery, response: Json<UsageTotals>;
     UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first",
@@ -138,6 +142,7 @@ impl Route {
             self,
             Self::Drain
                 | Self::Undrain
+                | Self::QuotaReset
                 | Self::UsageAcknowledge
                 | Self::HistoryFound
                 | Self::HistoryRecover

@@ -36,6 +36,7 @@ mod metrics_page;
 mod paced;
 mod peer_calls;
 mod problems;
+mod quotas;
 mod remote;
 mod responses;
 mod server;
@@ -146,6 +147,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Watch => get(handlers::watch),
         Route::Forecast => get(handlers::forecast),
         Route::Budgets => get(handlers::budgets),
+        Route::Quotas => get(quotas::get),
+        Route::QuotaReset => post(quotas::post_reset),
         Route::Usage => get(usage::totals),
         Route::UsageRecords => get(usage::records),
         Route::UsageAcknowledge => post(usage::acknowledge),

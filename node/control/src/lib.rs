@@ -1,10 +1,11 @@
-//! What the control runtime of a node runs: peers, the history, leases, issuers, the admin API and exports.
+//! What the control runtime of a node runs: peers, the history, leases, quotas, issuers, the admin API and exports.
 
 pub mod admin;
 pub mod history;
 pub mod issuers;
 pub mod leases;
 pub mod peers;
+pub mod quotas;
 pub mod replication;
 pub mod telemetry;
 pub mod usage;

@@ -29,6 +29,7 @@ mod links;
 mod load;
 mod loss;
 mod probes;
+mod quotas;
 mod seed;
 mod streams;
 mod targets;
@@ -85,6 +86,7 @@ pub struct Mesh {
     gossip_in: mpsc::Sender<Inbound>,
     admin: AdminHandler,
     history: Option<HistoryHandle>,
+    pub(crate) quotas: quotas::QuotaBooks,
 }
 
 /// The arguments of [`Mesh::new`] other than its settings.
@@ -128,6 +130,7 @@ impl Mesh {
             gossip_in,
             admin,
             history,
+            quotas: quotas::QuotaBooks::default(),
         })
     }
 
@@ -139,6 +142,10 @@ impl Mesh {
     /// Returns whether this node takes part in a history.
     pub fn has_history(&self) -> bool {
         self.history.is_some()
+    }
+
+    pub(crate) fn history(&self) -> Option<&HistoryHandle> {
+        self.history.as_ref()
     }
 
     /// Returns the voters of the history.

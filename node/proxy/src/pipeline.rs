@@ -15,7 +15,6 @@
 
 use std::future::Future;
 use std::net::IpAddr;
-use std::pin::Pin;
 use std::rc::Rc;
 
 use graticule_node_base::Reason;
@@ -48,7 +47,9 @@ mod authorizer;
 mod edge_body;
 mod edge_budgets;
 mod edge_gate;
+mod edge_quotas;
 mod failover;
+mod immediate;
 mod parse;
 mod pool;
 mod regional;
@@ -58,17 +59,14 @@ pub(crate) mod responses;
 
 use admit::AdmittedRelay;
 use edge_body::EdgeBody;
-use edge_budgets::EdgeBudgets;
+use edge_budgets::{BudgetStop, Charging, EdgeBudgets};
 use edge_gate::{EdgeGate, GateStop};
 use failover::Failover;
+use immediate::{FutureResponse, refuse_overloaded, respond_now};
 use parse::{EdgeDuty, RequestFacts};
 use regional::{RegionalHead, RegionalRequest};
 use relay::RelayAttempt;
 use responses::ErrorFormat;
-
-/// A response that is being prepared. Boxed, because it has more than a thousand bytes and would be
-/// moved several times.
-type FutureResponse = Pin<Box<dyn Future<Output = Response<ResponseBody>>>>;
 
 /// The result of sending a request to a pool or another node.
 type AttemptResult = Result<Response<ResponseBody>, Failure>;
@@ -127,17 +125,6 @@ async fn serve_queued(
         Some(guard) => serve_at_edge(gateway, request, &client, guard).await,
         None => refuse_overloaded(&gateway, &request).await,
     }
-}
-
-fn refuse_overloaded(gateway: &Gateway, request: &ClientRequest<Upload>) -> FutureResponse {
-    gateway.refused(request.version, Reason::Overloaded);
-    let error_format = ErrorFormat::of(&request.headers);
-    respond_now(gateway, responses::refuse_unread(&gateway.settings, error_format, Reason::Overloaded))
-}
-
-fn respond_now(gateway: &Gateway, mut response: Response<ResponseBody>) -> FutureResponse {
-    gateway.add_date(&mut response);
-    Box::pin(std::future::ready(response))
 }
 
 /// Serves a client's request that has a slot, from its head to the head of its response. Only the returned
@@ -261,7 +248,16 @@ impl EdgeRequest {
             // Admit.
             if !self.is_admitted {
                 self.is_admitted = true;
-                if let Err(reason) = self.admit(&snapshot, &routed) {
+                let admitted = match self.admit(&snapshot, &routed) {
+                    Ok(()) => Ok(()),
+                    Err(BudgetStop::Refuse(reason)) => Err(reason),
+                    Err(BudgetStop::AwaitAllowance(wait)) => {
+                        let Self { gateway, facts, gate, record, budgets, .. } = self;
+                        Box::pin(budgets.await_allowance(Charging { gateway, facts, gate, record }, *wait))
+                            .await
+                    }
+                };
+                if let Err(reason) = admitted {
                     let refusal = self.refuse(reason);
                     self.record_decision(&snapshot, &routed, false);
                     return refusal;
@@ -320,7 +316,7 @@ impl EdgeRequest {
     }
 
     /// Applies the tenant's limits and budgets.
-    fn admit(&mut self, snapshot: &Snapshot, routed: &ExplainedDecision) -> Result<(), Reason> {
+    fn admit(&mut self, snapshot: &Snapshot, routed: &ExplainedDecision) -> Result<(), BudgetStop> {
         let Some(index) = routed.rationale.tenant else { return Ok(()) };
         let Some(tenant) = snapshot.policy.tenant(index) else { return Ok(()) };
         let route_limits = self.gate.applied().and_then(|gate| gate.route().limits.as_ref());
@@ -334,14 +330,8 @@ impl EdgeRequest {
         if tenant.budgets.is_empty() || !failover::is_forwarded(routed.decision) {
             return Ok(());
         }
-        self.budgets.charge(
-            &self.gateway,
-            &snapshot.budgets,
-            index,
-            &self.facts,
-            &self.gate,
-            &mut self.record,
-        )
+        let Self { gateway, facts, gate, record, budgets, .. } = self;
+        budgets.charge(Charging { gateway, facts, gate, record }, snapshot, index)
     }
 
     /// Does what the edge owes a request before it is forwarded. Returns the response if the request ends here.

@@ -1,8 +1,9 @@
-//! `graticule budget`: shows how much of their budgets tenants use.
+//! `graticule budget`: shows how much of their budgets tenants use, and resets quotas.
 
 use std::collections::BTreeSet;
 
-use graticule_node_api::{Budget, BudgetQuery, Reported, client};
+use graticule_node_api::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage, Reported, client};
+use time::UtcDateTime;
 
 use super::client::{block_on, call_as};
 use super::output::{print, print_error, print_json, table};
@@ -11,13 +12,28 @@ use super::{AdminOptions, Failure};
 /// Show the budgets of all tenants, or those of one tenant at each node.
 #[derive(Debug, clap::Args)]
 pub(super) struct BudgetOptions {
-    /// Show this tenant's budgets at each node
+    /// Show this tenant's budgets at each node, and what it has used of its quotas
     tenant: Option<String>,
+    /// Set what the tenant has used of this quota to 0
+    #[arg(long, value_name = "QUOTA", requires = "tenant")]
+    reset: Option<String>,
+    /// Reset only the count of this consumer
+    #[arg(long, value_name = "NAME", requires = "reset")]
+    consumer: Option<String>,
     #[command(flatten)]
     admin: AdminOptions,
 }
 
-pub(super) fn run(BudgetOptions { tenant, admin }: BudgetOptions) -> Result<(), Failure> {
+pub(super) fn run(BudgetOptions { tenant, reset, consumer, admin }: BudgetOptions) -> Result<(), Failure> {
+    if let Some((tenant, budget)) = tenant.clone().zip(reset) {
+        let call = client::reset_quota(&QuotaResetQuery { tenant, budget, consumer });
+        let usage = block_on(call_as(admin.at(), &call))??;
+        if admin.json {
+            return print_json(&usage);
+        }
+        print(quotas(&usage));
+        return Ok(());
+    }
     let query = BudgetQuery { tenant };
     let mut states = block_on(call_as(admin.at(), &client::budgets(&query)))??;
     if admin.json {
@@ -30,9 +46,13 @@ pub(super) fn run(BudgetOptions { tenant, admin }: BudgetOptions) -> Result<(), 
         return Ok(());
     }
     print(totals(&Budget::totals(states.iter().map(|state| &state.item))));
-    if query.tenant.is_some() {
+    if let Some(tenant) = query.tenant {
         states.sort_by(|one, other| one.item.name.cmp(&other.item.name));
         print(format_args!("\n{}", by_node(&states)));
+        if states.iter().any(|state| state.item.limit.starts_with("quota")) {
+            let call = client::quotas(&QuotaQuery { tenant, consumer: None });
+            print(format_args!("\n{}", quotas(&block_on(call_as(admin.at(), &call))??)));
+        }
     }
     warnings(&states).iter().for_each(print_error);
     Ok(())
@@ -86,6 +106,27 @@ fn by_node(states: &[Reported<Budget>]) -> String {
     table(&["BUDGET", "NODE", "SHARE", "DEMAND/S", "USED/S", "IN FLIGHT", "ENFORCEMENT"], &rows)
 }
 
+/// Returns a table with one row for each count of a quota.
+fn quotas(usage: &[QuotaUsage]) -> String {
+    let row = |usage: &QuotaUsage| {
+        vec![
+            format!("{}/{}", usage.tenant, usage.budget),
+            or_dash(usage.consumer.as_ref()),
+            format!("{}/{}", usage.limit, usage.period),
+            format!("{}{}", if usage.complete { "" } else { "at least " }, usage.used),
+            usage.remaining.to_string(),
+            resets(usage),
+        ]
+    };
+    let rows: Vec<_> = usage.iter().map(row).collect();
+    table(&["QUOTA", "CONSUMER", "LIMIT", "USED", "REMAINING", "RESETS (UTC)"], &rows)
+}
+
+fn resets(usage: &QuotaUsage) -> String {
+    let time = UtcDateTime::from_unix_timestamp(usage.resets_s.cast_signed()).ok();
+    or_dash(time.map(|time| format!("{} {:02}:{:02}", time.date(), time.hour(), time.minute())))
+}
+
 fn rate(per_second: f64) -> String {
     format!("{per_second:.1}")
 }
@@ -117,6 +158,25 @@ BUDGET        NODE  SHARE   DEMAND/S  USED/S  IN FLIGHT  ENFORCEMENT
 acme/all      eu-1  25.0 %  12.3      10.0    -          exact
 acme/exports  eu-1  -       0.0       0.0     0          local";
         assert_eq!(by_node(&[at("eu-1", all), at("eu-1", exports)]), expected);
+    }
+
+    #[test]
+    fn count_that_may_be_higher_is_marked() {
+        let [tenant, budget, period] = ["acme", "monthly", "month"].map(str::to_owned);
+        let usage = QuotaUsage {
+            tenant,
+            budget,
+            period,
+            limit: 10,
+            used: 4,
+            remaining: 6,
+            resets_s: 1_798_761_600,
+            ..QuotaUsage::default()
+        };
+        let expected = "\
+QUOTA         CONSUMER  LIMIT     USED        REMAINING  RESETS (UTC)
+acme/monthly  -         10/month  at least 4  6          2027-01-01 00:00";
+        assert_eq!(quotas(&[usage]), expected);
     }
 
     #[test]

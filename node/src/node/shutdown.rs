@@ -29,8 +29,12 @@ pub(super) async fn run(
             ShutdownOutput::End(ending) => break ending,
         }
     };
-    if ending == ShutdownOutcome::Finished {
-        shared.leases.return_leases().await;
+    match ending {
+        ShutdownOutcome::Finished => {
+            tokio::join!(shared.leases.return_leases(), shared.quotas.leave());
+        }
+        ShutdownOutcome::Deadline(_) => shared.quotas.leave().await,
+        ShutdownOutcome::Interrupted(_) => {}
     }
     ended.send_replace(Some(shutdown_reason(ending)));
     std::future::pending::<()>().await;
@@ -88,6 +92,7 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
         if let Some(history) = history {
             history.caught_up().await;
             shared.leases.steward_found().await;
+            shared.quotas.leader_found().await;
         }
     };
     if has_seeds && timeout(JOINING_TIMEOUT, joined).await.is_err() {

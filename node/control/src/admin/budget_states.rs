@@ -1,9 +1,13 @@
 //! Describes the budgets of this node.
 
 use graticule_node_api::Budget;
+use graticule_node_consensus::quota::Contact;
 use graticule_node_link::node_state::LeaseStatus;
-use graticule_node_policy::policy::BudgetLimit;
+use graticule_node_policy::policy::{self, BudgetLimit, TenantIndex};
 use graticule_node_routing::budget::{Enforcement, Limiter};
+use graticule_node_routing::decide::Snapshot;
+
+use super::AdminState;
 
 pub(super) fn describe(limiter: &Limiter, leases: &LeaseStatus) -> Budget {
     let Limiter { key, budget, meter, .. } = limiter;
@@ -23,7 +27,40 @@ pub(super) fn describe(limiter: &Limiter, leases: &LeaseStatus) -> Budget {
         in_flight: matches!(budget.limit, BudgetLimit::InFlight(_)).then(|| meter.in_flight()),
         steward: leases.and_then(|leases| leases.steward.clone()),
         problem: leases.and_then(|leases| leases.violation).map(|violation| violation.to_string()),
+        remaining: None,
     }
+}
+
+/// Describes those quotas of a tenant that are `selected`. Only those in use have a `remaining`.
+pub(super) fn describe_quotas(
+    state: &AdminState,
+    snapshot: &Snapshot,
+    index: TenantIndex,
+    selected: impl Fn(&policy::Budget) -> bool,
+) -> Vec<Budget> {
+    let Some(tenant) = snapshot.policy.tenant(index) else { return Vec::new() };
+    let quotas = snapshot.budgets.quotas.of(index, tenant).filter(|(budget, _)| selected(budget));
+    let described = quotas.map(|(budget, tallies)| {
+        let remaining = tallies.least_remaining(state.clock.wall_s());
+        let enforcement = match (remaining, state.shared.quotas.contact()) {
+            (None, _) => Enforcement::Idle,
+            (Some(_), Contact::Sought | Contact::Established) => Enforcement::Exact,
+            (Some(_), Contact::Needless | Contact::Lost) => Enforcement::Approximate,
+        };
+        let leader = state.history.as_ref().and_then(|history| history.state().status.leader.clone());
+        Budget {
+            tenant: tenant.id.to_string(),
+            name: budget.name.to_string(),
+            limit: budget.limit.to_string(),
+            shadow: budget.shadow,
+            enforcement: enforcement.label().to_owned(),
+            exceeded: tallies.common.exceeded(),
+            steward: leader,
+            remaining,
+            ..Budget::default()
+        }
+    });
+    described.collect()
 }
 
 /// Returns whether a budget has requests at this node, has rejected some, or would reject them all.

@@ -72,7 +72,10 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let leases = state.shared.leases.status();
     let limiters =
         limiters.filter(|limiter| limiter.budget.covers_path(&request.path.path, &request.path.alternatives));
-    let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).collect();
+    let quotas = budget_states::describe_quotas(state, &snapshot, tenant, |quota| {
+        quota.covers_path(&request.path.path, &request.path.alternatives)
+    });
+    let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect();
     let names = RegionNames { snapshot: &snapshot, own: &state.region };
     let refused_backends = refused_backends(&snapshot, tenant);
     Ok(Why { budgets, stages: gate.stages, refused_backends, ..describe(&names, &decided, &request) })

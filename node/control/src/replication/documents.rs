@@ -76,9 +76,11 @@ impl Documents {
         let changing = self.context.background.run(move || {
             let mut catalogue = Arc::unwrap_or_clone(catalogue);
             let result = change(&mut catalogue);
+            let has_same_documents = catalogue.has_changed_only_counts();
             let mut transaction = Transaction::default();
             saved::save_catalogue(&mut transaction, &mut catalogue);
-            let in_force = Arc::new(keys.in_force(&catalogue, &previous));
+            let in_force =
+                if has_same_documents { previous } else { Arc::new(keys.in_force(&catalogue, &previous)) };
             (result, Updated { catalogue: Arc::new(catalogue), in_force, transaction })
         });
         match changing.await {
@@ -99,6 +101,10 @@ impl Documents {
         let Updated { catalogue, in_force, transaction } = updated;
         let now = self.context.now();
         self.context.consensus.set_catalogue(Arc::clone(&catalogue), replica, transaction, now);
+        self.catalogue = catalogue;
+        if Arc::ptr_eq(&in_force, &self.in_force) {
+            return;
+        }
         let new = in_force.rejected.iter().filter(|new| !self.in_force.rejected.contains(new));
         for rejected in new {
             let path = &rejected.path;
@@ -107,7 +113,6 @@ impl Documents {
             tracing::error!(%path, version, reason, "rejected a document because of its signature");
             self.context.count_rejected(1);
         }
-        self.catalogue = catalogue;
         self.in_force = Arc::clone(&in_force);
         let disk = Arc::clone(&self.disk);
         self.context.background.run(move || disk.present(&in_force)).await;

@@ -154,6 +154,7 @@ impl Requests {
             Entry::Halt(Halt { change, reason, .. }) => {
                 Ok(Accepted::New(Entry::Halt(rollouts::halt(&self.context, catalogue, change, reason).await)))
             }
+            entry @ Entry::Counts(_) => Ok(Accepted::New(entry)),
             Entry::Stage(_) | Entry::Voter(_) | Entry::Holders(_) => {
                 Err("only the leader writes such entries".to_owned())
             }

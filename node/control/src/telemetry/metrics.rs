@@ -26,6 +26,7 @@ mod budgets;
 mod certificates;
 mod history;
 mod issuers;
+mod quotas;
 mod reloads;
 
 /// The sources of the metrics.
@@ -105,6 +106,7 @@ impl Metrics {
         write_requests(tenants, &unknown_tenant, page);
         write_pools(snapshot, tenants, pools, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
+        quotas::write(snapshot, tenants, &self.sources.shared.quotas, self.sources.clock.wall_s(), page);
     }
 
     fn mesh(&self, snapshot: &Snapshot, page: &mut Exposition) {

@@ -1,6 +1,8 @@
-//! What the nodes of a fleet agree on: the history of documents, and the leases of budgets.
+//! What the nodes of a fleet agree on: the history of documents, the leases of budgets, and the counts of quotas.
 
 mod codec;
+pub mod count;
 pub mod history;
 pub mod lease;
+pub mod quota;
 pub mod replication;

@@ -77,10 +77,12 @@ pub enum StreamKind {
     Admin = 6,
     /// All [`Credit`] that one end of a request tunnel grants, without frames; unidirectional.
     Credit = 7,
+    /// One call about quotas; bidirectional.
+    Quota = 8,
 }
 
 impl StreamKind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Request,
         Self::Gossip,
         Self::History,
@@ -88,6 +90,7 @@ impl StreamKind {
         Self::Exceptions,
         Self::Admin,
         Self::Credit,
+        Self::Quota,
     ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.

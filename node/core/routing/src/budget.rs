@@ -7,6 +7,8 @@ use std::sync::Arc;
 use graticule_node_base::shared::ClientBuckets;
 use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
 
+use crate::quota::Quotas;
+
 mod admission;
 mod key;
 mod limiter;
@@ -24,6 +26,8 @@ use tag::TagOwners;
 /// The limiters for all budgets of a policy.
 #[derive(Debug, Default)]
 pub struct Budgets {
+    /// The budgets that are quotas, and have no limiter.
+    pub quotas: Quotas,
     /// By the position of the tenant, in the order in which requests pass them.
     by_tenant: Vec<Box<[Arc<Limiter>]>>,
     /// Ordered by key.
@@ -52,6 +56,7 @@ impl Budgets {
         let has_clients = all.iter().any(|limiter| limiter.budget.limit.per_client().is_some());
         let tag_owners = self.tag_owners.with(all.iter().filter_map(|limiter| limiter.tag()));
         Self {
+            quotas: self.quotas.follow(policy),
             by_tenant,
             all,
             clients: has_clients.then(|| self.next_clients()),
@@ -74,7 +79,8 @@ impl Budgets {
     /// Returns the limiters for the next document of a tenant, in the order in which requests pass them.
     fn next_limiters(&self, tenant: &Tenant) -> Box<[Arc<Limiter>]> {
         let next = |budget: &Budget| self.next_limiter(BudgetKey::new(&tenant.id, &budget.name), budget);
-        let mut limiters: Box<[_]> = tenant.budgets.iter().map(next).collect();
+        let mut limiters: Box<[_]> =
+            tenant.budgets.iter().filter(|budget| !budget.is_quota()).map(next).collect();
         // What a node's own limits reject is no demand for a share of the fleet's budget.
         limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
         limiters

@@ -4,6 +4,7 @@ pub mod budget;
 pub mod decide;
 pub mod forecast;
 pub mod pool;
+pub mod quota;
 pub mod request_counters;
 pub mod retry;
 pub mod slots;

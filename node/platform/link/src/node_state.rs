@@ -20,6 +20,7 @@ mod issuer_keys;
 mod lease_control;
 mod liveness;
 mod peer_reports;
+mod quota_control;
 mod reloads;
 mod request_tails;
 mod span_sender;
@@ -32,6 +33,7 @@ pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
+pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
 pub use request_tails::{RequestTails, TailReader, TailRecord};
 pub use span_sender::{Span, SpanCounts, SpanSender, parent_span};
@@ -56,6 +58,7 @@ pub struct NodeState {
     /// The counts by tenant and consumer.
     pub accounting: Accounting,
     pub leases: LeaseControl,
+    pub quotas: QuotaControl,
     pub issuers: IssuerKeys,
     /// The request tunnels of all workers.
     pub paths: Arc<Paths>,
@@ -117,6 +120,7 @@ impl NodeState {
             request_tails: RequestTails::default(),
             accounting: Accounting::default(),
             leases: LeaseControl::default(),
+            quotas: QuotaControl::default(),
             issuers: IssuerKeys::default(),
             paths: Arc::default(),
             liveness: WorkerLiveness::new(workers),

@@ -129,6 +129,11 @@ pub trait Clock: Debug + Send + Sync {
     /// Returns the time of the wall clock, for certificates and timestamps that people read.
     fn wall(&self) -> SystemTime;
 
+    /// Returns the time of the wall clock in seconds since 1970.
+    fn wall_s(&self) -> u64 {
+        self.wall().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+    }
+
     /// Returns the CPU time that this process has used, user and system.
     fn cpu_time(&self) -> Duration;
 

@@ -1,11 +1,20 @@
 //! Charges a client's request to its tenant's budgets, and tells the client what remains of them.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_policy::policy::TenantIndex;
-use graticule_node_routing::budget::{BudgetRequest, Budgets, Exceeded, Remaining};
+use graticule_node_link::node_state::QuotaControl;
+use graticule_node_policy::policy::{Tenant, TenantId, TenantIndex};
+use graticule_node_routing::budget::{BudgetRequest, Budgets, Exceeded, Permits, Remaining};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::quota::{CountName, Tally};
+use tokio::time::{Instant, timeout};
 
 use super::edge_gate::{AppliedGate, EdgeGate};
+use super::edge_quotas::{EdgeQuotas, QuotaStop, REQUEST_AMOUNT};
 use super::parse::RequestFacts;
 use crate::gateway::{Gateway, RequestRecord};
 
@@ -13,24 +22,144 @@ use crate::gateway::{Gateway, RequestRecord};
 #[derive(Default)]
 pub(super) struct EdgeBudgets(Option<Box<Headers>>);
 
+/// The request that is charged. `record` holds its permits until it has ended.
+pub(super) struct Charging<'r> {
+    pub(super) gateway: &'r Gateway,
+    pub(super) facts: &'r RequestFacts,
+    pub(super) gate: &'r EdgeGate,
+    pub(super) record: &'r mut RequestRecord,
+}
+
+/// Why a request is not admitted now.
+pub(super) enum BudgetStop {
+    Refuse(Reason),
+    AwaitAllowance(Box<AllowanceWait>),
+}
+
+/// A request for which this node has no allowance of a quota yet.
+pub(super) struct AllowanceWait {
+    tenant: TenantId,
+    tallies: Vec<Arc<Tally>>,
+    paid: Paid,
+}
+
+/// The budgets that a waiting request was charged to already.
+#[derive(Default)]
+struct Paid {
+    rates: bool,
+    quotas: Vec<CountName>,
+}
+
+impl From<Reason> for BudgetStop {
+    fn from(reason: Reason) -> Self {
+        Self::Refuse(reason)
+    }
+}
+
 impl EdgeBudgets {
-    /// Admits a request to all budgets, or to none. `record` holds the permits until the request has ended.
+    /// Admits a request to all budgets, or to none.
     pub(super) fn charge(
         &mut self,
-        gateway: &Gateway,
+        mut charging: Charging<'_>,
+        snapshot: &Snapshot,
+        index: TenantIndex,
+    ) -> Result<(), BudgetStop> {
+        let has_quotas = |tenant: &&Tenant| snapshot.budgets.quotas.of(index, tenant).next().is_some();
+        let Some(tenant) = snapshot.policy.tenant(index).filter(has_quotas) else {
+            let Charging { gateway, facts, gate, record } = charging;
+            let request =
+                budget_request(gateway, facts, record, gate.applied().and_then(AppliedGate::subject));
+            record.permits = self.charge_rates(&snapshot.budgets, index, &request)?;
+            return Ok(());
+        };
+        let mut paid = Paid::default();
+        self.charge_with_quotas(&mut charging, snapshot, index, &mut paid, true).map_err(|stop| match stop {
+            QuotaStop::Refused(reason) => BudgetStop::Refuse(reason),
+            QuotaStop::Pending(tallies) => BudgetStop::AwaitAllowance(Box::new(AllowanceWait {
+                tenant: tenant.id.clone(),
+                tallies,
+                paid,
+            })),
+        })
+    }
+
+    /// Waits until the request is admitted or refused. The documents may change meanwhile.
+    pub(super) async fn await_allowance(
+        &mut self,
+        mut charging: Charging<'_>,
+        wait: AllowanceWait,
+    ) -> Result<(), Reason> {
+        let AllowanceWait { tenant, mut tallies, mut paid } = wait;
+        let gateway = charging.gateway;
+        let control = &gateway.shared.quotas;
+        let deadline = Instant::now() + QuotaControl::WAIT_MAX;
+        control.waits.fetch_add(1, Ordering::Relaxed);
+        while Instant::now() < deadline {
+            let news = control.news.notified();
+            let wishes: Vec<_> = tallies.iter().map(|tally| tally.wish(REQUEST_AMOUNT)).collect();
+            for tally in &tallies {
+                control.note_use(tally);
+            }
+            control.urgent.notify_one();
+            let _ = timeout(LOOK_INTERVAL, news).await;
+            let snapshot = gateway.snapshot();
+            let index = snapshot.policy.tenant_by_id(&tenant).ok_or(Reason::UnknownTenant)?;
+            let charged = self.charge_with_quotas(
+                &mut charging,
+                &snapshot,
+                index,
+                &mut paid,
+                Instant::now() < deadline,
+            );
+            drop(wishes);
+            match charged {
+                Ok(()) => return Ok(()),
+                Err(QuotaStop::Refused(reason)) => return Err(reason),
+                Err(QuotaStop::Pending(pending)) => tallies = pending,
+            }
+        }
+        Err(Reason::BudgetUnavailable)
+    }
+
+    /// Quotas are checked first and charged last, so that a request that a rate rejects does not count.
+    fn charge_with_quotas(
+        &mut self,
+        Charging { gateway, facts, gate, record }: &mut Charging<'_>,
+        snapshot: &Snapshot,
+        index: TenantIndex,
+        paid: &mut Paid,
+        may_wait: bool,
+    ) -> Result<(), QuotaStop> {
+        let Some(tenant) = snapshot.policy.tenant(index) else { return Ok(()) };
+        let request = budget_request(gateway, facts, record, gate.applied().and_then(AppliedGate::subject));
+        let quotas = EdgeQuotas {
+            quotas: snapshot.budgets.quotas.of(index, tenant),
+            request: &request,
+            control: &gateway.shared.quotas,
+            now_s: gateway.world.clock.wall_s(),
+        };
+        quotas.check(&paid.quotas, may_wait, &mut self.0)?;
+        let permits = (!paid.rates).then(|| self.charge_rates(&snapshot.budgets, index, &request));
+        let permits = permits.transpose().map_err(QuotaStop::Refused)?;
+        paid.rates = true;
+        let taken = quotas.take(&mut paid.quotas).inspect(|()| quotas.expose(&mut self.0));
+        drop(quotas);
+        record.permits.extend(permits.into_iter().flatten());
+        taken
+    }
+
+    #[inline]
+    fn charge_rates(
+        &mut self,
         budgets: &Budgets,
         tenant: TenantIndex,
-        facts: &RequestFacts,
-        gate: &EdgeGate,
-        record: &mut RequestRecord,
-    ) -> Result<(), Reason> {
-        let request = budget_request(gateway, facts, record, gate.applied().and_then(AppliedGate::subject));
-        let permits = budgets.admit(tenant, &request).map_err(|exceeded| self.reject(&exceeded))?;
-        for remaining in budgets.remaining(tenant, &request) {
+        request: &BudgetRequest<'_>,
+    ) -> Result<Permits, Reason> {
+        let permits = budgets.admit(tenant, request).map_err(|exceeded| self.reject(&exceeded))?;
+        for remaining in budgets.remaining(tenant, request) {
             self.expose(remaining);
         }
-        record.permits = permits;
-        Ok(())
+        Ok(permits)
     }
 
     /// Charges a request that is not authorized, for `reason`, to the budgets that count such requests. Returns the
@@ -97,3 +226,6 @@ fn budget_request<'r>(
         now: gateway.world.clock.now(),
     }
 }
+
+/// How often a waiting request looks at its quotas without having been woken.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);

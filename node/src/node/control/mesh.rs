@@ -8,6 +8,7 @@ use graticule_gossip_core::{Announcement, MeshAddress};
 use graticule_node_control::admin::{self, AdminState, RemoteCall};
 use graticule_node_control::leases;
 use graticule_node_control::peers::{self, AdminHandler, Mesh, MeshParts, MeshSettings, Seed, Tracking};
+use graticule_node_control::quotas::{self, QuotaSetup};
 use graticule_node_core::config::NodeConfig;
 use graticule_node_runtime::task::{self, Task};
 use tokio::sync::mpsc;
@@ -109,15 +110,22 @@ pub(super) fn start(
     tracking: Rc<Tracking>,
     mesh: Rc<Mesh>,
     MeshQueues { gossip, calls }: MeshQueues,
-) -> [Task; 5] {
+) -> [Task; 6] {
     let Resources { world, config, shared, .. } = resources;
     let cores = worker::workers(config) as f64;
     let in_flight_max = config.requests_in_flight_max;
     let load = peers::measure(world.clone(), Arc::clone(shared), tracking, cores, in_flight_max);
+    let quota_setup = QuotaSetup {
+        world: world.clone(),
+        data: config.data.clone(),
+        generation: resources.generation,
+        threads: resources.threads,
+    };
     [
         task::spawn("mesh", Rc::clone(&mesh).run()),
         task::spawn("gossip carrier", peers::send_gossip(Rc::clone(&mesh), gossip)),
         task::spawn("leases", leases::run(Rc::clone(&mesh), Arc::clone(&world.clock), resources.generation)),
+        task::spawn("quotas", quotas::run(Rc::clone(&mesh), quota_setup)),
         task::spawn("remote admin calls", pass_on_calls(mesh, calls)),
         task::spawn("load", load),
     ]

@@ -9,6 +9,7 @@ use graticule_node_api as api;
 use graticule_node_api::List;
 use graticule_node_base::Moment;
 use graticule_node_link::node_state::TailReader;
+use graticule_node_policy::policy::TenantIndex;
 use graticule_node_telemetry::access_log::EntryFilter;
 use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
 use serde::Serialize;
@@ -200,7 +201,15 @@ fn budgets(state: &AdminState, key: &ListKey) -> Vec<api::Budget> {
         Some(tenant) => limiter.key.tenant() == tenant,
         None => key.audience == Audience::Own || budget_states::is_notable(limiter),
     });
-    listed.map(|limiter| budget_states::describe(limiter, &leases)).collect()
+    let tenants = (0..).map(TenantIndex).zip(&snapshot.policy.tenants).filter(|(_, tenant)| {
+        !snapshot.budgets.quotas.is_empty()
+            && key.filter.tenant.as_ref().is_none_or(|id| tenant.id.as_str() == id)
+    });
+    let is_whole = key.filter.tenant.is_some() || key.audience == Audience::Own;
+    let quotas =
+        tenants.flat_map(|(index, _)| budget_states::describe_quotas(state, &snapshot, index, |_| true));
+    let quotas = quotas.filter(|quota| is_whole || quota.remaining.is_some() || quota.exceeded > 0);
+    listed.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect()
 }
 
 fn by_key<T: Serialize>(

@@ -14,6 +14,7 @@ use super::signature::SignedDocument;
 use crate::codec;
 
 mod change_record;
+mod counts;
 mod document_record;
 mod entries;
 mod lineage;

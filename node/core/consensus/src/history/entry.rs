@@ -6,6 +6,7 @@ use minicbor::{Decode, Encode};
 use super::replica::PAYLOAD_BYTES_MAX;
 use super::signature::SignedDocument;
 use crate::codec;
+use crate::count::Checkpoint;
 
 /// An entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -25,6 +26,9 @@ pub enum Entry {
     /// All nodes that may hold leases of budgets from now on.
     #[n(4)]
     Holders(#[cbor(n(0), with = "codec::texts")] Vec<NodeName>),
+    /// Counts of quotas. Only written while all nodes read documents of format 4.
+    #[n(5)]
+    Counts(#[n(0)] Checkpoint),
 }
 
 /// New versions of documents that take effect together.

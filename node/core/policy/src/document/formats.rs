@@ -159,7 +159,7 @@ const KEYS: &[FormatRow] = &[
     (3, "signer", "backend_networks"),
     (3, "consumer", "header cookie allow_kinds"),
     (3, "pool", "idle_timeout header_case buffer_body_bytes_max"),
-    (4, "budget", "except:budget_except count expose"),
+    (4, "budget", "except:budget_except count expose quota first_day"),
     (4, "budget_except", "consumers networks"),
 ];
 

@@ -149,8 +149,9 @@ impl TenantDocument {
 
     /// Returns the warning for a fleet without a history, if the tenant has a fleet-wide budget.
     pub fn approximate_budget_warning(&self) -> Option<Diagnostic> {
-        let budget =
-            self.budgets.iter().find(|budget| matches!(budget.value.limit, BudgetLimit::Fleet { .. }))?;
+        let budget = self.budgets.iter().find(|budget| {
+            matches!(budget.value.limit, BudgetLimit::Fleet { .. } | BudgetLimit::Calendar { .. })
+        })?;
         let diagnostics = Diagnostics::new(&self.file);
         diagnostics.warn(
             budget.location,

@@ -1,9 +1,10 @@
-//! Budgets: limits for the rate or the concurrency of a tenant's requests.
+//! Budgets: limits for the rate, the concurrency or the number of a tenant's requests.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
+use graticule_node_base::calendar::Period;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_shared::Quota;
 use http::Method;
@@ -64,9 +65,20 @@ pub enum BudgetLimit {
     PerSubject(Quota),
     /// The number of requests in flight at each edge.
     InFlight(u32),
+    /// A quota: the number of requests at all nodes together in each window of a period.
+    Calendar {
+        limit: u64,
+        period: Period,
+        /// Whether each consumer has this number. Anonymous clients then count as one more consumer.
+        is_per_consumer: bool,
+    },
 }
 
 impl Budget {
+    pub fn is_quota(&self) -> bool {
+        matches!(self.limit, BudgetLimit::Calendar { .. })
+    }
+
     /// Returns whether the budget counts a request. So that no spelling of a path evades it, similar
     /// paths count too, and it is enough that one of the path's `alternatives` matches.
     pub fn applies_to(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
@@ -109,7 +121,7 @@ impl Budget {
 
     /// Returns whether it rejects at least the requests that `other` rejects.
     pub(crate) fn is_within(&self, other: &Self) -> bool {
-        use BudgetLimit::{Fleet, InFlight, PerAddress, PerConsumer, PerSubject};
+        use BudgetLimit::{Calendar, Fleet, InFlight, PerAddress, PerConsumer, PerSubject};
         let is_lower = match (self.limit, other.limit) {
             (Fleet { quota, strict }, Fleet { quota: other, strict: other_strict }) => {
                 quota.is_within(other) && (strict || !other_strict)
@@ -118,6 +130,10 @@ impl Budget {
             | (PerConsumer(quota), PerConsumer(other))
             | (PerSubject(quota), PerSubject(other)) => quota.is_within(other),
             (InFlight(requests), InFlight(other)) => requests <= other,
+            (Calendar { limit, period, is_per_consumer }, Calendar { limit: other_limit, .. }) => {
+                limit <= other_limit
+                    && other.limit == Calendar { limit: other_limit, period, is_per_consumer }
+            }
             _ => false,
         };
         other.shadow || !self.shadow && is_lower && self.counts_requests_of(other)
@@ -143,11 +159,14 @@ impl fmt::Display for BudgetExceptions {
 }
 
 impl BudgetLimit {
+    /// The largest quota. JSON and structured headers represent it exactly.
+    pub const QUOTA_MAX: u64 = 100_000_000_000_000;
+
     /// Returns the quota, if each client has its own.
     pub fn per_client(self) -> Option<Quota> {
         match self {
             Self::PerAddress(quota) | Self::PerConsumer(quota) | Self::PerSubject(quota) => Some(quota),
-            Self::Fleet { .. } | Self::InFlight(_) => None,
+            Self::Fleet { .. } | Self::InFlight(_) | Self::Calendar { .. } => None,
         }
     }
 }
@@ -162,6 +181,9 @@ impl fmt::Display for BudgetLimit {
             Self::PerConsumer(Quota { rate, burst }) => write!(f, "{rate} per consumer, burst {burst}"),
             Self::PerSubject(Quota { rate, burst }) => write!(f, "{rate} per subject, burst {burst}"),
             Self::InFlight(requests) => write!(f, "{requests} in flight per node"),
+            Self::Calendar { limit, period, is_per_consumer } => {
+                write!(f, "quota {limit}/{period}{}", if *is_per_consumer { " per consumer" } else { "" })
+            }
         }
     }
 }

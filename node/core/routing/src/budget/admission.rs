@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::shared::{Breaker, BreakerGuard, BucketLevel};
 use graticule_node_base::{Moment, Reason};
-use graticule_node_policy::policy::{BudgetLimit, ConsumerName, Content, Counted, TenantIndex};
+use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Content, Counted, TenantIndex};
 use smallvec::SmallVec;
 
 use super::Budgets;
@@ -82,7 +82,7 @@ impl Budgets {
             let budget = &limiter.budget;
             budget.expose && !budget.shadow && budget.count != Counted::Refused
         });
-        exposed.filter(|limiter| request.is_counted_by(limiter)).filter_map(|limiter| {
+        exposed.filter(|limiter| request.is_counted_by(&limiter.budget)).filter_map(|limiter| {
             let level = match limiter.budget.limit {
                 BudgetLimit::Fleet { .. } => limiter.meter.bucket.level(request.now),
                 BudgetLimit::PerAddress(quota)
@@ -90,6 +90,7 @@ impl Budgets {
                 | BudgetLimit::PerSubject(quota) => {
                     self.clients.as_ref()?.level(request.bucket(limiter), quota, request.now)
                 }
+                BudgetLimit::Calendar { .. } => return None,
                 BudgetLimit::InFlight(max) => {
                     let requests = max.saturating_sub(limiter.meter.in_flight());
                     return Some(Remaining { limiter, requests, seconds: None });
@@ -106,7 +107,7 @@ impl Budgets {
         request: &BudgetRequest<'_>,
     ) -> Result<Permits, Exceeded<'b>> {
         let limiters: SmallVec<[&Limiter; 8]> =
-            limiters.filter(|limiter| request.is_counted_by(limiter)).collect();
+            limiters.filter(|limiter| request.is_counted_by(&limiter.budget)).collect();
         if limiters.len() > 1 {
             self.check_all(&limiters, request)?;
         }
@@ -147,6 +148,7 @@ impl Budgets {
                 .clients
                 .iter()
                 .try_for_each(|table| table.check(request.bucket(limiter), quota, request.now)),
+            BudgetLimit::Calendar { .. } => Ok(()),
             BudgetLimit::InFlight(max) => {
                 (limiter.meter.in_flight() < max).then_some(()).ok_or(Duration::ZERO)
             }
@@ -167,6 +169,7 @@ impl Budgets {
                 .clients
                 .iter()
                 .try_for_each(|table| table.take(request.bucket(limiter), quota, request.now)),
+            BudgetLimit::Calendar { .. } => Ok(()),
             BudgetLimit::InFlight(max) => {
                 permits
                     .push(Breaker::enter(Arc::clone(&limiter.meter.in_flight), max).ok_or(Duration::ZERO)?);
@@ -177,9 +180,10 @@ impl Budgets {
 }
 
 impl BudgetRequest<'_> {
-    fn is_counted_by(&self, limiter: &Limiter) -> bool {
-        limiter.budget.covers_client(self.consumer, self.address)
-            && limiter.budget.applies_to(&self.content, self.alternatives)
+    #[inline]
+    pub fn is_counted_by(&self, budget: &Budget) -> bool {
+        budget.covers_client(self.consumer, self.address)
+            && budget.applies_to(&self.content, self.alternatives)
     }
 
     fn bucket(&self, limiter: &Limiter) -> u64 {

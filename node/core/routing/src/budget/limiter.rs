@@ -76,6 +76,7 @@ fn policy_header(Budget { name, limit, .. }: &Budget) -> String {
         | BudgetLimit::PerSubject(quota) => {
             format!("\"{name}\";q={};w={}", quota.rate.requests(), quota.rate.seconds())
         }
+        BudgetLimit::Calendar { limit, .. } => format!("\"{name}\";q={limit}"),
         BudgetLimit::InFlight(requests) => format!("\"{name}\";q={requests};qu=\"concurrent-requests\""),
     }
 }

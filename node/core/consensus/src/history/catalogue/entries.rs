@@ -43,6 +43,10 @@ impl Catalogue {
                 self.put(Record::Holders { modified: index, nodes: nodes.clone() });
                 Ok(())
             }
+            Entry::Counts(checkpoint) => {
+                self.merge_counts(checkpoint);
+                Ok(())
+            }
             Entry::Voter(change) => {
                 self.put(Record::Voter(VoterRecord::of(change, index)));
                 Ok(())

@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 use super::change_record::ChangeRecord;
 use super::document_record::DocumentRecord;
 use crate::codec;
+use crate::count::Count;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::VoterChange;
 use crate::history::signature::SignedDocument;
@@ -24,6 +25,8 @@ pub(super) enum RecordKey {
     Recovery,
     #[n(4)]
     Holders,
+    #[n(5)]
+    Counts(#[n(0)] u16),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -43,6 +46,16 @@ pub(super) enum Record {
         modified: u64,
         #[cbor(n(1), with = "codec::texts")]
         nodes: Vec<NodeName>,
+    },
+    /// A part of the counts of quotas, ordered by key.
+    #[n(5)]
+    Counts {
+        #[n(0)]
+        modified: u64,
+        #[n(1)]
+        shard: u16,
+        #[n(2)]
+        counts: Vec<Count>,
     },
 }
 
@@ -96,6 +109,7 @@ impl Record {
             Self::Voter(voter) => RecordKey::Voter(voter.id),
             Self::Recovery(_) => RecordKey::Recovery,
             Self::Holders { .. } => RecordKey::Holders,
+            Self::Counts { shard, .. } => RecordKey::Counts(*shard),
         }
     }
 
@@ -109,7 +123,7 @@ impl Record {
                     .fold(latest, |identity, signed| identity.bytes(signed.signature.as_bytes()))
             }
             Self::Change(change) => Canonical::default().number(change.index).number(change.accepted_ms),
-            Self::Voter(_) | Self::Recovery(_) | Self::Holders { .. } => return 0,
+            Self::Voter(_) | Self::Recovery(_) | Self::Holders { .. } | Self::Counts { .. } => return 0,
         };
         identity.digest().0.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
     }
@@ -120,7 +134,7 @@ impl Record {
             Self::Change(change) => change.modified,
             Self::Voter(voter) => voter.modified,
             Self::Recovery(recovery) => recovery.modified,
-            Self::Holders { modified, .. } => *modified,
+            Self::Holders { modified, .. } | Self::Counts { modified, .. } => *modified,
         }
     }
 }

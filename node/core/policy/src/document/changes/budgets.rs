@@ -69,6 +69,7 @@ mod tests {
             ("a = { rate = '1/s', strict = true }", base),
             (base, "a = { rate = '60/m', except.networks = ['10.0.0.0/8'] }"),
             ("a = { rate = '1/s', per = 'address', count = 'all' }", "a = { rate = '1/s', per = 'address' }"),
+            ("a = { quota = '5/day' }", "a = { quota = '6/day' }"),
             ("a = { in_flight_max = 1 }", "a = { in_flight_max = 2 }"),
         ] {
             assert_eq!(compared(stricter, wider)[0].effect, Effect::Widens, "{wider}");
@@ -76,6 +77,13 @@ mod tests {
         }
         assert_eq!(compared(base, "a = { rate = '1/s' }")[0].effect, Effect::Neutral);
         assert_eq!(compared(base, base), []);
+    }
+
+    #[test]
+    fn other_period_widens_because_it_begins_a_new_count() {
+        let found = compared("a = { quota = '9/month' }", "a = { quota = '5/month', first_day = 15 }");
+        let text = "budget a allows quota 5/month from day 15 instead of quota 9/month";
+        assert_eq!(found, [Difference::new(Effect::Widens, text)]);
     }
 
     #[test]

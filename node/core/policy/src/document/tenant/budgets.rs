@@ -1,10 +1,13 @@
-//! `[budgets.NAME]`: limits for the rate or the concurrency of requests.
+//! `[budgets.NAME]`: limits for the rate, the concurrency or the number of requests.
 
+use graticule_node_base::calendar::Period;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::network_readers::network_set;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count, distinct, list, mismatch_with, one_of, parsed};
+use graticule_node_reader::value_readers::{
+    boolean, count, distinct, list, mismatch, mismatch_with, one_of, parsed,
+};
 
 use super::{TenantDocument, content};
 use crate::digest::Canonical;
@@ -23,10 +26,19 @@ pub(super) fn check_consumers(diagnostics: &Diagnostics, budgets: &[Located<Budg
     let known =
         gate.map_or(&[][..], |gate| gate.consumers.all()).iter().map(|consumer| consumer.name.as_str());
     for Located { value: budget, location } in budgets {
-        let is_per_caller = matches!(budget.limit, BudgetLimit::PerConsumer(_) | BudgetLimit::PerSubject(_));
+        let is_per_caller = matches!(
+            budget.limit,
+            BudgetLimit::PerConsumer(_)
+                | BudgetLimit::PerSubject(_)
+                | BudgetLimit::Calendar { is_per_consumer: true, .. }
+        );
         let named = budget.consumer.iter().chain(&budget.except.consumers).map(ConsumerName::as_str);
         if known.len() == 0 && (is_per_caller || named.clone().next().is_some()) {
-            let help = "add `[consumers.NAME]`, or limit clients with `per = \"address\"`";
+            let help = if budget.is_quota() {
+                "add `[consumers.NAME]`, or let the quota count all requests of the tenant"
+            } else {
+                "add `[consumers.NAME]`, or limit clients with `per = \"address\"`"
+            };
             diagnostics.error_with(*location, "this budget needs consumers, but the tenant has none", help);
             continue;
         }
@@ -45,8 +57,14 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let name = name(diagnostics, entry);
     let condition = content::condition(&table);
-    let limit =
-        if table.entry("in_flight_max").is_some() { concurrency_limit(&table) } else { rate_limit(&table) };
+    let limit = if table.entry("quota").is_some() {
+        calendar_limit(&table)
+    } else {
+        if let Some(entry) = table.entry("first_day") {
+            diagnostics.error_with(entry.location, "`first_day` applies only to a `quota`", "remove it");
+        }
+        if table.entry("in_flight_max").is_some() { concurrency_limit(&table) } else { rate_limit(&table) }
+    };
     let shadow = table.or("shadow", false, boolean);
     let consumer = table.optional("consumer", parsed).map(|consumer| consumer.value);
     let except = table.or("except", BudgetExceptions::default(), exceptions);
@@ -109,6 +127,51 @@ fn name(diagnostics: &Diagnostics, entry: &Entry) -> Option<Box<str>> {
     let expected = format!("a name of 1 to {NAME_BYTES_MAX} of a-z, 0-9, `-` and `_`");
     diagnostics.error(entry.location, format!("expected {expected}, found `{}`", shortened(&entry.key)));
     None
+}
+
+fn calendar_limit(table: &Table<'_>) -> Option<BudgetLimit> {
+    let diagnostics = table.diagnostics();
+    for entry in ["rate", "burst", "strict", "in_flight_max"].into_iter().filter_map(|key| table.entry(key)) {
+        let message = format!("`{}` does not apply to a budget with `quota`", entry.key);
+        diagnostics.error_with(entry.location, message, "remove it, or move it to a budget of its own");
+    }
+    let is_per_consumer = table.or("per", false, one_of(&[("tenant", false), ("consumer", true)]));
+    let (limit, mut period) = table.optional("quota", calendar_quota)?.value;
+    match &mut period {
+        Period::Month { first_day } => *first_day = table.or("first_day", *first_day, count(1..=31)),
+        Period::Week { first_day } => *first_day = table.or("first_day", *first_day, weekday),
+        Period::Minute | Period::Hour | Period::Day => {
+            if let Some(entry) = table.entry("first_day") {
+                let message = "`first_day` applies only to a quota per week or month";
+                diagnostics.error_with(entry.location, message, "remove it; days begin at 00:00 UTC");
+            }
+        }
+    }
+    Some(BudgetLimit::Calendar { limit, period, is_per_consumer })
+}
+
+fn calendar_quota(diagnostics: &Diagnostics, node: &Node) -> Option<(u64, Period)> {
+    let parse = |text: &str| {
+        let (limit, name) = text.split_once('/')?;
+        let limit = limit.trim().parse().ok().filter(|limit| (1..=BudgetLimit::QUOTA_MAX).contains(limit))?;
+        Some((limit, Period::ALL.into_iter().find(|period| period.name() == name.trim())?))
+    };
+    let quota = node.as_text().and_then(parse);
+    if quota.is_none() {
+        let expected =
+            format!("a quota such as \"1000000/month\", of 1 to {} requests", BudgetLimit::QUOTA_MAX);
+        let help = "the periods are `minute`, `hour`, `day`, `week` and `month`; for others, use `rate`";
+        mismatch_with(diagnostics, node, &expected, Some(help.to_owned()));
+    }
+    quota
+}
+
+fn weekday(diagnostics: &Diagnostics, node: &Node) -> Option<u8> {
+    let day = (0..).zip(Period::WEEKDAYS).find(|(_, name)| node.as_text() == Some(name));
+    if day.is_none() {
+        mismatch(diagnostics, node, "a day of the week such as \"sunday\"");
+    }
+    day.map(|(position, _)| position)
 }
 
 fn concurrency_limit(table: &Table<'_>) -> Option<BudgetLimit> {
@@ -184,6 +247,9 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
         BudgetLimit::PerConsumer(each) => quota("consumer", each),
         BudgetLimit::PerSubject(each) => quota("subject", each),
         BudgetLimit::InFlight(requests) => Canonical::of("in-flight").number(requests.into()),
+        BudgetLimit::Calendar { limit, period, is_per_consumer } => {
+            Canonical::of("quota").number(limit).text(&period.to_string()).number(is_per_consumer.into())
+        }
     };
     let canonical = content::canonical_condition(&budget.condition)
         .text(&budget.name)
@@ -204,7 +270,7 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
 const KEYS: &[Key] = &[
     key("rate", "\"1000/s\""),
     keys("burst per strict shadow in_flight_max path_prefix methods header query cookie consumer"),
-    keys("except count expose"),
+    keys("except count expose quota first_day"),
 ];
 const EXCEPT_KEYS: &[Key] = &[keys("consumers networks")];
 /// Creates the limit for each client.
@@ -240,6 +306,38 @@ mod tests {
         assert_eq!(read("a = { rate = '1000/s', strict = true }").unwrap(), "1000/s, burst 1000, strict");
         assert_eq!(read("a = { rate = '90/m', per = 'address' }").unwrap(), "90/m per address, burst 2");
         assert_eq!(read("a = { rate = '1/h', burst = 5 }").unwrap(), "1/h, burst 5");
+    }
+
+    #[test]
+    fn quota_has_a_calendar_period_and_a_first_day() {
+        for (keys, expected) in [
+            ("quota = '1000000/month'", "quota 1000000/month"),
+            ("quota = '5/month', first_day = 31", "quota 5/month from day 31"),
+            ("quota = '5/week', first_day = 'sunday'", "quota 5/week from sunday"),
+            ("quota = '10 / minute', per = 'tenant'", "quota 10/minute"),
+        ] {
+            assert_eq!(read(&format!("a = {{ {keys} }}")).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn mistakes_in_quotas_say_what_is_expected() {
+        for (keys, expected) in [
+            ("quota = '5/m'", "the periods are"),
+            ("quota = '0/day'", "of 1 to"),
+            ("quota = '100000000000001/day'", "of 1 to"),
+            ("quota = 5", "a quota such as"),
+            ("quota = '5/day', rate = '5/s'", "a budget of its own"),
+            ("quota = '5/day', per = 'address'", "`consumer`"),
+            ("quota = '5/day', per = 'consumer'", "needs consumers"),
+            ("quota = '5/day', first_day = 2", "per week or month"),
+            ("quota = '5/month', first_day = 32", "from 1 to 31"),
+            ("quota = '5/week', first_day = 1", "a day of the week"),
+            ("rate = '5/s', first_day = 1", "only to a `quota`"),
+        ] {
+            let error = read(&format!("a = {{ {keys} }}")).unwrap_err();
+            assert!(error.contains("tenants/a.toml:1:") && error.contains(expected), "{keys}: {error}");
+        }
     }
 
     #[test]

@@ -1,0 +1,128 @@
+//! Shows and resets what a tenant has used of its quotas.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use graticule_node_api::{Problem, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use graticule_node_consensus::count::CountKey;
+use graticule_node_consensus::quota::Call;
+use graticule_node_routing::quota::Tally;
+
+use super::problems::{self, by_a_page, parameters};
+use super::{AdminState, problem, responses};
+
+pub(super) async fn get(
+    State(state): State<Arc<AdminState>>,
+    query: Result<Query<QuotaQuery>, QueryRejection>,
+) -> Response {
+    let usage = async {
+        let QuotaQuery { tenant, consumer } = parameters(query)?;
+        read(&state, &tenant, consumer.as_deref()).await
+    };
+    usage.await.map_or_else(problems::problem, |usage| Json(usage).into_response())
+}
+
+pub(super) async fn post_reset(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    query: Result<Query<QuotaResetQuery>, QueryRejection>,
+) -> Response {
+    if headers.contains_key(header::ORIGIN) {
+        return problems::problem(by_a_page());
+    }
+    let usage = async {
+        let QuotaResetQuery { tenant, budget, consumer } = parameters(query)?;
+        reset(&state, &tenant, &budget, consumer.as_deref()).await
+    };
+    usage.await.map_or_else(problems::problem, |usage| Json(usage).into_response())
+}
+
+/// Returns the counts of a tenant's quotas: all, or those of one consumer.
+pub(super) async fn read(
+    state: &AdminState,
+    tenant: &str,
+    consumer: Option<&str>,
+) -> Result<Vec<QuotaUsage>, Problem> {
+    inquire(state, tenant, &select(state, tenant, None, consumer)?, Call::Read).await
+}
+
+/// Sets the counts of a quota to 0: all, or that of one consumer.
+pub(super) async fn reset(
+    state: &AdminState,
+    tenant: &str,
+    budget: &str,
+    consumer: Option<&str>,
+) -> Result<Vec<QuotaUsage>, Problem> {
+    let usage = inquire(state, tenant, &select(state, tenant, Some(budget), consumer)?, Call::Reset).await?;
+    tracing::info!(tenant, budget, consumer, "reset a quota");
+    Ok(usage)
+}
+
+/// Returns tallies with the names of their budgets. It is an error if `budget` or `consumer` selects none.
+fn select(
+    state: &AdminState,
+    id: &str,
+    budget: Option<&str>,
+    consumer: Option<&str>,
+) -> Result<Vec<(Box<str>, Arc<Tally>)>, Problem> {
+    let snapshot = state.shared.snapshot();
+    let index = responses::find_tenant(&snapshot, id)?;
+    let quotas = snapshot
+        .policy
+        .tenant(index)
+        .into_iter()
+        .flat_map(|tenant| snapshot.budgets.quotas.of(index, tenant));
+    let selected: Vec<_> = quotas
+        .filter(|(quota, _)| budget.is_none_or(|name| *quota.name == *name))
+        .flat_map(|(quota, tallies)| tallies.all().map(move |tally| (quota, tally)))
+        .filter(|(_, tally)| consumer.is_none() || tally.name.consumer() == consumer)
+        .map(|(quota, tally)| (quota.name.clone(), Arc::clone(tally)))
+        .collect();
+    if selected.is_empty() && (budget.is_some() || consumer.is_some()) {
+        let named = budget.map(|name| format!(" `{}`", name.escape_debug())).unwrap_or_default();
+        let counting =
+            consumer.map(|name| format!(" with a count for the consumer `{}`", name.escape_debug()));
+        let detail = format!(
+            "`{id}` has no quota{named}{}; `graticule budget {id}` lists them",
+            counting.unwrap_or_default()
+        );
+        return Err(problem(404, "unknown-quota", "Unknown quota", detail));
+    }
+    Ok(selected)
+}
+
+async fn inquire(
+    state: &AdminState,
+    tenant: &str,
+    tallies: &[(Box<str>, Arc<Tally>)],
+    call: fn(Vec<CountKey>) -> Call,
+) -> Result<Vec<QuotaUsage>, Problem> {
+    let now_s = state.clock.wall_s();
+    let mut usage = Vec::new();
+    for part in tallies.chunks(Call::KEYS_MAX) {
+        let keys = part.iter().map(|(_, tally)| CountKey::of(tally, now_s)).collect();
+        let used = state.shared.quotas.inquire(call(keys)).await;
+        let used = used.map_err(|detail| problem(503, "quotas-unavailable", "Quotas unavailable", detail))?;
+        for (at, (budget, tally)) in part.iter().enumerate() {
+            let window = tally.period.window(now_s);
+            let amount = used.amounts.get(at).copied().unwrap_or_default();
+            usage.push(QuotaUsage {
+                tenant: tenant.to_owned(),
+                budget: budget.to_string(),
+                consumer: tally.name.consumer().map(str::to_owned),
+                limit: tally.limit,
+                period: tally.period.to_string(),
+                used: amount,
+                remaining: tally.limit.saturating_sub(amount),
+                began_s: window.start_s,
+                resets_s: window.end_s,
+                complete: used.is_complete,
+            });
+        }
+    }
+    Ok(usage)
+}

@@ -1,0 +1,143 @@
+//! Carries calls about quotas between nodes, and answers them.
+
+use std::cell::RefCell;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_base::BodyError;
+use graticule_node_consensus::count::CountKey;
+use graticule_node_consensus::history::{Entry, Request, Response};
+use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Ledger, Surroundings};
+use graticule_node_mesh::framing::StreamKind;
+use quinn::{RecvStream, SendStream};
+use tokio::sync::Notify;
+
+use super::Mesh;
+use super::streams::{exchange, read_all};
+
+/// The state machines that answer calls. They are never borrowed across an `await`.
+#[derive(Debug, Default)]
+pub(crate) struct QuotaBooks {
+    /// `None` before the first quota.
+    pub(crate) bookkeeper: RefCell<Option<Bookkeeper>>,
+    /// `None` unless this node leads.
+    pub(crate) ledger: RefCell<Option<Ledger>>,
+    /// This node leads, and was called without having a ledger.
+    pub(crate) ledger_wanted: Notify,
+}
+
+impl Mesh {
+    /// Returns the leader of the history, if it is known.
+    pub(crate) fn leader(&self) -> Option<NodeName> {
+        self.history.as_ref()?.state().status.leader.clone()
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.leader().is_some_and(|leader| leader == self.shared.snapshot().here.node)
+    }
+
+    /// Calls `decide` with this node's bookkeeper, if it has one.
+    pub(crate) fn with_bookkeeper<T>(
+        &self,
+        decide: impl FnOnce(&mut Bookkeeper, &Surroundings<'_>) -> T,
+    ) -> Option<T> {
+        let snapshot = self.shared.snapshot();
+        let state = self.history.as_ref().map(|history| history.state());
+        // A history that was not founded is like none.
+        let state = state.filter(|state| state.catalogue.index() > 0 || !state.status.has_started);
+        let catalogue = state.as_ref().map(|state| &*state.catalogue);
+        let voters =
+            catalogue.map_or(0, |catalogue| catalogue.voters().filter(|voter| voter.is_voter).count());
+        let before = self
+            .view
+            .borrow()
+            .live()
+            .filter(|other| !other.draining && other.node < snapshot.here.node)
+            .count();
+        let surroundings = Surroundings {
+            catalogue,
+            has_quotas: !snapshot.budgets.quotas.is_empty(),
+            nodes: self.equal_shares().max(voters as u32),
+            position: before as u32,
+            now: self.world.clock.now(),
+            now_s: self.world.clock.wall_s(),
+        };
+        Some(decide(self.quotas.bookkeeper.borrow_mut().as_mut()?, &surroundings))
+    }
+
+    /// Returns all nodes that gossip knows to be alive.
+    pub(crate) fn live_nodes(&self) -> Vec<NodeName> {
+        self.view.borrow().live().map(|announcement| announcement.node.clone()).collect()
+    }
+
+    /// Sends a call to a node, which may be this one. Any failure results in [`Answer::Unavailable`].
+    pub(crate) async fn call_about_quotas(&self, node: &NodeName, call: &Call) -> Answer {
+        if *node == self.shared.snapshot().here.node {
+            return self.decide_about_quotas(node, call).await;
+        }
+        let Some(link) = self.links.to(node) else { return Answer::Unavailable };
+        let answer = exchange(&link.connection, StreamKind::Quota, &call.encode(), Call::BYTES_MAX).await;
+        answer.and_then(|answer| Ok(Answer::decode(&answer)?)).unwrap_or_else(|error| {
+            tracing::debug!(%node, %error, "cannot call a node about quotas");
+            Answer::Unavailable
+        })
+    }
+
+    /// Answers the call of the node whose certificate names it `from`.
+    pub(super) async fn answer_about_quotas(
+        &self,
+        from: &NodeName,
+        mut sender: SendStream,
+        mut receiver: RecvStream,
+    ) -> Result<(), BodyError> {
+        let call = Call::decode(&read_all(&mut receiver, Call::BYTES_MAX).await?)?;
+        sender.write_chunk(self.decide_about_quotas(from, &call).await.encode().into()).await?;
+        Ok(sender.finish()?)
+    }
+
+    async fn decide_about_quotas(&self, from: &NodeName, call: &Call) -> Answer {
+        let Some(history) = self.history.as_ref().filter(|_| self.is_leader()) else {
+            return self.decide_without_history(call).unwrap_or(Answer::Unavailable);
+        };
+        let state = history.state();
+        let now = self.world.clock.now();
+        let (checkpoint, answer) = {
+            let mut ledger = self.quotas.ledger.borrow_mut();
+            let Some(ledger) = ledger.as_mut() else {
+                self.quotas.ledger_wanted.notify_one();
+                return Answer::Unavailable;
+            };
+            let used = |ledger: &Ledger, keys: &[CountKey]| {
+                Answer::Used(keys.iter().map(|key| ledger.used(key, &state.catalogue)).collect())
+            };
+            match call {
+                Call::Report(report) => return ledger.handle_report(from, report, &state.catalogue, now),
+                _ if ledger.is_frozen() => return Answer::Unavailable,
+                Call::Read(keys) => return used(ledger, keys),
+                Call::Reset(_) if self.oldest_node().is_some() => return Answer::Unavailable,
+                Call::Reset(keys) => {
+                    (ledger.reset(keys, &state.catalogue, self.world.clock.wall_s(), now), used(ledger, keys))
+                }
+            }
+        };
+        match history.request(Request::Submit(Entry::Counts(checkpoint))).await {
+            Response::Submitted(_) => answer,
+            _ => Answer::Unavailable,
+        }
+    }
+
+    /// Reads or resets this node's part of counts, if the fleet has no history.
+    fn decide_without_history(&self, call: &Call) -> Option<Answer> {
+        self.with_bookkeeper(|bookkeeper, surroundings| {
+            let keys = match call {
+                _ if surroundings.catalogue.is_some() => return None,
+                Call::Report(_) => return None,
+                Call::Read(keys) => keys,
+                Call::Reset(keys) => {
+                    keys.iter().for_each(|key| bookkeeper.reset(key, surroundings));
+                    keys
+                }
+            };
+            Some(Answer::Used(keys.iter().map(|key| bookkeeper.used(key, surroundings)).collect()))
+        })?
+    }
+}

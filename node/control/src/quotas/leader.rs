@@ -1,0 +1,56 @@
+//! Keeps the ledger of quotas while this node leads, and writes its checkpoints to the log.
+
+use graticule_node_consensus::history::{Entry, Request, Response};
+use graticule_node_consensus::quota::Ledger;
+use graticule_node_runtime::world::World;
+use rand::RngCore;
+use tokio::time::sleep;
+
+use crate::history::HistoryHandle;
+use crate::peers::Mesh;
+
+/// Never returns.
+pub(super) async fn run(mesh: &Mesh, world: &World) {
+    loop {
+        mesh.quotas.ledger_wanted.notified().await;
+        let Some(history) = mesh.history() else { continue };
+        tokio::select! {
+            biased;
+            () = deposed(mesh) => {}
+            () = lead(mesh, history, world) => {}
+        }
+        mesh.quotas.ledger.take();
+    }
+}
+
+async fn deposed(mesh: &Mesh) {
+    while mesh.is_leader() {
+        sleep(Ledger::POLL_INTERVAL).await;
+    }
+}
+
+async fn lead(mesh: &Mesh, history: &HistoryHandle, world: &World) {
+    // The catalogue must have the checkpoints of earlier leaders.
+    if history.confirmed_state().await.is_err() {
+        return;
+    }
+    let nodes = mesh.reachable_nodes().into_iter().map(|(node, _)| node).collect();
+    let ledger = &mesh.quotas.ledger;
+    ledger.replace(Some(Ledger::new(nodes, world.random.generator().next_u64(), world.clock.now())));
+    loop {
+        sleep(Ledger::POLL_INTERVAL).await;
+        let poll = |ledger: &mut Ledger| {
+            ledger.poll_checkpoint(&history.state().catalogue, world.clock.wall_s(), world.clock.now())
+        };
+        let Some(checkpoint) = ledger.borrow_mut().as_mut().and_then(poll) else { continue };
+        // Earlier releases can read neither the entry nor the records that it leads to.
+        let is_committed = mesh.oldest_node().is_none()
+            && matches!(
+                history.request(Request::Submit(Entry::Counts(checkpoint.clone()))).await,
+                Response::Submitted(_)
+            );
+        if !is_committed && let Some(ledger) = ledger.borrow_mut().as_mut() {
+            ledger.handle_rejected(&checkpoint);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Calendar periods in UTC, in which quotas count.
+
+use std::fmt;
+
+/// How the calendar is divided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Period {
+    Minute,
+    Hour,
+    Day,
+    Week {
+        /// The position of its first day in [`Period::WEEKDAYS`].
+        first_day: u8,
+    },
+    Month {
+        /// From 1 to 31. In a month that is too short, the period begins on the last day.
+        first_day: u8,
+    },
+}
+
+/// One occurrence of a period, in seconds since 1970. It includes its start, but not its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Window {
+    pub start_s: u64,
+    pub end_s: u64,
+}
+
+impl Period {
+    /// All periods, with the default of their first day.
+    pub const ALL: [Self; 5] =
+        [Self::Minute, Self::Hour, Self::Day, Self::Week { first_day: 0 }, Self::Month { first_day: 1 }];
+    pub const WEEKDAYS: [&str; 7] =
+        ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+
+    /// Returns the name in documents.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Minute => "minute",
+            Self::Hour => "hour",
+            Self::Day => "day",
+            Self::Week { .. } => "week",
+            Self::Month { .. } => "month",
+        }
+    }
+
+    /// Returns the window that contains a time in seconds since 1970.
+    pub fn window(self, time_s: u64) -> Window {
+        let time_s = time_s.min(TIME_S_MAX);
+        let repeating = |length_s: u64, shift_s: u64| {
+            let end_s = time_s + length_s - (time_s + shift_s) % length_s;
+            Window { start_s: end_s.saturating_sub(length_s), end_s }
+        };
+        match self {
+            Self::Minute => repeating(60, 0),
+            Self::Hour => repeating(3_600, 0),
+            Self::Day => repeating(DAY_S, 0),
+            // 1970 began on a Thursday.
+            Self::Week { first_day } => repeating(7 * DAY_S, (10 - u64::from(first_day % 7)) * DAY_S),
+            Self::Month { first_day } => month_window(time_s / DAY_S + DAYS_BEFORE_1970, first_day.into()),
+        }
+    }
+}
+
+/// Days and months are counted from March of the year 0, so that leap days end their years.
+fn month_window(day: u64, first_day: u64) -> Window {
+    let start = |month| (month_start(month) + first_day.saturating_sub(1)).min(month_start(month + 1) - 1);
+    // 400 years have 4,800 months and 146,097 days. The estimate is off by at most one month.
+    let mut month = day * 4_800 / 146_097 + 1;
+    while start(month) > day {
+        month -= 1;
+    }
+    let [start_s, end_s] =
+        [month, month + 1].map(|month| start(month).saturating_sub(DAYS_BEFORE_1970) * DAY_S);
+    Window { start_s, end_s }
+}
+
+fn month_start(month: u64) -> u64 {
+    let year = month / 12;
+    year * 365 + year / 4 - year / 100 + year / 400 + (153 * (month % 12) + 2) / 5
+}
+
+impl Window {
+    pub fn length_s(self) -> u64 {
+        self.end_s.saturating_sub(self.start_s)
+    }
+}
+
+impl fmt::Display for Period {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Week { first_day: day @ 1..7 } => {
+                write!(f, "week from {}", Self::WEEKDAYS[usize::from(day)])
+            }
+            Self::Month { first_day: day @ 2.. } => write!(f, "month from day {day}"),
+            _ => f.write_str(self.name()),
+        }
+    }
+}
+
+const DAY_S: u64 = 86_400;
+const DAYS_BEFORE_1970: u64 = 719_468;
+/// The end of the year 9999. Later times are read as this one.
+const TIME_S_MAX: u64 = 253_402_300_799;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the start of a day by adding up years and months.
+    fn date(year: u64, month: usize, day: u64) -> u64 {
+        let is_leap =
+            |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
+        let lengths = [31, 28 + u64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+        let years: u64 = (1970..year).map(|year| 365 + u64::from(is_leap(year))).sum();
+        (years + lengths[..month - 1].iter().sum::<u64>() + day - 1) * DAY_S
+    }
+
+    #[test]
+    fn month_begins_on_its_first_day_or_on_the_last_of_a_short_month() {
+        for (first_day, time_s, start_s, end_s) in [
+            (1, date(2026, 12, 31), date(2026, 12, 1), date(2027, 1, 1)),
+            (15, date(2027, 1, 15) - 1, date(2026, 12, 15), date(2027, 1, 15)),
+            (31, date(2027, 2, 28), date(2027, 2, 28), date(2027, 3, 31)),
+            (31, date(2028, 2, 28), date(2028, 1, 31), date(2028, 2, 29)),
+            (29, date(2100, 3, 1), date(2100, 2, 28), date(2100, 3, 29)),
+        ] {
+            assert_eq!(Period::Month { first_day }.window(time_s), Window { start_s, end_s });
+        }
+    }
+
+    #[test]
+    fn week_begins_on_its_first_day() {
+        let sunday = date(2026, 12, 27);
+        assert_eq!(Period::Week { first_day: 0 }.window(sunday).end_s, date(2026, 12, 28));
+        assert_eq!(Period::Week { first_day: 6 }.window(sunday).start_s, sunday);
+    }
+
+    #[test]
+    fn windows_follow_each_other_without_gaps() {
+        let months = (2..=31).map(|first_day| Period::Month { first_day });
+        for period in Period::ALL.into_iter().chain(months) {
+            let mut window = period.window(0);
+            for _ in 0..5_000 {
+                let next = period.window(window.end_s);
+                assert_eq!(
+                    (period.window(window.end_s - 1), next.start_s),
+                    (window, window.end_s),
+                    "{period}"
+                );
+                window = next;
+            }
+            assert!(period.window(u64::MAX).length_s() > 0);
+        }
+    }
+}

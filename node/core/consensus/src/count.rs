@@ -1,0 +1,111 @@
+//! The count of a quota in one window, as the log has it. All its numbers only grow, so counts can be merged in any
+//! order, and any number of times.
+
+use graticule_gossip_core::NodeName;
+use graticule_node_base::calendar::Window;
+use graticule_node_routing::quota::{CountName, Tally};
+use minicbor::{Decode, Encode};
+
+use crate::codec;
+
+/// Identifies a count. The limit is no part of it, so that another limit keeps the count.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct CountKey {
+    #[cbor(n(0), with = "codec::text")]
+    pub name: CountName,
+    /// The window, in seconds since 1970.
+    #[n(1)]
+    pub start_s: u64,
+    #[n(2)]
+    pub end_s: u64,
+}
+
+/// What the nodes have spent.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Count {
+    #[n(0)]
+    pub(crate) key: CountKey,
+    /// Ordered by node.
+    #[n(1)]
+    parts: Vec<Part>,
+    /// The sum of the parts at the last reset.
+    #[n(2)]
+    pub(crate) forgiven: u64,
+    /// Under limits up to this one, so little is left that nodes have no slack.
+    #[n(3)]
+    pub(crate) tight_limit: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+struct Part {
+    #[cbor(n(0), with = "codec::text")]
+    node: NodeName,
+    #[n(1)]
+    spent: u64,
+}
+
+/// The entry of the log with counts that have changed.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Checkpoint {
+    /// The leader's time in seconds since 1970, by which counts of past windows are removed.
+    #[n(0)]
+    pub(crate) now_s: u64,
+    #[n(1)]
+    pub(crate) counts: Vec<Count>,
+}
+
+impl CountKey {
+    pub fn new(name: CountName, Window { start_s, end_s }: Window) -> Self {
+        Self { name, start_s, end_s }
+    }
+
+    /// Returns the key of the count that a tally adds to at a time.
+    pub fn of(tally: &Tally, time_s: u64) -> Self {
+        Self::new(tally.name.clone(), tally.period.window(time_s))
+    }
+
+    /// Returns whether the window has ended also on the clocks of other nodes.
+    pub(crate) fn is_past(&self, now_s: u64) -> bool {
+        now_s >= self.end_s.saturating_add(CLOCK_SKEW_S_MAX)
+    }
+}
+
+impl Count {
+    pub(crate) fn new(key: CountKey) -> Self {
+        Self { key, parts: Vec::new(), forgiven: 0, tight_limit: 0 }
+    }
+
+    /// Returns what counts against the limit.
+    pub fn used(&self) -> u64 {
+        self.total().saturating_sub(self.forgiven)
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.parts.iter().fold(0, |sum, part| sum.saturating_add(part.spent))
+    }
+
+    pub(crate) fn spent_by(&self, node: &NodeName) -> u64 {
+        self.parts.binary_search_by(|part| part.node.cmp(node)).map_or(0, |at| self.parts[at].spent)
+    }
+
+    /// Records that a node has spent at least this much. Returns how much of it is new.
+    pub(crate) fn record(&mut self, node: &NodeName, spent: u64) -> u64 {
+        let new = spent.saturating_sub(self.spent_by(node));
+        match self.parts.binary_search_by(|part| part.node.cmp(node)) {
+            _ if new == 0 => {}
+            Ok(at) => self.parts[at].spent = spent,
+            Err(at) => self.parts.insert(at, Part { node: node.clone(), spent }),
+        }
+        new
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        for part in &other.parts {
+            self.record(&part.node, part.spent);
+        }
+        self.forgiven = self.forgiven.max(other.forgiven);
+        self.tight_limit = self.tight_limit.max(other.tight_limit);
+    }
+}
+
+const CLOCK_SKEW_S_MAX: u64 = 120;

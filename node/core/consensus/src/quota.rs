@@ -1,0 +1,36 @@
+//! Counts quotas in the whole fleet: the [`Bookkeeper`] of each node reports what it has spent, and the leader of the
+//! history hands out allowances from its [`Ledger`].
+//!
+//! `docs/contributing/quotas.md` has the rules, and the argument for the bound.
+
+use std::time::Duration;
+
+mod bookkeeper;
+mod ledger;
+mod messages;
+
+pub use bookkeeper::{Bookkeeper, Contact, SavedAccount, Surroundings};
+pub use ledger::Ledger;
+pub use messages::{Answer, Call, Report};
+
+/// How long a node waits for the leader before it spends equal shares. An election takes less.
+const CUT_OFF_TIME: Duration = Duration::from_secs(3);
+/// How long the leader counts the allowances of a node that does not report.
+const SILENCE_MAX: Duration = Duration::from_secs(4);
+/// How long a node keeps the allowance for a quota that it does not use.
+const IDLE_TIME: Duration = Duration::from_mins(1);
+/// How many accounts or counters are looked at in one step, to find idle ones.
+const SWEEP_LENGTH: usize = 512;
+
+/// Returns how much a node may spend beyond its last report without an allowance, unless the count is tight.
+fn slack(limit: u64) -> u64 {
+    limit / 512
+}
+
+/// Returns whether so little is left that `nodes` nodes must do without slack.
+fn is_tight(limit: u64, left: u64, nodes: u64) -> bool {
+    left < limit / 32 + slack(limit).saturating_mul(nodes.saturating_mul(2))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,210 @@
+//! What one node has spent and may spend of one count.
+
+use std::sync::Arc;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_base::Moment;
+use graticule_node_routing::quota::{Outlook, Tally};
+use minicbor::{Decode, Encode};
+
+use crate::count::{Count, CountKey};
+use crate::quota::messages::{Demand, Grant, Listing};
+use crate::quota::{is_tight, slack};
+
+#[derive(Debug)]
+pub(super) struct Account {
+    /// The tally that holds the allowance, while requests use it.
+    tally: Option<Arc<Tally>>,
+    /// What is spent when the balance of the tally is 0.
+    ceiling: u64,
+    /// What the node had spent at the last answer, and what the fleet had used then. Without a history, what was
+    /// spent at the last reset, and 0.
+    anchor: u64,
+    used: u64,
+    tight_limit: u64,
+    /// What the last listing has said was spent, and when.
+    pub(super) listed: (u64, Moment),
+    pub(super) used_at: Moment,
+}
+
+/// What the disk has of an account. Allowances end with the process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
+pub(super) struct Figures {
+    #[n(0)]
+    spent: u64,
+    #[n(1)]
+    anchor: u64,
+    #[n(2)]
+    used: u64,
+    #[n(3)]
+    tight_limit: u64,
+}
+
+/// Where allowances come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Supply {
+    /// Without a history: the share with this position, of so many.
+    Share {
+        position: u64,
+        nodes: u64,
+    },
+    Leader {
+        nodes: u64,
+    },
+    /// Without a leader: one of so many shares of what was left.
+    Remainder {
+        nodes: u64,
+    },
+    /// The node is leaving.
+    Nothing,
+}
+
+impl Account {
+    pub(super) fn new(Figures { spent, anchor, used, tight_limit }: Figures, now: Moment) -> Self {
+        Self { tally: None, ceiling: spent, anchor, used, tight_limit, listed: (anchor, now), used_at: now }
+    }
+
+    pub(super) fn figures(&self) -> Figures {
+        Figures { spent: self.spent(), anchor: self.anchor, used: self.used, tight_limit: self.tight_limit }
+    }
+
+    pub(super) fn spent(&self) -> u64 {
+        self.ceiling
+            .saturating_add_signed(self.tally.as_ref().map_or(0, |tally| tally.balance().saturating_neg()))
+    }
+
+    /// Returns what the fleet has used, as far as this node knows.
+    pub(super) fn used(&self) -> u64 {
+        self.used.saturating_add(self.spent().saturating_sub(self.anchor))
+    }
+
+    pub(super) fn tally(&self) -> Option<&Arc<Tally>> {
+        self.tally.as_ref()
+    }
+
+    pub(super) fn is_bound_to(&self, tally: &Arc<Tally>) -> bool {
+        self.tally.as_ref().is_some_and(|bound| Arc::ptr_eq(bound, tally))
+    }
+
+    pub(super) fn has_unlisted(&self) -> bool {
+        self.spent() != self.listed.0
+    }
+
+    pub(super) fn is_wanted(&self) -> bool {
+        self.tally.as_ref().is_some_and(|tally| tally.wanted() > 0)
+    }
+
+    /// Adds what the log knows beyond this account.
+    pub(super) fn learn(&mut self, count: &Count, node: &NodeName) {
+        let logged = count.spent_by(node);
+        self.ceiling = self.ceiling.saturating_add(logged.saturating_sub(self.spent()));
+        self.tight_limit = self.tight_limit.max(count.tight_limit);
+        if logged >= self.anchor && count.used() > self.used || logged > self.anchor {
+            self.anchor = logged;
+            self.used = count.used();
+        }
+    }
+
+    /// Returns whether nothing is lost if the account is dropped.
+    pub(super) fn is_logged(&self, count: Option<&Count>, node: &NodeName) -> bool {
+        self.spent() <= count.map_or(0, |count| count.spent_by(node))
+            && self.tight_limit <= count.map_or(0, |count| count.tight_limit)
+    }
+
+    /// Continues with another tally, or none. The debt of the former one counts as spent.
+    pub(super) fn bind(&mut self, tally: Option<Arc<Tally>>) {
+        if let Some(former) = self.release() {
+            self.collect(&former);
+        }
+        self.tally = tally;
+    }
+
+    /// Takes back the allowance, and returns the tally with any debt that it has.
+    pub(super) fn release(&mut self) -> Option<Arc<Tally>> {
+        self.tally.as_ref()?.suspend();
+        self.set_ceiling(0);
+        self.tally.take()
+    }
+
+    /// Counts the debt of a tally that holds no allowance as spent.
+    pub(super) fn collect(&mut self, tally: &Tally) {
+        let debt = tally.balance().min(0).unsigned_abs();
+        tally.raise(debt);
+        self.ceiling = self.ceiling.saturating_add(debt);
+    }
+
+    /// Gives the tally what it may have without an answer. Returns whether waiting requests should look again.
+    pub(super) fn supply(&mut self, key: &CountKey, supply: Supply) -> bool {
+        let Some(tally) = self.tally.clone() else { return false };
+        let limit = tally.limit;
+        let left = limit.saturating_sub(self.used);
+        let before = self.ceiling;
+        match supply {
+            Supply::Share { position, nodes } => {
+                self.set_ceiling(
+                    self.anchor.saturating_add(limit / nodes + u64::from(position < limit % nodes)),
+                );
+            }
+            Supply::Leader { nodes } if self.tight_limit < limit && !is_tight(limit, left, nodes) => {
+                self.set_ceiling(self.ceiling.max(self.anchor.saturating_add(slack(limit))));
+            }
+            Supply::Leader { .. } => {}
+            Supply::Remainder { nodes } => self.set_ceiling(self.anchor.saturating_add(left / nodes)),
+            Supply::Nothing => self.set_ceiling(0),
+        }
+        let elsewhere = match supply {
+            Supply::Share { .. } => 0,
+            _ => left.saturating_add(self.anchor).saturating_sub(self.ceiling),
+        };
+        let is_cut_off = matches!(supply, Supply::Remainder { .. } | Supply::Nothing);
+        tally.publish(Outlook { until_s: key.end_s, elsewhere, is_cut_off }) || self.ceiling > before
+    }
+
+    pub(super) fn list(&mut self, key: &CountKey, now: Moment) -> Listing {
+        let spent = self.spent();
+        self.listed = (spent, now);
+        let demand =
+            |tally: &Arc<Tally>| Demand { limit: tally.limit, wanted: tally.wanted(), step: tally.step() };
+        Listing {
+            key: key.clone(),
+            spent,
+            ceiling: self.ceiling,
+            tight_limit: self.tight_limit,
+            demand: self.tally.as_ref().map(demand),
+        }
+    }
+
+    /// Takes the answer to a listing.
+    pub(super) fn accept(&mut self, listing: &Listing, grant: Grant) {
+        self.ceiling = self.ceiling.saturating_add(grant.spent.saturating_sub(self.spent()));
+        self.anchor = grant.spent;
+        self.used = grant.used;
+        self.tight_limit = self.tight_limit.max(grant.tight_limit);
+        if listing.demand.map(|demand| demand.limit) == self.tally.as_ref().map(|tally| tally.limit) {
+            self.set_ceiling(grant.ceiling);
+        }
+    }
+
+    pub(super) fn recall(&mut self, tight_limit: u64) {
+        self.tight_limit = self.tight_limit.max(tight_limit);
+        self.set_ceiling(0);
+    }
+
+    /// Forgives what this node has spent, in a fleet without a history.
+    pub(super) fn reset(&mut self) {
+        self.anchor = self.spent();
+        self.used = 0;
+    }
+
+    /// Moves the ceiling as close to `target` as what is spent permits.
+    fn set_ceiling(&mut self, target: u64) {
+        let Some(tally) = &self.tally else { return };
+        if target > self.ceiling {
+            let more = (target - self.ceiling).min(tally.limit);
+            tally.raise(more);
+            self.ceiling += more;
+        } else {
+            self.ceiling -= tally.lower(self.ceiling - target);
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! The leader's state machine: adds up the reports of nodes, answers them, and decides what the log gets.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
+use std::time::Duration;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_base::Moment;
+
+use super::messages::{Answer, Call, Grant, Grants, Listing, Recall, Report, ReportNumber};
+use super::{IDLE_TIME, SILENCE_MAX, SWEEP_LENGTH, slack};
+use crate::count::{Checkpoint, Count, CountKey};
+use crate::history::Catalogue;
+
+mod counter;
+
+use counter::{Counter, Session};
+
+/// The counts that are in use, for as long as one node leads. All others are only in the catalogue.
+///
+/// Every `catalogue` must include the entries that were committed before the ledger was created.
+#[derive(Debug)]
+pub struct Ledger {
+    counters: BTreeMap<CountKey, Counter>,
+    sessions: BTreeMap<NodeName, Session>,
+    /// The last report of each node with a session, and when it has arrived.
+    last_reports: BTreeMap<NodeName, (ReportNumber, Moment)>,
+    last_session: u64,
+    /// The nodes that have not listed all their accounts yet. Nothing is granted while there are any.
+    awaited: BTreeSet<NodeName>,
+    begun_at: Moment,
+    backlog: Backlog,
+    /// Where the search for idle counters continues.
+    swept: Bound<CountKey>,
+}
+
+/// The counts that the log lacks.
+#[derive(Debug)]
+struct Backlog {
+    keys: VecDeque<CountKey>,
+    /// Whether their loss would matter.
+    is_urgent: bool,
+    last_checkpoint_at: Moment,
+}
+
+impl Ledger {
+    /// How often [`poll_checkpoint`](Self::poll_checkpoint) must be called.
+    pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+    /// Creates the ledger of a new leader, which waits for the reports of `nodes`. `random` distinguishes its
+    /// sessions from those of other leaders.
+    pub fn new(nodes: BTreeSet<NodeName>, random: u64, now: Moment) -> Self {
+        Self {
+            counters: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            last_reports: BTreeMap::new(),
+            last_session: random,
+            awaited: nodes,
+            begun_at: now,
+            backlog: Backlog { keys: VecDeque::new(), is_urgent: false, last_checkpoint_at: now },
+            swept: Bound::Unbounded,
+        }
+    }
+
+    /// Answers the report of a node.
+    pub fn handle_report(
+        &mut self,
+        node: &NodeName,
+        report: &Report,
+        catalogue: &Catalogue,
+        now: Moment,
+    ) -> Answer {
+        self.expire(now);
+        if self.last_reports.get(node).is_some_and(|(last, _)| report.number <= *last) {
+            return Answer::Unavailable;
+        }
+        self.last_reports.insert(node.clone(), (report.number, now));
+        let known = self.sessions.get(node).map(|session| session.id);
+        let Some(session) = known.filter(|_| known == report.session) else {
+            self.last_session = self.last_session.wrapping_add(1);
+            self.sessions.insert(node.clone(), Session { id: self.last_session, recalls: BTreeSet::new() });
+            return Answer::Begin(self.last_session);
+        };
+        if report.is_complete {
+            self.awaited.remove(node);
+        }
+        let listings = report.listings.iter();
+        let grants =
+            listings.map(|listing| self.handle_listing(node, session, listing, catalogue, now)).collect();
+        let recalls = self.recalls(node);
+        if report.is_leaving && report.is_complete {
+            self.sessions.remove(node);
+            self.backlog.is_urgent = true;
+        }
+        if self.is_frozen() {
+            return Answer::Frozen;
+        }
+        Answer::Grants(Grants { grants, recalls, nodes: self.sessions.len() as u32 })
+    }
+
+    fn handle_listing(
+        &mut self,
+        node: &NodeName,
+        session: u64,
+        listing: &Listing,
+        catalogue: &Catalogue,
+        now: Moment,
+    ) -> Grant {
+        let demand = listing.demand.filter(|_| !self.is_frozen());
+        let counter = counter(&mut self.counters, &listing.key, catalogue, now);
+        let tight_limit = counter.count.tight_limit;
+        let new = counter.record(node, session, listing);
+        counter.count.tight_limit = tight_limit.max(listing.tight_limit);
+        if let Some(session) = self.sessions.get_mut(node) {
+            // If the node still holds too much, the next one that is short recalls it again.
+            session.recalls.remove(&listing.key);
+        }
+        let is_idle = new == 0 && demand.is_none_or(|demand| demand.wanted == 0);
+        let grant = counter.grant(node, demand, is_idle, &mut self.sessions);
+        let is_tighter = counter.count.tight_limit > tight_limit;
+        if new > 0 || is_tighter {
+            let unlogged = self.backlog.add(counter, new);
+            self.backlog.is_urgent |=
+                is_tighter || unlogged > listing.demand.map_or(0, |demand| slack(demand.limit));
+        }
+        grant
+    }
+
+    fn recalls(&self, node: &NodeName) -> Vec<Recall> {
+        let keys = self.sessions.get(node).into_iter().flat_map(|session| &session.recalls);
+        let recall = |key: &CountKey| Recall {
+            key: key.clone(),
+            tight_limit: self.counters.get(key).map_or(0, |counter| counter.count.tight_limit),
+        };
+        keys.take(Call::KEYS_MAX / 2).map(recall).collect()
+    }
+
+    /// Returns whether the ledger may lack what nodes have spent or hold.
+    pub fn is_frozen(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    /// Returns how much is used of a count.
+    pub fn used(&self, key: &CountKey, catalogue: &Catalogue) -> u64 {
+        let count = self.counters.get(key).map(|counter| &counter.count);
+        count.or_else(|| catalogue.count(key)).map_or(0, Count::used)
+    }
+
+    /// Forgives everything that was reported for these counts. Returns the entry that makes this durable.
+    pub fn reset(&mut self, keys: &[CountKey], catalogue: &Catalogue, now_s: u64, now: Moment) -> Checkpoint {
+        let mut counts = Vec::new();
+        for key in keys {
+            let counter = counter(&mut self.counters, key, catalogue, now);
+            counter.count.forgiven = counter.count.total();
+            self.backlog.add(counter, 0);
+            counts.push(counter.count.clone());
+            for session in self.sessions.values_mut() {
+                session.recalls.insert(key.clone());
+            }
+        }
+        Checkpoint { now_s, counts }
+    }
+
+    /// Returns the next entry for the log, if one is due. If it is not committed, the caller passes it to
+    /// [`handle_rejected`](Self::handle_rejected).
+    pub fn poll_checkpoint(&mut self, catalogue: &Catalogue, now_s: u64, now: Moment) -> Option<Checkpoint> {
+        self.expire(now);
+        self.sweep(catalogue, now_s, now);
+        let backlog = &mut self.backlog;
+        let is_urgent = backlog.is_urgent || backlog.keys.len() >= CHECKPOINT_COUNTS_MAX;
+        let interval = if is_urgent { CHECKPOINT_INTERVAL_MIN } else { CHECKPOINT_INTERVAL_MAX };
+        if backlog.keys.is_empty() || now.since(backlog.last_checkpoint_at) < interval {
+            return None;
+        }
+        backlog.last_checkpoint_at = now;
+        let length = backlog.keys.len().min(CHECKPOINT_COUNTS_MAX);
+        let take = |key: CountKey| {
+            let counter = self.counters.get_mut(&key)?;
+            counter.unlogged = None;
+            Some(counter.count.clone())
+        };
+        let counts = backlog.keys.drain(..length).filter_map(take).collect();
+        backlog.is_urgent &= !backlog.keys.is_empty();
+        Some(Checkpoint { now_s, counts })
+    }
+
+    /// Takes back a checkpoint that may not be in the log.
+    pub fn handle_rejected(&mut self, checkpoint: &Checkpoint) {
+        for count in &checkpoint.counts {
+            if let Some(counter) = self.counters.get_mut(&count.key) {
+                self.backlog.add(counter, 0);
+                self.backlog.is_urgent = true;
+            }
+        }
+    }
+
+    /// Ends the sessions of silent nodes, and the wait for them.
+    fn expire(&mut self, now: Moment) {
+        for (node, _) in self.last_reports.extract_if(.., |_, (_, at)| now.since(*at) >= SILENCE_MAX) {
+            self.sessions.remove(&node);
+        }
+        // A node that is listing its accounts is worth waiting for.
+        let waited = now.since(self.begun_at);
+        self.awaited.retain(|node| {
+            waited < if self.sessions.contains_key(node) { LISTING_TIME_MAX } else { FREEZE_MAX }
+        });
+    }
+
+    /// Forgets some counters that are past, or that are idle and in the catalogue.
+    fn sweep(&mut self, catalogue: &Catalogue, now_s: u64, now: Moment) {
+        let next = self.counters.range((self.swept.clone(), Bound::Unbounded)).take(SWEEP_LENGTH);
+        self.swept = next.clone().last().map_or(Bound::Unbounded, |(key, _)| Bound::Excluded(key.clone()));
+        let is_obsolete = |(key, counter): &(&CountKey, &Counter)| {
+            let is_logged =
+                || catalogue.count(key).map_or(counter.count.total() == 0, |count| *count == counter.count);
+            key.is_past(now_s)
+                || now.since(counter.listed_at) >= IDLE_TIME
+                    && is_logged()
+                    && !counter.is_held(&self.sessions)
+        };
+        for key in next.filter(is_obsolete).map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.counters.remove(&key);
+        }
+    }
+}
+
+/// Returns a counter, with whatever the catalogue has of it.
+fn counter<'c>(
+    counters: &'c mut BTreeMap<CountKey, Counter>,
+    key: &CountKey,
+    catalogue: &Catalogue,
+    now: Moment,
+) -> &'c mut Counter {
+    let counter = counters.entry(key.clone()).or_insert_with(|| Counter::new(Count::new(key.clone()), now));
+    counter.listed_at = now;
+    if let Some(logged) = catalogue.count(key) {
+        counter.count.merge(logged);
+    }
+    counter
+}
+
+impl Backlog {
+    /// Notes that a counter has changed, and returns how much of it the log lacks.
+    fn add(&mut self, counter: &mut Counter, spent: u64) -> u64 {
+        if counter.unlogged.is_none() {
+            self.keys.push_back(counter.count.key.clone());
+        }
+        *counter.unlogged.insert(counter.unlogged.unwrap_or(0).saturating_add(spent))
+    }
+}
+
+/// How long a new leader waits for a node that does not report, and for one that does.
+const FREEZE_MAX: Duration = Duration::from_millis(1_500);
+const LISTING_TIME_MAX: Duration = Duration::from_secs(10);
+/// The time between two checkpoints if the log lacks more than the slack of a count, and otherwise.
+const CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_millis(400);
+const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(10);
+const CHECKPOINT_COUNTS_MAX: usize = 2_048;

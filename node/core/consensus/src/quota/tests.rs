@@ -1,0 +1,5 @@
+//! Runs bookkeepers and ledgers in a model of a fleet, and checks what clients have seen.
+
+mod checker;
+mod fleet;
+mod scenarios;

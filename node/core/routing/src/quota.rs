@@ -1,0 +1,144 @@
+//! Finds the tallies that a request is charged to, without locks.
+//!
+//! Their allowances are set by the bookkeeper of `graticule-node-consensus`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Policy, Tenant, TenantIndex};
+
+mod tally;
+
+pub use tally::{CountName, Outlook, Shortage, Tally, Wish};
+
+/// The tallies for all quotas of a policy.
+#[derive(Debug, Default)]
+pub struct Quotas {
+    /// By the position of the tenant. Empty if no tenant has a quota.
+    by_tenant: Vec<Box<[QuotaTallies]>>,
+}
+
+/// The tallies of one quota.
+#[derive(Debug)]
+pub struct QuotaTallies {
+    /// The position of the budget in its tenant.
+    budget: usize,
+    /// Counts the requests of the tenant, or the anonymous ones if each consumer has a tally. It has the request
+    /// counters of the whole quota.
+    pub common: Arc<Tally>,
+    /// Ordered by name.
+    pub consumers: Box<[Arc<Tally>]>,
+}
+
+impl Quotas {
+    /// Returns the tallies for the next policy. Those with the same name, limit and period are kept.
+    pub fn follow(&self, policy: &Policy) -> Self {
+        if !policy.tenants.iter().flat_map(|tenant| &tenant.budgets).any(Budget::is_quota) {
+            return Self::default();
+        }
+        let tallies = self.by_tenant.iter().flatten().flat_map(QuotaTallies::all);
+        let previous: HashMap<_, _> = tallies.map(|tally| (tally.name.as_str(), tally)).collect();
+        Self { by_tenant: policy.tenants.iter().map(|tenant| next_tallies(tenant, &previous)).collect() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_tenant.is_empty()
+    }
+
+    /// Returns the quotas of a tenant, ordered by name. `tenant` is the one at `index` in the policy.
+    #[inline]
+    pub fn of<'q>(
+        &'q self,
+        index: TenantIndex,
+        tenant: &'q Tenant,
+    ) -> impl Iterator<Item = (&'q Budget, &'q QuotaTallies)> + Clone {
+        let all = self.by_tenant.get(index.0 as usize).map_or(&[][..], |tallies| tallies);
+        all.iter().filter_map(|tallies| Some((tenant.budgets.get(tallies.budget)?, tallies)))
+    }
+}
+
+fn next_tallies(tenant: &Tenant, previous: &HashMap<&str, &Arc<Tally>>) -> Box<[QuotaTallies]> {
+    let next = |(at, budget): (usize, &Budget)| {
+        let BudgetLimit::Calendar { limit, period, is_per_consumer } = budget.limit else { return None };
+        let tally = |consumer: Option<&ConsumerName>| {
+            let name = CountName::new(tenant.id.as_str(), &budget.name, consumer.map(ConsumerName::as_str));
+            match previous.get(name.as_str()) {
+                Some(tally) if tally.limit == limit && tally.period == period => Arc::clone(tally),
+                _ => Arc::new(Tally::new(name, limit, period)),
+            }
+        };
+        let consumers = tenant.gate.iter().filter(|_| is_per_consumer).flat_map(|gate| gate.consumers.all());
+        let counted =
+            consumers.map(|consumer| &consumer.name).filter(|name| budget.covers_client(Some(name), None));
+        Some(QuotaTallies {
+            budget: at,
+            common: tally(None),
+            consumers: counted.map(Some).map(tally).collect(),
+        })
+    };
+    tenant.budgets.iter().enumerate().filter_map(next).collect()
+}
+
+impl QuotaTallies {
+    /// Returns the tally for the requests of a consumer, or for anonymous ones.
+    pub fn of(&self, consumer: Option<&ConsumerName>) -> &Arc<Tally> {
+        let name = consumer.map(ConsumerName::as_str);
+        let found = self.consumers.binary_search_by(|tally| tally.name.consumer().cmp(&name));
+        found.map_or(&self.common, |at| &self.consumers[at])
+    }
+
+    /// Returns the least that remains of any tally that this node has used lately.
+    pub fn least_remaining(&self, now_s: u64) -> Option<u64> {
+        self.all().filter_map(|tally| tally.remaining(now_s)).min()
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Tally>> {
+        [&self.common].into_iter().chain(&self.consumers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::document::testing::{
+        CONSUMERS, loaded, policy_with_budgets, tenant_with_budgets,
+    };
+
+    use super::*;
+
+    fn first<'q>(quotas: &'q Quotas, policy: &'q Policy) -> &'q QuotaTallies {
+        quotas.of(TenantIndex(0), &policy.tenants[0]).next().unwrap().1
+    }
+
+    #[test]
+    fn policy_without_quotas_has_no_table() {
+        assert!(Quotas::default().follow(&policy_with_budgets("a = { rate = '5/s' }")).is_empty());
+    }
+
+    #[test]
+    fn tally_is_kept_unless_its_limit_or_period_changes() {
+        let before = policy_with_budgets("m = { quota = '5/day' }");
+        let quotas = Quotas::default().follow(&before);
+        for (budgets, is_kept) in [
+            ("a = { rate = '5/s' }, m = { quota = '5/day', expose = true }", true),
+            ("m = { quota = '6/day' }", false),
+            ("m = { quota = '5/hour' }", false),
+        ] {
+            let after = policy_with_budgets(budgets);
+            let next = quotas.follow(&after);
+            assert_eq!(Arc::ptr_eq(&first(&quotas, &before).common, &first(&next, &after).common), is_kept);
+        }
+    }
+
+    #[test]
+    fn each_consumer_has_a_tally_and_anonymous_requests_share_one() {
+        for (per, expected) in [("consumer", ["a/m/app", "a/m/staff", "a/m"]), ("tenant", ["a/m"; 3])] {
+            let mut source = tenant_with_budgets("a", &format!("m = {{ quota = '5/day', per = '{per}' }}"));
+            let consumers = CONSUMERS.replace("$app-key", &format!("sha256:{}", "0".repeat(64)));
+            source.text = format!("{consumers}{}", String::from_utf8_lossy(&source.text)).into();
+            let policy = loaded(&[source]).policy;
+            let quotas = Quotas::default().follow(&policy);
+            let names = [Some("app"), Some("staff"), None].map(|name| name.map(|name| name.parse().unwrap()));
+            assert_eq!(names.map(|name| first(&quotas, &policy).of(name.as_ref()).name.as_str()), expected);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Charges a client's request to the quotas that count it.
+
+use std::sync::Arc;
+
+use graticule_node_base::Reason;
+use graticule_node_http::headers::Headers;
+use graticule_node_link::node_state::QuotaControl;
+use graticule_node_policy::policy::Budget;
+use graticule_node_routing::budget::BudgetRequest;
+use graticule_node_routing::quota::{CountName, QuotaTallies, Shortage, Tally};
+
+/// The quotas of a tenant, as they apply to one request.
+pub(super) struct EdgeQuotas<'a, Q> {
+    pub(super) quotas: Q,
+    pub(super) request: &'a BudgetRequest<'a>,
+    pub(super) control: &'a QuotaControl,
+    /// The wall clock in seconds since 1970.
+    pub(super) now_s: u64,
+}
+
+/// Why the quotas do not admit a request.
+pub(super) enum QuotaStop {
+    /// These tallies may get an allowance soon.
+    Pending(Vec<Arc<Tally>>),
+    Refused(Reason),
+}
+
+/// One quota that counts the request.
+#[derive(Clone, Copy)]
+struct Charge<'a> {
+    budget: &'a Budget,
+    tallies: &'a QuotaTallies,
+    tally: &'a Arc<Tally>,
+}
+
+/// What a request adds to a quota.
+pub(super) const REQUEST_AMOUNT: u64 = 1;
+
+impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<'a, Q> {
+    /// Fails if a quota that is not `paid` yet has no room. If the request `may_wait` no longer, or waiting is
+    /// pointless, `headers` get the quota that refuses it for the longest time.
+    pub(super) fn check(
+        &self,
+        paid: &[CountName],
+        may_wait: bool,
+        headers: &mut Option<Box<Headers>>,
+    ) -> Result<(), QuotaStop> {
+        let enforced =
+            self.charges().filter(|charge| !charge.budget.shadow && !paid.contains(&charge.tally.name));
+        let short: Vec<_> = enforced
+            .filter_map(|charge| Some((charge.tally.check(REQUEST_AMOUNT, self.now_s).err()?, charge)))
+            .collect();
+        let worst =
+            short.iter().max_by_key(|(shortage, charge)| (*shortage, self.seconds_left(charge.tally)));
+        let Some(&(shortage, charge)) = worst else { return Ok(()) };
+        if shortage == Shortage::Pending && may_wait {
+            return Err(QuotaStop::Pending(
+                short.iter().map(|(_, charge)| Arc::clone(charge.tally)).collect(),
+            ));
+        }
+        self.control.note_use(charge.tally);
+        charge.tallies.common.count(false);
+        let (reason, seconds) = match shortage {
+            Shortage::Exhausted => (Reason::BudgetExceeded, self.seconds_left(charge.tally)),
+            Shortage::Pending | Shortage::Unavailable => (Reason::BudgetUnavailable, 1),
+        };
+        let headers = headers.get_or_insert_default();
+        headers.append("retry-after", seconds.to_string());
+        self.describe(charge, 0, seconds, headers);
+        Err(QuotaStop::Refused(reason))
+    }
+
+    /// Charges the quotas that are not `paid` yet. If another worker has just emptied one, those before it are added
+    /// to `paid`.
+    pub(super) fn take(&self, paid: &mut Vec<CountName>) -> Result<(), QuotaStop> {
+        let unpaid = |paid: &[CountName], charge: &Charge<'_>| !paid.contains(&charge.tally.name);
+        for (at, Charge { budget, tallies, tally }) in
+            self.charges().enumerate().filter(|(_, charge)| unpaid(paid, charge))
+        {
+            if budget.shadow {
+                tallies.common.count(tally.remaining(self.now_s) != Some(0));
+                tally.charge(REQUEST_AMOUNT);
+            } else if tally.take(REQUEST_AMOUNT, self.now_s).is_ok() {
+                tallies.common.count(true);
+            } else {
+                *paid = self.charges().take(at).map(|charge| charge.tally.name.clone()).collect();
+                return Err(QuotaStop::Pending(vec![Arc::clone(tally)]));
+            }
+            self.control.note_use(tally);
+        }
+        Ok(())
+    }
+
+    /// Tells the client of an admitted request what remains of the quotas that are exposed.
+    pub(super) fn expose(&self, headers: &mut Option<Box<Headers>>) {
+        for charge in self.charges().filter(|charge| charge.budget.expose && !charge.budget.shadow) {
+            if let Some(remaining) = charge.tally.remaining(self.now_s) {
+                self.describe(
+                    charge,
+                    remaining,
+                    self.seconds_left(charge.tally),
+                    headers.get_or_insert_default(),
+                );
+            }
+        }
+    }
+
+    fn charges(&self) -> impl Iterator<Item = Charge<'a>> + use<'a, Q> {
+        let request = self.request;
+        let counting = self.quotas.clone().filter(move |(budget, _)| request.is_counted_by(budget));
+        counting.map(move |(budget, tallies)| Charge { budget, tallies, tally: tallies.of(request.consumer) })
+    }
+
+    fn seconds_left(&self, tally: &Tally) -> u64 {
+        tally.period.window(self.now_s).end_s.saturating_sub(self.now_s)
+    }
+
+    /// Describes a quota as in draft-ietf-httpapi-ratelimit-headers.
+    fn describe(
+        &self,
+        Charge { budget, tally, .. }: Charge<'_>,
+        remaining: u64,
+        seconds: u64,
+        headers: &mut Headers,
+    ) {
+        let name = &budget.name;
+        let window_s = tally.period.window(self.now_s).length_s();
+        headers.append("ratelimit", format!("\"{name}\";r={remaining};t={seconds}"));
+        headers.append("ratelimit-policy", format!("\"{name}\";q={};w={window_s}", tally.limit));
+    }
+}
