@@ -246,6 +246,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may exceed budgets"
           action: It has no steward, its clock drifts, or its name is used twice. graticule budget TENANT shows which.
+      - alert: GraticuleQuotasApproximate
+        expr: graticule_quota_leader_reached == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} spends equal shares of quotas"
+          action: It reaches no leader, so it may refuse requests early, and quotas may be exceeded. graticule voter list shows whether there is one.
+      - alert: GraticuleQuotaCountsNotSaved
+        expr: graticule_quota_store_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot save the counts of quotas"
+          action: Its disk is full or fails, or quotas.redb is damaged and has to be deleted. The log shows which.
       - alert: GraticuleIssuerKeysOld
         expr: graticule_issuer_keys_age_seconds > 3600
         labels:

@@ -404,6 +404,22 @@ tests:
           - {labels: '{alertname="GraticuleBudgetsApproximate",instance="b"}', value: 1}
           - {labels: '{alertname="GraticuleVoterSilent"}', value: 1}
 
+  - name: a node counts quotas without a leader, another cannot save them, and a third misses one election
+    interval: 1m
+    input_series:
+      - series: graticule_quota_leader_reached{instance="a"}
+        values: 0x9
+      - series: graticule_quota_store_failing{instance="b"}
+        values: 1x9
+      - series: graticule_quota_leader_reached{instance="c"}
+        values: 1x5 0 1x3
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="GraticuleQuotasApproximate",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleQuotaCountsNotSaved",instance="b"}', value: 1}
+
   - name: the keys of one issuer are fetched every ten minutes, and those of another are not
     interval: 10m
     input_series:

@@ -14,6 +14,7 @@ mod passing_on;
 mod planted;
 mod planted_policies;
 mod policies;
+mod quotas;
 mod regressions;
 mod schema;
 mod three_nodes;

@@ -31,6 +31,7 @@ mod messages;
 mod peers;
 mod policy_examples;
 mod pools;
+mod quotas;
 mod rehearsals;
 mod renewal;
 mod repository;

@@ -73,10 +73,10 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
     /// Charges the quotas that are not `paid` yet. If another worker has just emptied one, those before it are added
     /// to `paid`.
     pub(super) fn take(&self, paid: &mut Vec<CountName>) -> Result<(), QuotaStop> {
-        let unpaid = |paid: &[CountName], charge: &Charge<'_>| !paid.contains(&charge.tally.name);
-        for (at, Charge { budget, tallies, tally }) in
-            self.charges().enumerate().filter(|(_, charge)| unpaid(paid, charge))
-        {
+        for (at, Charge { budget, tallies, tally }) in self.charges().enumerate() {
+            if paid.contains(&tally.name) {
+                continue;
+            }
             if budget.shadow {
                 tallies.common.count(tally.remaining(self.now_s) != Some(0));
                 tally.charge(REQUEST_AMOUNT);

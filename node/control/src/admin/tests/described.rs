@@ -60,9 +60,14 @@ fn every_response_matches_api_description() {
                 assert_eq!((status, &problem["title"]), (409, &"No usage records".into()), "{path}");
                 continue;
             }
+            if path == "/v1/quotas/reset" {
+                let (status, problem) = server.ask("POST", &format!("{path}?tenant=acme&budget=none")).await;
+                assert_eq!((status, &problem["title"]), (404, &"Unknown quota".into()));
+                continue;
+            }
             let content = &operation["responses"]["200"]["content"];
             let Some(schema) = content.get("application/json").map(|json| &json["schema"]) else { continue };
-            let query = if path == "/v1/why" { "?tenant=acme" } else { "" };
+            let query = if ["/v1/why", "/v1/quotas"].contains(&path.as_str()) { "?tenant=acme" } else { "" };
             let (status, answer) = server.ask(&method.to_uppercase(), &format!("{path}{query}")).await;
             assert_eq!(status, 200, "{path}");
             assert_eq!(wrong(&document, schema, &answer), None, "{path}");

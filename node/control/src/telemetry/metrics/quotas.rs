@@ -59,13 +59,11 @@ pub(super) fn write(
     );
     let help = "Whether the counts of quotas cannot be saved: 1 or 0.";
     page.single("graticule_quota_store_failing", Kind::Gauge, help, control.is_store_failing().into());
-    if control.contact() != Contact::Needless {
-        let help = "0 while this node spends equal shares of quotas because no leader answers, otherwise 1.";
-        page.single(
-            "graticule_quota_leader_reached",
-            Kind::Gauge,
-            help,
-            (control.contact() != Contact::Lost).into(),
-        );
-    }
+    let help = "0 while this node spends equal shares of quotas because no leader answers, otherwise 1.";
+    page.single(
+        "graticule_quota_leader_reached",
+        Kind::Gauge,
+        help,
+        (control.contact() != Contact::Lost).into(),
+    );
 }

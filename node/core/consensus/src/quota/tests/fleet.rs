@@ -362,5 +362,8 @@ impl Process {
             responses.push(Response { node, time, waited: time - arrived, amount, status });
             false
         });
+        for (amount, _, wish) in &mut self.waiting {
+            *wish = self.tally.wish(*amount);
+        }
     }
 }
