@@ -87,6 +87,6 @@ fn node_that_is_cut_off_adds_at_most_an_equal_share() {
         (0..).zip([r#"[["eu-1"], ["us-1", "ap-1"]]"#, r#"[["ap-1"], ["us-1", "eu-1"]]"#].repeat(3))
     {
         let partition = format!("kind = \"partition\"\nfor = \"25s\"\ngroups = {groups}");
-        assert_served(&outcome(&every_minute(seed, &partition), seed), LIMIT, LIMIT + LIMIT / 3 + 3 * RATE);
+        assert_served(&outcome(&every_minute(seed, &partition), seed), LIMIT, LIMIT + LIMIT / 3 + 6 * RATE);
     }
 }

@@ -1,9 +1,9 @@
 //! Carries calls about quotas between nodes, and answers them.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::BodyError;
+use graticule_node_base::{BodyError, Moment};
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::history::{Entry, Request, Response};
 use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Ledger, Surroundings};
@@ -21,6 +21,8 @@ pub(crate) struct QuotaBooks {
     pub(crate) bookkeeper: RefCell<Option<Bookkeeper>>,
     /// `None` unless this node leads.
     pub(crate) ledger: RefCell<Option<Ledger>>,
+    /// Until when no other node can have begun to grant allowances.
+    pub(crate) confirmed_until: Cell<Moment>,
     /// This node leads, and was called without having a ledger.
     pub(crate) ledger_wanted: Notify,
 }
@@ -110,6 +112,7 @@ impl Mesh {
                 Answer::Used(keys.iter().map(|key| ledger.used(key, &state.catalogue)).collect())
             };
             match call {
+                _ if now >= self.quotas.confirmed_until.get() => return Answer::Unavailable,
                 Call::Report(report) => return ledger.handle_report(from, report, &state.catalogue, now),
                 _ if ledger.is_frozen() => return Answer::Unavailable,
                 Call::Read(keys) => return used(ledger, keys),

@@ -1,10 +1,12 @@
 //! Keeps the ledger of quotas while this node leads, and writes its checkpoints to the log.
 
+use std::time::Duration;
+
 use graticule_node_consensus::history::{Entry, Request, Response};
 use graticule_node_consensus::quota::Ledger;
 use graticule_node_runtime::world::World;
 use rand::RngCore;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::history::HistoryHandle;
 use crate::peers::Mesh;
@@ -17,6 +19,7 @@ pub(super) async fn run(mesh: &Mesh, world: &World) {
         tokio::select! {
             biased;
             () = deposed(mesh) => {}
+            () = confirm(mesh, history, world) => {}
             () = lead(mesh, history, world) => {}
         }
         mesh.quotas.ledger.take();
@@ -26,6 +29,19 @@ pub(super) async fn run(mesh: &Mesh, world: &World) {
 async fn deposed(mesh: &Mesh) {
     while mesh.is_leader() {
         sleep(Ledger::POLL_INTERVAL).await;
+    }
+}
+
+/// Has a majority confirm this leader periodically. One that is cut off notices that only after a successor may have
+/// begun. Never returns.
+async fn confirm(mesh: &Mesh, history: &HistoryHandle, world: &World) {
+    loop {
+        let asked_at = world.clock.now();
+        let response = timeout(CONFIRMATION_TIME, history.request(Request::Confirm)).await;
+        if matches!(response, Ok(Response::Confirmed(_))) {
+            mesh.quotas.confirmed_until.set(asked_at + CONFIRMATION_TIME);
+        }
+        sleep((asked_at + CONFIRMATION_INTERVAL).since(world.clock.now())).await;
     }
 }
 
@@ -54,3 +70,7 @@ async fn lead(mesh: &Mesh, history: &HistoryHandle, world: &World) {
         }
     }
 }
+
+const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(400);
+/// How long a confirmation lasts. An election and the successor's wait for this node take longer.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(2);

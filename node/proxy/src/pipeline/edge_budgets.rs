@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_link::node_state::QuotaControl;
-use graticule_node_policy::policy::{Tenant, TenantId, TenantIndex};
+use graticule_node_policy::policy::{TenantId, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Exceeded, Permits, Remaining};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::quota::{CountName, Tally};
@@ -64,8 +64,9 @@ impl EdgeBudgets {
         snapshot: &Snapshot,
         index: TenantIndex,
     ) -> Result<(), BudgetStop> {
-        let has_quotas = |tenant: &&Tenant| snapshot.budgets.quotas.of(index, tenant).next().is_some();
-        let Some(tenant) = snapshot.policy.tenant(index).filter(has_quotas) else {
+        let tenant = snapshot.policy.tenant(index);
+        let Some(tenant) = tenant.filter(|tenant| snapshot.budgets.quotas.of(index, tenant).next().is_some())
+        else {
             let Charging { gateway, facts, gate, record } = charging;
             let request =
                 budget_request(gateway, facts, record, gate.applied().and_then(AppliedGate::subject));
