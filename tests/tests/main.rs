@@ -32,6 +32,7 @@ mod peers;
 mod plans;
 mod policy_examples;
 mod pools;
+mod quotas;
 mod rehearsals;
 mod renewal;
 mod repository;

@@ -203,7 +203,9 @@ fn warn_about_placeholders(node: &Node, diagnostics: &Diagnostics) {
         }
         Value::List(items) => items.iter().for_each(|item| warn_about_placeholders(item, diagnostics)),
         Value::Table(entries) => {
-            for entry in entries { warn_about_placeholders(&entry.node, diagnostics); }
+            for entry in entries {
+                warn_about_placeholders(&entry.node, diagnostics);
+            }
         }
         _ => {}
     }

@@ -185,7 +185,9 @@ impl TenantDocument {
 
     /// Returns the warning for a fleet without a history, if the tenant has a fleet-wide budget.
     pub fn approximate_budget_warning(&self) -> Option<Diagnostic> {
-        let at = self.budgets.iter().position(|budget| matches!(budget.limit, BudgetLimit::Fleet { .. }))?;
+        let at = self.budgets.iter().position(|budget| {
+            matches!(budget.limit, BudgetLimit::Fleet { .. } | BudgetLimit::Calendar { .. })
+        })?;
         let diagnostics = self.diagnostics();
         diagnostics.warn(
             *self.budget_locations.get(at)?,

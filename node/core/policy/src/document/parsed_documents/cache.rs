@@ -112,7 +112,12 @@ impl Pass<'_> {
         let stamp = sources.stamp(at);
         let cached = match earlier {
             // A file can become readable without a new stamp.
-            Some(earlier) if sources.trusts_stamps() && stamp.is_some() && earlier.stamp == stamp && !earlier.read.has_errors() => {
+            Some(earlier)
+                if sources.trusts_stamps()
+                    && stamp.is_some()
+                    && earlier.stamp == stamp
+                    && !earlier.read.has_errors() =>
+            {
                 earlier
             }
             earlier => {
