@@ -33,7 +33,7 @@ pub struct QuotaTallies {
 impl Quotas {
     /// Returns the tallies for the next policy. Those with the same name, limit and period are kept.
     pub fn follow(&self, policy: &Policy) -> Self {
-        if !policy.tenants.iter().flat_map(|tenant| &tenant.budgets).any(Budget::is_quota) {
+        if !policy.tenants.iter().flat_map(|tenant| tenant.budgets.iter()).any(Budget::is_quota) {
             return Self::default();
         }
         let tallies = self.by_tenant.iter().flatten().flat_map(QuotaTallies::all);
