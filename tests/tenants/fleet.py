@@ -138,7 +138,7 @@ class Fleet:
             text += f'[regions.{region}]\ncountry = "{country}"\nlatitude = {latitude}\nlongitude = {longitude}\n'
             text += f'[pools.app.{region}]\nbackends = ["127.0.0.1:{self.backend.server_port}"]\n'
         (documents / "fleet.toml").write_text(text)
-        for plan, more in ("free", ""), ("pro", 'access = "consumers"\n'):
+        for plan, more in ("free", 'access = "anyone"\n'), ("pro", 'access = "consumers"\n'):
             text = f'version = 1\npools = "app"\n{more}[[match]]\nhost = "{{id}}.app.test"\n'
             (documents / f"plans/{plan}.toml").write_text(text)
         for number in range(existing):
