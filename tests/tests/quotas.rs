@@ -1,7 +1,5 @@
 //! Quotas with real processes: one count for three regions and across restarts, consumers, and the admin API.
 
-#![expect(clippy::unwrap_used, reason = "helper functions of tests may panic like tests")]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -234,14 +234,7 @@ impl EdgeRequest {
             ) {
                 self.record_decision(&snapshot, &routed, false);
                 match stop {
-                    GateStop::Refuse(reason) => {
-                        // A request is charged only once.
-                        let tenant = routed.rationale.tenant.filter(|_| !self.is_admitted);
-                        let Self { gateway, facts, record, budgets, .. } = self;
-                        let reason =
-                            budgets.charge_refused(gateway, &snapshot.budgets, tenant, facts, record, reason);
-                        return self.refuse(reason);
-                    }
+                    GateStop::Refuse(reason) => return self.refuse_credentials(&snapshot, &routed, reason),
                     GateStop::AwaitKey(wait) => {
                         Box::pin(self.gate.await_key(&self.gateway.authenticator, wait)).await;
                         continue;
@@ -252,19 +245,14 @@ impl EdgeRequest {
             // Admit.
             if !self.is_admitted {
                 self.is_admitted = true;
-                let admitted = match self.admit(&snapshot, &routed) {
-                    Ok(()) => Ok(()),
-                    Err(BudgetStop::Refuse(reason)) => Err(reason),
-                    Err(BudgetStop::AwaitAllowance(wait)) => {
-                        let Self { gateway, facts, gate, record, budgets, .. } = self;
-                        Box::pin(budgets.await_allowance(Charging { gateway, facts, gate, record }, *wait))
-                            .await
+                if let Err(stop) = self.admit(&snapshot, &routed) {
+                    let Self { gateway, facts, gate, record, budgets, .. } = self;
+                    if let Err(reason) = budgets.settle(Charging { gateway, facts, gate, record }, stop).await
+                    {
+                        let refusal = self.refuse(reason);
+                        self.record_decision(&snapshot, &routed, false);
+                        return refusal;
                     }
-                };
-                if let Err(reason) = admitted {
-                    let refusal = self.refuse(reason);
-                    self.record_decision(&snapshot, &routed, false);
-                    return refusal;
                 }
             }
             if let Some(duty) = self.facts.duty.take_if(|_| failover::is_forwarded(routed.decision))
@@ -449,6 +437,19 @@ impl EdgeRequest {
         if let Some(span) = self.record.span() {
             headers::set_trace_parent(&mut Rc::make_mut(&mut self.facts.request).headers, span);
         }
+    }
+
+    fn refuse_credentials(
+        &mut self,
+        snapshot: &Snapshot,
+        routed: &ExplainedDecision,
+        reason: Reason,
+    ) -> Response<ResponseBody> {
+        // A request is charged only once.
+        let tenant = routed.rationale.tenant.filter(|_| !self.is_admitted);
+        let Self { gateway, facts, record, budgets, .. } = self;
+        let reason = budgets.charge_refused(gateway, &snapshot.budgets, tenant, facts, record, reason);
+        self.refuse(reason)
     }
 
     fn refuse(&mut self, reason: Reason) -> Response<ResponseBody> {

@@ -289,7 +289,7 @@ mod tests {
     fn access() -> Access {
         let token = |name: &str, role, token: &str| {
             let sha256 = digest(&SHA256, token.as_bytes()).as_ref().try_into().unwrap();
-            AdminToken { name: name.to_owned(), role, sha256 }
+            AdminToken { name: name.to_owned(), role, sha256, tenants: None }
         };
         Access::new(
             vec![token("eve", AdminRole::Viewer, "see"), token("olga", AdminRole::Operator, "do")],
@@ -343,10 +343,10 @@ mod tests {
     fn call_limit_recovers_over_time() {
         let access = access();
         let now = Moment::from_millis(1_000_000);
-        let admitted = (0..5_000).filter(|_| access.admit(now).is_ok()).count();
+        let admitted = (0..5_000).filter(|_| access.calls.admit(now).is_ok()).count();
         assert_eq!(admitted, 2_000);
         let later = now + Duration::from_millis(100);
-        let admitted = (0..5_000).filter(|_| access.admit(later).is_ok()).count();
+        let admitted = (0..5_000).filter(|_| access.calls.admit(later).is_ok()).count();
         assert!((99..=101).contains(&admitted), "{admitted}");
     }
 

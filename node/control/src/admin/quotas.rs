@@ -62,13 +62,16 @@ pub(super) async fn reset(
     Ok(usage)
 }
 
+/// A tally with the name of its budget.
+type NamedTally = (Box<str>, Arc<Tally>);
+
 /// Returns tallies with the names of their budgets. It is an error if `budget` or `consumer` selects none.
 fn select(
     state: &AdminState,
     id: &str,
     budget: Option<&str>,
     consumer: Option<&str>,
-) -> Result<Vec<(Box<str>, Arc<Tally>)>, Problem> {
+) -> Result<Vec<NamedTally>, Problem> {
     let snapshot = state.shared.snapshot();
     let index = responses::find_tenant(&snapshot, id)?;
     let quotas = snapshot

@@ -43,7 +43,7 @@ impl Mesh {
         decide: impl FnOnce(&mut Bookkeeper, &Surroundings<'_>) -> T,
     ) -> Option<T> {
         let snapshot = self.shared.snapshot();
-        let state = self.history.as_ref().map(|history| history.state());
+        let state = self.history.as_ref().map(crate::history::HistoryHandle::state);
         // A history that was not founded is like none.
         let state = state.filter(|state| state.catalogue.index() > 0 || !state.status.has_started);
         let catalogue = state.as_ref().map(|state| &*state.catalogue);
@@ -136,7 +136,9 @@ impl Mesh {
                 Call::Report(_) => return None,
                 Call::Read(keys) => keys,
                 Call::Reset(keys) => {
-                    keys.iter().for_each(|key| bookkeeper.reset(key, surroundings));
+                    for key in keys {
+                        bookkeeper.reset(key, surroundings);
+                    }
                     keys
                 }
             };

@@ -85,7 +85,7 @@ impl EdgeBudgets {
     }
 
     /// Waits until the request is admitted or refused. The documents may change meanwhile.
-    pub(super) async fn await_allowance(
+    async fn await_allowance(
         &mut self,
         mut charging: Charging<'_>,
         wait: AllowanceWait,
@@ -179,6 +179,15 @@ impl EdgeBudgets {
         match budgets.charge_refused(tenant, &budget_request(gateway, facts, record, None)) {
             Ok(()) => reason,
             Err(exceeded) => self.reject(&exceeded),
+        }
+    }
+
+    /// Refuses a request that was not admitted at once, or lets it wait for an allowance.
+    pub(super) async fn settle(&mut self, charging: Charging<'_>, stop: BudgetStop) -> Result<(), Reason> {
+        match stop {
+            BudgetStop::Refuse(reason) => Err(reason),
+            // Boxed, because it would enlarge the future of every request.
+            BudgetStop::AwaitAllowance(wait) => Box::pin(self.await_allowance(charging, *wait)).await,
         }
     }
 

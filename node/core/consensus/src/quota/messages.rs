@@ -98,6 +98,7 @@ pub enum Answer {
 
 /// The allowances of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[expect(clippy::struct_field_names, reason = "an answer has grants and recalls")]
 pub struct Grants {
     /// One for each listing, in its order.
     #[n(0)]

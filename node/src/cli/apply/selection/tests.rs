@@ -20,7 +20,7 @@ fn edited(id: &str, comment: &str) -> String {
 
 /// Describes a selection as words such as `publish:acme`.
 fn select(published: &PublishedDocuments, paths: &[std::path::PathBuf], base: Option<&ExportBase>) -> String {
-    let Selection { differences, joined, blocking, others, conflicts } =
+    let Selection { differences, joined, blocking, others, conflicts, .. } =
         Selection::of(published, &Draft::read(paths).unwrap(), base);
     let word = |verb: &str, path: &DocumentPath| {
         format!("{verb}:{}", path.as_str().replace("tenants/", "").replace(".toml", ""))
