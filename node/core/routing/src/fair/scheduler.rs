@@ -210,6 +210,8 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
 
     /// Frees the place of a request, and charges its tenant for the time since its start.
     pub fn handle_end(&mut self, ticket: &Ticket<K>, ending: Ending, now: Moment) {
+        let virtual_time = self.virtual_time;
+        let debt_max = self.wait_max().as_secs_f64();
         if let Some(Running { estimate, round }) = self.running.remove(ticket) {
             let elapsed = now.since(ticket.started_at);
             // The time until a client gives up is a lower bound, which matters only if it is long.
@@ -223,6 +225,9 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
                 flow.running -= 1;
                 if estimate > 0.0 {
                     flow.settle(estimate, elapsed.as_secs_f64().max(seconds_min));
+                    // A flood that was alone is charged for its time in the backends' queue, and would repay that
+                    // for minutes.
+                    flow.virtual_time = flow.virtual_time.min(virtual_time + debt_max);
                 }
             });
             if ending == Ending::Answered {

@@ -112,6 +112,14 @@ fn few_slow_requests_weigh_as_much_as_many_fast_ones() {
 }
 
 #[test]
+fn flood_that_was_alone_does_not_starve_afterwards() {
+    let slow = Load { work: Work::Steady(SERVICE * 4.0), ..FLOOD };
+    let report = Model { tenants: vec![Load { from: 0.0, ..FLOOD }, slow], ..flood(1) }.run(0);
+    let ratio = report.tenants[0].backend_time / report.tenants[1].backend_time;
+    assert!((0.6..=1.6).contains(&ratio) && report.busy >= 0.8, "{ratio}, busy {}", report.busy);
+}
+
+#[test]
 fn tenant_that_is_alone_is_never_limited() {
     let report = Model { tenants: vec![Load { pace: Pace::Clients(500), ..FLOOD }], ..flood(1) }.run(0);
     assert_eq!(report.tenants[0].waited, 0);
