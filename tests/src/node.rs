@@ -118,7 +118,7 @@ impl Node {
         let status = self.until_ended(Duration::from_secs(20)).await;
         assert!(status.success(), "{}: {status}", self.name);
         let log = self.log();
-        let last = log.lines().rev().take(3).collect::<Vec<_>>().concat();
+        let last = log.rsplit("closing: no longer accepting").next().unwrap_or_default();
         assert!(last.contains("everything is finished"), "{} was cut off: {last}", self.name);
         self.start();
         self.until_ready().await;

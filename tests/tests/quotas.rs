@@ -100,7 +100,7 @@ fn single_node_counts_each_consumer_and_tells_clients_and_operators() {
     run_test(LIMIT, async {
         let key = |consumer: &str| consumer.repeat(10);
         let document = tenant(&format!(
-            "access = 'consumers'\nconsumers.free.keys = ['sha256:{:x}']\nconsumers.gold.keys = ['sha256:{:x}']
+            "access = 'consumers'\nconsumers.free.keys = ['{:x}']\nconsumers.gold.keys = ['{:x}']
             budgets.monthly = {{ quota = '3/month', per = 'consumer', expose = true }}",
             Sha256::digest(key("free")),
             Sha256::digest(key("gold")),

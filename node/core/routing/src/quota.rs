@@ -133,7 +133,7 @@ mod tests {
     fn each_consumer_has_a_tally_and_anonymous_requests_share_one() {
         for (per, expected) in [("consumer", ["a/m/app", "a/m/staff", "a/m"]), ("tenant", ["a/m"; 3])] {
             let mut source = tenant_with_budgets("a", &format!("m = {{ quota = '5/day', per = '{per}' }}"));
-            let consumers = CONSUMERS.replace("$app-key", &format!("sha256:{}", "0".repeat(64)));
+            let consumers = CONSUMERS.replace("$app-key", &"ab".repeat(32));
             source.text = format!("{consumers}{}", String::from_utf8_lossy(&source.text)).into();
             let policy = loaded(&[source]).policy;
             let quotas = Quotas::default().follow(&policy);
