@@ -70,6 +70,7 @@ fn in_query(parameter: Parameter) -> Value {
             json!({ "type": "integer", "minimum": 1, "maximum": Parameter::LIMIT_MAX }),
         ),
         Parameter::Plan => ("Only tenants of this plan", name),
+        Parameter::Consumer => ("Only the counts of this consumer", name),
         Parameter::DryRun => ("Checks the change without publishing it", flag),
         Parameter::Wait => ("Waits up to a minute for the end of the rollout", flag),
         Parameter::Adopt => ("Takes over a tenant that `graticule apply` manages; for operators only", flag),

@@ -7,6 +7,7 @@ use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, KeyDocument, KeyPage, KeyResource, MergePatch, NewKey,
     Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
 };
+use crate::budgets::QuotaUsage;
 use crate::history::DocumentTexts;
 
 /// Declares [`TenantRoute`]: for each route its method, path and description, the parameters of its query, and the
@@ -86,6 +87,10 @@ routes! {
         &[], => DocumentTexts;
     EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases the texts of a removed tenant",
         &[Parameter::DryRun, Parameter::Adopt], => Removal;
+    ListQuotas: GET "/v1/tenants/{id}/quotas", "What a tenant has used of its quotas, and when they begin again",
+        &[Parameter::Consumer], => Vec<QuotaUsage>;
+    ResetQuota: POST "/v1/tenants/{id}/quotas/{budget}/reset", "Sets what is used of a quota to 0",
+        &[Parameter::Consumer], => Vec<QuotaUsage>;
     ListConsumers: GET "/v1/tenants/{id}/consumers", "The consumers of a tenant, in pages",
         PAGE, => ConsumerPage;
     GetConsumer: GET "/v1/tenants/{id}/consumers/{consumer}", "A consumer",
@@ -119,6 +124,8 @@ pub enum Parameter {
     Limit,
     /// Only tenants of this plan.
     Plan,
+    /// Only the counts of this consumer.
+    Consumer,
     /// Checks a change without publishing it.
     DryRun,
     /// Waits for rollouts.
@@ -137,6 +144,7 @@ impl Parameter {
             Self::After => "after",
             Self::Limit => "limit",
             Self::Plan => "plan",
+            Self::Consumer => "consumer",
             Self::DryRun => "dry_run",
             Self::Wait => "wait",
             Self::Adopt => "adopt",

@@ -3,10 +3,10 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
+use axum::{Json, Router};
 use graticule_node_api::tenants::TenantRoute;
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_editing::Action;
@@ -14,7 +14,7 @@ use graticule_node_identity::signing_key::SigningKey;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::AdminState;
+use super::{AdminState, quotas};
 
 mod batches;
 mod call;
@@ -89,6 +89,15 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,
+        TenantRoute::ListQuotas | TenantRoute::ResetQuota => {
+            let tenant = call.tenant()?.as_str();
+            let consumer = call.options.consumer.as_deref();
+            let usage = match &call.budget {
+                Some(budget) => quotas::reset(&state, tenant, budget, consumer).await?,
+                None => quotas::read(&state, tenant, consumer).await?,
+            };
+            return Ok(Json(usage).into_response());
+        }
         TenantRoute::CreateKey => {
             let new = call::body(&state, body, b"{}").await?;
             return writes::create_key(&state, history, call, new).await;

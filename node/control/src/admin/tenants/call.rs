@@ -29,6 +29,8 @@ pub(super) struct Call {
     pub(super) target: Target,
     /// The number of the change in the path.
     pub(super) change: Option<u64>,
+    /// The name of the quota in the path.
+    pub(super) budget: Option<String>,
     pub(super) options: Options,
     pub(super) precondition: Precondition,
 }
@@ -39,6 +41,7 @@ pub(super) struct Options {
     pub(super) after: Option<String>,
     pub(super) limit: Option<usize>,
     pub(super) plan: Option<String>,
+    pub(super) consumer: Option<String>,
     pub(super) dry_run: bool,
     pub(super) wait: bool,
     pub(super) adopt: bool,
@@ -63,6 +66,7 @@ impl Call {
         };
         let change = names.get("change").map(|change| change.parse()).transpose();
         let change = change.map_err(|_| Refusal::parameter("change", "expected the number of a change"))?;
+        let budget = valid("budget")?;
         let options = Options::read(route, head)?;
         if options.adopt && caller.role != AdminRole::Operator {
             return Err(Refusal::new(403, "role", "Insufficient role", "`adopt` needs an operator's token"));
@@ -71,7 +75,7 @@ impl Call {
             if_match: list(head, &header::IF_MATCH),
             if_none_match: list(head, &header::IF_NONE_MATCH),
         };
-        Ok(Self { route, caller, tenant, target, change, options, precondition })
+        Ok(Self { route, caller, tenant, target, change, budget, options, precondition })
     }
 
     /// Returns the tenant in the path.
@@ -98,6 +102,7 @@ impl Options {
             match parameter {
                 Parameter::After => options.after = Some(name(key, value)?),
                 Parameter::Plan => options.plan = Some(name(key, value)?),
+                Parameter::Consumer => options.consumer = Some(name(key, value)?),
                 Parameter::Limit => options.limit = Some(limit(key, value)?),
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
