@@ -247,7 +247,7 @@ fn tenants_pools_and_tunnels_are_listed() {
         assert_eq!(tenants[1]["pools"], serde_json::json!(["us"]));
         let (_, pools) = server.get("/v1/pools").await;
         let expected = serde_json::json!([{
-            "tenant": "acme", "name": null, "panic": false,
+            "tenant": "acme", "name": null, "panic": false, "sharing": null,
             "requests": 0, "requests_max": 1024, "connecting": 0, "connecting_max": 256,
             "backends": [{
                 "address": "127.0.0.1:1", "weight": 1, "healthy": true,

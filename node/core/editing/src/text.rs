@@ -150,7 +150,7 @@ mod tests {
         });
         let text = to_toml("acme", 3, document.as_object().unwrap());
         let expected = "version = 3\nid = \"acme\"\nplan = \"pro\"\n\n[consumers]\nempty = {}\n\n\
-            [consumers.\"a.b\"]\nkeys = [\n    { name = \"ci\", digest = \"00\" },\n]\n\n\
+            [consumers.\"a.b\"]\nkeys = [\n    { digest = \"00\", name = \"ci\" },\n]\n\n\
             [residency]\nallow = [\"set:EU\"]\n";
         assert_eq!(unmanaged(&text), expected);
         assert!(is_managed(text.as_bytes()) && !is_managed(expected.as_bytes()));

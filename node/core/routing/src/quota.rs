@@ -134,7 +134,8 @@ mod tests {
         for (per, expected) in [("consumer", ["a/m/app", "a/m/staff", "a/m"]), ("tenant", ["a/m"; 3])] {
             let mut source = tenant_with_budgets("a", &format!("m = {{ quota = '5/day', per = '{per}' }}"));
             let consumers = CONSUMERS.replace("$app-key", &"ab".repeat(32));
-            source.text = format!("{consumers}{}", String::from_utf8_lossy(&source.text)).into();
+            source.text =
+                format!("access = 'anyone'\n{consumers}{}", String::from_utf8_lossy(&source.text)).into();
             let policy = loaded(&[source]).policy;
             let quotas = Quotas::default().follow(&policy);
             let names = [Some("app"), Some("staff"), None].map(|name| name.map(|name| name.parse().unwrap()));

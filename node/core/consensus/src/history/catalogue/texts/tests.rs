@@ -41,6 +41,7 @@ fn document_keeps_its_last_texts_however_often_others_change() {
 fn only_texts_that_have_reached_all_nodes_are_kept() {
     let root = Author::new(1);
     let mut catalogue = founded(&root);
+    let founding = catalogue.index();
     append(&mut catalogue, [published(vec![root.revise("acme", 2, [GERMANY, BOTH])])]);
     let failing = catalogue.index();
     append(&mut catalogue, [stage(failing, &["eu-1"])]);
@@ -51,7 +52,7 @@ fn only_texts_that_have_reached_all_nodes_are_kept() {
     let texts = catalogue.texts(&path("acme"));
     let changes: Vec<_> =
         texts.iter().map(|text| (text.version, text.origin.as_ref().unwrap().change)).collect();
-    assert_eq!(changes, [(3, 1), (4, passing)]);
+    assert_eq!(changes, [(3, founding), (4, passing)]);
 }
 
 #[test]
