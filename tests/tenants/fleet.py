@@ -1,4 +1,4 @@
-"""Three nodes in three regions on loopback, with a history, two plans and one backend."""
+"""One node in each of up to three regions on loopback, with a history, three plans and one backend."""
 
 import http.client
 import json
@@ -8,6 +8,12 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 REGIONS = {"eu-central": ("DE", 50.1, 8.7), "us-east": ("US", 39.0, -77.5), "ap-southeast": ("SG", 1.4, 103.8)}
+# The access, rate and quota of each plan.
+PLANS = {
+    "free": ("anyone", "10/s", "10000/month"),
+    "pro": ("consumers", "100/s", "1000000/month"),
+    "business": ("consumers", "1000/s", "100000000/month"),
+}
 
 
 def graticule(*arguments):
@@ -88,21 +94,27 @@ class Node:
 
 
 class Fleet:
-    def __init__(self, directory, port):
+    def __init__(self, directory, port, regions=3):
         self.directory = directory
         self.backend = BackendServer(("127.0.0.1", port), Backend)
-        self.nodes = [Node(directory, region, port + 10 * (at + 1)) for at, region in enumerate(REGIONS)]
+        self.nodes = [Node(directory, region, port + 10 * (at + 1)) for at, region in enumerate(REGIONS)][:regions]
         self.tokens = {}
 
-    def start(self, existing):
-        """Starts everything, with `existing` tenants from files."""
+    def prepare(self, existing):
+        """Starts the backend, and writes all files, with `existing` tenants."""
         threading.Thread(target=self.backend.serve_forever, daemon=True).start()
         self.write_documents(existing)
         self.write_nodes()
+
+    def found(self):
+        self.command(self.nodes[0], "history", "found", self.directory / "documents", "--key", self.directory / "root.key")
+
+    def start(self, existing):
+        self.prepare(existing)
         first, *others = self.nodes
         first.start()
         first.until_ready()
-        self.command(first, "history", "found", self.directory / "documents", "--key", self.directory / "root.key")
+        self.found()
         for node in others:
             node.start()
             node.until_ready()
@@ -138,11 +150,12 @@ class Fleet:
             text += f'[regions.{region}]\ncountry = "{country}"\nlatitude = {latitude}\nlongitude = {longitude}\n'
             text += f'[pools.app.{region}]\nbackends = ["127.0.0.1:{self.backend.server_port}"]\n'
         (documents / "fleet.toml").write_text(text)
-        for plan, more in ("free", 'access = "anyone"\n'), ("pro", 'access = "consumers"\n'):
-            text = f'version = 1\npools = "app"\n{more}[[match]]\nhost = "{{id}}.app.test"\n'
+        for plan, (access, rate, quota) in PLANS.items():
+            text = f'version = 1\npools = "app"\naccess = "{access}"\n[[match]]\nhost = "{{id}}.app.test"\n'
+            text += f'[budgets.rate]\nrate = "{rate}"\n[budgets.monthly]\nquota = "{quota}"\n'
             (documents / f"plans/{plan}.toml").write_text(text)
         for number in range(existing):
-            text = f'version = 1\nid = "old-{number}"\nplan = "free"\nresidency.allow = ["any"]\n'
+            text = f'version = 1\nid = "old-{number}"\nplan = "{list(PLANS)[number % len(PLANS)]}"\nresidency.allow = ["any"]\n'
             (documents / f"tenants/old-{number}.toml").write_text(text)
 
     def write_nodes(self):

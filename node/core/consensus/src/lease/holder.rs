@@ -1,6 +1,5 @@
 //! A node's state machine: measures demand, asks for leases, and sets the buckets of its budgets.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
@@ -12,12 +11,14 @@ use super::rules::{Rule, enforced};
 use super::{ANSWER_TIMEOUT, TTL};
 
 mod account;
+mod accounts;
 mod clock_check;
 mod discovery;
 mod rate_estimate;
 mod traffic;
 
 use account::{Account, Circumstances};
+use accounts::Accounts;
 use clock_check::ClockCheck;
 use discovery::Discovery;
 
@@ -26,8 +27,7 @@ use discovery::Discovery;
 /// Every `now` must have been read after the other arguments were received.
 #[derive(Debug)]
 pub struct Holder {
-    /// Ordered by key.
-    accounts: Vec<Account>,
+    accounts: Accounts,
     circumstances: Circumstances,
     number: AskNumber,
     /// When the last ask was sent.
@@ -66,7 +66,7 @@ impl Holder {
     /// Creates the holder of a process. Without a history there is no steward, and it spends equal shares.
     pub fn new(generation: Generation, has_history: bool) -> Self {
         Self {
-            accounts: Vec::new(),
+            accounts: Accounts::default(),
             circumstances: Circumstances { nodes: 1, has_history, clocks_agree: true },
             number: AskNumber { generation: generation.0, sequence: 0 },
             last_ask_at: Moment::default(),
@@ -82,24 +82,13 @@ impl Holder {
     /// Continues with the budgets of another policy, from the next sample on. Leases of removed budgets are
     /// dropped, and expire at the steward.
     pub fn follow(&mut self, budgets: &Budgets, now: Moment) {
-        let mut before = std::mem::take(&mut self.accounts).into_iter().peekable();
-        self.accounts.reserve_exact(budgets.all().len());
-        for limiter in budgets.all() {
-            let mut continued = None;
-            while let Some(account) = before.next_if(|account| *account.key() <= limiter.key) {
-                continued = account.continue_with(limiter, now);
-            }
-            self.accounts.push(continued.unwrap_or_else(|| Account::new(Arc::clone(limiter), now)));
-        }
-        before.for_each(|account| account.close(now));
+        self.accounts.follow(budgets, now);
     }
 
     /// Measures demand, and updates buckets and gauges. `nodes` is the number of equal shares.
     pub fn sample(&mut self, nodes: u32, now: Moment) {
         self.circumstances.nodes = nodes;
-        for account in &mut self.accounts {
-            account.sample(self.circumstances, now);
-        }
+        self.accounts.sample(self.circumstances, now);
     }
 
     /// Returns the next ask with its recipient, one of the `voters`, if it is time for one. It replaces the
@@ -120,7 +109,7 @@ impl Holder {
     /// Returns the ask for the accounts at these positions, which is in flight from now on.
     fn begin_ask(&mut self, listed: &[usize], now: Moment) -> Ask {
         let is_whole = !enforced(Rule::WholeMeansAll) || self.covers_other_reigns(listed, now);
-        let budgets: Vec<_> = listed.iter().filter_map(|at| self.accounts[*at].list(now)).collect();
+        let budgets: Vec<_> = listed.iter().filter_map(|at| self.accounts.at_mut(*at).list(now)).collect();
         self.number.sequence += 1;
         self.last_ask_at = now;
         self.in_flight = Some(budgets.iter().map(|listing| listing.key.clone()).collect());
@@ -131,8 +120,8 @@ impl Holder {
     /// Returns whether the accounts at these positions include all with a lease of another reign.
     fn covers_other_reigns(&self, listed: &[usize], now: Moment) -> bool {
         let is_unreported = |account: &&Account| account.holds_from_other_reign(self.reign, now);
-        let reported = listed.iter().map(|at| &self.accounts[*at]).filter(is_unreported).count();
-        reported == self.accounts.iter().filter(is_unreported).count()
+        let reported = listed.iter().map(|at| self.accounts.at(*at)).filter(is_unreported).count();
+        reported == self.accounts.in_use().map(|(_, account)| account).filter(is_unreported).count()
     }
 
     /// Returns the positions of the accounts to list, or `None` if no ask is due.
@@ -141,8 +130,8 @@ impl Holder {
             return Some(Vec::new());
         }
         let mut listed: Vec<_> =
-            (0..self.accounts.len()).filter(|at| self.accounts[*at].is_listed()).collect();
-        let is_due = |at: &usize| self.accounts[*at].is_due(self.reign, now);
+            self.accounts.in_use().filter(|(_, account)| account.is_listed()).map(|(at, _)| at).collect();
+        let is_due = |at: &usize| self.accounts.at(*at).is_due(self.reign, now);
         // Without any budget to list, asks only keep this node in the list of holders.
         let interval = if listed.is_empty() { TTL / 2 } else { ASK_INTERVAL };
         if waited < interval && self.steward(now).is_some() && !listed.iter().any(is_due) {
@@ -150,7 +139,7 @@ impl Holder {
         }
         if listed.len() > FEW_BUDGETS {
             listed.retain(is_due);
-            listed.sort_by_key(|at| self.accounts[*at].priority(now));
+            listed.sort_by_key(|at| self.accounts.at(*at).priority(now));
             listed.truncate(Ask::BUDGETS_MAX);
         }
         Some(listed)
@@ -181,13 +170,13 @@ impl Holder {
         let reign = self.reign;
         let circumstances = self.circumstances;
         for (key, grant) in listed.iter().zip(&leases.grants) {
-            if let Some(account) = self.account(key) {
+            if let Some(account) = self.accounts.get_mut(key) {
                 account.accept(*grant, reign, until);
                 account.apply(circumstances, now);
             }
         }
         for key in &leases.outdated {
-            if let Some(account) = self.account(key) {
+            if let Some(account) = self.accounts.get_mut(key) {
                 account.mark_outdated();
             }
         }
@@ -220,9 +209,7 @@ impl Holder {
 
     /// Returns whether the node has fleet-wide budgets and a history, and has not returned its leases.
     pub fn needs_steward(&self) -> bool {
-        self.circumstances.has_history
-            && self.phase != Phase::Left
-            && self.accounts.iter().any(Account::is_fleet_wide)
+        self.circumstances.has_history && self.phase != Phase::Left && self.accounts.has_fleet_wide()
     }
 
     /// Returns the steward, if it has answered within the time of a lease.
@@ -236,15 +223,10 @@ impl Holder {
     }
 
     fn drop_leases(&mut self, now: Moment) {
-        for account in &mut self.accounts {
+        for account in self.accounts.in_use_mut() {
             account.drop_lease();
             account.apply(self.circumstances, now);
         }
-    }
-
-    fn account(&mut self, key: &BudgetKey) -> Option<&mut Account> {
-        let at = self.accounts.binary_search_by(|account| account.key().cmp(key)).ok()?;
-        self.accounts.get_mut(at)
     }
 }
 

@@ -69,9 +69,6 @@ impl Account {
 
     /// Continues with `limiter` if it has the same bucket, and closes the account otherwise.
     pub(super) fn continue_with(self, limiter: &Arc<Limiter>, now: Moment) -> Option<Self> {
-        if Arc::ptr_eq(&self.limiter, limiter) {
-            return Some(self);
-        }
         if !Arc::ptr_eq(&self.limiter.meter, &limiter.meter) {
             self.close(now);
             return None;
@@ -141,6 +138,11 @@ impl Account {
                 (Enforcement::Approximate, self.last_portion.max(equal).max(leased), Moment::MAX)
             }
         }
+    }
+
+    /// Returns whether it has neither recent requests nor anything to do with the steward.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.traffic.is_active() && self.lease.is_none() && !self.is_listed()
     }
 
     /// Returns whether the node wants a lease, or has to report that it has dropped one.

@@ -1,6 +1,7 @@
 //! Tests when a node asks, whom, for what, and what it does with each kind of answer.
 
 use graticule_node_policy::document::testing::policy_with_budgets;
+use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::budget::Enforcement;
 
 use super::*;
@@ -211,4 +212,25 @@ fn steward_is_known_for_the_time_of_a_lease() {
     let mut node = Node::leased(STRICT);
     assert_eq!([5_999, 6_000].map(|millis| node.holder.steward(at(millis)).is_some()), [true, false]);
     assert_eq!(node.ask(6_000).unwrap().budgets[0].held, Portion::NONE);
+}
+
+#[test]
+fn idle_budgets_are_sampled_in_turns_and_those_in_use_every_time() {
+    let mut policy = policy_with_budgets("all = { rate = '100/s' }");
+    let like = Tenant::clone(&policy.tenants[0]);
+    let tenant = |number| Tenant { id: format!("t{number:05}").parse().unwrap(), ..like.clone() }.into();
+    policy.tenants = (0..3 * Accounts::IDLE_SAMPLED_MAX).map(tenant).collect();
+    let mut node = Node { holder: Holder::new(Generation(7), true), budgets: Budgets::new(&policy, 1) };
+    node.holder.follow(&node.budgets, at(0));
+    let last = &node.budgets.all().last().unwrap().meter;
+    let demands = [100, 200, 300, 400].map(|millis| {
+        last.count(true);
+        node.holder.sample(4, at(millis));
+        last.reading().demand
+    });
+    assert!(demands[1] == 0.0 && demands[2] > 0.0 && demands[3] > demands[2], "{demands:?}");
+    assert!(node.budgets.all().iter().all(|limiter| limiter.meter.reading().share > 0.0));
+    let listed: Vec<_> =
+        node.ask(500).unwrap().budgets.iter().map(|listing| listing.key.to_string()).collect();
+    assert_eq!(listed, ["t14999/all"]);
 }

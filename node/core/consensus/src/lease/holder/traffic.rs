@@ -66,6 +66,10 @@ impl Traffic {
         true
     }
 
+    pub(super) fn is_active(&self) -> bool {
+        self.active_until.is_some()
+    }
+
     /// Returns the average number of all requests, and of the admitted ones, per second.
     pub(super) fn averages(&self) -> [f64; 2] {
         [self.requested.per_second, self.admitted.per_second]

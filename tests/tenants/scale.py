@@ -1,0 +1,103 @@
+"""Measures one node with many tenants on three plans: the time until it is ready, its memory, and a sign-up.
+
+`graticule` must be in PATH, and optimised.
+"""
+
+import argparse
+import hashlib
+import http.client
+import json
+import os
+import statistics
+import tempfile
+import time
+from pathlib import Path
+
+from fleet import Fleet, eventually
+
+IDLE_SECONDS = 10
+SIGN_UPS = 20
+
+
+def restart(node):
+    """Returns the seconds from the start of the process until it is ready."""
+    node.kill()
+    started = time.monotonic()
+    node.start()
+    node.until_ready()
+    return time.monotonic() - started
+
+
+def memory_mib(node):
+    lines = Path(f"/proc/{node.process.pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS")) / 1024
+
+
+def cpu_seconds(node):
+    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def add_file(fleet, node, tenant):
+    (fleet.directory / f"documents/tenants/{tenant}.toml").write_text(
+        f'version = 1\nid = "{tenant}"\nplan = "free"\nresidency.allow = ["any"]\n'
+    )
+    eventually(f"{tenant} is served", lambda: node.status_for(tenant) == 200)
+
+
+def call_api(fleet, node, tenant):
+    connection = http.client.HTTPConnection("127.0.0.1", node.admin, timeout=60)
+    body = json.dumps({"plan": "free", "residency": {"allow": ["any"]}})
+    headers = {"authorization": f"Bearer {fleet.tokens['tenants']}", "content-type": "application/json"}
+    connection.request("PUT", f"/v1/tenants/{tenant}", body, headers)
+    response = connection.getresponse()
+    assert response.status == 201, response.read()
+    assert node.status_for(tenant) == 200
+
+
+def measure(source, fleet, node, sign_up, count):
+    ready = restart(node)
+    time.sleep(IDLE_SECONDS / 2)
+    memory, before = memory_mib(node), cpu_seconds(node)
+    time.sleep(IDLE_SECONDS)
+    idle = (cpu_seconds(node) - before) / IDLE_SECONDS
+    seconds = []
+    for number in range(count):
+        started = time.monotonic()
+        sign_up(fleet, node, f"{source}-{number}")
+        seconds.append(time.monotonic() - started)
+    print(
+        f"| {source} | {ready:.1f} s | {memory:.0f} MiB | {idle:.1%} | {statistics.median(seconds):.2f} s | {memory_mib(node):.0f} MiB |",
+        flush=True,
+    )
+
+
+def add_keys(fleet):
+    for path in (fleet.directory / "documents/tenants").iterdir():
+        with path.open("a") as file:
+            file.write(f'consumers.app.keys = ["{hashlib.sha256(path.name.encode()).hexdigest()}"]\n')
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("port", type=int, help="the first of 40 free ports")
+    parser.add_argument("--tenants", type=int, default=99_900)
+    parser.add_argument("--keys", action="store_true", help="give each tenant a consumer with an API key")
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory() as directory:
+        fleet = Fleet(Path(directory), options.port, regions=1)
+        [node] = fleet.nodes
+        try:
+            fleet.prepare(options.tenants)
+            if options.keys:
+                add_keys(fleet)
+            print("| documents | ready | memory | idle CPU | one more tenant | memory then |\n|---|--:|--:|--:|--:|--:|")
+            measure("directory", fleet, node, add_file, 3)
+            fleet.found()
+            measure("history", fleet, node, call_api, SIGN_UPS)
+        finally:
+            fleet.stop()
+
+
+if __name__ == "__main__":
+    main()
