@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::cell::Cell;
 use std::fmt::Write;
 use std::fs;
 use std::time::Duration;
@@ -384,5 +385,37 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
         saas.command("history show acme --diff").await.succeeded();
         saas.command(&format!("history erase acme --key {}", published.key)).await.succeeded();
         saas.command("history show acme --diff").await.ended_with(2);
+    });
+}
+
+#[test]
+fn apply_and_verify_succeed_while_tenants_keep_signing_up() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        let documents = saas.published.fleet.documents();
+        let verify = format!("verify {}", documents.display());
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        let is_done = Cell::new(false);
+        let sign_up = async |writer: usize| {
+            for number in (0..100_000).take_while(|_| !is_done.get()) {
+                saas.call(&format!("PUT tenants/t{writer}-{number}"), on("free")).await.has(201);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let operate = async {
+            let filed = documents.join("tenants/filed.toml");
+            fs::write(&filed, fs::read_to_string(&filed).unwrap().replace("filed.test", "moved.test"))
+                .unwrap();
+            saas.command(&verify).await.ended_with(1);
+            saas.published.apply(OTHER, &documents, &[]).await.succeeded();
+            for node in &saas.published.fleet.nodes {
+                assert_eq!(ask(node.http, &TestRequest::get("moved.test", "/")).await.status, 200);
+            }
+            saas.call("PATCH tenants/acme", json!({ "plan": "free" })).await.has(202);
+            saas.command(&verify).await.succeeded();
+            is_done.set(true);
+        };
+        tokio::join!(join_all((0..3).map(sign_up)), operate);
+        assert_eq!(saas.call("GET history/use?change=99999999", NONE).await.has(200), json!([]));
     });
 }

@@ -11,7 +11,7 @@ use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
     Committed, DocumentTexts, HaltQuery, History, HistoryDocument, NewChange, NewHistory, NewRecovery,
-    SignedDocument, TextsQuery, VoterQuery,
+    SignedDocument, TextsQuery, UseQuery, VoterQuery,
 };
 use crate::reports::Reported;
 use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
@@ -210,6 +210,11 @@ pub fn history_documents() -> Call<Vec<HistoryDocument>> {
 /// Gets the last texts of a document.
 pub fn history_texts(query: &TextsQuery) -> Call<DocumentTexts> {
     Call::new(format!("/v1/history/texts?{}", encode(query)))
+}
+
+/// Gets the names of the live nodes that confirm that they use the history up to a change.
+pub fn history_use(query: &UseQuery) -> Call<Vec<String>> {
+    Call::new(format!("/v1/history/use?{}", encode(query)))
 }
 
 /// Begins the history of a fleet.

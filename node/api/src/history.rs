@@ -180,6 +180,13 @@ pub struct TextsQuery {
     pub path: Option<String>,
 }
 
+/// The query of `GET /v1/history/use`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UseQuery {
+    /// The number of a change of a tenant; by default the latest change.
+    pub change: Option<String>,
+}
+
 /// The texts that a document has had on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DocumentTexts {

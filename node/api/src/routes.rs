@@ -11,7 +11,7 @@ use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
     Committed, DocumentTexts, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange,
-    NewHistory, NewRecovery, TextsQuery, VoterQuery,
+    NewHistory, NewRecovery, TextsQuery, UseQuery, VoterQuery,
 };
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
 use crate::types::{Change, Health, Node, Pool, Ready, Region, Reload, Tenant, Tunnel};
@@ -116,6 +116,8 @@ routes! {
         response: Json<Vec<HistoryDocument>>;
     HistoryTexts: "/v1/history/texts", "The last 100 texts of a document",
         query: TextsQuery, response: Json<DocumentTexts>;
+    HistoryUse: "/v1/history/use", "The live nodes that confirm that they use the history up to a change",
+        query: UseQuery, response: Json<Vec<String>>;
     HistoryFound: "/v1/history/found", "Begins the history of a fleet",
         body: NewHistory, response: Json<Committed>;
     HistoryRecover: "/v1/history/recover", "Continues the history with the called node as the only voter",

@@ -30,6 +30,7 @@ mod events;
 mod forecast;
 mod handlers;
 mod history;
+mod history_use;
 mod host;
 mod lists;
 mod metrics_page;
@@ -163,6 +164,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::History => get(history::overview),
         Route::HistoryDocuments => get(history::documents),
         Route::HistoryTexts => get(history::texts),
+        Route::HistoryUse => get(history_use::get),
         Route::HistoryFound => post(history::found).layer(history::body_limit()),
         Route::HistoryRecover => post(history::recover),
         Route::HistoryChanges => post(history::change).layer(history::body_limit()),

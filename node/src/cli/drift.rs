@@ -1,9 +1,9 @@
 //! Finds the nodes that use other documents than the history has for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use graticule_node_api::history::History;
+use graticule_node_api::history::{History, UseQuery};
 use graticule_node_api::{Node, client};
 use graticule_node_core::history::DocumentPath;
 use tokio::time::{Instant, sleep};
@@ -27,33 +27,10 @@ pub(super) struct NodeDrift {
 /// nodes do not conflict. Nodes notice changes one after the other.
 pub(super) async fn find(
     admin: Caller<'_>,
-    mut published: PublishedDocuments,
+    published: PublishedDocuments,
     time: Duration,
 ) -> Result<NodeDrift, Failure> {
-    let started_at = Instant::now();
-    let mut digests = Digests::default();
-    let mut arrived = Vec::new();
-    loop {
-        let nodes = call_as(admin, &client::nodes()).await?;
-        let history = call_as(admin, &client::history()).await?;
-        let waiting = nodes
-            .iter()
-            .filter(|node| node.alive && !arrived.contains(&(node.name.clone(), node.generation)));
-        let (using, behind): (Vec<&Node>, Vec<&Node>) =
-            waiting.partition(|node| digests.are_used_by(node, &published));
-        if behind.is_empty() && history.conflicts.is_empty() || started_at.elapsed() >= time {
-            let behind = behind.iter().map(|node| node.name.to_string()).collect();
-            let dead =
-                nodes.iter().filter(|node| node.state == "dead").map(|node| node.name.to_string()).collect();
-            return Ok(NodeDrift { behind, dead, history });
-        }
-        arrived.extend(using.into_iter().map(|node| (node.name.clone(), node.generation)));
-        sleep(POLL_INTERVAL).await;
-        if history.changes != published.history.changes {
-            published = PublishedDocuments::get(admin).await?;
-            digests.by_exceptions.clear();
-        }
-    }
+    observe(admin, published, time, false).await
 }
 
 /// Like [`find`], but the nodes must also announce the same history. Digests do not show comments, or which branch of
@@ -65,18 +42,62 @@ pub(super) async fn find_exactly(
     if published.history.index > 0 {
         sleep(ANNOUNCEMENT_TIME).await;
     }
+    observe(admin, published, GOSSIP_TIME_MAX, true).await
+}
+
+async fn observe(
+    admin: Caller<'_>,
+    mut published: PublishedDocuments,
+    time: Duration,
+    is_exact: bool,
+) -> Result<NodeDrift, Failure> {
     let started_at = Instant::now();
-    while !call_as(admin, &client::history()).await?.differing_nodes.is_empty()
-        && started_at.elapsed() < GOSSIP_TIME_MAX
-    {
+    let since = published.history.index;
+    let mut digests = Digests::default();
+    let mut arrived = Vec::new();
+    let mut later = None;
+    // While changes keep arriving, what nodes announce is always outdated. They confirm one of these changes instead.
+    let mut confirmed = BTreeSet::<String>::new();
+    loop {
+        let nodes = call_as(admin, &client::nodes()).await?;
+        let history = call_as(admin, &client::history()).await?;
+        later = later_change(&history, since, later);
+        if let Some(change) = later {
+            let call = client::history_use(&UseQuery { change: Some(change.to_string()) });
+            // Earlier releases do not know this call.
+            confirmed.extend(call_as(admin, &call).await.unwrap_or_default());
+        }
+        let waiting = nodes
+            .iter()
+            .filter(|node| node.alive && !confirmed.contains(&node.name.to_string()))
+            .filter(|node| !arrived.contains(&(node.name.clone(), node.generation)));
+        let (using, behind): (Vec<&Node>, Vec<&Node>) =
+            waiting.partition(|node| digests.are_used_by(node, &published));
+        let dead: Vec<_> =
+            nodes.iter().filter(|node| node.state == "dead").map(|node| node.name.to_string()).collect();
+        let mut behind: BTreeSet<_> = behind.iter().map(|node| node.name.to_string()).collect();
+        if is_exact {
+            let differing = history.differing_nodes.iter().cloned();
+            behind.extend(differing.filter(|node| !dead.contains(node) && !confirmed.contains(node)));
+        }
+        let time = if later.is_some() { time.max(CONFIRMATION_TIME_MAX) } else { time };
+        if behind.is_empty() && history.conflicts.is_empty() || started_at.elapsed() >= time {
+            return Ok(NodeDrift { behind: behind.into_iter().collect(), dead, history });
+        }
+        arrived.extend(using.into_iter().map(|node| (node.name.clone(), node.generation)));
         sleep(POLL_INTERVAL).await;
+        if history.changes != published.history.changes {
+            published = PublishedDocuments::get(admin).await?;
+            digests.by_exceptions.clear();
+        }
     }
-    let mut drift = find(admin, published, GOSSIP_TIME_MAX.saturating_sub(started_at.elapsed())).await?;
-    let differing = drift.history.differing_nodes.iter().filter(|node| !drift.dead.contains(node));
-    drift.behind.extend(differing.cloned());
-    drift.behind.sort_unstable();
-    drift.behind.dedup();
-    Ok(drift)
+}
+
+/// Returns a change after the entry `since`. It stays the `chosen` one while that is remembered, so that slow nodes can
+/// reach it.
+fn later_change(history: &History, since: u64, chosen: Option<u64>) -> Option<u64> {
+    let known = || history.changes.iter().map(|change| change.index);
+    known().find(|index| Some(*index) == chosen).or_else(|| known().find(|index| *index > since))
 }
 
 /// The digests that nodes should announce.
@@ -113,3 +134,5 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ANNOUNCEMENT_TIME: Duration = Duration::from_millis(2_500);
 /// How long it may take until all nodes know which documents the others use.
 const GOSSIP_TIME_MAX: Duration = Duration::from_secs(3);
+/// How long nodes may take to use a change that has arrived in the meantime.
+const CONFIRMATION_TIME_MAX: Duration = Duration::from_secs(10);

@@ -17,6 +17,7 @@ use graticule_node_identity::signing_key::SigningKey;
 use super::Failure;
 use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
+use super::managed::Adoption;
 use super::output::print_error;
 use super::signing::DocumentSigner;
 
@@ -139,9 +140,10 @@ impl PublishedDocuments {
         known.or_else(|| Some(Rolling { change: *self.rolling.get(path)?, version: None }))
     }
 
-    /// Returns the changes that are being rolled out.
+    /// Returns the changes that are being rolled out, except those of tenants that the tenant API manages.
     pub(super) fn rollouts(&self) -> impl Iterator<Item = u64> {
-        let changes = self.paths().filter_map(|path| Some(self.rolling(path)?.change));
+        let unmanaged = self.paths().filter(|path| !Adoption::None.leaves(self, path, None));
+        let changes = unmanaged.filter_map(|path| Some(self.rolling(path)?.change));
         changes.collect::<BTreeSet<_>>().into_iter()
     }
 
