@@ -296,7 +296,7 @@ fn other_changes_are_rolled_out_in_stages() {
         assert_eq!(rollout["state"], "rolling");
         let repeated = saas.call("PATCH tenants/acme", json!({ "plan": "free" })).await.has(202);
         assert_eq!(repeated["rollout"]["change"], rollout["change"]);
-        saas.call("PATCH tenants/acme", json!({ "suspended": true })).await.has(409);
+        saas.call("PATCH tenants/acme", json!({ "plan": "pro" })).await.has(409);
         saas.call(&format!("GET {}", location.replace("acme", "filed")), NONE).await.has(404);
 
         assert_eq!(saas.call(&format!("GET {location}?wait"), NONE).await.has(200)["state"], "active");
@@ -417,5 +417,30 @@ fn apply_and_verify_succeed_while_tenants_keep_signing_up() {
         };
         tokio::join!(join_all((0..3).map(sign_up)), operate);
         assert_eq!(saas.call("GET history/use?change=99999999", NONE).await.has(200), json!([]));
+    });
+}
+
+#[test]
+fn revocation_and_suspension_succeed_during_a_rollout_of_their_tenant() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        saas.call("PUT tenants/acme", on("free")).await.has(201);
+        let keys = "tenants/acme/consumers/app/keys";
+        let leaked = saas.call(&format!("POST {keys}"), json!({ "name": "leaked" })).await.has(201);
+        let kept = saas.call(&format!("POST {keys}"), json!({ "name": "kept" })).await.has(201);
+        saas.call("PATCH tenants/acme", json!({ "plan": "pro" })).await.has(202);
+
+        let changes = [
+            (format!("DELETE {keys}/leaked"), NONE),
+            ("PATCH tenants/acme".to_owned(), json!({ "suspended": true })),
+        ];
+        for reply in join_all(changes.iter().map(|(line, body)| saas.call(line, body.clone()))).await {
+            assert_eq!(reply.has(200)["rollout"]["state"], "active");
+        }
+        saas.assert_everywhere("acme", kept["key"].as_str(), 403).await;
+        let resumed = saas.call("PATCH tenants/acme", json!({ "suspended": null })).await.has(200);
+        assert_eq!(resumed["plan"], "pro");
+        saas.assert_everywhere("acme", kept["key"].as_str(), 200).await;
+        saas.assert_everywhere("acme", leaked["key"].as_str(), 401).await;
     });
 }

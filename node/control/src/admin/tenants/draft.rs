@@ -15,7 +15,7 @@ use graticule_node_policy::document::{Diagnostic, Documents, Source, with_versio
 use graticule_node_policy::policy::{Policy, TenantId};
 
 use super::call::Call;
-use super::refusal::{IN_PROGRESS, Refusal, field_error};
+use super::refusal::{Refusal, field_error};
 use super::resources::Latest;
 use crate::history::HistoryState;
 
@@ -46,7 +46,8 @@ pub(super) struct Draft {
     pub(super) existed: bool,
     /// The target after the call; `None` if it is removed.
     pub(super) result: Option<Object>,
-    /// The change, with one revision; `None` if the document is as the call wants it.
+    /// The change, with one revision; `None` if the document is as the call wants it. It cannot be published while
+    /// `latest` is being rolled out.
     pub(super) change: Option<Change>,
     pub(super) warnings: Vec<FieldError>,
 }
@@ -82,7 +83,7 @@ impl Proposal<'_> {
         if new == old && !is_erasure && !is_adoption && !latest.is_mixed {
             return Ok(Draft { latest, existed, result, change: None, warnings: Vec::new() });
         }
-        self.check_room(&latest, old.is_none() && new.is_some())?;
+        self.check_room(old.is_none() && new.is_some())?;
         let revision = self.revision(tenant, new.as_ref(), &latest)?;
         let warnings = new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, new))?;
         self.check_signer(&revision)?;
@@ -90,7 +91,7 @@ impl Proposal<'_> {
             old.as_ref().zip(new.as_ref()).is_none_or(|(old, new)| Edit::changes_only_access(old, new));
         let note = self.note(is_erasure);
         let mut change = Change { accepted_ms: 0, note, revisions: vec![revision], immediate, summary: None };
-        if is_thorough || !immediate {
+        if latest.rollout.is_none() && (is_thorough || !immediate) {
             self.examine(&mut change)?;
         }
         Ok(Draft { latest, existed, result, change: Some(change), warnings })
@@ -127,13 +128,8 @@ impl Proposal<'_> {
         Ok(!texts.is_empty())
     }
 
-    /// Checks that the history can take another version, and the fleet another tenant.
-    fn check_room(&self, latest: &Latest, is_new: bool) -> Result<(), Refusal> {
-        if let Some(change) = latest.rollout.as_ref().and_then(|rollout| rollout.change) {
-            let detail =
-                format!("change {change} of this tenant is being rolled out; repeat the call with `?wait`");
-            return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
-        }
+    /// Checks that the fleet can take another tenant.
+    fn check_room(&self, is_new: bool) -> Result<(), Refusal> {
         if is_new && self.policy.tenants.len() >= Documents::TENANTS_MAX {
             let detail = format!("a fleet has at most {} tenants; remove one first", Documents::TENANTS_MAX);
             return Err(Refusal::new(409, "too-many-tenants", "Too many tenants", detail));

@@ -43,7 +43,7 @@ pub(super) async fn follow(
     waits: bool,
 ) -> Rollout {
     if let Some(change) = rollout.change.filter(|_| waits && rollout.state == RolloutState::Rolling) {
-        until_ended(history, change).await;
+        until_ended(history, change, WAIT_MAX).await;
         if let Some(later) = find(&history.state(), tenant, change) {
             rollout = Rollout { warnings: rollout.warnings, ..later };
         }
@@ -54,13 +54,13 @@ pub(super) async fn follow(
     rollout
 }
 
-/// Waits until a change is no longer being rolled out, or for [`WAIT_MAX`].
-pub(super) async fn until_ended(history: &HistoryHandle, change: u64) {
+/// Waits until a change is no longer being rolled out, or for `time`.
+pub(super) async fn until_ended(history: &HistoryHandle, change: u64, time: Duration) {
     let has_ended = |known: &HistoryState| {
         let record = known.catalogue.change_at(change);
         known.catalogue.index() >= change && record.is_none_or(|record| !record.state.is_rolling())
     };
-    until(history, has_ended, WAIT_MAX, END_POLL_INTERVAL).await;
+    until(history, has_ended, time, END_POLL_INTERVAL).await;
 }
 
 /// Waits until this node has applied an entry, so that the caller reads what it has written.
@@ -103,7 +103,7 @@ fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Option<Rollou
 }
 
 /// A rollout without complaints takes about 25 s.
-const WAIT_MAX: Duration = Duration::from_mins(1);
+pub(super) const WAIT_MAX: Duration = Duration::from_mins(1);
 const END_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const APPLY_TIME_MAX: Duration = Duration::from_secs(5);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);

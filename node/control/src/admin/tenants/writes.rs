@@ -12,12 +12,12 @@ use graticule_node_consensus::history::{Change, ChangeRefusal, SubmitError};
 use graticule_node_editing::{Action, Edit, Object, Target};
 use graticule_node_policy::document::DocumentFormat;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::call::{Call, EXPECTED_NAME, is_name};
 use super::draft::{Draft, Proposal, conflict};
-use super::refusal::Refusal;
-use super::resources::{Latest, Shown};
+use super::refusal::{IN_PROGRESS, Refusal};
+use super::resources::Shown;
 use super::{TenantPublisher, rollouts};
 use crate::admin::AdminState;
 use crate::admin::problems::panicked;
@@ -128,14 +128,7 @@ impl<'w> Write<'w> {
     async fn respond(self, secret: Option<String>) -> Result<Response, Refusal> {
         let tenant = self.call.tenant()?;
         let options = &self.call.options;
-        let earlier = Latest::of(&self.history.state().catalogue, tenant).rollout;
-        if let Some(change) = earlier.and_then(|rollout| rollout.change).filter(|_| options.wait) {
-            rollouts::until_ended(self.history, change).await;
-        }
-        let late = |_| {
-            Refusal::unavailable("the leader has not responded in time, and the change may still take effect")
-        };
-        let outcome = timeout(PUBLISH_TIME_MAX, self.publish()).await.map_err(late)??;
+        let outcome = self.publish_after_rollouts().await?;
         let mut rollout = outcome.rollout(options.dry_run);
         if !options.dry_run {
             rollout = rollouts::follow(self.state, self.history, tenant, rollout, options.wait).await;
@@ -168,8 +161,36 @@ impl<'w> Write<'w> {
         Ok((status, location, [(header::CACHE_CONTROL, "no-store")], body).into_response())
     }
 
+    /// Publishes the change once the tenant has no rollout, because the history has one at a time for a document. A
+    /// change of access always waits for that, so that a revocation does not fail.
+    async fn publish_after_rollouts(&self) -> Result<Outcome, Refusal> {
+        let deadline = Instant::now() + rollouts::WAIT_MAX;
+        loop {
+            let Ok(outcome) = timeout(PUBLISH_TIME_MAX, self.publish()).await else {
+                let reason = "the leader has not responded in time, and the change may still take effect";
+                return Err(Refusal::unavailable(reason));
+            };
+            let outcome = outcome?;
+            let earlier = outcome.draft.latest.rollout.as_ref().and_then(|rollout| rollout.change);
+            let is_immediate = outcome.draft.change.as_ref().map(|change| change.immediate);
+            let Some((earlier, is_immediate)) = earlier.zip(is_immediate) else { return Ok(outcome) };
+            let left = deadline.saturating_duration_since(Instant::now());
+            let waits = is_immediate || self.call.options.wait;
+            if !waits || left.is_zero() {
+                let advice = if waits { "later" } else { "with `?wait`" };
+                let detail =
+                    format!("change {earlier} of this tenant is being rolled out; repeat the call {advice}");
+                return Err(Refusal::new(409, IN_PROGRESS, "Rollout in progress", detail));
+            }
+            rollouts::until_ended(self.history, earlier, left).await;
+            if !is_immediate {
+                sleep(STAGED_PAUSE).await;
+            }
+        }
+    }
+
     /// Drafts and submits until the leader accepts. The first attempt relies on this node's copy of the history,
-    /// because the leader rejects a draft that is based on an outdated version.
+    /// because the leader rejects a draft that is based on an outdated version. Nothing is submitted during a rollout.
     async fn publish(&self) -> Result<Outcome, Refusal> {
         let _turn = self.publisher.turn(self.call.tenant()?).await;
         let dry_run = self.call.options.dry_run;
@@ -183,19 +204,21 @@ impl<'w> Write<'w> {
             failed = match self.draft(known, dry_run || rejected.is_some()).await {
                 Err(refusal) if is_confirmed || refusal.is_invalid() => return Err(refusal),
                 Err(_) => None,
-                Ok(draft) => match draft.change.clone().filter(|_| !dry_run) {
-                    None if is_confirmed => return Ok(Outcome { draft, index: None }),
-                    None => None,
-                    Some(change) => {
-                        if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
-                            return Err(self.rejection(rejected.error));
-                        }
-                        match self.submit(&change).await? {
-                            Ok(index) => return Ok(Outcome { draft, index: Some(index) }),
-                            Err(error) => Some(Failed { draft, change, error }),
+                Ok(draft) => {
+                    match draft.change.clone().filter(|_| !dry_run && draft.latest.rollout.is_none()) {
+                        None if is_confirmed => return Ok(Outcome { draft, index: None }),
+                        None => None,
+                        Some(change) => {
+                            if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
+                                return Err(self.rejection(rejected.error));
+                            }
+                            match self.submit(&change).await? {
+                                Ok(index) => return Ok(Outcome { draft, index: Some(index) }),
+                                Err(error) => Some(Failed { draft, change, error }),
+                            }
                         }
                     }
-                },
+                }
             };
             known = self.history.confirmed_state().await?;
             is_confirmed = true;
@@ -275,6 +298,9 @@ fn hex(bytes: &[u8]) -> String {
 
 /// The time for all attempts, including elections.
 const PUBLISH_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Lets waiting changes of access go first, which would otherwise wait for another rollout.
+const STAGED_PAUSE: Duration = Duration::from_secs(1);
 
 /// As many as `graticule consumer key` draws.
 const KEY_BYTES: usize = 24;
