@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use graticule_node_api::client;
-use graticule_node_api::history::{History, HistoryChange, NewChange, NewRevision};
+use graticule_node_api::history::{History, HistoryChange, NewChange, NewRevision, TextsQuery};
 use graticule_node_core::history::DocumentPath;
 use tokio::time::{Instant, sleep};
 
@@ -62,6 +62,7 @@ pub(super) async fn follow(
         ))
     };
     let mut last = None;
+    let mut seen: Option<HistoryChange> = None;
     let mut led = Instant::now();
     loop {
         let history = call_as(admin.at(), &client::history()).await.map_err(|failure| match failure {
@@ -71,13 +72,17 @@ pub(super) async fn follow(
         if !is_same_epoch(&history, before) {
             return Err(unknown("the history was recovered in the meantime"));
         }
-        let change = history.changes.iter().find(|change| change.index == index);
-        if let Some(change) = change {
+        let mut change = history.changes.iter().find(|change| change.index == index).cloned();
+        if let Some(forgotten) = seen.take().filter(|_| change.is_none() && history.index >= index) {
+            change = Some(ended(admin.at(), forgotten).await?);
+        }
+        seen.clone_from(&change);
+        if let Some(change) = &change {
             let progress = Some(progress(change, now));
             progress.iter().filter(|_| progress != last).for_each(print_error);
             last = progress;
         }
-        match change {
+        match &change {
             Some(change) if change.state != ROLLING => return conclude(change, admin.json),
             Some(_) if history.leader.is_some() => led = Instant::now(),
             _ if led.elapsed() < LEADERLESS_TIME_MAX => {}
@@ -86,6 +91,21 @@ pub(super) async fn follow(
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Finds out from the texts of a document how a rollout has ended. A change is forgotten at that moment if sign-ups
+/// have filled the history meanwhile.
+async fn ended(admin: Caller<'_>, change: HistoryChange) -> Result<HistoryChange, Failure> {
+    let query = TextsQuery { path: change.documents.first().map(|document| document.path.clone()) };
+    let texts = call_as(admin, &client::history_texts(&query)).await?.texts;
+    if texts.iter().any(|text| text.change == Some(change.index)) {
+        return Ok(HistoryChange { state: ACTIVE.to_owned(), nodes: Vec::new(), ..change });
+    }
+    print_error(format_args!(
+        "change {} was rolled back or halted, and later changes have displaced the reason; see the log of the leader",
+        change.index
+    ));
+    Err(Failure::Found)
 }
 
 /// Returns whether indexes mean the same in both. Nodes of release 0.2.0 report only the number of recoveries.

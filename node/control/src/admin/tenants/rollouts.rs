@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::call::Call;
 use super::refusal::Refusal;
+use super::resources::Latest;
 use super::serving;
 use crate::admin::AdminState;
 use crate::history::{HistoryHandle, HistoryState};
@@ -27,8 +28,9 @@ pub(super) async fn respond(
         history.confirmed_state().await?;
     }
     let rollout = find(&history.state(), tenant, change).ok_or_else(|| {
-        let detail =
-            format!("none of the last 1,000 changes has the number {change} and concerns `{tenant}`");
+        let detail = format!(
+            "`{tenant}` has no change {change}; one that has failed is forgotten after 1,000 later changes"
+        );
         Refusal::new(404, "unknown-change", "Unknown change", detail)
     })?;
     Ok(Json(follow(state, history, tenant, rollout, call.options.wait).await).into_response())
@@ -44,8 +46,14 @@ pub(super) async fn follow(
 ) -> Rollout {
     if let Some(change) = rollout.change.filter(|_| waits && rollout.state == RolloutState::Rolling) {
         until_ended(history, change, WAIT_MAX).await;
-        if let Some(later) = find(&history.state(), tenant, change) {
+        let known = history.state();
+        if let Some(later) = find(&known, tenant, change) {
             rollout = Rollout { warnings: rollout.warnings, ..later };
+        } else if known.catalogue.index() >= change {
+            let is_mixed = Latest::of(&known.catalogue, tenant).is_mixed;
+            rollout.state = if is_mixed { RolloutState::Halted } else { RolloutState::RolledBack };
+            rollout.reason =
+                Some("later changes have displaced the reason; see the log of the leader".to_owned());
         }
     }
     if rollout.state == RolloutState::Active && rollout.version > 0 {
@@ -83,8 +91,17 @@ async fn until(
 }
 
 fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Option<Rollout> {
-    let record = history.catalogue.change_at(change)?;
     let path = DocumentPath::tenant(tenant);
+    // A change is forgotten as soon as its rollout ends, if enough others have been published meanwhile.
+    let Some(record) = history.catalogue.change_at(change) else {
+        let version = history.catalogue.version_from(change, &path)?;
+        return Some(Rollout {
+            change: Some(change),
+            version,
+            state: RolloutState::Active,
+            ..Rollout::default()
+        });
+    };
     let (state, reason) = match &record.state {
         ChangeState::Rolling { .. } => (RolloutState::Rolling, None),
         ChangeState::Active => (RolloutState::Active, None),

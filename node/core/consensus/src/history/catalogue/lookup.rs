@@ -36,6 +36,21 @@ impl Catalogue {
         }
     }
 
+    /// Returns the version of a document with the text that a change has brought to all nodes, if that text is kept.
+    /// Unlike the record of the change, this does not depend on how often other documents change.
+    pub fn version_from(&self, change: u64, path: &DocumentPath) -> Option<u64> {
+        let record = self.document(path)?;
+        let texts = record.texts.as_deref()?;
+        if texts.origin.change == change {
+            return Some(record.active.as_ref()?.version);
+        }
+        let kept = texts
+            .earlier
+            .iter()
+            .find(|kept| kept.origin.as_ref().is_some_and(|origin| origin.change == change));
+        kept.map(|kept| kept.version)
+    }
+
     /// Returns the change that has published exactly this document, also as one of several.
     pub fn change_with(&self, document: &SignedDocument) -> Option<&ChangeRecord> {
         self.document(&document.path)?.versions().find(|known| *known == document)?;
@@ -49,5 +64,24 @@ impl Catalogue {
 
     fn overview<'c>(&'c self, document: &'c DocumentRecord) -> DocumentVersions<'c> {
         document.overview(|change| self.change_at(change).map_or(&[][..], |change| change.state.nodes()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::testing::{Author, BOTH, GERMANY, append, founded, immediate};
+
+    #[test]
+    fn version_from_a_change_is_known_after_the_change_is_forgotten() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(&mut catalogue, [immediate(root.revise("acme", 2, [GERMANY, BOTH]))]);
+        let change = catalogue.index();
+        append(&mut catalogue, [immediate(root.revise("acme", 4, [BOTH, GERMANY]))]);
+        catalogue.remove(RecordKey::Change(change));
+        let path: DocumentPath = "tenants/acme.toml".parse().unwrap();
+        let versions = [change, change + 1, change + 2].map(|change| catalogue.version_from(change, &path));
+        assert_eq!(versions, [Some(2), Some(4), None]);
     }
 }
