@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use graticule_tests::{
     AP_SOUTHEAST, CommandOutput, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, Region, TestRequest,
-    TestResponse, US_EAST, ask, run, run_test,
+    TestResponse, US_EAST, ask, eventually, run, run_test,
 };
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_mins(4);
 const LEADER: &str = "eu-central-1";
 const OTHER: &str = "us-east-1";
 
-/// A fleet with the plans `free` and `pro`, the tenant `filed` from a file, and a signer that is limited to plans.
+/// A fleet with the plans `free`, `pro` and `trial`, the tenant `filed` from a file, and a signer that is limited to plans.
 struct Saas {
     published: FleetWithHistory,
     operator: String,
@@ -83,6 +83,15 @@ impl Saas {
         self.published.run(OTHER, &line.split(' ').collect::<Vec<_>>()).await
     }
 
+    /// Waits until the fleet has counted this much for the only quota of a tenant, and returns that count.
+    async fn until_used(&self, tenant: &str, used: u64) -> Value {
+        eventually("the count is known", Duration::from_secs(30), async || {
+            let usage = self.call(&format!("GET tenants/{tenant}/quotas"), NONE).await.body[0].clone();
+            if usage["complete"] == true && usage["used"] == used { Ok(usage) } else { Err(usage) }
+        })
+        .await
+    }
+
     /// Checks without any delay that every running node responds to a tenant's client with this status.
     async fn assert_everywhere(&self, tenant: &str, key: Option<&str>, status: u16) {
         let mut request = TestRequest::get(&format!("{tenant}.app.test"), "/");
@@ -102,10 +111,14 @@ fn write_plans(fleet: &Fleet, signer: &str) {
     for backend in &fleet.backends {
         write!(text, "\n[pools.app.{}]\nbackends = [\"{}\"]\n", backend.region, backend.address).unwrap();
     }
-    write!(text, "[signers.signup]\nkey = \"{signer}\"\nplans = [\"free\", \"pro\"]\n").unwrap();
+    write!(text, "[signers.signup]\nkey = \"{signer}\"\nplans = [\"free\", \"pro\", \"trial\"]\n").unwrap();
     fs::write(documents.join("fleet.toml"), text).unwrap();
     fs::create_dir(documents.join("plans")).unwrap();
-    for (plan, more) in [("free", ""), ("pro", "access = \"consumers\"\n")] {
+    for (plan, more) in [
+        ("free", ""),
+        ("pro", "access = \"consumers\"\n"),
+        ("trial", "budgets.monthly.quota = \"100/month\"\n"),
+    ] {
         let text = format!("version = 1\npools = \"app\"\n{more}[[match]]\nhost = \"{{id}}.app.test\"\n");
         fs::write(documents.join(format!("plans/{plan}.toml")), text).unwrap();
     }
@@ -442,5 +455,45 @@ fn revocation_and_suspension_succeed_during_a_rollout_of_their_tenant() {
         assert_eq!(resumed["plan"], "pro");
         saas.assert_everywhere("acme", kept["key"].as_str(), 200).await;
         saas.assert_everywhere("acme", leaked["key"].as_str(), 401).await;
+    });
+}
+
+#[test]
+fn quotas_are_shown_and_reset_for_one_tenant_only() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        for id in ["acme", "beta"] {
+            saas.call(&format!("PUT tenants/{id}"), on("trial")).await.has(201);
+            saas.assert_everywhere(id, None, 200).await;
+        }
+        let saas = saas.with_tokens().await;
+        let usage = saas.until_used("acme", 2).await;
+        assert_eq!((&usage["budget"], &usage["remaining"]), (&json!("monthly"), &json!(98)));
+        assert!(usage["resets_s"].as_u64() > usage["began_s"].as_u64(), "{usage}");
+
+        let portal = format!("Bearer {}", saas.portal);
+        for (line, status, kind) in [
+            ("GET tenants/beta/quotas", 403, "other-tenant"),
+            ("GET tenants/absent/quotas", 403, "other-tenant"),
+            ("POST tenants/beta/quotas/monthly/reset", 403, "other-tenant"),
+            ("GET quotas?tenant=beta", 403, "role"),
+            ("POST quotas/reset?tenant=beta&budget=monthly", 403, "role"),
+            ("GET tenants/acme/quotas?tenant=beta", 400, "bad-parameter"),
+            ("POST tenants/acme/quotas/monthly/reset?dry_run", 400, "bad-parameter"),
+            ("POST tenants/acme/quotas/weekly/reset", 404, "unknown-quota"),
+            ("GET tenants/acme/quotas?consumer=absent", 404, "unknown-quota"),
+        ] {
+            let refused = saas.call_with(&[("authorization", &portal)], line, NONE).await.has(status);
+            assert_eq!(refused["type"], format!("urn:graticule:admin:{kind}"), "{line}");
+        }
+        saas.call("GET tenants/absent/quotas", NONE).await.has(404);
+        assert_eq!(saas.call("GET tenants/filed/quotas", NONE).await.has(200), json!([]));
+        saas.until_used("acme", 2).await;
+
+        saas.call_with(&[("authorization", &portal)], "POST tenants/acme/quotas/monthly/reset", NONE)
+            .await
+            .has(200);
+        saas.until_used("acme", 0).await;
+        saas.until_used("beta", 2).await;
     });
 }

@@ -112,7 +112,7 @@ const ERRORS: [(&str, &str); 8] = [
     ("400", "A parameter or the body cannot be read"),
     ("401", "The token is missing or unknown"),
     ("403", "The token or the node's signer may not do this"),
-    ("404", "There is no such tenant, consumer, key or change"),
+    ("404", "There is no such tenant, consumer, key, quota or change"),
     ("409", "The state of the fleet does not permit this"),
     ("429", "Too many calls; repeat the call later"),
     ("503", "The history has no leader; repeat the call"),
