@@ -295,6 +295,13 @@ fn tokens_reach_only_their_tenants_and_are_named_in_the_history() {
         let shown =
             saas.command(&format!("history show acme --token {}", saas.operator)).await.succeeded().stdout;
         assert!(shown.contains("token `portal`") && shown.contains("token `signup`"), "{shown}");
+
+        let rollback = format!("history rollback acme --note like-beta --key {}", saas.published.key);
+        saas.published.run(LEADER, &rollback.split(' ').collect::<Vec<_>>()).await.succeeded();
+        let texts = saas.call("GET tenants/acme/texts", NONE).await.has(200);
+        assert_eq!(texts["texts"][0]["note"], "like-beta");
+        let texts = saas.call_with(&portal, "GET tenants/acme/texts", NONE).await.has(200).to_string();
+        assert!(!texts.contains("beta") && texts.contains("token `portal`"), "{texts}");
     });
 }
 

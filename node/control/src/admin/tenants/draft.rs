@@ -238,8 +238,8 @@ impl Proposal<'_> {
 
     fn note(&self, is_erasure: bool) -> String {
         let caller = match &self.call.caller.name {
-            Some(name) => format!("tenant API, token `{name}`"),
-            None => "tenant API, no token".to_owned(),
+            Some(name) => format!("{NOTE_PREFIX}token `{name}`"),
+            None => format!("{NOTE_PREFIX}no token"),
         };
         if is_erasure { format!("{}: {caller}", Catalogue::ERASURE_NOTE) } else { caller }
     }
@@ -263,6 +263,9 @@ fn signer_refusal(problem: &str) -> Refusal {
     let detail = format!("`admin.signing_key` of this node may not publish this: {problem}");
     Refusal::new(403, "signer", "Not permitted to the signer", detail)
 }
+
+/// The beginning of the notes of changes, which the name of the token follows.
+pub(super) const NOTE_PREFIX: &str = "tenant API, ";
 
 /// The maximum number of errors or warnings in a response.
 const FINDINGS_MAX: usize = 20;

@@ -11,6 +11,7 @@ use graticule_node_policy::document::Source;
 use graticule_node_policy::policy::TenantId;
 
 use super::call::{Call, Options};
+use super::draft::NOTE_PREFIX;
 use super::refusal::Refusal;
 use super::resources::{self, Latest, Shown};
 use crate::admin::AdminState;
@@ -116,9 +117,15 @@ pub(super) fn resolved(history: &HistoryState, call: &Call) -> Result<Response, 
 
 pub(super) fn texts(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
     let tenant = call.tenant()?;
-    let texts = document_texts(history, &DocumentPath::tenant(tenant));
+    let mut texts = document_texts(history, &DocumentPath::tenant(tenant));
     if texts.texts.is_empty() {
         return Err(Refusal::not_found(tenant, &Target::Tenant));
+    }
+    if call.caller.tenants.is_some() {
+        // An operator's note is about a whole change, and can name its other tenants.
+        for text in texts.texts.iter_mut().filter(|text| !text.note.starts_with(NOTE_PREFIX)) {
+            text.note.clear();
+        }
     }
     Ok(Json(texts).into_response())
 }
