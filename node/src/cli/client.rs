@@ -170,7 +170,8 @@ impl Server<'_> {
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// A call with `?wait` can wait for two rollouts.
 const TENANT_CALL_TIMEOUT: Duration = Duration::from_mins(3);
-const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The documents of 100,000 tenants with one API key each have about 64 MiB.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 
 #[cfg(test)]
 mod tests {
