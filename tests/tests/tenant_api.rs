@@ -373,6 +373,8 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
         let issued = saas.command("tenant key add acme app --name ci").await.succeeded().stdout;
         let key = Some(issued.trim());
         saas.assert_everywhere("acme", key, 200).await;
+        let misspelled = saas.command("tenant key revoke acme app cj").await.succeeded().stderr;
+        assert!(misspelled.contains("nothing to remove"), "{misspelled}");
         let resolved = saas.command("tenant show acme --resolved").await.succeeded().stdout;
         assert!(resolved.contains("plans/pro.toml") && resolved.contains("acme.app.test"), "{resolved}");
 

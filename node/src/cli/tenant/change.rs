@@ -35,6 +35,11 @@ pub(super) trait Changed: DeserializeOwned + Serialize {
     fn secret(&self) -> Option<&str> {
         None
     }
+
+    /// Returns whether the call has found nothing to remove.
+    fn was_absent(&self) -> bool {
+        false
+    }
 }
 
 impl ChangeOptions {
@@ -48,6 +53,9 @@ impl ChangeOptions {
         let changed = get(&self.admin, &call)?;
         let rollout = changed.rollout().cloned().unwrap_or_default();
         rollout.warnings.iter().for_each(|warning| print_error(format_args!("warning: {warning}")));
+        if changed.was_absent() {
+            print_error("warning: there was nothing to remove; check the names");
+        }
         let result = format!("{tenant}: {}", described(&rollout));
         match changed.secret() {
             _ if self.admin.json => print_json(&changed)?,
@@ -129,5 +137,9 @@ impl Changed for KeyResource {
 impl Changed for Removal {
     fn rollout(&self) -> Option<&Rollout> {
         Some(&self.rollout)
+    }
+
+    fn was_absent(&self) -> bool {
+        !self.existed
     }
 }
