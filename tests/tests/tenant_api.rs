@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::cell::Cell;
 use std::fmt::Write;
 use std::fs;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use graticule_tests::{
     AP_SOUTHEAST, CommandOutput, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, Region, TestRequest,
-    TestResponse, US_EAST, ask, run, run_test,
+    TestResponse, US_EAST, ask, eventually, run, run_test,
 };
 use serde_json::{Value, json};
 
@@ -17,7 +18,7 @@ const LIMIT: Duration = Duration::from_mins(4);
 const LEADER: &str = "eu-central-1";
 const OTHER: &str = "us-east-1";
 
-/// A fleet with the plans `free` and `pro`, the tenant `filed` from a file, and a signer that is limited to plans.
+/// A fleet with the plans `free`, `pro` and `trial`, the tenant `filed` from a file, and a signer that is limited to plans.
 struct Saas {
     published: FleetWithHistory,
     operator: String,
@@ -82,6 +83,15 @@ impl Saas {
         self.published.run(OTHER, &line.split(' ').collect::<Vec<_>>()).await
     }
 
+    /// Waits until the fleet has counted this much for the only quota of a tenant, and returns that count.
+    async fn until_used(&self, tenant: &str, used: u64) -> Value {
+        eventually("the count is known", Duration::from_secs(30), async || {
+            let usage = self.call(&format!("GET tenants/{tenant}/quotas"), NONE).await.body[0].clone();
+            if usage["complete"] == true && usage["used"] == used { Ok(usage) } else { Err(usage) }
+        })
+        .await
+    }
+
     /// Checks without any delay that every running node responds to a tenant's client with this status.
     async fn assert_everywhere(&self, tenant: &str, key: Option<&str>, status: u16) {
         let mut request = TestRequest::get(&format!("{tenant}.app.test"), "/");
@@ -101,10 +111,14 @@ fn write_plans(fleet: &Fleet, signer: &str) {
     for backend in &fleet.backends {
         write!(text, "\n[pools.app.{}]\nbackends = [\"{}\"]\n", backend.region, backend.address).unwrap();
     }
-    write!(text, "[signers.signup]\nkey = \"{signer}\"\nplans = [\"free\", \"pro\"]\n").unwrap();
+    write!(text, "[signers.signup]\nkey = \"{signer}\"\nplans = [\"free\", \"pro\", \"trial\"]\n").unwrap();
     fs::write(documents.join("fleet.toml"), text).unwrap();
     fs::create_dir(documents.join("plans")).unwrap();
-    for (plan, more) in [("free", ""), ("pro", "access = \"consumers\"\n")] {
+    for (plan, more) in [
+        ("free", ""),
+        ("pro", "access = \"consumers\"\n"),
+        ("trial", "budgets.monthly.quota = \"100/month\"\n"),
+    ] {
         let text = format!("version = 1\npools = \"app\"\n{more}[[match]]\nhost = \"{{id}}.app.test\"\n");
         fs::write(documents.join(format!("plans/{plan}.toml")), text).unwrap();
     }
@@ -281,6 +295,13 @@ fn tokens_reach_only_their_tenants_and_are_named_in_the_history() {
         let shown =
             saas.command(&format!("history show acme --token {}", saas.operator)).await.succeeded().stdout;
         assert!(shown.contains("token `portal`") && shown.contains("token `signup`"), "{shown}");
+
+        let rollback = format!("history rollback acme --note like-beta --key {}", saas.published.key);
+        saas.published.run(LEADER, &rollback.split(' ').collect::<Vec<_>>()).await.succeeded();
+        let texts = saas.call("GET tenants/acme/texts", NONE).await.has(200);
+        assert_eq!(texts["texts"][0]["note"], "like-beta");
+        let texts = saas.call_with(&portal, "GET tenants/acme/texts", NONE).await.has(200).to_string();
+        assert!(!texts.contains("beta") && texts.contains("token `portal`"), "{texts}");
     });
 }
 
@@ -295,7 +316,7 @@ fn other_changes_are_rolled_out_in_stages() {
         assert_eq!(rollout["state"], "rolling");
         let repeated = saas.call("PATCH tenants/acme", json!({ "plan": "free" })).await.has(202);
         assert_eq!(repeated["rollout"]["change"], rollout["change"]);
-        saas.call("PATCH tenants/acme", json!({ "suspended": true })).await.has(409);
+        saas.call("PATCH tenants/acme", json!({ "plan": "pro" })).await.has(409);
         saas.call(&format!("GET {}", location.replace("acme", "filed")), NONE).await.has(404);
 
         assert_eq!(saas.call(&format!("GET {location}?wait"), NONE).await.has(200)["state"], "active");
@@ -352,6 +373,8 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
         let issued = saas.command("tenant key add acme app --name ci").await.succeeded().stdout;
         let key = Some(issued.trim());
         saas.assert_everywhere("acme", key, 200).await;
+        let misspelled = saas.command("tenant key revoke acme app cj").await.succeeded().stderr;
+        assert!(misspelled.contains("nothing to remove"), "{misspelled}");
         let resolved = saas.command("tenant show acme --resolved").await.succeeded().stdout;
         assert!(resolved.contains("plans/pro.toml") && resolved.contains("acme.app.test"), "{resolved}");
 
@@ -384,5 +407,102 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
         saas.command("history show acme --diff").await.succeeded();
         saas.command(&format!("history erase acme --key {}", published.key)).await.succeeded();
         saas.command("history show acme --diff").await.ended_with(2);
+    });
+}
+
+#[test]
+fn apply_and_verify_succeed_while_tenants_keep_signing_up() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        let documents = saas.published.fleet.documents();
+        let verify = format!("verify {}", documents.display());
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        let is_done = Cell::new(false);
+        let sign_up = async |writer: usize| {
+            for number in (0..100_000).take_while(|_| !is_done.get()) {
+                saas.call(&format!("PUT tenants/t{writer}-{number}"), on("free")).await.has(201);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let operate = async {
+            let filed = documents.join("tenants/filed.toml");
+            fs::write(&filed, fs::read_to_string(&filed).unwrap().replace("filed.test", "moved.test"))
+                .unwrap();
+            saas.command(&verify).await.ended_with(1);
+            saas.published.apply(OTHER, &documents, &[]).await.succeeded();
+            for node in &saas.published.fleet.nodes {
+                assert_eq!(ask(node.http, &TestRequest::get("moved.test", "/")).await.status, 200);
+            }
+            saas.call("PATCH tenants/acme", json!({ "plan": "free" })).await.has(202);
+            saas.command(&verify).await.succeeded();
+            is_done.set(true);
+        };
+        tokio::join!(join_all((0..3).map(sign_up)), operate);
+        assert_eq!(saas.call("GET history/use?change=99999999", NONE).await.has(200), json!([]));
+    });
+}
+
+#[test]
+fn revocation_and_suspension_succeed_during_a_rollout_of_their_tenant() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        saas.call("PUT tenants/acme", on("free")).await.has(201);
+        let keys = "tenants/acme/consumers/app/keys";
+        let leaked = saas.call(&format!("POST {keys}"), json!({ "name": "leaked" })).await.has(201);
+        let kept = saas.call(&format!("POST {keys}"), json!({ "name": "kept" })).await.has(201);
+        saas.call("PATCH tenants/acme", json!({ "plan": "pro" })).await.has(202);
+
+        let changes = [
+            (format!("DELETE {keys}/leaked"), NONE),
+            ("PATCH tenants/acme".to_owned(), json!({ "suspended": true })),
+        ];
+        for reply in join_all(changes.iter().map(|(line, body)| saas.call(line, body.clone()))).await {
+            assert_eq!(reply.has(200)["rollout"]["state"], "active");
+        }
+        saas.assert_everywhere("acme", kept["key"].as_str(), 403).await;
+        let resumed = saas.call("PATCH tenants/acme", json!({ "suspended": null })).await.has(200);
+        assert_eq!(resumed["plan"], "pro");
+        saas.assert_everywhere("acme", kept["key"].as_str(), 200).await;
+        saas.assert_everywhere("acme", leaked["key"].as_str(), 401).await;
+    });
+}
+
+#[test]
+fn quotas_are_shown_and_reset_for_one_tenant_only() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        for id in ["acme", "beta"] {
+            saas.call(&format!("PUT tenants/{id}"), on("trial")).await.has(201);
+            saas.assert_everywhere(id, None, 200).await;
+        }
+        let saas = saas.with_tokens().await;
+        let usage = saas.until_used("acme", 2).await;
+        assert_eq!((&usage["budget"], &usage["remaining"]), (&json!("monthly"), &json!(98)));
+        assert!(usage["resets_s"].as_u64() > usage["began_s"].as_u64(), "{usage}");
+
+        let portal = format!("Bearer {}", saas.portal);
+        for (line, status, kind) in [
+            ("GET tenants/beta/quotas", 403, "other-tenant"),
+            ("GET tenants/absent/quotas", 403, "other-tenant"),
+            ("POST tenants/beta/quotas/monthly/reset", 403, "other-tenant"),
+            ("GET quotas?tenant=beta", 403, "role"),
+            ("POST quotas/reset?tenant=beta&budget=monthly", 403, "role"),
+            ("GET tenants/acme/quotas?tenant=beta", 400, "bad-parameter"),
+            ("POST tenants/acme/quotas/monthly/reset?dry_run", 400, "bad-parameter"),
+            ("POST tenants/acme/quotas/weekly/reset", 404, "unknown-quota"),
+            ("GET tenants/acme/quotas?consumer=absent", 404, "unknown-quota"),
+        ] {
+            let refused = saas.call_with(&[("authorization", &portal)], line, NONE).await.has(status);
+            assert_eq!(refused["type"], format!("urn:graticule:admin:{kind}"), "{line}");
+        }
+        saas.call("GET tenants/absent/quotas", NONE).await.has(404);
+        assert_eq!(saas.call("GET tenants/filed/quotas", NONE).await.has(200), json!([]));
+        saas.until_used("acme", 2).await;
+
+        saas.call_with(&[("authorization", &portal)], "POST tenants/acme/quotas/monthly/reset", NONE)
+            .await
+            .has(200);
+        saas.until_used("acme", 0).await;
+        saas.until_used("beta", 2).await;
     });
 }
