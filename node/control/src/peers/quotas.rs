@@ -1,6 +1,7 @@
 //! Carries calls about quotas between nodes, and answers them.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::{BodyError, Moment};
@@ -69,6 +70,12 @@ impl Mesh {
     /// Returns all nodes that gossip knows to be alive.
     pub(crate) fn live_nodes(&self) -> Vec<NodeName> {
         self.view.borrow().live().map(|announcement| announcement.node.clone()).collect()
+    }
+
+    /// Returns this node and the live ones that there are tunnels to. Those that drain still admit requests.
+    pub(crate) fn spending_nodes(&self) -> BTreeSet<NodeName> {
+        let linked = self.live_nodes().into_iter().filter(|node| self.links.to(node).is_some());
+        linked.chain([self.shared.snapshot().here.node.clone()]).collect()
     }
 
     /// Sends a call to a node, which may be this one. Any failure results in [`Answer::Unavailable`].

@@ -50,7 +50,7 @@ async fn lead(mesh: &Mesh, history: &HistoryHandle, world: &World) {
     if history.confirmed_state().await.is_err() {
         return;
     }
-    let nodes = mesh.reachable_nodes().into_iter().map(|(node, _)| node).collect();
+    let nodes = mesh.spending_nodes();
     let ledger = &mesh.quotas.ledger;
     ledger.replace(Some(Ledger::new(nodes, world.random.generator().next_u64(), world.clock.now())));
     loop {
