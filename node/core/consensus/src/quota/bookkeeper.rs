@@ -439,3 +439,28 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// How often an account is listed that only refuses requests.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_base::calendar::Period;
+    use graticule_node_routing::quota::CountName;
+
+    use super::*;
+
+    fn alone(now_s: u64) -> Surroundings<'static> {
+        let now = Moment::from_millis(now_s * 1_000);
+        Surroundings { catalogue: None, has_quotas: true, nodes: 1, position: 0, now, now_s }
+    }
+
+    #[test]
+    fn excess_of_a_shadow_quota_does_not_count_in_the_next_window() {
+        let mut bookkeeper = Bookkeeper::new("n".parse().unwrap(), Generation(1), &[], Moment::default());
+        let tally = Arc::new(Tally::new(CountName::new("acme", "all", None), 10, Period::Minute));
+        for (now_s, amount, used) in [(1, 25, 25), (2, 5, 30), (61, 1, 1)] {
+            tally.charge(amount);
+            bookkeeper.attend(&tally, &alone(now_s));
+            assert_eq!(bookkeeper.used(&CountKey::of(&tally, now_s), &alone(now_s)), used);
+        }
+        assert_eq!(tally.remaining(61), Some(9));
+    }
+}

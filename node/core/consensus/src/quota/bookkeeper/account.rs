@@ -126,7 +126,7 @@ impl Account {
         self.tally.take()
     }
 
-    /// Counts the debt of a tally that holds no allowance as spent.
+    /// Moves the debt of a tally into this account, where it counts as spent.
     pub(super) fn collect(&mut self, tally: &Tally) {
         let debt = tally.balance().min(0).unsigned_abs();
         tally.raise(debt);
@@ -152,6 +152,8 @@ impl Account {
             Supply::Remainder { nodes } => self.set_ceiling(self.anchor.saturating_add(left / nodes)),
             Supply::Nothing => self.set_ceiling(0),
         }
+        // A debt that stayed in the tally would count again in the next window.
+        self.collect(&tally);
         let elsewhere = match supply {
             Supply::Share { .. } => 0,
             _ => left.saturating_add(self.anchor).saturating_sub(self.ceiling),
