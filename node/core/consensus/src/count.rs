@@ -84,6 +84,11 @@ impl Count {
         self.parts.iter().fold(0, |sum, part| sum.saturating_add(part.spent))
     }
 
+    /// Returns how many nodes have spent something.
+    pub(crate) fn nodes(&self) -> usize {
+        self.parts.len()
+    }
+
     pub(crate) fn spent_by(&self, node: &NodeName) -> u64 {
         self.parts.binary_search_by(|part| part.node.cmp(node)).map_or(0, |at| self.parts[at].spent)
     }

@@ -3,7 +3,11 @@
 //!
 //! `docs/contributing/quotas.md` has the rules, and the argument for the bound.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::time::Duration;
+
+use crate::count::CountKey;
 
 mod bookkeeper;
 mod ledger;
@@ -30,6 +34,18 @@ fn slack(limit: u64) -> u64 {
 /// Returns whether so little is left that `nodes` nodes must do without slack.
 fn is_tight(limit: u64, left: u64, nodes: u64) -> bool {
     left < limit / 32 + slack(limit).saturating_mul(nodes.saturating_mul(2))
+}
+
+/// Removes up to `count` keys from a set, beginning where the last call has ended.
+fn take_turn(set: &mut BTreeSet<CountKey>, turn: &mut Bound<CountKey>, count: usize) -> Vec<CountKey> {
+    let from = std::mem::replace(turn, Bound::Unbounded);
+    let mut keys: Vec<_> = set.extract_if((from, Bound::Unbounded), |_| true).take(count).collect();
+    let room = count - keys.len();
+    keys.extend(std::iter::from_fn(|| set.pop_first()).take(room));
+    if let Some(last) = keys.last() {
+        *turn = Bound::Excluded(last.clone());
+    }
+    keys
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use graticule_node_base::Moment;
 use graticule_node_routing::quota::{Shortage, Tally};
 
 use super::messages::{Answer, Call, Grants, Listing, Report, ReportNumber};
-use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH};
+use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH, take_turn};
 use crate::codec;
 use crate::count::{Count, CountKey};
 use crate::history::Catalogue;
@@ -420,18 +420,6 @@ fn lacks_allowance(account: &Account, surroundings: &Surroundings<'_>) -> bool {
     account
         .tally()
         .is_some_and(|tally| tally.wanted() > 0 && tally.check(tally.wanted(), surroundings.now_s).is_err())
-}
-
-/// Removes up to `count` keys from a set, beginning where the last call has ended.
-fn take_turn(set: &mut BTreeSet<CountKey>, turn: &mut Bound<CountKey>, count: usize) -> Vec<CountKey> {
-    let from = std::mem::replace(turn, Bound::Unbounded);
-    let mut keys: Vec<_> = set.extract_if((from, Bound::Unbounded), |_| true).take(count).collect();
-    let room = count - keys.len();
-    keys.extend(std::iter::from_fn(|| set.pop_first()).take(room));
-    if let Some(last) = keys.last() {
-        *turn = Bound::Excluded(last.clone());
-    }
-    keys
 }
 
 /// The time between two reports while nobody waits. Empty ones fetch recalls.

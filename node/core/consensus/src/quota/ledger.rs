@@ -1,6 +1,6 @@
 //! The leader's state machine: adds up the reports of nodes, answers them, and decides what the log gets.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_base::Moment;
 
 use super::messages::{Answer, Call, Grant, Grants, Listing, Recall, Report, ReportNumber};
-use super::{IDLE_TIME, SILENCE_MAX, SWEEP_LENGTH, slack};
+use super::{IDLE_TIME, SILENCE_MAX, SWEEP_LENGTH, slack, take_turn};
 use crate::count::{Checkpoint, Count, CountKey};
 use crate::history::Catalogue;
 
@@ -37,10 +37,18 @@ pub struct Ledger {
 /// The counts that the log lacks.
 #[derive(Debug)]
 struct Backlog {
-    keys: VecDeque<CountKey>,
-    /// Whether their loss would matter.
-    is_urgent: bool,
+    /// The counts whose loss would matter, and the others.
+    urgent: BTreeSet<CountKey>,
+    changed: BTreeSet<CountKey>,
+    /// Where each of the two continues, so that all counts get their turn.
+    turns: [Bound<CountKey>; 2],
+    /// The largest number of nodes in a count.
+    nodes_max: usize,
+    /// Until when a node that leaves waits for all counts.
+    awaited_until: Moment,
     last_checkpoint_at: Moment,
+    /// The time of the last checkpoint that has not passed over `changed`.
+    last_regular_at: Moment,
 }
 
 impl Ledger {
@@ -57,7 +65,7 @@ impl Ledger {
             last_session: random,
             awaited: nodes,
             begun_at: now,
-            backlog: Backlog { keys: VecDeque::new(), is_urgent: false, last_checkpoint_at: now },
+            backlog: Backlog::new(now),
             swept: Bound::Unbounded,
         }
     }
@@ -90,7 +98,7 @@ impl Ledger {
         let recalls = self.recalls(node);
         if report.is_leaving && report.is_complete {
             self.sessions.remove(node);
-            self.backlog.is_urgent = true;
+            self.backlog.awaited_until = now + LEAVING_TIME;
         }
         if self.is_frozen() {
             return Answer::Frozen;
@@ -120,8 +128,9 @@ impl Ledger {
         let is_tighter = counter.count.tight_limit > tight_limit;
         if new > 0 || is_tighter {
             let unlogged = self.backlog.add(counter, new);
-            self.backlog.is_urgent |=
-                is_tighter || unlogged > listing.demand.map_or(0, |demand| slack(demand.limit));
+            if is_tighter || unlogged > listing.demand.map_or(0, |demand| slack(demand.limit)) {
+                self.backlog.hurry(&listing.key);
+            }
         }
         grant
     }
@@ -166,22 +175,13 @@ impl Ledger {
     pub fn poll_checkpoint(&mut self, catalogue: &Catalogue, now_s: u64, now: Moment) -> Option<Checkpoint> {
         self.expire(now);
         self.sweep(catalogue, now_s, now);
-        let backlog = &mut self.backlog;
-        let is_urgent = backlog.is_urgent || backlog.keys.len() >= CHECKPOINT_COUNTS_MAX;
-        let interval = if is_urgent { CHECKPOINT_INTERVAL_MIN } else { CHECKPOINT_INTERVAL_MAX };
-        if backlog.keys.is_empty() || now.since(backlog.last_checkpoint_at) < interval {
-            return None;
-        }
-        backlog.last_checkpoint_at = now;
-        let length = backlog.keys.len().min(CHECKPOINT_COUNTS_MAX);
+        let keys = self.backlog.take_due(now)?;
         let take = |key: CountKey| {
             let counter = self.counters.get_mut(&key)?;
             counter.unlogged = None;
             Some(counter.count.clone())
         };
-        let counts = backlog.keys.drain(..length).filter_map(take).collect();
-        backlog.is_urgent &= !backlog.keys.is_empty();
-        Some(Checkpoint { now_s, counts })
+        Some(Checkpoint { now_s, counts: keys.into_iter().filter_map(take).collect() })
     }
 
     /// Takes back a checkpoint that may not be in the log.
@@ -189,7 +189,7 @@ impl Ledger {
         for count in &checkpoint.counts {
             if let Some(counter) = self.counters.get_mut(&count.key) {
                 self.backlog.add(counter, 0);
-                self.backlog.is_urgent = true;
+                self.backlog.hurry(&count.key);
             }
         }
     }
@@ -240,12 +240,55 @@ fn counter<'c>(
 }
 
 impl Backlog {
+    fn new(now: Moment) -> Self {
+        Self {
+            urgent: BTreeSet::new(),
+            changed: BTreeSet::new(),
+            turns: [Bound::Unbounded, Bound::Unbounded],
+            nodes_max: 1,
+            awaited_until: now,
+            last_checkpoint_at: now,
+            last_regular_at: now,
+        }
+    }
+
     /// Notes that a counter has changed, and returns how much of it the log lacks.
     fn add(&mut self, counter: &mut Counter, spent: u64) -> u64 {
         if counter.unlogged.is_none() {
-            self.keys.push_back(counter.count.key.clone());
+            self.changed.insert(counter.count.key.clone());
         }
+        self.nodes_max = self.nodes_max.max(counter.count.nodes());
         *counter.unlogged.insert(counter.unlogged.unwrap_or(0).saturating_add(spent))
+    }
+
+    /// Lets a count that was added overtake those whose loss would not matter.
+    fn hurry(&mut self, key: &CountKey) {
+        self.urgent.extend(self.changed.take(key));
+    }
+
+    /// Removes the keys for the next checkpoint, if one is due.
+    fn take_due(&mut self, now: Moment) -> Option<Vec<CountKey>> {
+        let length = (CHECKPOINT_PARTS_MAX / self.nodes_max).clamp(2, CHECKPOINT_COUNTS_MAX);
+        let interval =
+            if self.changed.len() >= length { FULL_CHECKPOINT_INTERVAL } else { CHECKPOINT_INTERVAL_MAX };
+        let is_regular = !self.changed.is_empty()
+            && (now < self.awaited_until || now.since(self.last_regular_at) >= interval);
+        if now.since(self.last_checkpoint_at) < CHECKPOINT_INTERVAL_MIN
+            || !is_regular && self.urgent.is_empty()
+        {
+            return None;
+        }
+        self.last_checkpoint_at = now;
+        if is_regular || self.changed.is_empty() {
+            self.last_regular_at = now;
+        }
+        let [urgent_turn, changed_turn] = &mut self.turns;
+        let mut keys = take_turn(&mut self.urgent, urgent_turn, if is_regular { length / 2 } else { length });
+        if is_regular {
+            let room = length - keys.len();
+            keys.extend(take_turn(&mut self.changed, changed_turn, room));
+        }
+        Some(keys)
     }
 }
 
@@ -255,4 +298,58 @@ const LISTING_TIME_MAX: Duration = Duration::from_secs(10);
 /// The time between two checkpoints if the log lacks more than the slack of a count, and otherwise.
 const CHECKPOINT_INTERVAL_MIN: Duration = Duration::from_millis(400);
 const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// The time between two checkpoints while counts that are not urgent fill them.
+const FULL_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
+/// How long all counts are urgent after a node has left.
+const LEAVING_TIME: Duration = Duration::from_secs(2);
+/// With these numbers of counts and of their nodes' parts, a checkpoint fits into an entry of the log.
 const CHECKPOINT_COUNTS_MAX: usize = 2_048;
+const CHECKPOINT_PARTS_MAX: usize = 32_768;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Entry;
+
+    fn key(number: usize) -> CountKey {
+        CountKey { name: format!("{number:0191}").parse().unwrap(), start_s: 0, end_s: 60 }
+    }
+
+    /// Returns a ledger with so many counts that the log lacks, each with the parts of so many nodes.
+    fn ledger(counts: usize, nodes: usize) -> Ledger {
+        let now = Moment::from_millis(0);
+        let nodes: Vec<NodeName> = (0..nodes).map(|node| format!("n{node:062}").parse().unwrap()).collect();
+        let mut ledger = Ledger::new(BTreeSet::new(), 0, now);
+        for key in (0..counts).map(key) {
+            let counter = counter(&mut ledger.counters, &key, &Catalogue::default(), now);
+            for node in &nodes {
+                counter.count.record(node, 1 << 40);
+            }
+            ledger.backlog.add(counter, 1);
+        }
+        ledger
+    }
+
+    fn poll(ledger: &mut Ledger, millis: u64) -> Option<Checkpoint> {
+        ledger.poll_checkpoint(&Catalogue::default(), 0, Moment::from_millis(millis))
+    }
+
+    #[test]
+    fn urgent_count_overtakes_a_long_backlog_which_is_written_slowly() {
+        let mut ledger = ledger(5_000, 1);
+        ledger.backlog.hurry(&key(4_999));
+        let counts = poll(&mut ledger, 400).unwrap().counts;
+        assert_eq!(counts.into_iter().map(|count| count.key).collect::<Vec<_>>(), [key(4_999)]);
+        let lengths = [800, 2_000, 2_400, 4_000, 6_000, 14_000, 30_000]
+            .map(|millis| poll(&mut ledger, millis).map_or(0, |checkpoint| checkpoint.counts.len()));
+        assert_eq!(lengths, [0, 2_048, 0, 2_048, 0, 903, 0]);
+    }
+
+    #[test]
+    fn checkpoint_of_a_large_fleet_fits_into_an_entry() {
+        for nodes in [16, 40] {
+            let checkpoint = poll(&mut ledger(2_048, nodes), 2_000).unwrap();
+            assert!(Entry::Counts(checkpoint).encode().len() <= Entry::BYTES_MAX);
+        }
+    }
+}
