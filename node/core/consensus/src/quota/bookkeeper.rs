@@ -299,7 +299,8 @@ impl Bookkeeper {
     /// Gives up all allowances for good, and reports every account once more. The caller drops the report in flight.
     pub fn leave(&mut self) {
         self.is_leaving = true;
-        self.agenda.in_flight = None;
+        let dropped = self.agenda.in_flight.take().into_iter().flat_map(|report| report.listings);
+        self.agenda.changed.extend(dropped.map(|listing| listing.key));
         self.agenda.unlisted = Some(Bound::Unbounded);
         for (key, account) in self.accounts.iter_mut().filter(|(_, account)| account.tally().is_some()) {
             self.has_news |= account.supply(key, Supply::Nothing);
