@@ -2,7 +2,6 @@
 //!
 //! Their allowances are set by the bookkeeper of `graticule-node-consensus`.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Policy, Tenant, TenantIndex};
@@ -36,9 +35,18 @@ impl Quotas {
         if !policy.tenants.iter().flat_map(|tenant| tenant.budgets.iter()).any(Budget::is_quota) {
             return Self::default();
         }
-        let tallies = self.by_tenant.iter().flatten().flat_map(QuotaTallies::all);
-        let previous: HashMap<_, _> = tallies.map(|tally| (tally.name.as_str(), tally)).collect();
-        Self { by_tenant: policy.tenants.iter().map(|tenant| next_tallies(tenant, &previous)).collect() }
+        // The tenants of both policies are ordered by id.
+        let previous = self.by_tenant.iter();
+        let mut previous =
+            previous.filter_map(|quotas| Some((quotas.first()?.common.name.tenant(), &**quotas))).peekable();
+        let mut by_tenant = Vec::with_capacity(policy.tenants.len());
+        for tenant in &policy.tenants {
+            let id = tenant.id.as_str();
+            while previous.next_if(|(other, _)| *other < id).is_some() {}
+            let quotas = previous.next_if(|(other, _)| *other == id).map_or(&[][..], |(_, quotas)| quotas);
+            by_tenant.push(next_tallies(tenant, quotas));
+        }
+        Self { by_tenant }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -57,14 +65,21 @@ impl Quotas {
     }
 }
 
-fn next_tallies(tenant: &Tenant, previous: &HashMap<&str, &Arc<Tally>>) -> Box<[QuotaTallies]> {
+fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Box<[QuotaTallies]> {
     let next = |(at, budget): (usize, &Budget)| {
         let BudgetLimit::Calendar { limit, period, is_per_consumer } = budget.limit else { return None };
+        let previous = previous.iter().find(|QuotaTallies { common, .. }| {
+            common.name.budget() == Some(&*budget.name) && common.limit == limit && common.period == period
+        });
         let tally = |consumer: Option<&ConsumerName>| {
-            let name = CountName::new(tenant.id.as_str(), &budget.name, consumer.map(ConsumerName::as_str));
-            match previous.get(name.as_str()) {
-                Some(tally) if tally.limit == limit && tally.period == period => Arc::clone(tally),
-                _ => Arc::new(Tally::new(name, limit, period)),
+            let name = consumer.map(ConsumerName::as_str);
+            match previous.map(|tallies| tallies.of(consumer)) {
+                Some(tally) if tally.name.consumer() == name => Arc::clone(tally),
+                _ => Arc::new(Tally::new(
+                    CountName::new(tenant.id.as_str(), &budget.name, name),
+                    limit,
+                    period,
+                )),
             }
         };
         let consumers = tenant.gate.iter().filter(|_| is_per_consumer).flat_map(|gate| gate.consumers.all());
@@ -112,6 +127,22 @@ mod tests {
     #[test]
     fn policy_without_quotas_has_no_table() {
         assert!(Quotas::default().follow(&policy_with_budgets("a = { rate = '5/s' }")).is_empty());
+    }
+
+    #[test]
+    fn tally_is_kept_when_other_tenants_come_and_go() {
+        let policy = |ids: &[&str]| {
+            let sources: Vec<_> =
+                ids.iter().map(|id| tenant_with_budgets(id, "m = { quota = '5/day' }")).collect();
+            loaded(&sources).policy
+        };
+        let before = Quotas::default().follow(&policy(&["a", "a-b", "c", "e"]));
+        let after = before.follow(&policy(&["a-b", "b", "e"]));
+        let is_kept = |from: usize, to: usize| {
+            Arc::ptr_eq(&before.by_tenant[from][0].common, &after.by_tenant[to][0].common)
+        };
+        assert!(is_kept(1, 0) && is_kept(3, 2));
+        assert_eq!(after.by_tenant[1][0].common.name.as_str(), "b/m");
     }
 
     #[test]

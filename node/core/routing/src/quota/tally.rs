@@ -226,6 +226,14 @@ impl CountName {
         &self.0
     }
 
+    pub(super) fn tenant(&self) -> &str {
+        self.0.split('/').next().unwrap_or_default()
+    }
+
+    pub(super) fn budget(&self) -> Option<&str> {
+        self.0.split('/').nth(1)
+    }
+
     pub fn consumer(&self) -> Option<&str> {
         self.0.splitn(3, '/').nth(2)
     }
