@@ -10,7 +10,7 @@ use graticule_node_base::Moment;
 use graticule_node_routing::quota::{Shortage, Tally};
 
 use super::messages::{Answer, Call, Grants, Listing, Report, ReportNumber};
-use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH};
+use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH, take_turn};
 use crate::codec;
 use crate::count::{Count, CountKey};
 use crate::history::Catalogue;
@@ -299,7 +299,8 @@ impl Bookkeeper {
     /// Gives up all allowances for good, and reports every account once more. The caller drops the report in flight.
     pub fn leave(&mut self) {
         self.is_leaving = true;
-        self.agenda.in_flight = None;
+        let dropped = self.agenda.in_flight.take().into_iter().flat_map(|report| report.listings);
+        self.agenda.changed.extend(dropped.map(|listing| listing.key));
         self.agenda.unlisted = Some(Bound::Unbounded);
         for (key, account) in self.accounts.iter_mut().filter(|(_, account)| account.tally().is_some()) {
             self.has_news |= account.supply(key, Supply::Nothing);
@@ -422,20 +423,33 @@ fn lacks_allowance(account: &Account, surroundings: &Surroundings<'_>) -> bool {
         .is_some_and(|tally| tally.wanted() > 0 && tally.check(tally.wanted(), surroundings.now_s).is_err())
 }
 
-/// Removes up to `count` keys from a set, beginning where the last call has ended.
-fn take_turn(set: &mut BTreeSet<CountKey>, turn: &mut Bound<CountKey>, count: usize) -> Vec<CountKey> {
-    let from = std::mem::replace(turn, Bound::Unbounded);
-    let mut keys: Vec<_> = set.extract_if((from, Bound::Unbounded), |_| true).take(count).collect();
-    let room = count - keys.len();
-    keys.extend(std::iter::from_fn(|| set.pop_first()).take(room));
-    if let Some(last) = keys.last() {
-        *turn = Bound::Excluded(last.clone());
-    }
-    keys
-}
-
 /// The time between two reports while nobody waits. Empty ones fetch recalls.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_INTERVAL_MIN: Duration = Duration::from_millis(2);
 /// How often an account is listed that only refuses requests.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_base::calendar::Period;
+    use graticule_node_routing::quota::CountName;
+
+    use super::*;
+
+    fn alone(now_s: u64) -> Surroundings<'static> {
+        let now = Moment::from_millis(now_s * 1_000);
+        Surroundings { catalogue: None, has_quotas: true, nodes: 1, position: 0, now, now_s }
+    }
+
+    #[test]
+    fn excess_of_a_shadow_quota_does_not_count_in_the_next_window() {
+        let mut bookkeeper = Bookkeeper::new("n".parse().unwrap(), Generation(1), &[], Moment::default());
+        let tally = Arc::new(Tally::new(CountName::new("acme", "all", None), 10, Period::Minute));
+        for (now_s, amount, used) in [(1, 25, 25), (2, 5, 30), (61, 1, 1)] {
+            tally.charge(amount);
+            bookkeeper.attend(&tally, &alone(now_s));
+            assert_eq!(bookkeeper.used(&CountKey::of(&tally, now_s), &alone(now_s)), used);
+        }
+        assert_eq!(tally.remaining(61), Some(9));
+    }
+}
