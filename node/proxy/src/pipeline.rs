@@ -253,6 +253,8 @@ impl EdgeRequest {
                         self.record_decision(&snapshot, &routed, false);
                         return refusal;
                     }
+                    // The rules may have changed while it waited.
+                    continue;
                 }
             }
             if let Some(duty) = self.facts.duty.take_if(|_| failover::is_forwarded(routed.decision))

@@ -17,7 +17,7 @@ use graticule_node_consensus::history::{
 use serde::de::DeserializeOwned;
 
 use super::AdminState;
-use super::problems::{bad_query, by_a_page, in_background, no_history, parameters, problem};
+use super::problems::{bad_query, by_a_page, in_background, no_history, panicked, parameters, problem};
 use crate::history::{HistoryHandle, HistoryState};
 
 /// The limit for the documents in one call.
@@ -31,7 +31,7 @@ pub(super) async fn overview(
 ) -> Response {
     let describing = async {
         let query = parameters(query)?;
-        let Some(history) = &state.history else { return Ok(api::History::default()) };
+        let Some(history) = &state.history else { return Ok(Json(api::History::default()).into_response()) };
         let confirmed = query.confirmed && history.state().catalogue.index() > 0;
         let known = if confirmed {
             history.confirmed_state().await.map_err(|error| refusal(&error))?
@@ -39,9 +39,11 @@ pub(super) async fn overview(
             history.state()
         };
         let mesh = state.shared.snapshot().policy.fleet.mesh.to_string();
-        Ok(api::History { confirmed, ..describe(&known, mesh) })
+        // Each of 1,000 changes can have many documents.
+        let encode = move || Json(api::History { confirmed, ..describe(&known, mesh) }).into_response();
+        state.background.run(encode).await.ok_or_else(panicked)
     };
-    describing.await.map_or_else(problem, |history| Json(history).into_response())
+    describing.await.unwrap_or_else(problem)
 }
 
 fn describe(history: &HistoryState, mesh: String) -> api::History {
