@@ -94,6 +94,35 @@ fn tenants_on_one_host_are_told_apart_by_genuine_credentials_only() {
 }
 
 #[test]
+fn selecting_key_that_only_the_serving_node_has_revoked_does_not_pass_as_anonymous() {
+    run_test(LIMIT, async {
+        let keys = |key: &str| format!("consumers.app.keys = ['{:x}']", Sha256::digest(key));
+        let plan = "match = [{ host = 'api.test', api_key = true }]";
+        let [acme, beta, same] =
+            ["acme", "beta", "same"].map(|key| format!("access = 'anyone'\n{}", keys(key)));
+        let mut fleet = prepare(plan, &[("acme", &acme), ("beta", &beta), ("same", &same)]).await;
+        let serving = fleet.copy_documents("serving");
+        fs::create_dir(serving.join("plans")).unwrap();
+        fs::copy(fleet.documents().join("plans/pro.toml"), serving.join("plans/pro.toml")).unwrap();
+        // The newer documents have another key, no request policies at all, and the same key.
+        for (id, newer) in
+            [("acme", format!("access = 'anyone'\n{}", keys("new"))), ("beta", String::new()), ("same", same)]
+        {
+            let text = format!("version = 2\nid = '{id}'\nplan = 'pro'\n{newer}\n");
+            fs::write(serving.join(format!("tenants/{id}.toml")), text).unwrap();
+        }
+        fleet.node_mut("eu-central-1").set(&format!("documents={}", serving.display()));
+        fleet.nodes.iter_mut().for_each(Node::start);
+        fleet.until_connected().await;
+        for (key, status) in [("acme", 401), ("beta", 401), ("same", 200)] {
+            fleet.until_able("eu-central", key, true).await;
+            let request = TestRequest::get("api.test", "/").header("x-api-key", key);
+            assert_eq!(ask(fleet.edge("us-east"), &request).await.status, status, "{key}");
+        }
+    });
+}
+
+#[test]
 fn changed_plan_is_one_change_for_all_its_tenants() {
     run_test(LIMIT, async {
         let plan = "match = [{ host = '{id}.app.test' }]\nheaders.response.x-plan = 'first'";

@@ -42,6 +42,8 @@ pub(crate) enum Evidence<'a> {
         /// The keys or authorities that it has used.
         verifier: Fingerprint,
         subject: &'a str,
+        /// Whether that credential has selected the tenant.
+        is_selected: bool,
     },
 }
 
@@ -88,8 +90,10 @@ impl Authenticator {
         let may_wait = || key_deadline.is_none_or(|deadline| Instant::now() < deadline);
         let UpstreamRequest { method, headers, .. } = request;
         let authorized = match evidence {
-            Evidence::Selected => authorize_selected(gate, routes, method, headers, &mut verifier).map(Some),
-            Evidence::Connection(_) | Evidence::Attested { .. } => {
+            Evidence::Selected | Evidence::Attested { is_selected: true, .. } => {
+                authorize_selected(gate, routes, method, headers, &mut verifier).map(Some)
+            }
+            Evidence::Connection(_) | Evidence::Attested { is_selected: false, .. } => {
                 authorize(gate, routes, method, headers, &mut verifier)
             }
         };
@@ -198,7 +202,7 @@ impl Credentials for Verifier<'_> {
                 Some(certificate?.subject(consumer.verifier, authorities, self.authenticator.clock.wall()))
             }
             Evidence::Selected => None,
-            Evidence::Attested { verifier, subject } => (verifier == Fingerprint::of(consumer.verifier)
+            Evidence::Attested { verifier, subject, .. } => (verifier == Fingerprint::of(consumer.verifier)
                 && authorities.accepts(subject))
             .then(|| Ok(subject.into())),
         }

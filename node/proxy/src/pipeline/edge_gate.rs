@@ -39,6 +39,8 @@ struct GateState {
     caller: Option<Caller>,
     /// Whether the request has passed the access rules.
     is_authorized: bool,
+    /// Whether a credential has selected the tenant.
+    is_selected: bool,
     /// Until when the request waits for the keys of an issuer.
     key_deadline: Option<Instant>,
     outcome: AuthorizerOutcome,
@@ -50,6 +52,7 @@ pub(super) struct AppliedGate<'g> {
     gate: &'g Gate,
     routes: &'g MatchedRoutes,
     caller: Option<&'g Caller>,
+    is_selected: bool,
 }
 
 /// Why a request cannot be forwarded now.
@@ -87,6 +90,7 @@ impl EdgeGate {
                 routes: gate.match_routes(facts.path()),
                 caller: None,
                 is_authorized: false,
+                is_selected: routed.rationale.selected_by.is_some(),
                 key_deadline: None,
                 outcome: AuthorizerOutcome { cookies: RefCell::new(cookies), is_rejected: false.into() },
             })
@@ -134,7 +138,12 @@ impl EdgeGate {
     pub(super) fn applied(&self) -> Option<AppliedGate<'_>> {
         let state = self.0.as_ref()?;
         let gate = state.active.policy.tenant(state.tenant)?.gate.as_deref()?;
-        Some(AppliedGate { gate, routes: &state.routes, caller: state.caller.as_ref() })
+        Some(AppliedGate {
+            gate,
+            routes: &state.routes,
+            caller: state.caller.as_ref(),
+            is_selected: state.is_selected,
+        })
     }
 
     pub(super) fn authorizer_outcome(&self) -> Option<&AuthorizerOutcome> {
@@ -258,7 +267,9 @@ impl<'g> AppliedGate<'g> {
     /// Returns the request as the serving node receives it.
     pub(super) fn for_tunnel(self, request: &UpstreamRequest) -> UpstreamRequest {
         let mut request = self.identified(request);
-        Attestation::of(self.gate, self.routes, self.caller, &request.headers).write(&mut request.headers);
+        let mut attestation = Attestation::of(self.gate, self.routes, self.caller, &request.headers);
+        attestation.is_selected = self.is_selected;
+        attestation.write(&mut request.headers);
         Attestation::enclose_keys(self.gate, &mut request.headers);
         request
     }

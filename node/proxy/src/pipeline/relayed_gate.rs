@@ -87,6 +87,12 @@ impl RelayedGate {
                 gate::remove_api_keys(gate, None, &mut request.headers);
             }
             Some((gate, _)) => gate::remove_reserved_headers(gate, &mut request.headers),
+            // The newer document has no consumer that could have this credential.
+            None if self.must_authorize
+                && self.attestation.is_some_and(|attestation| attestation.is_selected) =>
+            {
+                return Err(Reason::ConsumerUnknown);
+            }
             None => {}
         }
         record.consumer = header_text(request, CONSUMER.name()).and_then(|name| name.parse().ok());
@@ -149,10 +155,13 @@ async fn authorize_again(
     attestation: Option<Attestation>,
     request: &UpstreamRequest,
 ) -> Result<Option<Caller>, Denial> {
+    let is_selected = attestation.is_some_and(|attestation| attestation.is_selected);
     let evidence = match attestation.and_then(|attestation| attestation.verifier) {
-        Some(verifier) => {
-            Evidence::Attested { verifier, subject: header_text(request, SUBJECT.name()).unwrap_or_default() }
-        }
+        Some(verifier) => Evidence::Attested {
+            verifier,
+            subject: header_text(request, SUBJECT.name()).unwrap_or_default(),
+            is_selected,
+        },
         None => Evidence::Connection(None),
     };
     let mut deadline = None;

@@ -25,6 +25,8 @@ pub struct Attestation {
     has_api_keys: bool,
     /// Whether `authorization` contains an API key.
     has_bearer_key: bool,
+    /// Whether the caller's credential has selected the tenant, so that no other counts.
+    pub is_selected: bool,
 }
 
 /// Returns whether the serving node has to authorize a relayed request again. `version` compares its version of the
@@ -59,6 +61,7 @@ impl Attestation {
             ask: gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
             has_api_keys: gate.consumers.has_key_consumers(),
             has_bearer_key: has_key_in_authorization(gate, caller, headers),
+            is_selected: false,
         }
     }
 
@@ -73,7 +76,9 @@ impl Attestation {
         } else {
             "-"
         };
-        headers.insert_known(HEADER, [SCHEME, &field(self.verifier), &field(self.ask), keys].join(" "));
+        let words = [SCHEME, &field(self.verifier), &field(self.ask), keys, SELECTED];
+        let count = words.len() - usize::from(!self.is_selected);
+        headers.insert_known(HEADER, words[..count].join(" "));
     }
 
     /// Moves the API keys in named headers to further lines of a written attestation. The serving node removes these
@@ -133,12 +138,14 @@ impl Attestation {
         let verifier = part()?;
         let ask = part()?;
         let keys = fields.next()?;
-        Some(Self { verifier, ask, has_api_keys: keys != "-", has_bearer_key: keys == "bearer" })
+        let is_selected = fields.next() == Some(SELECTED);
+        Some(Self { verifier, ask, has_api_keys: keys != "-", has_bearer_key: keys == "bearer", is_selected })
     }
 }
 
 const HEADER: KnownName = KnownName::new("proxy-authorization: ");
 const SCHEME: &str = "Graticule";
+const SELECTED: &str = "selected";
 const ENCLOSED_KEY: &[u8] = b"Graticule-Key ";
 
 #[cfg(test)]
@@ -227,9 +234,9 @@ mod tests {
         #![proptest_config(seeded())]
 
         #[test]
-        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3) {
+        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, is_selected: bool) {
             let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
-            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1 };
+            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected };
             let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
             attestation.write(&mut headers);
             prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));
