@@ -43,15 +43,15 @@ pub(super) fn pairs(before: &LoadedDocuments, after: &LoadedDocuments) -> Option
         for (from, [_, taker]) in from {
             let earlier = before.policy.tenant_by_id(to).and_then(|at| before.policy.tenant(at));
             let remaining = after.policy.tenant_by_id(from).and_then(|at| after.policy.tenant(at));
-            let mut added = claims(taker).filter(|claim| {
-                earlier.is_none_or(|earlier| !earlier.claims.iter().any(|old| is_same_place(old, claim)))
-            });
+            let touch = |a: &TenantMatch, b: &TenantMatch| a.shares_host_with(b) && a.overlaps(b);
             let is_contested = |claim: &TenantMatch| {
-                remaining.is_some_and(|from| {
-                    from.claims.iter().any(|own| own.shares_host_with(claim) && own.overlaps(claim))
-                })
+                let old =
+                    earlier.and_then(|earlier| earlier.claims.iter().find(|old| is_same_place(old, claim)));
+                // A new key can make an old claim overlap with another.
+                let is_new = |own: &TenantMatch| touch(claim, own) && old.is_none_or(|old| !touch(old, own));
+                remaining.is_some_and(|from| from.claims.iter().any(is_new))
             };
-            if added.any(is_contested) {
+            if claims(taker).any(is_contested) {
                 pairs.push((to.clone(), from.clone()));
             }
         }

@@ -247,6 +247,17 @@ fn takeovers_are_claims_within_those_of_another_tenant() {
 }
 
 #[test]
+fn key_of_another_tenant_on_a_longer_path_is_a_takeover() {
+    let keyed = |id: &str, path: &str, key: &str| {
+        let matches = format!("match = [{{ host = 'api.example', path_prefix = '{path}', api_key = true }}]");
+        tenant(id, &format!("{matches}\nconsumers.app.keys = ['{}']", key_digest(key)))
+    };
+    let with = |key: &str| loaded(&[plan(PRO), keyed("a", "/", "key-a"), keyed("b", "/v1", key)]);
+    let taken = |key: &str| takeovers(&with("key-b"), &with(key)).unwrap().len();
+    assert_eq!([taken("new"), taken("key-a")], [0, 1]);
+}
+
+#[test]
 fn invalid_plan_keeps_its_last_version_and_its_tenants_can_change() {
     let mut cache = DocumentCache::default();
     let before =
