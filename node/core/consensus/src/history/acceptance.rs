@@ -80,6 +80,7 @@ pub fn check_change_with(
         .iter()
         .flat_map(|revision| [&revision.document, &revision.fallback])
         .try_for_each(check_identity)?;
+    proposal.check_fallbacks()?;
     proposal.check_fleet_change(fleet)?;
     proposal.check_count()?;
     proposal.check_conflicts(&Outcome::active(catalogue))?;
@@ -204,6 +205,35 @@ impl Proposal<'_> {
                 .map_err(|problem| format!("the change would make {} invalid: {problem}", source.name))?;
         }
         Ok(fleet)
+    }
+
+    /// Checks that the versions to return to claim nothing else than the active or the new ones, if their signer is
+    /// limited to plans. Only those are compared with other tenants, so a rollback could take requests from them.
+    fn check_fallbacks(&self) -> Result<(), String> {
+        let revisions = self.change.revisions.iter().filter(|revision| revision.fallback.contents.is_some());
+        let mut limited =
+            revisions.filter(|revision| self.rights.is_limited_to_plans(&revision.fallback.key)).peekable();
+        if limited.peek().is_none() {
+            return Ok(());
+        }
+        let plans = Outcome::active(self.catalogue).plans();
+        let read =
+            |signed: &SignedDocument| signed.source().and_then(|source| plans.check_tenant(&source, None).0);
+        for revision in limited {
+            let path = &revision.document.path;
+            let restored = read(&revision.fallback);
+            let has_same_claims = |other: &SignedDocument| match (&restored, read(other)) {
+                (Some(restored), Some(other)) => restored.has_claims_of(&other),
+                (None, None) => other.contents.is_some(),
+                (Some(_), None) | (None, Some(_)) => false,
+            };
+            if !self.catalogue.active(path).into_iter().chain([&revision.document]).any(has_same_claims) {
+                return Err(format!(
+                    "{path}: the version to return to has other matches or keys than the published one"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the fleet does not get more tenants than nodes load.

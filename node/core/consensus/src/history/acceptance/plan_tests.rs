@@ -122,6 +122,18 @@ fn only_an_operator_takes_over_requests_and_only_in_stages() {
 }
 
 #[test]
+fn signer_with_plans_cannot_take_over_requests_by_a_rollback() {
+    let mut history = History::new();
+    let returning_to = |history: &History, keys: &str| Revision {
+        fallback: history.signup.sign("tenants/a.toml", 3, Some(member("a", 3, "pro", keys))),
+        ..edited(&history.signup, "a", "match = [{ host = 'a.example' }]")
+    };
+    let taking = returning_to(&history, "match = [{ host = 'acme.example', path_prefix = '/pay' }]");
+    assert_contains(&history.refusal(taking, false), "the version to return to has other matches");
+    assert_eq!(history.refusal(returning_to(&history, ""), false), "");
+}
+
+#[test]
 fn index_follows_tenants_and_plans() {
     let mut history = History::new();
     let claiming = |history: &History, host: &str| {
