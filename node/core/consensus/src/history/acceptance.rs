@@ -285,7 +285,9 @@ impl Proposal<'_> {
         if let Some(conflict) = new.as_ref().and_then(|(fleet, sources)| first_conflict(fleet, sources)) {
             return Err(ChangeRefusal::Conflict(conflict.to_string()));
         }
-        if !self.tenants().any(|new| self.must_not_take_over(new)) {
+        // The tenants of a changed plan are not among the documents of the change.
+        let is_immediate = self.change.immediate;
+        if !is_immediate && !self.tenants().any(|new| self.must_not_take_over(new)) {
             return Ok(());
         }
         let [old, new] =
@@ -294,8 +296,10 @@ impl Proposal<'_> {
             let problem = "it is not certain that these matches leave the requests of other tenants to them";
             return Err(ChangeRefusal::Conflict(format!("{problem}; make them more specific")));
         };
-        let is_refused =
-            |id| self.changed(&DocumentPath::tenant(id)).is_some_and(|new| self.must_not_take_over(new));
+        let is_refused = |id| {
+            is_immediate
+                || self.changed(&DocumentPath::tenant(id)).is_some_and(|new| self.must_not_take_over(new))
+        };
         pairs.iter().find(|(to, _)| is_refused(to)).map_or(Ok(()), |(to, from)| {
             Err(ChangeRefusal::Conflict(format!(
                 "tenant `{to}` would take over requests of tenant `{from}`; give it another host or path, or let an operator publish it in stages"
@@ -304,8 +308,7 @@ impl Proposal<'_> {
     }
 
     fn must_not_take_over(&self, new: &SignedDocument) -> bool {
-        self.change.immediate
-            || self.rights.is_limited_to_plans(&new.key)
+        self.rights.is_limited_to_plans(&new.key)
             || new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
     }
 

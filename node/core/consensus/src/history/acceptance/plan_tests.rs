@@ -134,6 +134,17 @@ fn signer_with_plans_cannot_take_over_requests_by_a_rollback() {
 }
 
 #[test]
+fn plan_takes_over_requests_only_in_stages() {
+    let mut history = History::new();
+    let taking = history.plan("example' }]", "example' }, { host = 'acme.example', path_prefix = '/{id}' }]");
+    assert_contains(
+        &history.refusal(taking.clone(), true),
+        "tenant `a` would take over requests of tenant `acme`",
+    );
+    assert_eq!(history.refusal(taking, false), "");
+}
+
+#[test]
 fn index_follows_tenants_and_plans() {
     let mut history = History::new();
     let claiming = |history: &History, host: &str| {
