@@ -105,16 +105,20 @@ impl Resolver<'_> {
         }
         for route in document.routes.iter().filter(|route| route.rules.location.is_inherited()) {
             let prefix = &route.path_prefix.value;
-            let further = tenant.residency_for(prefix.as_str()).reach().difference(tenant.residency.reach());
-            if !further.is_empty() {
-                let message = format!(
-                    "the plan permits {} for `{}`, which these rules do not",
-                    self.listed(further),
-                    prefix.as_path()
-                );
-                let help = "give the tenant a `[[route]]` for that path with its own `residency`, or change the plan";
-                self.diagnostics.error_with(document.residency.location, message, help);
-            }
+            let rules = tenant.residency_for(prefix.as_str());
+            let further = rules.beyond(&tenant.residency);
+            let permitted = if !further.is_empty() {
+                self.listed(further)
+            } else if tenant.residency.receive == Receive::Allowed && rules.receive == Receive::Any {
+                "`receive = \"any\"`".to_owned()
+            } else {
+                continue;
+            };
+            let message =
+                format!("the plan permits {permitted} for `{}`, which these rules do not", prefix.as_path());
+            let help =
+                "give the tenant a `[[route]]` for that path with its own `residency`, or change the plan";
+            self.diagnostics.error_with(document.residency.location, message, help);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Residency rules: the regions in which a tenant's requests may be served, recorded and received.
 
-use graticule_geo::CountrySet;
+use graticule_geo::{Country, CountrySet};
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
@@ -63,6 +63,18 @@ impl Residency {
     pub fn reach(&self) -> RegionSet {
         let by_client = self.by_client.iter().map(|(_, permission)| permission.all);
         by_client.fold(self.permission.all, RegionSet::union)
+    }
+
+    /// Returns the regions that are permitted for the clients of some country, for whom `other` does not permit them.
+    pub(crate) fn beyond(&self, other: &Self) -> RegionSet {
+        let further = |country| self.regions_for(country).difference(other.regions_for(country));
+        let named = self.by_client.iter().chain(&other.by_client).flat_map(|(countries, _)| countries.iter());
+        named.map(further).fold(self.permission.all.difference(other.permission.all), RegionSet::union)
+    }
+
+    fn regions_for(&self, country: Country) -> RegionSet {
+        let rule = self.by_client.iter().find(|(countries, _)| countries.contains(country));
+        rule.map_or(self.permission.all, |(_, permission)| permission.all)
     }
 }
 

@@ -155,6 +155,19 @@ fn route_of_a_plan_cannot_leave_the_regions_of_a_tenant() {
 }
 
 #[test]
+fn route_of_a_plan_cannot_lift_the_rules_for_clients_or_edges() {
+    let plan = plan(&PRO.replace("access = 'anyone'", "residency.allow = ['set:EU']"));
+    let with =
+        |rules: &str| [plan.clone(), tenant("a", &format!("residency = {{ allow = ['set:EU'], {rules} }}"))];
+    let by_client = "unknown = 'refuse', client = [{ when = ['country:DE'], allow = ['country:DE'] }]";
+    assert!(errors(&with(by_client)).contains("the plan permits `fr` for `/open`"));
+    assert!(
+        errors(&with("receive = 'allowed'")).contains("the plan permits `receive = \"any\"` for `/open`")
+    );
+    loaded(&with("fallback = [['country:US']]"));
+}
+
+#[test]
 fn networks_of_a_plan_apply() {
     let policy = loaded(&[plan(&format!("{PRO}networks.deny = ['192.0.2.0/24']")), tenant("a", "")]).policy;
     let networks = &policy.tenants[0].gate.as_ref().unwrap().general.networks[0].table;
