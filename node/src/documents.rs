@@ -51,23 +51,51 @@ impl Documents {
 
     /// Reads and validates all documents. Returns the policy with warnings, or all errors.
     pub fn load(&self) -> Result<LoadedDocuments, Vec<Diagnostic>> {
-        self.load_cached(&mut DocumentCache::default())
+        self.load_with(&self.plan_files().map_err(|error| vec![error])?, &mut DocumentCache::default())
     }
 
-    /// Like [`load`](Self::load), and records in `cache` what was read, for [`Documents::reload`].
+    /// Like [`load`](Self::load), and records in `cache` what was read, for [`Documents::reload`]. While no tenant has a
+    /// plan, errors in `plans/` are warnings: earlier releases ignore that directory, so it may have another purpose.
     pub fn load_cached(&self, cache: &mut DocumentCache) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+        let plans = self.plan_files().map_err(|error| vec![error]);
+        let found = match plans.and_then(|plans| self.load_with(&plans, cache)) {
+            Ok(loaded) => return Ok(loaded),
+            Err(found) => found,
+        };
+        if !found.iter().any(|found| self.is_about_plans(found)) {
+            return Err(found);
+        }
+        // The valid plans are kept, because a reload would add them.
+        let mut valid = self.plan_files().unwrap_or_default();
+        valid.retain(|path| !found.iter().any(|found| found.is_error() && Path::new(&found.file) == path));
+        let Some(mut loaded) = self.load_with(&valid, cache).ok().filter(has_no_tenant_with_plan) else {
+            return Err(found);
+        };
+        let ignored = found.into_iter().filter(|found| found.is_error() && self.is_about_plans(found));
+        loaded.warnings.extend(ignored.map(|error| Diagnostic { severity: Severity::Warning, ..error }));
+        Ok(loaded)
+    }
+
+    fn is_about_plans(&self, diagnostic: &Diagnostic) -> bool {
+        Path::new(&diagnostic.file).starts_with(self.plans())
+    }
+
+    fn load_with(
+        &self,
+        plans: &[PathBuf],
+        cache: &mut DocumentCache,
+    ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
         let files = self
             .disk
             .list(&self.tenants())
             .map_err(|error| vec![listing_error(&self.tenants(), &format!("cannot be listed: {error}"))])?;
-        let plans = self.plan_files().map_err(|error| vec![error])?;
         cache.set_file_reader(self.file_reader());
         let misnamed = document::misnamed(&files);
         let paths: Vec<_> = files.into_iter().filter(|path| is_document(path)).collect();
         let listed = ListedFiles {
             documents: self,
             tenants: TenantFiles { paths: &paths, ..TenantFiles::default() },
-            plans: &plans,
+            plans,
         };
         let mut loaded = match document::load_sources(&self.source(&self.fleet()), &listed, cache) {
             Ok(loaded) => loaded,
@@ -120,8 +148,9 @@ impl Documents {
         previous: &document::Documents,
         cache: &mut DocumentCache,
     ) -> ReloadedDocuments {
-        let (tenants, plans) = match (tenants, self.plan_files()) {
-            (Ok(tenants), Ok(plans)) => (tenants, plans),
+        let (tenants, plans, unlisted) = match (tenants, self.plan_files()) {
+            (Ok(tenants), Ok(plans)) => (tenants, plans, None),
+            (Ok(tenants), Err(error)) if previous.plans.is_empty() => (tenants, Vec::new(), Some(error)),
             (Err(fault), _) => return keep_all(previous, listing_error(&self.tenants(), fault)),
             (_, Err(error)) => return keep_all(previous, error),
         };
@@ -129,6 +158,13 @@ impl Documents {
         let fleet = self.source(&self.fleet());
         cache.set_file_reader(self.file_reader());
         let mut reloaded = document::reload_sources(Some(previous), &fleet, &listed, cache);
+        reloaded.diagnostics.extend(unlisted);
+        let has_all_tenants = reloaded.kept.is_empty() && reloaded.absent.is_empty();
+        if has_all_tenants && reloaded.loaded.as_ref().is_some_and(has_no_tenant_with_plan) {
+            for found in reloaded.diagnostics.iter_mut().filter(|found| self.is_about_plans(found)) {
+                found.severity = Severity::Warning;
+            }
+        }
         // Without this warning, a document that was renamed by mistake would disappear silently.
         let files = self.disk.list(&self.tenants()).unwrap_or_default();
         reloaded.diagnostics.extend(document::misnamed(&files));
@@ -222,6 +258,10 @@ impl Sources for ListedFiles<'_> {
     fn read(&self, at: usize) -> Cow<'_, Source> {
         Cow::Owned(self.documents.source(self.path(at)))
     }
+}
+
+fn has_no_tenant_with_plan(loaded: &LoadedDocuments) -> bool {
+    loaded.policy.tenants.iter().all(|tenant| tenant.plan.is_none())
 }
 
 /// Returns the result of a reload if the documents cannot be listed.

@@ -40,6 +40,23 @@ fn fleet_and_tenants_are_read_together_and_other_files_are_not() {
 }
 
 #[test]
+fn unrelated_plans_directory_affects_no_node_until_a_tenant_has_a_plan() {
+    let machine = machine();
+    machine.disk.put("docs/plans/pro.toml", "price = 10");
+    let is_warning = |found: &[Diagnostic]| {
+        found.iter().any(|one| one.file == "docs/plans/pro.toml") && !found.iter().any(Diagnostic::is_error)
+    };
+    let loaded = documents(&machine).load_cached(&mut DocumentCache::default()).unwrap();
+    assert!(is_warning(&loaded.warnings), "{:?}", loaded.warnings);
+    assert!(is_warning(&reload(&machine, &loaded).diagnostics));
+    assert!(documents(&machine).load().is_err(), "commands check all plans");
+    machine.disk.put("docs/tenants/beta.toml", "version = 1\nid = 'beta'\nplan = 'pro'");
+    assert!(!is_warning(&reload(&machine, &loaded).diagnostics));
+    let found = documents(&machine).load_cached(&mut DocumentCache::default()).unwrap_err();
+    assert!(found.iter().any(|one| one.file == "docs/plans/pro.toml" && one.is_error()), "{found:?}");
+}
+
+#[test]
 fn misnamed_document_causes_a_warning() {
     let machine = machine();
     machine.disk.put("docs/tenants/beta.toml.txt", acme().replace("acme", "beta"));

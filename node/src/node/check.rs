@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{Diagnostic, LoadedDocuments};
+use graticule_node_core::document::{Diagnostic, DocumentCache, LoadedDocuments};
 use graticule_node_proxy::upstream::ClientCertificateStore;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
@@ -24,7 +24,7 @@ pub(super) fn faults(world: &World, config: &NodeConfig) -> Vec<Diagnostic> {
     let check = Check { world, config, directory };
     // Only a running node can read the documents of a history.
     let has_documents = config.history.is_none() || world.disk.stamp(&check.directory.fleet()).is_ok();
-    check.faults(has_documents.then(|| check.directory.load()))
+    check.faults(has_documents.then(|| check.directory.load_cached(&mut DocumentCache::default())))
 }
 
 /// The check of one configuration.
