@@ -80,6 +80,7 @@ pub fn check_change_with(
         .iter()
         .flat_map(|revision| [&revision.document, &revision.fallback])
         .try_for_each(check_identity)?;
+    proposal.check_fallbacks()?;
     proposal.check_fleet_change(fleet)?;
     proposal.check_count()?;
     proposal.check_conflicts(&Outcome::active(catalogue))?;
@@ -206,6 +207,35 @@ impl Proposal<'_> {
         Ok(fleet)
     }
 
+    /// Checks that the versions to return to claim nothing else than the active or the new ones, if their signer is
+    /// limited to plans. Only those are compared with other tenants, so a rollback could take requests from them.
+    fn check_fallbacks(&self) -> Result<(), String> {
+        let revisions = self.change.revisions.iter().filter(|revision| revision.fallback.contents.is_some());
+        let mut limited =
+            revisions.filter(|revision| self.rights.is_limited_to_plans(&revision.fallback.key)).peekable();
+        if limited.peek().is_none() {
+            return Ok(());
+        }
+        let plans = Outcome::active(self.catalogue).plans();
+        let read =
+            |signed: &SignedDocument| signed.source().and_then(|source| plans.check_tenant(&source, None).0);
+        for revision in limited {
+            let path = &revision.document.path;
+            let restored = read(&revision.fallback);
+            let has_same_claims = |other: &SignedDocument| match (&restored, read(other)) {
+                (Some(restored), Some(other)) => restored.has_claims_of(&other),
+                (None, None) => other.contents.is_some(),
+                (Some(_), None) | (None, Some(_)) => false,
+            };
+            if !self.catalogue.active(path).into_iter().chain([&revision.document]).any(has_same_claims) {
+                return Err(format!(
+                    "{path}: the version to return to has other matches or keys than the published one"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the fleet does not get more tenants than nodes load.
     fn check_count(&self) -> Result<(), String> {
         let rolled_out =
@@ -255,7 +285,9 @@ impl Proposal<'_> {
         if let Some(conflict) = new.as_ref().and_then(|(fleet, sources)| first_conflict(fleet, sources)) {
             return Err(ChangeRefusal::Conflict(conflict.to_string()));
         }
-        if !self.tenants().any(|new| self.must_not_take_over(new)) {
+        // The tenants of a changed plan are not among the documents of the change.
+        let is_immediate = self.change.immediate;
+        if !is_immediate && !self.tenants().any(|new| self.must_not_take_over(new)) {
             return Ok(());
         }
         let [old, new] =
@@ -264,8 +296,10 @@ impl Proposal<'_> {
             let problem = "it is not certain that these matches leave the requests of other tenants to them";
             return Err(ChangeRefusal::Conflict(format!("{problem}; make them more specific")));
         };
-        let is_refused =
-            |id| self.changed(&DocumentPath::tenant(id)).is_some_and(|new| self.must_not_take_over(new));
+        let is_refused = |id| {
+            is_immediate
+                || self.changed(&DocumentPath::tenant(id)).is_some_and(|new| self.must_not_take_over(new))
+        };
         pairs.iter().find(|(to, _)| is_refused(to)).map_or(Ok(()), |(to, from)| {
             Err(ChangeRefusal::Conflict(format!(
                 "tenant `{to}` would take over requests of tenant `{from}`; give it another host or path, or let an operator publish it in stages"
@@ -274,8 +308,7 @@ impl Proposal<'_> {
     }
 
     fn must_not_take_over(&self, new: &SignedDocument) -> bool {
-        self.change.immediate
-            || self.rights.is_limited_to_plans(&new.key)
+        self.rights.is_limited_to_plans(&new.key)
             || new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
     }
 

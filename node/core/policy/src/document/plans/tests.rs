@@ -155,6 +155,19 @@ fn route_of_a_plan_cannot_leave_the_regions_of_a_tenant() {
 }
 
 #[test]
+fn route_of_a_plan_cannot_lift_the_rules_for_clients_or_edges() {
+    let plan = plan(&PRO.replace("access = 'anyone'", "residency.allow = ['set:EU']"));
+    let with =
+        |rules: &str| [plan.clone(), tenant("a", &format!("residency = {{ allow = ['set:EU'], {rules} }}"))];
+    let by_client = "unknown = 'refuse', client = [{ when = ['country:DE'], allow = ['country:DE'] }]";
+    assert!(errors(&with(by_client)).contains("the plan permits `fr` for `/open`"));
+    assert!(
+        errors(&with("receive = 'allowed'")).contains("the plan permits `receive = \"any\"` for `/open`")
+    );
+    loaded(&with("fallback = [['country:US']]"));
+}
+
+#[test]
 fn networks_of_a_plan_apply() {
     let policy = loaded(&[plan(&format!("{PRO}networks.deny = ['192.0.2.0/24']")), tenant("a", "")]).policy;
     let networks = &policy.tenants[0].gate.as_ref().unwrap().general.networks[0].table;
@@ -244,6 +257,17 @@ fn takeovers_are_claims_within_those_of_another_tenant() {
     assert_eq!(taken("{ host = 'a.app.example', path_prefix = '/pay' }"), 1);
     assert_eq!(taken("{ host = 'www.a.example' }"), 1);
     assert_eq!(taken("{ host = 'b.example' }, { host = '*.example' }"), 0);
+}
+
+#[test]
+fn key_of_another_tenant_on_a_longer_path_is_a_takeover() {
+    let keyed = |id: &str, path: &str, key: &str| {
+        let matches = format!("match = [{{ host = 'api.example', path_prefix = '{path}', api_key = true }}]");
+        tenant(id, &format!("{matches}\nconsumers.app.keys = ['{}']", key_digest(key)))
+    };
+    let with = |key: &str| loaded(&[plan(PRO), keyed("a", "/", "key-a"), keyed("b", "/v1", key)]);
+    let taken = |key: &str| takeovers(&with("key-b"), &with(key)).unwrap().len();
+    assert_eq!([taken("new"), taken("key-a")], [0, 1]);
 }
 
 #[test]
