@@ -114,6 +114,12 @@ impl Policy {
         self.tenants.get(index.0 as usize)
     }
 
+    /// Returns the version of a tenant's plan.
+    pub fn plan_version(&self, tenant: &Tenant) -> Option<DocumentVersion> {
+        let plan = tenant.plan.as_ref()?;
+        self.plans.binary_search_by(|(name, _)| name.cmp(plan)).ok().map(|at| self.plans[at].1)
+    }
+
     /// Returns the index of the tenant with this id.
     pub fn tenant_by_id(&self, id: &TenantId) -> Option<TenantIndex> {
         self.tenants.binary_search_by(|tenant| tenant.id.cmp(id)).ok().map(|at| TenantIndex(at as u32))

@@ -10,7 +10,7 @@ use graticule_node_http::headers;
 use graticule_node_policy::compression::{Negotiation, forbids_transformation, restore_entity_tags};
 use graticule_node_policy::gate::{self, Answer, Attestation, Caller, RequestUrl, ask};
 use graticule_node_policy::policy::{
-    Compression, ConsumerName, Encoding, Gate, GateRoute, MatchedRoutes, TenantIndex,
+    Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, MatchedRoutes, TenantIndex,
 };
 use graticule_node_routing::decide::{ClientTransport, ExplainedDecision, Snapshot};
 use http::{Method, StatusCode};
@@ -265,10 +265,15 @@ impl<'g> AppliedGate<'g> {
     }
 
     /// Returns the request as the serving node receives it.
-    pub(super) fn for_tunnel(self, request: &UpstreamRequest) -> UpstreamRequest {
+    pub(super) fn for_tunnel(
+        self,
+        request: &UpstreamRequest,
+        plan_version: Option<DocumentVersion>,
+    ) -> UpstreamRequest {
         let mut request = self.identified(request);
         let mut attestation = Attestation::of(self.gate, self.routes, self.caller, &request.headers);
         attestation.is_selected = self.is_selected;
+        attestation.plan_version = plan_version;
         attestation.write(&mut request.headers);
         Attestation::enclose_keys(self.gate, &mut request.headers);
         request

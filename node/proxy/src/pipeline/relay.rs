@@ -49,7 +49,10 @@ impl RelayAttempt<'_> {
         let gateway = self.gateway;
         let peer = tunnel.target.id;
         self.failover.add_tried_peer(peer);
-        let attested = self.gate.applied().map(|gate| gate.for_tunnel(&self.facts.request));
+        let attested = self
+            .gate
+            .applied()
+            .map(|gate| gate.for_tunnel(&self.facts.request, snapshot.policy.plan_version(tenant)));
         let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
         if let Some(attested) = &attested {
             head.headers = &attested.headers;

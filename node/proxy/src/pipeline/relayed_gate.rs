@@ -1,5 +1,7 @@
 //! Applies a tenant's gate to a relayed request. Of the documents of the two nodes, the newer one decides about access.
 
+use std::cmp::Ordering;
+
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path::NormalizedPath;
@@ -48,8 +50,10 @@ impl RelayedGate {
             .map(|gate| gate.unambiguous_routes(&path.path, &path.alternatives).ok_or(Reason::PolicySkew));
         let routes = routes.transpose()?;
         let ask = gate.zip(routes.as_ref()).and_then(|(gate, routes)| gate.ask(routes));
-        let must_authorize =
-            must_authorize_again(attestation, tenant.version.0.cmp(&head.tenant_version), ask)?;
+        let plan =
+            attestation.map(|attestation| attestation.compare_plan(snapshot.policy.plan_version(tenant)));
+        let version = tenant.version.0.cmp(&head.tenant_version).then(plan.unwrap_or(Ordering::Equal));
+        let must_authorize = must_authorize_again(attestation, version, ask)?;
         let has_authorizer = ask.is_some();
         Ok(Some(Box::new(Self {
             tenant: index,

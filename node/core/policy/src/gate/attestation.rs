@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::authorization::Caller;
 use super::fingerprint::Fingerprint;
 use super::forwarding::{has_key_in_authorization, remove_keys};
-use crate::policy::{Ask, Gate, MatchedRoutes};
+use crate::policy::{Ask, DocumentVersion, Gate, MatchedRoutes};
 
 /// The edge's statement that it has applied a gate, and has replaced the client's identity headers.
 ///
@@ -27,6 +27,8 @@ pub struct Attestation {
     has_bearer_key: bool,
     /// Whether the caller's credential has selected the tenant, so that no other counts.
     pub is_selected: bool,
+    /// The version of the tenant's plan, if it has one.
+    pub plan_version: Option<DocumentVersion>,
 }
 
 /// Returns whether the serving node has to authorize a relayed request again. `version` compares its version of the
@@ -62,7 +64,13 @@ impl Attestation {
             has_api_keys: gate.consumers.has_key_consumers(),
             has_bearer_key: has_key_in_authorization(gate, caller, headers),
             is_selected: false,
+            plan_version: None,
         }
+    }
+
+    /// Compares this node's version of the tenant's plan with that of the edge.
+    pub fn compare_plan(self, own: Option<DocumentVersion>) -> Ordering {
+        own.zip(self.plan_version).map_or(Ordering::Equal, |(own, attested)| own.cmp(&attested))
     }
 
     /// Adds it to the headers of a relayed request.
@@ -76,9 +84,14 @@ impl Attestation {
         } else {
             "-"
         };
-        let words = [SCHEME, &field(self.verifier), &field(self.ask), keys, SELECTED];
-        let count = words.len() - usize::from(!self.is_selected);
-        headers.insert_known(HEADER, words[..count].join(" "));
+        let mut line = [SCHEME, &field(self.verifier), &field(self.ask), keys].join(" ");
+        if self.is_selected {
+            line.extend([" ", SELECTED]);
+        }
+        if let Some(DocumentVersion(version)) = self.plan_version {
+            line.extend([" ", PLAN, &version.to_string()]);
+        }
+        headers.insert_known(HEADER, line);
     }
 
     /// Moves the API keys in named headers to further lines of a written attestation. The serving node removes these
@@ -138,14 +151,23 @@ impl Attestation {
         let verifier = part()?;
         let ask = part()?;
         let keys = fields.next()?;
-        let is_selected = fields.next() == Some(SELECTED);
-        Some(Self { verifier, ask, has_api_keys: keys != "-", has_bearer_key: keys == "bearer", is_selected })
+        let is_selected = fields.clone().any(|word| word == SELECTED);
+        let plan_version = fields.find_map(|word| word.strip_prefix(PLAN)?.parse().ok()).map(DocumentVersion);
+        Some(Self {
+            verifier,
+            ask,
+            has_api_keys: keys != "-",
+            has_bearer_key: keys == "bearer",
+            is_selected,
+            plan_version,
+        })
     }
 }
 
 const HEADER: KnownName = KnownName::new("proxy-authorization: ");
 const SCHEME: &str = "Graticule";
 const SELECTED: &str = "selected";
+const PLAN: &str = "plan=";
 const ENCLOSED_KEY: &[u8] = b"Graticule-Key ";
 
 #[cfg(test)]

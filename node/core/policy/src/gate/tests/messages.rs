@@ -264,3 +264,16 @@ fn serving_node_authorizes_again_if_its_document_is_newer() {
     assert_eq!(check(None, &plain, Ordering::Less), Ok(false));
     assert_eq!(check(Some(&asking), &plain, Ordering::Less), Err(Reason::PolicySkew));
 }
+
+#[test]
+fn attestation_tells_which_node_has_the_newer_plan() {
+    use crate::policy::DocumentVersion;
+    let plain = gate("access = 'anyone'");
+    let mut headers = Headers::new();
+    let mut sent = Attestation::of(&plain, &plain.match_routes("/"), None, &headers);
+    (sent.is_selected, sent.plan_version) = (true, Some(DocumentVersion(3)));
+    sent.write(&mut headers);
+    assert_eq!(Attestation::read(&headers), Some(sent));
+    let orders = [Some(2), Some(3), Some(4), None].map(|own| sent.compare_plan(own.map(DocumentVersion)));
+    assert_eq!(orders, [Ordering::Less, Ordering::Equal, Ordering::Greater, Ordering::Equal]);
+}
