@@ -373,8 +373,17 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
         let issued = saas.command("tenant key add acme app --name ci").await.succeeded().stdout;
         let key = Some(issued.trim());
         saas.assert_everywhere("acme", key, 200).await;
-        let misspelled = saas.command("tenant key revoke acme app cj").await.succeeded().stderr;
-        assert!(misspelled.contains("nothing to remove"), "{misspelled}");
+        for (misspelled, expected) in [
+            ("key revoke acme app cj", "revoked: the consumer `app` has no key `cj`; its keys: ci"),
+            ("key revoke acme ap ci", "revoked: `acme` has no consumer `ap`; its consumers: app (keys: ci)"),
+            ("key revoke acm app ci", "revoked: Unknown tenant"),
+            ("consumer remove acme ap", "removed: `acme` has no consumer `ap`"),
+        ] {
+            let shown = saas.command(&format!("tenant {misspelled}")).await.ended_with(2).stderr;
+            assert!(shown.contains(&format!("nothing was {expected}")), "{shown}");
+        }
+        let absent = saas.command("tenant remove bta --erase").await.succeeded().stdout;
+        assert_eq!(absent, "there is no tenant `bta`\n");
         let resolved = saas.command("tenant show acme --resolved").await.succeeded().stdout;
         assert!(resolved.contains("plans/pro.toml") && resolved.contains("acme.app.test"), "{resolved}");
 

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use graticule_node_api::ClientError;
 use graticule_node_api::tenants::{
     Parameter, Removal, ResolvedTenant, TenantCall, TenantPage, TenantResource, TenantRoute,
 };
@@ -11,7 +10,6 @@ use graticule_node_core::policy::TenantId;
 use graticule_node_editing::{Object, from_toml, parse_object, to_toml, unmanaged};
 use serde_json::{Value, json};
 
-use super::client::{block_on, call_tenants};
 use super::output::{print, print_error, print_json, table};
 use super::{AdminOptions, Failure, display_path, source};
 
@@ -19,7 +17,7 @@ mod change;
 mod consumers;
 mod settings;
 
-use change::{ChangeOptions, all_pages, get};
+use change::{ChangeOptions, all_pages, find, get};
 use consumers::{ConsumerCommand, KeyCommand};
 use settings::Settings;
 
@@ -134,13 +132,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
             change.send(id, patch(id, &json!({ "suspended": null })))
         }
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
-        TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => {
-            change.send(id, TenantCall::<Removal>::new(TenantRoute::DeleteTenant, &[id.as_str()]))?;
-            if *erase && !change.dry_run {
-                change.send(id, TenantCall::<Removal>::new(TenantRoute::EraseTexts, &[id.as_str()]))?;
-            }
-            Ok(())
-        }
+        TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
         TenantCommand::Consumer(command) => consumers::run_consumer(command),
         TenantCommand::Key(command) => consumers::run_key(command),
     }
@@ -194,10 +186,7 @@ fn show_resolved(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
 /// Creates a tenant. One that exists is not replaced, but is no error if it has the same keys.
 fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), Failure> {
     let call = TenantCall::new(TenantRoute::GetTenant, &[id.as_str()]);
-    let existing: Option<TenantResource> = match block_on(call_tenants(change.admin.at(), &call))?? {
-        Err(ClientError::Problem(problem)) if problem.status == 404 => None,
-        found => Some(found.map_err(|error| Failure::Failed(error.to_string()))?),
-    };
+    let existing: Option<TenantResource> = find(&change.admin, &call)?;
     let differs = |mut known: Object| {
         known.retain(|key, _| key != "consumers" || document.contains_key(key));
         known != *document
@@ -209,6 +198,18 @@ fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), F
     }
     let call = TenantCall::<TenantResource>::new(TenantRoute::PutTenant, &[id.as_str()]);
     change.send(id, call.with_body(&Value::Object(document.clone())).expecting(version))
+}
+
+fn remove(id: &TenantId, erase: bool, change: &ChangeOptions) -> Result<(), Failure> {
+    let call = |route| TenantCall::<Removal>::new(route, &[id.as_str()]);
+    if !erase || change.dry_run {
+        return change.send(id, call(TenantRoute::DeleteTenant));
+    }
+    let removal = change.request(call(TenantRoute::DeleteTenant))?;
+    if removal.existed {
+        change.report(id, &removal)?;
+    }
+    change.send(id, call(TenantRoute::EraseTexts))
 }
 
 fn deprecate(deprecation: &Deprecation) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! Sends calls of the tenant API, and reports how far their changes have got.
 
+use graticule_node_api::ClientError;
 use graticule_node_api::tenants::{
     ConsumerResource, KeyResource, Parameter, Removal, Rollout, RolloutState, TenantCall, TenantResource,
 };
@@ -36,7 +37,7 @@ pub(super) trait Changed: DeserializeOwned + Serialize {
         None
     }
 
-    /// Returns whether the call has found nothing to remove.
+    /// Returns whether the call has found no tenant to remove.
     fn was_absent(&self) -> bool {
         false
     }
@@ -45,20 +46,30 @@ pub(super) trait Changed: DeserializeOwned + Serialize {
 impl ChangeOptions {
     /// Sends a change of `tenant`. Fails unless all live nodes serve it, or the options say not to wait.
     pub(super) fn send<T: Changed>(&self, tenant: &TenantId, call: TenantCall<T>) -> Result<(), Failure> {
+        self.report(tenant, &self.request(call)?)
+    }
+
+    /// Sends a change, and returns the response without printing it.
+    pub(super) fn request<T: Changed>(&self, call: TenantCall<T>) -> Result<T, Failure> {
         let flag = |is_set: bool| is_set.then_some("true");
         let call = call
             .with(Parameter::DryRun, flag(self.dry_run))
             .with(Parameter::Wait, flag(!self.no_wait))
             .with(Parameter::Adopt, flag(self.adopt));
-        let changed = get(&self.admin, &call)?;
+        get(&self.admin, &call)
+    }
+
+    /// Prints the response to a change, and fails like [`send`](Self::send).
+    pub(super) fn report<T: Changed>(&self, tenant: &TenantId, changed: &T) -> Result<(), Failure> {
         let rollout = changed.rollout().cloned().unwrap_or_default();
         rollout.warnings.iter().for_each(|warning| print_error(format_args!("warning: {warning}")));
-        if changed.was_absent() {
-            print_error("warning: there was nothing to remove; check the names");
-        }
-        let result = format!("{tenant}: {}", described(&rollout));
+        let result = if changed.was_absent() && rollout.has_ended() {
+            format!("there is no tenant `{tenant}`")
+        } else {
+            format!("{tenant}: {}", described(&rollout))
+        };
         match changed.secret() {
-            _ if self.admin.json => print_json(&changed)?,
+            _ if self.admin.json => print_json(changed)?,
             Some(secret) => {
                 print_error(format_args!("{result}; the key is shown only once"));
                 print(secret);
@@ -91,6 +102,17 @@ fn described(rollout: &Rollout) -> String {
 /// Returns the response to a call.
 pub(super) fn get<T: DeserializeOwned>(admin: &AdminOptions, call: &TenantCall<T>) -> Result<T, Failure> {
     block_on(call_tenants(admin.at(), call))??.map_err(|error| Failure::Failed(error.to_string()))
+}
+
+/// Like [`get`], but returns `None` for a resource that does not exist.
+pub(super) fn find<T: DeserializeOwned>(
+    admin: &AdminOptions,
+    call: &TenantCall<T>,
+) -> Result<Option<T>, Failure> {
+    match block_on(call_tenants(admin.at(), call))?? {
+        Err(ClientError::Problem(problem)) if problem.status == 404 => Ok(None),
+        found => found.map(Some).map_err(|error| Failure::Failed(error.to_string())),
+    }
 }
 
 /// Returns the items of all pages of a list. `parts` returns the items and the cursor of a page.

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::change::{ChangeOptions, all_pages};
-use crate::cli::output::{print, print_json, table};
+use crate::cli::output::{listed, print, print_json, table};
 use crate::cli::{AdminOptions, Failure};
 
 #[derive(Debug, Subcommand)]
@@ -99,6 +99,24 @@ impl Consumer {
     fn call<T: DeserializeOwned>(&self, route: TenantRoute, key: &str) -> TenantCall<T> {
         TenantCall::new(route, &[self.id.as_str(), self.consumer.as_str(), key])
     }
+
+    /// Says whether the tenant, this consumer or its key `key` does not exist, and what exists instead.
+    fn missing(&self, key: &str, admin: &AdminOptions) -> String {
+        let id = &self.id;
+        let name = self.consumer.as_str();
+        let consumers = match all_consumers(id, admin) {
+            Ok(consumers) => consumers,
+            Err(Failure::Failed(problem)) => return problem,
+            Err(Failure::Found) => return format!("cannot list the consumers of `{id}`"),
+        };
+        if let Some(consumer) = consumers.iter().find(|consumer| consumer.name == name) {
+            return format!("the consumer `{name}` has no key `{key}`; its keys: {}", key_names(consumer));
+        }
+        let with_keys =
+            |consumer: &ConsumerResource| format!("{} (keys: {})", consumer.name, key_names(consumer));
+        let others: Vec<_> = consumers.iter().map(with_keys).collect();
+        format!("`{id}` has no consumer `{name}`; its consumers: {}", listed_or_none(&others))
+    }
 }
 
 pub(super) fn run_consumer(command: &ConsumerCommand) -> Result<(), Failure> {
@@ -117,7 +135,11 @@ pub(super) fn run_consumer(command: &ConsumerCommand) -> Result<(), Failure> {
             change.send(&consumer.id, call.with_body(&json!({ "pending": null })))
         }
         ConsumerCommand::Remove(ConsumerChange { consumer, change }) => {
-            change.send(&consumer.id, consumer.call::<Removal>(TenantRoute::DeleteConsumer, ""))
+            let removal: Removal = change.request(consumer.call(TenantRoute::DeleteConsumer, ""))?;
+            if !removal.existed {
+                return Err(Failure::with_cause("nothing was removed", consumer.missing("", &change.admin)));
+            }
+            change.report(&consumer.id, &removal)
         }
     }
 }
@@ -135,14 +157,20 @@ pub(super) fn run_key(command: &KeyCommand) -> Result<(), Failure> {
                 .send(&consumer.id, call.with_body(&json!({ "expires": (time != "never").then_some(time) })))
         }
         KeyCommand::Revoke { target: ConsumerChange { consumer, change }, name } => {
-            change.send(&consumer.id, consumer.call::<Removal>(TenantRoute::DeleteKey, name))
+            let removal: Removal = change.request(consumer.call(TenantRoute::DeleteKey, name))?;
+            if !removal.existed {
+                return Err(Failure::with_cause(
+                    "nothing was revoked",
+                    consumer.missing(name, &change.admin),
+                ));
+            }
+            change.report(&consumer.id, &removal)
         }
     }
 }
 
 fn list_consumers(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
-    let call = TenantCall::new(TenantRoute::ListConsumers, &[id.as_str()]);
-    let consumers = all_pages(admin, &call, |page: ConsumerPage| (page.items, page.next))?;
+    let consumers = all_consumers(id, admin)?;
     if admin.json {
         return print_json(&consumers);
     }
@@ -165,4 +193,19 @@ fn list_keys(consumer: &Consumer, admin: &AdminOptions) -> Result<(), Failure> {
         |key: KeyResource| vec![key.name, key.expires.unwrap_or_else(|| "never".to_owned()), key.digest];
     print(table(&["KEY", "EXPIRES", "DIGEST"], &keys.into_iter().map(row).collect::<Vec<_>>()));
     Ok(())
+}
+
+fn all_consumers(id: &TenantId, admin: &AdminOptions) -> Result<Vec<ConsumerResource>, Failure> {
+    let call = TenantCall::new(TenantRoute::ListConsumers, &[id.as_str()]);
+    all_pages(admin, &call, |page: ConsumerPage| (page.items, page.next))
+}
+
+fn key_names(consumer: &ConsumerResource) -> String {
+    let keys = graticule_node_editing::keys(&consumer.document);
+    let names: Vec<_> = keys.filter_map(|key| key.get("name")?.as_str().map(str::to_owned)).collect();
+    listed_or_none(&names)
+}
+
+fn listed_or_none(names: &[String]) -> String {
+    if names.is_empty() { "none".to_owned() } else { listed(names) }
 }
