@@ -391,6 +391,7 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
         let export = published.export(OTHER, "export").await;
         saas.command("tenant remove beta --erase").await.succeeded();
         saas.command("tenant suspend acme").await.succeeded();
+        saas.command("tenant add acme --plan pro --allow any").await.succeeded();
         for directory in [&published.fleet.documents(), &export] {
             published.apply(OTHER, directory, &["--overwrite", "--prune"]).await.succeeded();
             saas.command(&format!("verify {}", directory.display())).await.succeeded();

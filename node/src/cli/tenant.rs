@@ -188,7 +188,9 @@ fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), F
     let call = TenantCall::new(TenantRoute::GetTenant, &[id.as_str()]);
     let existing: Option<TenantResource> = find(&change.admin, &call)?;
     let differs = |mut known: Object| {
-        known.retain(|key, _| key != "consumers" || document.contains_key(key));
+        known.retain(|key, _| {
+            !matches!(key.as_str(), "consumers" | "suspended") || document.contains_key(key)
+        });
         known != *document
     };
     let version = existing.as_ref().map(|existing| existing.version);

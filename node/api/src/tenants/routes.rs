@@ -73,7 +73,7 @@ routes! {
         &[Parameter::After, Parameter::Limit, Parameter::Plan], => TenantPage;
     GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
         &[], => TenantResource;
-    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; without `consumers`, it keeps those that it has",
+    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers` and `suspended` unless the body has them",
         CHANGE, TenantDocument => TenantResource;
     PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
         CHANGE, MergePatch => TenantResource;
@@ -95,7 +95,7 @@ routes! {
         PAGE, => ConsumerPage;
     GetConsumer: GET "/v1/tenants/{id}/consumers/{consumer}", "A consumer",
         &[], => ConsumerResource;
-    PutConsumer: PUT "/v1/tenants/{id}/consumers/{consumer}", "Creates or replaces a consumer; without `keys`, it keeps those that it has",
+    PutConsumer: PUT "/v1/tenants/{id}/consumers/{consumer}", "Creates or replaces a consumer; it keeps `keys` and `pending` unless the body has them",
         CHANGE, ConsumerDocument => ConsumerResource;
     PatchConsumer: PATCH "/v1/tenants/{id}/consumers/{consumer}", "Changes some keys of a consumer, for example to approve it",
         CHANGE, MergePatch => ConsumerResource;

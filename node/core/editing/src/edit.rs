@@ -23,7 +23,8 @@ pub enum Target {
 /// What happens to a target.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
-    /// Creates or replaces it. A tenant keeps its consumers, and a consumer its keys, unless the object has them.
+    /// Creates or replaces it. A tenant keeps `consumers` and `suspended`, and a consumer `keys` and `pending`,
+    /// unless the object has them.
     Put(Object),
     /// Creates it, and fails if it exists with other contents.
     Create(Object),
@@ -57,7 +58,7 @@ impl Edit {
                 merge(&mut new, patch);
                 Some(new)
             }
-            (Action::Put(new) | Action::Create(new), _) => Some(self.target.with_children(new, old.as_ref())),
+            (Action::Put(new) | Action::Create(new), _) => Some(self.target.completed(new, old.as_ref())),
         };
         let new = new.map(|new| self.target.identified(id, new)).transpose().map_err(EditError::Invalid)?;
         if new == old {
@@ -101,9 +102,17 @@ impl Target {
         pointer.strip_prefix(&prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    /// Completes the object that replaces `old`, so that a repeated sign-up revokes no keys.
-    fn with_children(&self, new: &Object, old: Option<&Object>) -> Object {
+    /// Completes the object that replaces `old`, so that a repeated sign-up revokes no keys and lifts no block.
+    fn completed(&self, new: &Object, old: Option<&Object>) -> Object {
         let mut new = without_nulls(new);
+        let block = match self {
+            Self::Tenant => SUSPENDED,
+            Self::Consumer(_) => PENDING,
+            Self::Key { .. } => return new,
+        };
+        if let Some(kept) = old.and_then(|old| old.get(block)) {
+            new.entry(block).or_insert_with(|| kept.clone());
+        }
         let children = match self {
             Self::Tenant => CONSUMERS,
             Self::Consumer(_) if OTHER_CREDENTIALS.iter().all(|key| !new.contains_key(*key)) => KEYS,
@@ -220,6 +229,7 @@ fn with_key(mut consumer: Object, name: &str, new: Option<Object>) -> Object {
 
 const CONSUMERS: &str = "consumers";
 const SUSPENDED: &str = "suspended";
+const PENDING: &str = "pending";
 const KEYS: &str = "keys";
 const NAME: &str = "name";
 const DIGEST: &str = "digest";

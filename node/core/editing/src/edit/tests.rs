@@ -39,6 +39,22 @@ fn repeated_sign_up_keeps_the_consumers() {
 }
 
 #[test]
+fn put_lifts_a_suspension_or_approves_a_consumer_only_if_it_says_so() {
+    let put = |body| Action::Put(object(body));
+    let current =
+        json!({"plan": "pro", "suspended": true, "consumers": {"app": {"pending": true, "keys": []}}});
+    assert_eq!(apply(&current, Target::Tenant, put(json!({"plan": "pro"}))), Ok(current.clone()));
+    assert_eq!(apply(&current, app(), put(json!({"pending": null}))), Ok(current.clone()));
+    let by_token = apply(&current, app(), put(json!({"issuer": "x"}))).unwrap();
+    assert_eq!(by_token["consumers"]["app"], json!({"issuer": "x", "pending": true}));
+
+    let resumed = apply(&current, Target::Tenant, put(json!({"suspended": false}))).unwrap();
+    assert_eq!(resumed["suspended"], false);
+    let approved = apply(&current, app(), put(json!({"pending": false}))).unwrap();
+    assert_eq!(approved["consumers"]["app"]["pending"], false);
+}
+
+#[test]
 fn path_determines_id_version_and_name() {
     for (target, body, pointer) in [
         (Target::Tenant, json!({"id": "other"}), "/id"),
