@@ -421,6 +421,24 @@ fn commands_manage_tenants_and_apply_leaves_them_alone() {
 }
 
 #[test]
+fn adding_a_consumer_again_keeps_its_approval() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        saas.command("tenant consumer add acme partner --pending").await.succeeded();
+        let key = saas.command("tenant key add acme partner").await.succeeded().stdout;
+        let repeated = saas.command("tenant consumer add acme partner").await.succeeded().stderr;
+        assert!(repeated.contains("exists already, and stays pending"), "{repeated}");
+        saas.assert_everywhere("acme", Some(key.trim()), 403).await;
+
+        saas.command("tenant consumer approve acme partner").await.succeeded();
+        let repeated = saas.command("tenant consumer add acme partner --pending").await.succeeded().stderr;
+        assert!(repeated.contains("exists already, and stays approved"), "{repeated}");
+        saas.assert_everywhere("acme", Some(key.trim()), 200).await;
+    });
+}
+
+#[test]
 fn apply_and_verify_succeed_while_tenants_keep_signing_up() {
     run_test(LIMIT, async {
         let saas = Saas::start([EU_CENTRAL, US_EAST]).await;

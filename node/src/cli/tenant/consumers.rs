@@ -5,11 +5,12 @@ use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, KeyResource, Removal, TenantCall, TenantRoute,
 };
 use graticule_node_core::policy::{ConsumerName, TenantId};
+use graticule_node_editing::Object;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::change::{ChangeOptions, all_pages};
-use crate::cli::output::{listed, print, print_json, table};
+use super::change::{ChangeOptions, all_pages, find};
+use crate::cli::output::{listed, print, print_error, print_json, table};
 use crate::cli::{AdminOptions, Failure};
 
 #[derive(Debug, Subcommand)]
@@ -21,7 +22,7 @@ pub(in crate::cli) enum ConsumerCommand {
         #[command(flatten)]
         admin: AdminOptions,
     },
-    /// Add a consumer for API keys, or replace its settings
+    /// Add a consumer for API keys; of one that exists, only --scope changes anything
     Add {
         #[command(flatten)]
         consumer: Consumer,
@@ -123,12 +124,7 @@ pub(super) fn run_consumer(command: &ConsumerCommand) -> Result<(), Failure> {
     match command {
         ConsumerCommand::List { id, admin } => list_consumers(id, admin),
         ConsumerCommand::Add { consumer, pending, scope, change } => {
-            let body =
-                json!({ "pending": pending.then_some(true), "scopes": (!scope.is_empty()).then_some(scope) });
-            change.send(
-                &consumer.id,
-                consumer.call::<ConsumerResource>(TenantRoute::PutConsumer, "").with_body(&body),
-            )
+            add_consumer(consumer, *pending, scope, change)
         }
         ConsumerCommand::Approve(ConsumerChange { consumer, change }) => {
             let call = consumer.call::<ConsumerResource>(TenantRoute::PatchConsumer, "");
@@ -169,13 +165,38 @@ pub(super) fn run_key(command: &KeyCommand) -> Result<(), Failure> {
     }
 }
 
+/// Creates a consumer. One that exists keeps its approval, so that the command can be repeated at any time.
+fn add_consumer(
+    consumer: &Consumer,
+    pending: bool,
+    scopes: &[String],
+    change: &ChangeOptions,
+) -> Result<(), Failure> {
+    let call = |route| consumer.call::<ConsumerResource>(route, "");
+    let mut body = if scopes.is_empty() { json!({}) } else { json!({ "scopes": scopes }) };
+    if let Some(ConsumerResource { name, document, .. }) =
+        find(&change.admin, &call(TenantRoute::GetConsumer))?
+    {
+        print_error(format_args!("the consumer `{name}` exists already, and stays {}", approval(&document)));
+        return change.send(&consumer.id, call(TenantRoute::PatchConsumer).with_body(&body));
+    }
+    if pending {
+        body["pending"] = Value::Bool(true);
+    }
+    change.send(&consumer.id, call(TenantRoute::PutConsumer).with_body(&body).expecting(None))
+}
+
+fn approval(consumer: &Object) -> &'static str {
+    if consumer.get("pending") == Some(&Value::Bool(true)) { "pending" } else { "approved" }
+}
+
 fn list_consumers(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
     let consumers = all_consumers(id, admin)?;
     if admin.json {
         return print_json(&consumers);
     }
     let row = |ConsumerResource { name, document, .. }| {
-        let state = if document.get("pending") == Some(&Value::Bool(true)) { "pending" } else { "approved" };
+        let state = approval(&document);
         let keys = document.get("keys").and_then(Value::as_array).map(|keys| keys.len().to_string());
         vec![name, state.to_owned(), keys.unwrap_or_else(|| "-".to_owned())]
     };
