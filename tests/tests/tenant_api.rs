@@ -532,5 +532,9 @@ fn quotas_are_shown_and_reset_for_one_tenant_only() {
             .has(200);
         saas.until_used("acme", 0).await;
         saas.until_used("beta", 2).await;
+
+        saas.command(&format!("tenant remove beta --erase --token {}", saas.signup)).await.succeeded();
+        saas.call("PUT tenants/beta", on("trial")).await.has(201);
+        saas.until_used("beta", 0).await;
     });
 }

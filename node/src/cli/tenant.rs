@@ -1,8 +1,10 @@
 //! `graticule tenant`: manages tenants through the tenant API.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use graticule_node_api::QuotaUsage;
 use graticule_node_api::tenants::{
     Parameter, Removal, ResolvedTenant, TenantCall, TenantPage, TenantResource, TenantRoute,
 };
@@ -76,7 +78,7 @@ pub(super) enum TenantCommand {
     Remove {
         #[command(flatten)]
         tenant: TenantChange,
-        /// Also erase its earlier texts from the history
+        /// Also reset its quotas, and erase its earlier texts from the history
         #[arg(long)]
         erase: bool,
     },
@@ -207,11 +209,28 @@ fn remove(id: &TenantId, erase: bool, change: &ChangeOptions) -> Result<(), Fail
     if !erase || change.dry_run {
         return change.send(id, call(TenantRoute::DeleteTenant));
     }
+    // Quotas can only be reset while the tenant exists, but must be kept if its removal is refused.
+    if change.check(call(TenantRoute::DeleteTenant))?.existed {
+        reset_quotas(id, &change.admin)?;
+    }
     let removal = change.request(call(TenantRoute::DeleteTenant))?;
     if removal.existed {
         change.report(id, &removal)?;
     }
     change.send(id, call(TenantRoute::EraseTexts))
+}
+
+/// Sets all counts of a tenant to 0, because the next tenant with its id would inherit them.
+fn reset_quotas(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
+    let list = TenantCall::<Vec<QuotaUsage>>::new(TenantRoute::ListQuotas, &[id.as_str()]);
+    let names: BTreeSet<_> = find(admin, &list)?.into_iter().flatten().map(|usage| usage.budget).collect();
+    for name in names {
+        get(
+            admin,
+            &TenantCall::<Vec<QuotaUsage>>::new(TenantRoute::ResetQuota, &[id.as_str(), name.as_str()]),
+        )?;
+    }
+    Ok(())
 }
 
 fn deprecate(deprecation: &Deprecation) -> Result<(), Failure> {

@@ -51,9 +51,18 @@ impl ChangeOptions {
 
     /// Sends a change, and returns the response without printing it.
     pub(super) fn request<T: Changed>(&self, call: TenantCall<T>) -> Result<T, Failure> {
+        self.call(call, self.dry_run)
+    }
+
+    /// Returns the response that a change would get, without publishing it.
+    pub(super) fn check<T: Changed>(&self, call: TenantCall<T>) -> Result<T, Failure> {
+        self.call(call, true)
+    }
+
+    fn call<T: Changed>(&self, call: TenantCall<T>, dry_run: bool) -> Result<T, Failure> {
         let flag = |is_set: bool| is_set.then_some("true");
         let call = call
-            .with(Parameter::DryRun, flag(self.dry_run))
+            .with(Parameter::DryRun, flag(dry_run))
             .with(Parameter::Wait, flag(!self.no_wait))
             .with(Parameter::Adopt, flag(self.adopt));
         get(&self.admin, &call)
