@@ -386,6 +386,7 @@ fn why_explains_the_stages_for_a_hypothetical_consumer() {
         let admin = fleet.node("us-east-1").admin.to_string();
         for (more, expected) in [
             ("", "refused: consumer-unknown (status 401)"),
+            ("", "add --consumer NAME"),
             ("--consumer staff", "relayed to eu-central"),
             ("--consumer staff --method post", "refused: consumer-not-permitted (status 403)"),
             (

@@ -77,9 +77,13 @@ pub struct Why {
     /// reason.
     #[serde(default)]
     pub refused_backends: Vec<String>,
-    /// The state at the edge of the pool that the tenant shares with others, if the edge's region has it.
+    /// The state at the edge of the pool that the tenant shares with others, if the edge routes the request to it.
     #[serde(default)]
     pub shared_pool: Option<crate::PoolSharing>,
+    /// The region whose nodes know the state of the tenant's shared pool, if the edge routes the request there.
+    #[serde(default)]
+    #[schemars(with = "Option<String>")]
+    pub shared_pool_region: Option<RegionName>,
 }
 
 /// A request policy in the response to `GET /v1/why`.

@@ -162,6 +162,7 @@ fn why() -> Why {
     Why {
         refused_backends: Vec::new(),
         shared_pool: None,
+        shared_pool_region: None,
         edge: "edge-1".parse().unwrap(),
         edge_region: "us".parse().unwrap(),
         tenant: "acme".to_owned(),

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{Why, WhyQuery, client};
+use graticule_node_core::Reason;
 use serde_json::Value;
 
 use super::client::{block_on, call_as};
@@ -51,6 +52,9 @@ pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
         return print_json(&why);
     }
     print(explain(&why));
+    if query.consumer.is_none() && why.reason.as_deref() == Some(Reason::ConsumerUnknown.row().label) {
+        print("\nthis request has no credentials; add --consumer NAME for one with those of a consumer");
+    }
     Ok(())
 }
 
@@ -71,7 +75,7 @@ pub(crate) fn explain(why: &Why) -> String {
         stages(why),
         candidates(why),
         refused_backends(why),
-        why.shared_pool.as_ref().map_or_else(String::new, |sharing| format!("\n\n{sharing}")),
+        shared_pool(why),
         budgets(why)
     )
 }
@@ -113,6 +117,17 @@ fn refused_backends(why: &Why) -> String {
         return String::new();
     }
     format!("\n\nbackends that this edge refuses:\n{}", why.refused_backends.join("\n"))
+}
+
+/// Returns the state of the shared pool, or where to ask for it, after an empty line; nothing without such a pool.
+fn shared_pool(why: &Why) -> String {
+    match (&why.shared_pool, &why.shared_pool_region) {
+        (Some(sharing), _) => format!("\n\n{sharing}"),
+        (None, Some(region)) => {
+            format!("\n\nfor the state of the shared pool, add --edge with a node of {region}")
+        }
+        (None, None) => String::new(),
+    }
 }
 
 /// Returns the table of budgets after an empty line, with their first warning; nothing if there are none.
@@ -179,6 +194,12 @@ access  /docs     passes  public
 
 REGION  TIER  COST MS  VERDICT";
         assert_eq!(explain(&responded(&json!([stage(None), stage(Some("/docs"))]))), expected);
+    }
+
+    #[test]
+    fn shared_pool_of_another_region_is_left_to_its_nodes() {
+        let why = Why { shared_pool_region: "us".parse().ok(), ..responded(&json!([])) };
+        assert!(explain(&why).ends_with("add --edge with a node of us"));
     }
 
     #[test]

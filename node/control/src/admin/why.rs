@@ -2,8 +2,8 @@
 
 use axum::extract::Query;
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_api::{Candidate, Problem, Why, WhyQuery};
-use graticule_node_base::RegionIndex;
+use graticule_node_api::{Candidate, Problem, Why, WhyQuery, WhyStage};
+use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_mesh::framing::{ADMIN_PATH_BYTES_MAX, AdminCall};
 use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain};
@@ -62,6 +62,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let request = Request::read(query).map_err(bad_query)?;
     let mut decided =
         explain(&snapshot, tenant, &request.method, &request.path, request.query_string(), query.ip);
+    let routed = decided.decision;
     let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
     let gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
     if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal, decided.decision)
@@ -78,14 +79,36 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect();
     let names = RegionNames { snapshot: &snapshot, own: &state.region };
     let refused_backends = refused_backends(&snapshot, tenant);
-    let shared_pool = pools::shared_by(&state.shared, &snapshot, tenant, state.clock.now());
+    // If no region is usable, the state of a permitted pool may be the reason.
+    let is_for_own_pool =
+        matches!(routed, Decision::Local { .. } | Decision::Refuse(Reason::NoCompliantRegion))
+            && decided.rationale.record_here;
+    let shared_pool =
+        pools::shared_by(&state.shared, &snapshot, tenant, state.clock.now()).filter(|_| is_for_own_pool);
+    let shares_pool = snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.shared_pool.is_some());
+    let shared_pool_region = match routed {
+        Decision::Relay { region, .. } if shares_pool => Some(names.name(region)),
+        _ => None,
+    };
+    let is_suspended = matches!(routed, Decision::Refuse(Reason::TenantSuspended));
     Ok(Why {
         budgets,
-        stages: gate.stages,
+        stages: if is_suspended { vec![suspension()] } else { gate.stages },
         refused_backends,
         shared_pool,
+        shared_pool_region,
         ..describe(&names, &decided, &request)
     })
+}
+
+/// Returns the only stage of a suspended tenant, whose requests reach none of its policies.
+fn suspension() -> WhyStage {
+    WhyStage {
+        stage: "suspended".to_owned(),
+        route: None,
+        result: "refuses".to_owned(),
+        detail: "the tenant is suspended".to_owned(),
+    }
 }
 
 fn refused_backends(snapshot: &Snapshot, tenant: TenantIndex) -> Vec<String> {
@@ -148,6 +171,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         stages: Vec::new(),
         refused_backends: Vec::new(),
         shared_pool: None,
+        shared_pool_region: None,
     }
 }
 

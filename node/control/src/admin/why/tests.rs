@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use graticule_node_link::node_state::NodeState;
-use graticule_node_link::testing::{policy, snapshot};
+use graticule_node_link::testing::{FLEET, policy, snapshot};
 use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_policy::document::{Source, load};
+use graticule_node_policy::policy::Policy;
 use graticule_node_routing::budget::Budgets;
 
 use super::*;
@@ -36,9 +38,13 @@ backends = ["127.0.0.1:1"]
 
 /// Explains a request for the tenant `shop`, which another region serves.
 fn why(query: &str) -> Result<Why, Problem> {
+    why_with(policy(&[DOCUMENT.to_owned()]), query)
+}
+
+fn why_with(policy: Policy, query: &str) -> Result<Why, Problem> {
     let peer =
         graticule_node_link::testing::target(0, "edge-1", "us", graticule_node_link::testing::LOOPBACK);
-    let mut snapshot = snapshot(policy(&[DOCUMENT.to_owned()]), ("node-1", "eu"), &[peer]);
+    let mut snapshot = snapshot(policy, ("node-1", "eu"), &[peer]);
     snapshot.budgets = Arc::new(Budgets::new(&snapshot.policy, 1));
     let state = AdminState { shared: Arc::new(NodeState::new(snapshot, 1).0), ..state().0 };
     answer_remote(&state, &format!("/v1/why?tenant=shop&{query}"))
@@ -62,6 +68,23 @@ fn access_rules_refuse_a_request_that_could_be_routed() {
     );
     assert!(anonymous.stages.iter().any(|stage| stage.result == "refuses"));
     assert_eq!(why("consumer=reports").unwrap().decision, "relay");
+}
+
+#[test]
+fn suspension_is_the_only_stage_of_a_suspended_tenant() {
+    let why = why_with(policy(&[format!("suspended = true{DOCUMENT}")]), "").unwrap();
+    assert_eq!(why.reason.as_deref(), Some("tenant-suspended"));
+    assert_eq!(why.stages.iter().map(|stage| stage.stage.as_str()).collect::<Vec<_>>(), ["suspended"]);
+}
+
+#[test]
+fn edge_that_may_not_serve_names_the_region_of_the_shared_pool_instead_of_its_own_state() {
+    let fleet = format!("{FLEET}[pools.app]\neu.backends = ['127.0.0.1:1']\nus.backends = ['127.0.0.1:2']\n");
+    let tenant = format!("pools = 'app'{}", DOCUMENT.split_once("[pools.us]").unwrap().0);
+    let loaded = load(&Source::new("fleet.toml", fleet), &[Source::new("shop.toml", tenant)]).unwrap();
+    let why = why_with(loaded.policy, "").unwrap();
+    assert!(why.shared_pool.is_none());
+    assert_eq!(why.shared_pool_region, "us".parse().ok());
 }
 
 #[test]
