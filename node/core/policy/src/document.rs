@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::Diagnostics;
 
-use crate::policy::Policy;
+use crate::policy::{Policy, TenantId};
 use crate::rules::shared::files;
 
 mod certificates;
@@ -125,10 +125,30 @@ pub fn load_sources(
 }
 
 /// Returns the first conflict between tenants, such as a host that two of them claim. Ignores all other
-/// errors.
-pub fn first_conflict(fleet: &Source, tenants: &[Source]) -> Option<Diagnostic> {
+/// errors. Of two tenants, it blames the one with the greater `novelty`.
+pub fn first_conflict<N: Ord>(
+    fleet: &Source,
+    tenants: &[Source],
+    novelty: impl Fn(&TenantId) -> N,
+) -> Option<Diagnostic> {
     let reading = parsed_documents::ParsedDocuments::of(fleet, &tenants, None, &mut DocumentCache::default());
-    conflicts::conflicts(&reading.claimants()).into_iter().map(|conflict| conflict.diagnostic).next()
+    let mut claimants = reading.claimants();
+    // The sort is stable, so documents with the same id stay adjacent.
+    claimants.sort_by_cached_key(|claimant| novelty(&claimant.id.value));
+    let conflict = conflicts::conflicts(&claimants).into_iter().next()?;
+    let other = &claimants[conflict.first];
+    let blamed = &claimants[conflict.second];
+    if novelty(&other.id.value) <= novelty(&blamed.id.value) {
+        return Some(conflict.diagnostic);
+    }
+    // Only `receive = "allowed"` is reported regardless of the order.
+    let message = format!(
+        "tenant `{}` shares a host with tenant `{}`, which has `receive = \"allowed\"`",
+        other.id.value, blamed.id.value
+    );
+    let diagnostics = Diagnostics::new(other.file);
+    diagnostics.error_with(other.id.location, message, "give it a host of its own");
+    diagnostics.into_diagnostics().pop()
 }
 
 /// Checks a fleet document by itself.

@@ -9,7 +9,7 @@ use graticule_node_policy::document::{
     DocumentFormat, Documents, FleetDocument, LoadedDocuments, Plans, TenantDocument, check_plan,
     check_tenant, first_conflict, load, load_with_files,
 };
-use graticule_node_policy::policy::{Fleet, PlanName};
+use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::Source;
 
@@ -282,7 +282,14 @@ impl Proposal<'_> {
             let tenants = paths.iter().filter_map(|path| outcome.get(path)?.source());
             Some((fleet, tenants.chain(outcome.plan_sources()).collect::<Vec<_>>()))
         });
-        if let Some(conflict) = new.as_ref().and_then(|(fleet, sources)| first_conflict(fleet, sources)) {
+        let changed: BTreeSet<_> = self.tenants().map(|new| &new.path).collect();
+        let novelty = |id: &TenantId| {
+            let path = DocumentPath::tenant(id);
+            (changed.contains(&path), self.catalogue.active(&path).is_none())
+        };
+        if let Some(conflict) =
+            new.as_ref().and_then(|(fleet, sources)| first_conflict(fleet, sources, novelty))
+        {
             return Err(ChangeRefusal::Conflict(conflict.to_string()));
         }
         // The tenants of a changed plan are not among the documents of the change.

@@ -145,6 +145,27 @@ fn plan_takes_over_requests_only_in_stages() {
 }
 
 #[test]
+fn conflict_is_blamed_on_the_new_or_changed_tenant() {
+    let mut history = History::new();
+    append(
+        &mut history.catalogue,
+        [immediate(added(&history.root, "z", "match = [{ host = 'c.app.example' }]"))],
+    );
+    assert_contains(
+        &history.refusal(added(&history.signup, "c", ""), true),
+        "tenant `c` claims host `c.app.example`, which tenant `z` claims already",
+    );
+    assert_contains(
+        &history.refusal(edited(&history.signup, "a", "match = [{ host = 'b.app.example' }]"), false),
+        "tenant `a` claims host `b.app.example`, which tenant `b` claims already",
+    );
+    let exclusive = "residency = { allow = ['country:DE'], receive = 'allowed' }";
+    append(&mut history.catalogue, [immediate(added(&history.root, "y", exclusive))]);
+    let sharing = added(&history.signup, "d", "match = [{ host = 'y.app.example', path_prefix = '/d' }]");
+    assert_contains(&history.refusal(sharing, true), "tenant `d` shares a host with tenant `y`");
+}
+
+#[test]
 fn index_follows_tenants_and_plans() {
     let mut history = History::new();
     let claiming = |history: &History, host: &str| {
