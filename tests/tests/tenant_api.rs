@@ -252,6 +252,15 @@ fn invalid_calls_name_the_field_and_change_nothing() {
             let problem = refused.has(status);
             assert_eq!(problem["pointer"], pointer, "{problem}");
         }
+        for (line, body, cause) in [
+            ("PATCH tenants/acme", json!({ "suspend": true }), "unknown key `suspend`"),
+            ("PUT tenants/beta", on("por"), "unknown plan `por`"),
+            ("PUT tenants/beta", json!({}), "missing key `plan`"),
+        ] {
+            let problem = saas.call(line, body).await.has(422);
+            assert!(problem["detail"].as_str().unwrap().starts_with(cause), "{problem}");
+            assert_eq!(problem["errors"].as_array().unwrap().len(), 1, "{problem}");
+        }
         assert_eq!(saas.call("DELETE tenants/acme?dryrun", NONE).await.has(400)["parameter"], "dryrun");
         assert_eq!(saas.call("PUT tenants/Acme", on("free")).await.has(400)["parameter"], "id");
         saas.call("PATCH tenants/beta", json!({})).await.has(404);

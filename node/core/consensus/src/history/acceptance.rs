@@ -105,16 +105,36 @@ pub fn check_tenant_document(
     document: &SignedDocument,
 ) -> Vec<Diagnostic> {
     let Some(source) = document.source() else { return Vec::new() };
-    let mut found = rights.exceeded_plan_limits(&document.key, &source);
+    let exceeded = rights.exceeded_plan_limits(&document.key, &source);
     let active = Outcome::active(catalogue);
     let (tenant, more) = active.plans().check_tenant(&source, active.fleet().ok().as_deref());
-    found.extend(more.into_iter().filter(|other| !found.contains(other)).collect::<Vec<_>>());
+    let mut found = causes(exceeded, more);
     if let Some(Err(problem)) = tenant.map(|tenant| active.check_files(&tenant)) {
         let diagnostics = Diagnostics::new(&source.name);
         diagnostics.error(Location::Document, problem);
         found.extend(diagnostics.into_diagnostics());
     }
     found
+}
+
+/// Combines the limits that a signer has `exceeded` with the `other` diagnostics of a document, without those that
+/// only follow from another.
+fn causes(mut exceeded: Vec<Diagnostic>, mut other: Vec<Diagnostic>) -> Vec<Diagnostic> {
+    let is_unknown_name = |found: &Diagnostic| {
+        ["unknown key", "unknown plan"].iter().any(|start| found.message.starts_with(start))
+    };
+    // No signer can write a misspelled key or plan.
+    exceeded.retain(|limit| {
+        let is_here = |found: &Diagnostic| {
+            found.file == limit.file && found.line == limit.line && found.column == limit.column
+        };
+        !other.iter().any(|found| is_here(found) && is_unknown_name(found))
+    });
+    // The plan may have all that the tenant lacks without it.
+    let lacks_plan = exceeded.iter().any(|limit| limit.message.starts_with("missing key `plan`"));
+    other.retain(|found| !exceeded.contains(found) && (!lacks_plan || is_unknown_name(found)));
+    exceeded.extend(other);
+    exceeded
 }
 
 /// Checks the documents with which a history begins.

@@ -26,9 +26,12 @@ pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>) -> Vec<
 fn check_plan(written: Option<&Node>, plans: &BTreeSet<PlanName>, diagnostics: &Diagnostics) {
     let names = || plans.iter().map(PlanName::as_str);
     if !names().any(|name| written.and_then(Node::as_text) == Some(name)) {
-        let location = written.map_or(Location::Document, |node| node.location);
+        let (location, message) = match written {
+            Some(node) => (node.location, "the signer is limited to the tenants of other plans"),
+            None => (Location::Document, "missing key `plan`, which a signer that is limited to plans needs"),
+        };
         let help = format!("set `plan` to one of {}", listed(names()));
-        diagnostics.error_with(location, "the signer is limited to the tenants of other plans", help);
+        diagnostics.error_with(location, message, help);
     }
 }
 
