@@ -17,7 +17,7 @@ use graticule_node_http::headers::gateway_mark;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::{AdminState, host, problem, problems};
+use super::{AdminState, handlers, host, problem, problems};
 
 /// The access rules and rate limit of the admin API.
 #[derive(Debug)]
@@ -232,6 +232,17 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     let role = if request.method() == Method::POST { AdminRole::Operator } else { AdminRole::Viewer };
     let access = &state.access;
     let untrusted = host::untrusted(request.uri(), request.headers());
+    if request.uri().path().starts_with("/v1/tenants/") {
+        // The paths of the tenant API have their own routes, so this one is wrong. Its tokens may learn that.
+        let checked = access
+            .check_host(untrusted)
+            .and_then(|()| access.check(bearer(request.headers()), AdminRole::Tenants));
+        let uri = request.uri().clone();
+        return match checked {
+            Ok(()) => handlers::unknown(uri).await,
+            Err(problem) => refusal(problem),
+        };
+    }
     let admitted = access
         .check_host(untrusted)
         .and_then(|()| access.check(bearer(request.headers()), role))

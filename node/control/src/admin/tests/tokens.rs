@@ -68,6 +68,8 @@ fn token_for_one_tenant_reaches_nothing_else() {
             assert_eq!(call("acme", "").await, 401, "{route:?}");
             assert_eq!(call("acme", "see").await, if method.is_safe() { 409 } else { 403 }, "{route:?}");
         }
+        assert_eq!(status(&server, "POST", "/v1/tenants/acme/keys", "acme").await, 404);
+        assert_eq!(status(&server, "POST", "/v1/tenants/acme/keys", "").await, 401);
         assert_eq!(status(&server, "PUT", "/v1/tenants/acme?adopt", "acme").await, 403);
         let call = AdminCall { path: "/v1/why?tenant=acme".to_owned(), token: Some("acme".to_owned()) };
         assert_eq!(answer_remote(Arc::clone(&server.state), call).await.status, 403);
