@@ -266,7 +266,8 @@ fn invalid_calls_name_the_field_and_change_nothing() {
         saas.call("PATCH tenants/beta", json!({})).await.has(404);
         saas.call("DELETE tenants/filed", NONE).await.has(409);
         saas.call_with(&[("if-match", "\"77\"")], "DELETE tenants/acme", NONE).await.has(412);
-        saas.call_with(&[("if-none-match", "*")], "PUT tenants/acme", on("pro")).await.has(412);
+        let taken = saas.call_with(&[("if-none-match", "*")], "PUT tenants/acme", on("pro")).await.has(412);
+        assert_eq!(taken["detail"], "the tenant `acme` exists already");
         saas.call_with(&[("origin", "https://page.test")], "DELETE tenants/acme", NONE).await.has(403);
         assert_eq!(saas.call("GET history", NONE).await.has(200)["changes"], before);
         saas.call_with(&[("if-match", tag)], "DELETE tenants/acme", NONE).await.has(200);

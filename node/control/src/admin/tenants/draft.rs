@@ -101,8 +101,16 @@ impl Proposal<'_> {
         if !self.call.precondition.holds(exists.then_some(latest.version)) {
             let state =
                 if exists { format!("has version {}", latest.version) } else { "does not exist".to_owned() };
-            let detail =
-                format!("the resource {state}; get it again, and repeat the call if it still applies");
+            let only_creates =
+                self.call.precondition.if_none_match.as_deref().is_some_and(|tags| tags.trim() == "*");
+            let detail = match &self.edit.target {
+                _ if !exists || !only_creates => {
+                    format!("the resource {state}; get it again, and repeat the call if it still applies")
+                }
+                Target::Tenant => format!("the tenant `{tenant}` exists already"),
+                Target::Consumer(name) => format!("the consumer `{name}` exists already"),
+                Target::Key { name, .. } => format!("the key `{name}` exists already"),
+            };
             return Err(Refusal::new(412, "precondition", "Precondition failed", detail));
         }
         self.check_managed(tenant, latest.contents.as_ref())
