@@ -288,6 +288,8 @@ fn tokens_reach_only_their_tenants_and_are_named_in_the_history() {
         assert_eq!((ids(&first), &first["next"]), (json!(["acme", "beta"]), &json!("beta")));
         let second = saas.call("GET tenant-documents?limit=2&after=beta", NONE).await.has(200);
         assert_eq!((ids(&second), &second["next"]), (json!(["filed", "gamma"]), &NONE));
+        let misspelled = saas.call("GET tenant-documents?plan=por", NONE).await.has(400);
+        assert_eq!(misspelled["detail"], "`plan`: unknown plan `por`");
         saas.call("GET tenants", NONE).await.has(403);
 
         let portal = format!("Bearer {}", saas.portal);

@@ -8,7 +8,7 @@ use graticule_node_api::tenants::{
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions};
 use graticule_node_editing::{self as editing, Object, Target};
 use graticule_node_policy::document::Source;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{PlanName, TenantId};
 
 use super::call::{Call, Options};
 use super::draft::NOTE_PREFIX;
@@ -46,6 +46,13 @@ pub(super) fn tenants(history: &HistoryState, call: &Call) -> Result<Response, R
     let start = after.as_ref().map_or_else(|| "tenants".to_owned(), |after| format!("tenants/{after}.toml"));
     let start: DocumentPath = start.parse().map_err(|error| Refusal::parameter("after", error))?;
     let catalogue = &history.catalogue;
+    if let Some(plan) = plan {
+        let name: PlanName = plan.parse().map_err(|error| Refusal::parameter("plan", error))?;
+        let versions = catalogue.versions_of(&DocumentPath::plan(&name));
+        if versions.is_none_or(|versions| Latest::among(&versions).contents.is_none()) {
+            return Err(Refusal::parameter("plan", format!("unknown plan `{plan}`")));
+        }
+    }
     let candidates: Box<dyn Iterator<Item = DocumentVersions<'_>>> =
         if let Some(listed) = &call.caller.tenants {
             let mut paths: Vec<_> =
