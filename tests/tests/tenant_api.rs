@@ -337,6 +337,8 @@ fn other_changes_are_rolled_out_in_stages() {
         assert!(shown.contains("-plan = \"pro\"\n+plan = \"free\"\n"), "{shown}");
         let latest = saas.command("history show acme --at 2200-01-01").await.succeeded().stdout;
         assert!(latest.contains("plan = \"free\""), "{latest}");
+        let none = saas.command("history show acme --diff --at 2200-01-01").await.succeeded().stdout;
+        assert!(none.starts_with("no changes of tenants/acme.toml"), "{none}");
         saas.command("history show acme --at 2001-01-01").await.ended_with(2);
     });
 }

@@ -48,7 +48,12 @@ pub(super) fn show(
         if admin.json {
             return print_json(&DocumentTexts { path, texts });
         }
-        print(printable(differences(&path, &texts, options.at.is_none() || at.is_none()).trim_end()));
+        let changes = differences(&path, &texts, options.at.is_none() || at.is_none());
+        if changes.is_empty() {
+            print(format_args!("no changes of {} in that time", printable(&path)));
+        } else {
+            print(printable(changes.trim_end()));
+        }
         return Ok(());
     }
     let oldest =
