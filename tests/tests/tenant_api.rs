@@ -453,6 +453,21 @@ fn adding_a_consumer_again_keeps_its_approval() {
 }
 
 #[test]
+fn issuing_a_key_points_out_a_new_consumer_and_a_past_expiry() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        for (expires, is_expected) in [("2020-01-01", true), ("2200-01-01", false)] {
+            let issued = saas.command(&format!("tenant key add acme ap --expires {expires}")).await;
+            let shown = issued.succeeded().stderr;
+            for note in ["created the consumer `ap`", "has expired already"] {
+                assert_eq!(shown.contains(note), is_expected, "{shown}");
+            }
+        }
+    });
+}
+
+#[test]
 fn apply_and_verify_succeed_while_tenants_keep_signing_up() {
     run_test(LIMIT, async {
         let saas = Saas::start([EU_CENTRAL, US_EAST]).await;

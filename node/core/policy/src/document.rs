@@ -54,7 +54,7 @@ pub mod reading {
     pub use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
     pub use graticule_node_reader::value_readers::{
         assigned_country, boolean, country, distinct, duration, expecting, integer, intended_country, list,
-        mismatch, mismatch_with, number, one_of, parsed, text,
+        mismatch, mismatch_with, number, one_of, parsed, text, unix_time,
     };
 }
 

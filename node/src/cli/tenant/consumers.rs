@@ -1,11 +1,15 @@
 //! `graticule tenant consumer` and `graticule tenant key`.
 
+use std::time::UNIX_EPOCH;
+
 use clap::Subcommand;
 use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, KeyResource, Removal, TenantCall, TenantRoute,
 };
+use graticule_node_core::document::reading::{self, Diagnostics, Location, Node};
 use graticule_node_core::policy::{ConsumerName, TenantId};
 use graticule_node_editing::Object;
+use graticule_node_runtime::world::World;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -144,8 +148,7 @@ pub(super) fn run_key(command: &KeyCommand) -> Result<(), Failure> {
     match command {
         KeyCommand::List { consumer, admin } => list_keys(consumer, admin),
         KeyCommand::Add { target: ConsumerChange { consumer, change }, name, expires } => {
-            let call = consumer.call::<KeyResource>(TenantRoute::CreateKey, "");
-            change.send(&consumer.id, call.with_body(&json!({ "name": name, "expires": expires })))
+            add_key(consumer, name.as_deref(), expires.as_deref(), change)
         }
         KeyCommand::Expire { target: ConsumerChange { consumer, change }, name, time } => {
             let call = consumer.call::<KeyResource>(TenantRoute::PatchKey, name);
@@ -188,6 +191,33 @@ fn add_consumer(
 
 fn approval(consumer: &Object) -> &'static str {
     if consumer.get("pending") == Some(&Value::Bool(true)) { "pending" } else { "approved" }
+}
+
+fn add_key(
+    consumer: &Consumer,
+    name: Option<&str>,
+    expires: Option<&str>,
+    change: &ChangeOptions,
+) -> Result<(), Failure> {
+    let existing: Option<ConsumerResource> =
+        find(&change.admin, &consumer.call(TenantRoute::GetConsumer, ""))?;
+    let call = consumer.call::<KeyResource>(TenantRoute::CreateKey, "");
+    let key = change.request(call.with_body(&json!({ "name": name, "expires": expires })))?;
+    if existing.is_none() {
+        let verb = if change.dry_run { "would create" } else { "created" };
+        print_error(format_args!("{verb} the consumer `{}`", consumer.consumer.as_str()));
+    }
+    if let Some(expires) = expires.filter(|expires| has_passed(expires)) {
+        print_error(format_args!("warning: the key has expired already, at {expires}"));
+    }
+    change.report(&consumer.id, &key)
+}
+
+/// Returns whether a time, written as in documents, is not in the future.
+fn has_passed(time: &str) -> bool {
+    let node = Node { location: Location::Document, value: reading::Value::Text(time.to_owned()) };
+    let now = World::system().clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+    reading::unix_time(&Diagnostics::new(""), &node).is_some_and(|seconds| seconds <= now.as_secs())
 }
 
 fn list_consumers(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
