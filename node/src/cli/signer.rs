@@ -19,7 +19,7 @@ pub(super) struct SignerOptions {
 enum SignerCommand {
     /// Create a private key, and print its public part
     New {
-        /// The file to write, which must be kept off the nodes
+        /// The file to write; keep it off the nodes, unless it is for the tenant API
         file: PathBuf,
     },
     /// Copy a private key of release 0.2.0 to a file that OpenSSL and other programs can read
@@ -41,7 +41,8 @@ pub(super) fn run(options: &SignerOptions) -> Result<(), Failure> {
         SignerCommand::New { file } => {
             let key = SigningKey::create(file).map_err(Failure::Failed)?;
             print_error(format_args!(
-                "wrote the private key to {}; keep it off the nodes. Its public part belongs into `root` of \
+                "wrote the private key to {}; keep it off the nodes, unless it is their `admin.signing_key` for \
+                 the tenant API, which you should limit with `plans`. Its public part belongs into `root` of \
                  `[history]` in every node.toml, or into `[signers.NAME]` of fleet.toml:",
                 display_path(file)
             ));
