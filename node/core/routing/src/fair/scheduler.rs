@@ -45,8 +45,8 @@ pub struct Scheduler<K, W> {
 /// How many requests may wait for the heads of their responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Capacity {
-    /// As many as the response times allow. Not even a tenant that is alone exceeds this number, except with long
-    /// polls.
+    /// As many as the response times allow. Only long polls and the first few requests of each tenant exceed this
+    /// number.
     Adaptive(u32),
     /// This many, whoever sends them.
     Fixed(u32),
@@ -162,7 +162,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     /// Starts a request if it does not have to wait. Otherwise, pass it to [`enqueue`](Self::enqueue).
     pub fn try_start(&mut self, arrival: &Arrival<K>) -> Option<Ticket<K>> {
         self.register(arrival);
-        if self.is_full() {
+        if self.is_full_for(&arrival.tenant) {
             return None;
         }
         let has_place = self.totals.waiting == 0 && self.is_below_limit(arrival.at);
@@ -251,12 +251,9 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         if let Some(waiter) = self.pushed_out.pop_front() {
             return Some((waiter, Verdict::Overflow));
         }
-        if self.totals.waiting == 0 || self.is_full() {
-            return None;
-        }
         let (tenant, _) = self.backlogged_with_least(|flow| flow.virtual_time)?;
         let has_place = self.is_below_limit(now);
-        if !has_place && !self.is_owed_place(&tenant) {
+        if self.is_full_for(&tenant) || !has_place && !self.is_owed_place(&tenant) {
             return None;
         }
         let (id, waiter) = self.update(&tenant, |flow| flow.queue.pop_front())?;
@@ -310,10 +307,14 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         }
     }
 
-    /// Returns whether no request may start, not even within its tenant's share.
-    fn is_full(&self) -> bool {
+    /// Returns whether no request of the tenant may start, not even within its share.
+    fn is_full_for(&self, tenant: &K) -> bool {
         match self.capacity {
-            Capacity::Adaptive(requests_max) => self.totals.load >= requests_max,
+            // The smallest share is always available, or one tenant's stalled requests would shut out all others.
+            Capacity::Adaptive(requests_max) => {
+                self.totals.load >= requests_max
+                    && self.flows.get(tenant).is_some_and(|flow| f64::from(flow.load()) >= SHARE_REQUESTS_MIN)
+            }
             Capacity::Fixed(requests_max) => {
                 self.running.len() as u32 + self.totals.long_polls >= requests_max
             }

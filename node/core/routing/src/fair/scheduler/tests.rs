@@ -204,4 +204,14 @@ fn idle_tenants_take_no_memory() {
     assert!(scheduler.flows.is_empty() && scheduler.running.is_empty());
 }
 
+#[test]
+fn stalled_requests_of_one_tenant_do_not_shut_out_another() {
+    let mut scheduler = Scheduler::<char, u64>::new(Capacity::Adaptive(1_024));
+    assert!((0..1_024).all(|id| scheduler.try_start(&arrival(id, 'a')).is_some()));
+    queue(&mut scheduler, 1_024, 'a');
+    let started = (2_000..2_010).filter(|id| scheduler.try_start(&arrival(*id, 'b')).is_some());
+    assert_eq!(started.count(), 3);
+    assert_eq!(scheduler.poll_output(Moment::default()), None);
+}
+
 const SEEDS: u64 = 2;
