@@ -43,6 +43,7 @@ pub struct Place<'q> {
     clock: &'q dyn Clock,
     ticket: Option<Ticket<TenantId>>,
     ending: Ending,
+    upload: Duration,
 }
 
 /// What only one worker at a time uses.
@@ -69,7 +70,7 @@ enum Input {
     Started(Arrival<TenantId>),
     Arrived { arrival: Arrival<TenantId>, capacity: Capacity, wall: Duration, reply: Reply },
     Cancelled { tenant: TenantId, id: u64, has_timed_out: bool, at: Moment },
-    Ended { ticket: Ticket<TenantId>, ending: Ending, at: Moment },
+    Ended { ticket: Ticket<TenantId>, ending: Ending, upload: Duration, at: Moment },
 }
 
 type Reply = oneshot::Sender<Verdict<TenantId>>;
@@ -154,7 +155,13 @@ impl FairQueue {
             Some(ticket) => ticket,
             None => self.wait(arrival, capacity, clock).await?,
         };
-        Some(Place { queue: self, clock, ticket: Some(ticket), ending: Ending::Abandoned })
+        Some(Place {
+            queue: self,
+            clock,
+            ticket: Some(ticket),
+            ending: Ending::Abandoned,
+            upload: Duration::ZERO,
+        })
     }
 
     fn try_start(&self, arrival: &Arrival<TenantId>, capacity: Capacity) -> Option<Ticket<TenantId>> {
@@ -273,9 +280,9 @@ impl Combiner {
                 self.now = self.now.max(at);
                 self.scheduler.cancel(&tenant, id, has_timed_out);
             }
-            Input::Ended { ticket, ending, at } => {
+            Input::Ended { ticket, ending, upload, at } => {
                 self.now = self.now.max(at);
-                self.scheduler.handle_end(&ticket, ending, at);
+                self.scheduler.handle_end_after_upload(&ticket, ending, upload, at);
             }
         }
         self.send_verdicts();
@@ -307,12 +314,23 @@ impl Place<'_> {
     pub fn release(mut self, ending: Ending) {
         self.ending = ending;
     }
+
+    /// Like [`release`](Self::release), for a request whose client was awaited for `upload`, which is not measured.
+    pub fn release_after_upload(mut self, ending: Ending, upload: Duration) {
+        self.upload = upload;
+        self.release(ending);
+    }
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take() {
-            self.queue.submit(Input::Ended { ticket, ending: self.ending, at: self.clock.now() });
+            self.queue.submit(Input::Ended {
+                ticket,
+                ending: self.ending,
+                upload: self.upload,
+                at: self.clock.now(),
+            });
         }
     }
 }
@@ -324,7 +342,7 @@ impl Drop for Waiting<'_> {
         verdict.close();
         let at = self.clock.now();
         self.queue.submit(if let Ok(Verdict::Start(ticket)) = verdict.try_recv() {
-            Input::Ended { ticket, ending: Ending::Failed, at }
+            Input::Ended { ticket, ending: Ending::Failed, upload: Duration::ZERO, at }
         } else {
             let Arrival { id, tenant, .. } = self.arrival.clone();
             Input::Cancelled { tenant, id, has_timed_out: self.has_timed_out, at }

@@ -2,6 +2,9 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// Byte counts of a request's body and of its response's body. Clones share the counts.
 #[derive(Debug, Clone, Default)]
@@ -11,7 +14,10 @@ pub struct Traffic(Rc<Counts>);
 struct Counts {
     up: Cell<u64>,
     down: Cell<u64>,
-    is_upload_awaited: Cell<bool>,
+    /// Since when the request's body is awaited, if it is.
+    awaited_since: Cell<Option<Instant>>,
+    /// How long it was awaited before that.
+    awaited: Cell<Duration>,
 }
 
 impl Traffic {
@@ -27,24 +33,50 @@ impl Traffic {
 
     /// Returns whether the last poll of the request's body is still waiting for data.
     pub(crate) fn is_upload_awaited(&self) -> bool {
-        self.0.is_upload_awaited.get()
+        self.0.awaited_since.get().is_some()
+    }
+
+    /// Returns how long the request's body has been awaited in total.
+    pub(crate) fn upload_wait(&self) -> Duration {
+        self.0.awaited.get() + self.0.awaited_since.get().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Records one poll of the request's body: the number of bytes that it yielded, or `None` if it is
     /// pending.
     pub(crate) fn count_up(&self, bytes: Option<usize>) {
-        self.0.is_upload_awaited.set(bytes.is_none());
+        if bytes.is_some() {
+            self.stop_awaiting_upload();
+        } else if !self.is_upload_awaited() {
+            self.0.awaited_since.set(Some(Instant::now()));
+        }
         self.0.up.set(self.up() + bytes.unwrap_or_default() as u64);
     }
 
     /// Records that data of the request's body waits to be sent, so that no more of it is awaited. Must
     /// be called if a reader has polled the body for more than it returns.
     pub(crate) fn stop_awaiting_upload(&self) {
-        self.0.is_upload_awaited.set(false);
+        if let Some(since) = self.0.awaited_since.take() {
+            self.0.awaited.set(self.0.awaited.get() + since.elapsed());
+        }
     }
 
     /// Records that `bytes` more bytes of the response's body were passed on.
     pub(crate) fn count_down(&self, bytes: usize) {
         self.0.down.set(self.down() + bytes as u64);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_time_without_data_counts_as_waiting_for_the_upload() {
+        let traffic = Traffic::default();
+        for bytes in [None, None, Some(1), Some(1), None] {
+            traffic.count_up(bytes);
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        assert_eq!(traffic.upload_wait(), Duration::from_secs(3));
     }
 }

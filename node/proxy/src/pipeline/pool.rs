@@ -1,12 +1,16 @@
 //! Finds a pool of this region, takes one of its slots, and sends a request to one of its backends.
 
+use std::time::Duration;
+
 use graticule_node_base::Reason;
 use graticule_node_http::headers::{self, Headers};
+use graticule_node_link::fair_queue::Place;
 use graticule_node_policy::policy::{HashKey, Policy, PoolIndex, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair::{Capacity, Ending};
 use graticule_node_routing::retry::Failure;
 
+use crate::body::Traffic;
 use crate::gateway::{Eviction, Gateway, Slot, UnlessEvicted};
 use crate::message::Response;
 use crate::upstream::{OutgoingRequest, PooledBody, TargetPool};
@@ -78,13 +82,40 @@ async fn send_to_shared(
         place.release(Ending::Failed);
         return Err(Failure::not_sent(reason));
     }
+    let traffic = outgoing.body.traffic();
+    let awaited_before = traffic.map_or(Duration::ZERO, Traffic::upload_wait);
+    let mut turn = Turn { place: Some(place), ending: Ending::Abandoned, traffic, awaited_before };
     let sending = gateway.backends.send(target, gateway.random.next_u32(), outgoing);
     let result =
         UnlessEvicted::new(eviction, sending).await.unwrap_or(Err(Failure::sent(Reason::RequestTimeout)));
-    place.release(match &result {
+    turn.ending = match &result {
         Ok(response) if !response.status().is_server_error() => Ending::Answered,
         Err(failure) if failure.reason == Reason::BackendTimeout => Ending::Abandoned,
         _ => Ending::Failed,
-    });
+    };
+    drop(turn);
     result
+}
+
+/// A request's use of a shared pool. Dropping it releases the place, and reports how much of the time was the client's.
+struct Turn<'a> {
+    place: Option<Place<'a>>,
+    ending: Ending,
+    traffic: Option<&'a Traffic>,
+    /// How long the request's body was awaited by earlier attempts.
+    awaited_before: Duration,
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let upload = match self.traffic {
+            None => Duration::ZERO,
+            // A request that ends during its upload says nothing about the backends' queue.
+            Some(traffic) if traffic.is_upload_awaited() => Duration::MAX,
+            Some(traffic) => traffic.upload_wait().saturating_sub(self.awaited_before),
+        };
+        if let Some(place) = self.place.take() {
+            place.release_after_upload(self.ending, upload);
+        }
+    }
 }

@@ -210,15 +210,29 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
 
     /// Frees the place of a request, and charges its tenant for the time since its start.
     pub fn handle_end(&mut self, ticket: &Ticket<K>, ending: Ending, now: Moment) {
+        self.handle_end_after_upload(ticket, ending, Duration::ZERO, now);
+    }
+
+    /// Like [`handle_end`](Self::handle_end), for a request whose client was awaited for `upload`. That time is
+    /// charged, but is no part of the response time. If it exceeds the request's time, nothing is measured.
+    pub fn handle_end_after_upload(
+        &mut self,
+        ticket: &Ticket<K>,
+        ending: Ending,
+        upload: Duration,
+        now: Moment,
+    ) {
         let virtual_time = self.virtual_time;
         let debt_max = self.wait_max().as_secs_f64();
         if let Some(Running { estimate, round }) = self.running.remove(ticket) {
             let elapsed = now.since(ticket.started_at);
             // The time until a client gives up is a lower bound, which matters only if it is long.
-            let is_sample = ending == Ending::Answered
-                || ending == Ending::Abandoned && elapsed > self.adaptive.response_time() * 2;
+            let sample = elapsed.checked_sub(upload).filter(|latency| {
+                ending == Ending::Answered
+                    || ending == Ending::Abandoned && *latency > self.adaptive.response_time() * 2
+            });
             if let Some(round) = round {
-                self.adaptive.handle_end(round, is_sample.then_some(elapsed));
+                self.adaptive.handle_end(round, sample);
             }
             let seconds_min = if ending == Ending::Abandoned { estimate } else { COST_SECONDS_MIN };
             self.update(&ticket.tenant, |flow| {

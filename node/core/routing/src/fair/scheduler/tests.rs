@@ -214,4 +214,18 @@ fn stalled_requests_of_one_tenant_do_not_shut_out_another() {
     assert_eq!(scheduler.poll_output(Moment::default()), None);
 }
 
+#[test]
+fn time_of_an_upload_is_no_response_time() {
+    let response_time = |upload| {
+        let mut scheduler = Scheduler::<char, u64>::new(Capacity::Adaptive(1_024));
+        let tickets: Vec<_> = (0..8).map(|id| scheduler.try_start(&arrival(id, 'a')).unwrap()).collect();
+        for ticket in &tickets {
+            scheduler.handle_end_after_upload(ticket, Ending::Answered, upload, Moment::from_millis(900));
+        }
+        scheduler.adaptive.response_time()
+    };
+    assert_eq!(response_time(Duration::from_millis(775)), Duration::from_millis(125));
+    assert_eq!(response_time(Duration::MAX), Duration::ZERO);
+}
+
 const SEEDS: u64 = 2;
