@@ -185,7 +185,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
             flow.note_held_back(arrival.at);
             flow.backlog(1)
         });
-        if self.totals.waiting >= WAITING_MAX {
+        if self.totals.waiting >= self.waiting_max() {
             self.overflowed += 1;
             let longest = self.backlogged_with_least(|flow| -flow.backlog(0));
             let Some((longest, _)) = longest.filter(|(_, least)| -least > own_backlog) else {
@@ -312,6 +312,13 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
             overflowed: self.overflowed,
             held_back: held_back.into_iter().take(REPORTED_TENANTS_MAX).map(report).collect(),
         }
+    }
+
+    /// Returns how many requests may wait. A fast pool serves more than the usual number long before they time out.
+    fn waiting_max(&self) -> usize {
+        let served =
+            (QUEUE_TIME * self.limit()).as_micros().checked_div(self.adaptive.response_time().as_micros());
+        served.unwrap_or(0).clamp(WAITING_MAX as u128, FAST_POOL_WAITING_MAX as u128) as usize
     }
 
     fn limit(&self) -> u32 {
@@ -477,8 +484,10 @@ impl Totals {
     }
 }
 
-/// The most requests that wait for one pool at one node.
+/// The most requests that wait for one pool at one node, unless it serves more in half a second.
 pub const WAITING_MAX: usize = 512;
+const QUEUE_TIME: Duration = Duration::from_millis(500);
+const FAST_POOL_WAITING_MAX: usize = 2_048;
 /// How long a request may wait: this many mean response times, within these bounds.
 const WAIT_RESPONSES_MAX: u32 = 8;
 const WAIT_MAX_SHORTEST: Duration = Duration::from_secs(2);
