@@ -416,8 +416,16 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
             self.swept_at = now;
             self.recognise_long_polls(RESPONSE_TIME_MAX, now);
             let owed_from = if self.totals.waiting == 0 { f64::INFINITY } else { self.virtual_time };
-            self.flows
-                .retain(|_, flow| !flow.is_idle() || flow.is_held_back(now) || flow.virtual_time > owed_from);
+            // Beyond this number, the debts and reports of idle tenants are forgotten, except for those most affected.
+            let is_crowded = self.flows.len() > FLOWS_MAX;
+            self.flows.retain(|_, flow| {
+                let is_remembered = if is_crowded {
+                    flow.is_held_back(now) && flow.held_back > CROWDED_HELD_BACK_MAX
+                } else {
+                    flow.is_held_back(now) || flow.virtual_time > owed_from
+                };
+                !flow.is_idle() || is_remembered
+            });
         }
     }
 
@@ -506,6 +514,9 @@ const LONG_POLL_MIN: Duration = Duration::from_secs(1);
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 const COST_SECONDS_MIN: f64 = 0.000_1;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+/// From this many flows on, a sweep removes idle ones that had at most so many requests held back.
+const FLOWS_MAX: usize = 4_096;
+const CROWDED_HELD_BACK_MAX: u64 = 16;
 const REPORTED_TENANTS_MAX: usize = 10;
 
 #[cfg(test)]

@@ -237,4 +237,17 @@ fn fast_pool_refuses_none_of_many_clients() {
     assert!(report.tenants[0].answered() > 3_000);
 }
 
+#[test]
+fn tenants_that_were_held_back_take_bounded_memory() {
+    let mut scheduler = Scheduler::<u64, ()>::new(Capacity::Fixed(1));
+    for id in 0..30_000 {
+        let arrival = Arrival { id, tenant: id, weight: 1, at: Moment::from_micros(id * 100) };
+        if scheduler.try_start(&arrival).is_none() {
+            scheduler.enqueue(&arrival, (), Duration::ZERO);
+            scheduler.cancel(&id, id, false);
+        }
+        assert!(scheduler.flows.len() < 2 * FLOWS_MAX);
+    }
+}
+
 const SEEDS: u64 = 2;
