@@ -231,7 +231,8 @@ fn time_of_an_upload_is_no_response_time() {
 #[test]
 fn fast_pool_refuses_none_of_many_clients() {
     let clients = Load { pace: Pace::Clients(400), work: Work::Steady(0.002), ..QUIET };
-    let tenants = vec![Load { from: 1.0, ..clients.clone() }, Load { from: 1.0, ..clients }, QUIET];
+    let quiet = Load { pace: Pace::PerSecond(200.0), ..clients };
+    let tenants = vec![Load { from: 1.0, ..clients }, Load { from: 1.0, ..clients }, quiet];
     let report = Model { tenants, measured: 5.0..8.0, ..flood(1) }.run(0);
     assert_eq!((report.tenants[0].refused, report.tenants[1].refused), (0, 0));
     assert!(report.tenants[0].answered() > 3_000);
