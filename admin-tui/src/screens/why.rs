@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_api::{Candidate, Why};
+use graticule_node_api::{Budget, Candidate, Why};
 
 use super::{Cell, Row, Screen, titles, value};
 use crate::fleet::Fleet;
@@ -60,9 +60,35 @@ fn decision(fleet: &Fleet) -> String {
                 "unknown" => ", from an unknown country".to_owned(),
                 country => format!(", from {country}"),
             };
-            let budgets: String = why.budgets.iter().flat_map(|budget| ["; budget ", &budget.name]).collect();
+            let plan = why.plan.as_ref().map_or_else(String::new, |plan| format!("; plan {plan}"));
+            let budgets = why.budgets.iter().map(budget).collect::<Vec<_>>().concat();
             let sharing = why.shared_pool.as_ref().map_or_else(String::new, |sharing| format!("; {sharing}"));
-            format!("{tenant} {path} at {edge}{client}: {outcome}{budgets}{sharing}")
+            format!("{tenant} {path} at {edge}{client}: {outcome}{plan}{budgets}{sharing}")
         }
+    }
+}
+
+/// Names a budget, with what is left of a quota.
+fn budget(budget: &Budget) -> String {
+    let left = budget.remaining.map_or_else(String::new, |remaining| format!(" ({remaining} left)"));
+    format!("; budget {}{left}", budget.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn summary_names_the_plan_and_what_is_left_of_a_quota() {
+        let quota = Budget { name: "monthly".to_owned(), remaining: Some(7), ..Budget::default() };
+        let why: Why = serde_json::from_value(json!({
+            "edge": "eu-1", "edge_region": "eu", "tenant": "acme", "path": "/", "client_country": "not-asked",
+            "decision": "respond", "record_here": true, "candidates": [], "plan": "pro", "budgets": [quota],
+        }))
+        .unwrap();
+        let fleet = Fleet { why: Some(Ok(why)), ..Fleet::default() };
+        assert_eq!(decision(&fleet), "acme / at eu-1: answered there; plan pro; budget monthly (7 left)");
     }
 }

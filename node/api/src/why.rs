@@ -77,6 +77,9 @@ pub struct Why {
     /// reason.
     #[serde(default)]
     pub refused_backends: Vec<String>,
+    /// The tenant's plan, if it has one.
+    #[serde(default)]
+    pub plan: Option<String>,
     /// The state at the edge of the pool that the tenant shares with others, if the edge's region has it.
     #[serde(default)]
     pub shared_pool: Option<crate::PoolSharing>,

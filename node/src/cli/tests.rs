@@ -161,6 +161,7 @@ fn why() -> Why {
     };
     Why {
         refused_backends: Vec::new(),
+        plan: None,
         shared_pool: None,
         edge: "edge-1".parse().unwrap(),
         edge_region: "us".parse().unwrap(),

@@ -64,8 +64,9 @@ fn claim(written: &str) -> Result<(String, Value), &'static str> {
 pub(crate) fn explain(why: &Why) -> String {
     let Why { tenant, path, edge, edge_region, .. } = why;
     let record = if why.record_here { "may" } else { "may not" };
+    let plan = why.plan.as_ref().map_or_else(String::new, |plan| format!("\n{tenant} has the plan {plan}"));
     format!(
-        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request\n\n{}{}{}{}{}",
+        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request{plan}\n\n{}{}{}{}{}",
         outcome(why),
         country(why),
         stages(why),
@@ -179,6 +180,12 @@ access  /docs     passes  public
 
 REGION  TIER  COST MS  VERDICT";
         assert_eq!(explain(&responded(&json!([stage(None), stage(Some("/docs"))]))), expected);
+    }
+
+    #[test]
+    fn plan_of_the_tenant_is_named() {
+        let why = Why { plan: Some("pro".to_owned()), ..responded(&json!([])) };
+        assert_eq!(explain(&why).lines().nth(2), Some("acme has the plan pro"));
     }
 
     #[test]

@@ -79,7 +79,9 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let names = RegionNames { snapshot: &snapshot, own: &state.region };
     let refused_backends = refused_backends(&snapshot, tenant);
     let shared_pool = pools::shared_by(&state.shared, &snapshot, tenant, state.clock.now());
+    let plan = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.plan.as_ref());
     Ok(Why {
+        plan: plan.map(ToString::to_string),
         budgets,
         stages: gate.stages,
         refused_backends,
@@ -147,6 +149,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         budgets: Vec::new(),
         stages: Vec::new(),
         refused_backends: Vec::new(),
+        plan: None,
         shared_pool: None,
     }
 }
