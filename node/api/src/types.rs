@@ -119,6 +119,12 @@ pub struct Tenant {
     /// reason.
     #[serde(default)]
     pub kept: bool,
+    /// The tenant's plan; absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// Whether all its requests are refused; absent if they are not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspended: bool,
     /// The claims by which requests are assigned to the tenant, one string for each.
     pub claims: Vec<String>,
     /// The regions where the tenant may be served, one list for each tier.

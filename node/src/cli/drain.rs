@@ -183,6 +183,8 @@ mod tests {
             id: id.to_owned(),
             version: 1,
             kept: false,
+            plan: None,
+            suspended: false,
             claims: Vec::new(),
             tiers: tiers.iter().map(|tier| regions(tier)).collect(),
             receive: "any".to_owned(),

@@ -128,6 +128,8 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
         id: tenant.id.to_string(),
         version: tenant.version.0,
         kept: kept.contains(&tenant.id),
+        plan: tenant.plan.as_ref().map(ToString::to_string),
+        suspended: tenant.suspended,
         claims: tenant.claims.iter().map(ToString::to_string).collect(),
         tiers: tenant.residency.permission.tiers.iter().map(|tier| names(*tier)).collect(),
         receive: match tenant.residency.receive {
