@@ -26,6 +26,7 @@ mod budgets;
 mod certificates;
 mod history;
 mod issuers;
+mod plans;
 mod quotas;
 mod reloads;
 mod shared_pools;
@@ -108,6 +109,7 @@ impl Metrics {
         let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
         write_requests(tenants, &unknown_tenant, page);
         write_pools(snapshot, tenants, pools, page);
+        plans::write(&snapshot.policy, tenants, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
         quotas::write(snapshot, tenants, &self.sources.shared.quotas, self.sources.clock.wall_s(), page);
     }

@@ -262,3 +262,23 @@ fn shared_pool_has_one_series_of_each_metric_and_names_the_tenant_that_is_held_b
         );
     });
 }
+
+#[test]
+fn plans_have_their_tenants_counted_and_named() {
+    run(async {
+        let metrics = metrics(10).await;
+        let shared = &metrics.sources.shared;
+        let mut policy = Arc::unwrap_or_clone(Arc::clone(&shared.snapshot().policy));
+        Arc::make_mut(&mut policy.tenants[0]).plan = Some("pro".parse().unwrap());
+        let policy = Arc::new(policy);
+        shared.update(|snapshot| snapshot.policy = Arc::clone(&policy));
+        count(&metrics, Some(0), &Outcome::refused(Role::Edge, Reason::Overloaded));
+        let page = samples(&metrics.now().text());
+        for name in [
+            r#"graticule_plan_tenants{plan="pro"}"#,
+            r#"graticule_tenant_plan_info{tenant="acme",plan="pro"}"#,
+        ] {
+            assert_eq!(page.get(name), Some(&1.0), "{name}");
+        }
+    });
+}
