@@ -66,12 +66,16 @@ groups:
           summary: "{{ $labels.tenant }}/{{ $labels.pool }}: over its limits at {{ $labels.instance }}"
           action: Add backends, or raise the pool's limits if the backends can bear more.
       - alert: GraticuleTenantHeldBack
-        expr: max by (tenant, pool) (graticule_shared_pool_held_back) == 1
+        # The label `plan` is added for tenants that have one.
+        expr: >-
+          (max by (tenant, pool) (graticule_shared_pool_held_back) == 1)
+          * on (tenant) group_left (plan) topk by (tenant) (1, max by (tenant, plan) (graticule_tenant_plan_info))
+          or on (tenant, pool) max by (tenant, pool) (graticule_shared_pool_held_back) == 1
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.tenant }}: its requests wait for the busy shared pool {{ $labels.pool }}"
+          summary: "{{ $labels.tenant }}{{ with $labels.plan }} (plan {{ . }}){{ end }}: its requests wait for the busy shared pool {{ $labels.pool }}"
           action: Other tenants keep their shares. Add backends, raise the tenant's weight, or give it a rate limit.
       - alert: GraticuleRetriesExhausted
         expr: rate(graticule_retries_denied_total[5m]) > 0
@@ -254,6 +258,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may exceed budgets"
           action: It has no steward, its clock drifts, or its name is used twice. graticule budget TENANT shows which.
+      - alert: GraticuleQuotaNearlyUsed
+        # The label `plan` is added for tenants that have one.
+        expr: >-
+          (max by (tenant, budget) (graticule_quota_used_ratio) >= 0.9)
+          * on (tenant) group_left (plan) topk by (tenant) (1, max by (tenant, plan) (graticule_tenant_plan_info))
+          or on (tenant, budget) max by (tenant, budget) (graticule_quota_used_ratio) >= 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.tenant }}{{ with $labels.plan }} (plan {{ . }}){{ end }}: {{ $value | humanizePercentage }} of the quota {{ $labels.budget }} is used"
+          action: Its requests are refused once all is used. Move it to another plan, or reset the count; graticule budget TENANT shows it.
       - alert: GraticuleQuotasApproximate
         expr: graticule_quota_leader_reached == 0
         for: 2m

@@ -419,6 +419,29 @@ tests:
           - {labels: '{alertname="GraticuleBudgetsApproximate",instance="b"}', value: 1}
           - {labels: '{alertname="GraticuleVoterSilent"}', value: 1}
 
+  - name: two tenants have nearly used their quotas, one of them with a plan, and a third has not
+    interval: 1m
+    input_series:
+      - series: graticule_quota_used_ratio{instance="a",tenant="acme",budget="monthly"}
+        values: 0.95x15
+      - series: graticule_quota_used_ratio{instance="a",tenant="beta",budget="monthly"}
+        values: 1x15
+      - series: graticule_quota_used_ratio{instance="a",tenant="shop",budget="monthly"}
+        values: 0.5x15
+      - series: graticule_shared_pool_held_back{instance="a",pool="app",tenant="acme"}
+        values: 1x15
+      - series: graticule_tenant_plan_info{instance="a",tenant="acme",plan="free"}
+        values: 1x15
+      - series: graticule_tenant_plan_info{instance="b",tenant="acme",plan="free"}
+        values: 1x15
+    promql_expr_test:
+      - expr: count by (alertname, tenant, plan) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="GraticuleQuotaNearlyUsed",tenant="acme",plan="free"}', value: 1}
+          - {labels: '{alertname="GraticuleQuotaNearlyUsed",tenant="beta"}', value: 1}
+          - {labels: '{alertname="GraticuleTenantHeldBack",tenant="acme",plan="free"}', value: 1}
+
   - name: a node counts quotas without a leader, another cannot save them, and a third misses one election
     interval: 1m
     input_series:
