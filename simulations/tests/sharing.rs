@@ -68,6 +68,11 @@ fn backend_may_become_slower_for_good() {
 }
 
 #[test]
+fn limit_grows_with_added_backends() {
+    assert_passes("added-backends");
+}
+
+#[test]
 fn flood_overflows_to_another_allowed_region() {
     assert_passes("overflow");
 }

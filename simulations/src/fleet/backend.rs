@@ -99,16 +99,20 @@ impl Journal {
         self.0.changed.notify_waiters();
     }
 
-    fn is_down(&self, region: &str) -> bool {
+    fn is_down(&self, region: &str, number: u8) -> bool {
         let faults = self.0.faults.borrow();
-        faults.values().any(|wrong| wrong.how.down && wrong.regions.iter().any(|name| name == region))
+        faults.values().any(|wrong| {
+            wrong.how.down
+                && wrong.how.spared.is_none_or(|spared| u32::from(number) > spared)
+                && wrong.regions.iter().any(|name| name == region)
+        })
     }
 
-    /// Waits until the backends of a region are down, or up.
-    async fn until(&self, region: &str, down: bool) {
+    /// Waits until a backend of a region is down, or up.
+    async fn until(&self, region: &str, number: u8, down: bool) {
         loop {
             let changed = self.0.changed.notified();
-            if self.is_down(region) == down {
+            if self.is_down(region, number) == down {
                 return;
             }
             changed.await;
@@ -140,13 +144,14 @@ pub(crate) struct Site {
     pub(crate) random: SmallRng,
 }
 
-/// Starts a backend in a region.
-pub(crate) fn start(site: Site, region: &RegionPlan, journal: &Journal) -> io::Result<Process> {
+/// Starts a backend in a region, whose backends are numbered from 1.
+pub(crate) fn start(site: Site, region: &RegionPlan, number: u8, journal: &Journal) -> io::Result<Process> {
     let Site { name, world, address, origin, random } = site;
     let listener = world.net.listen(address, false)?;
     let backend = Rc::new(Backend {
         origin,
         region: region.name.clone(),
+        number,
         latency: region.backend_latency,
         servers: region.backend_concurrency.map(|count| Semaphore::new(count as usize)),
         journal: journal.clone(),
@@ -160,7 +165,7 @@ pub(crate) fn start(site: Site, region: &RegionPlan, journal: &Journal) -> io::R
             };
             backend.accept(&*listener).await;
             drop(listener);
-            backend.journal.until(&backend.region, false).await;
+            backend.journal.until(&backend.region, backend.number, false).await;
         }
     }))
 }
@@ -168,6 +173,7 @@ pub(crate) fn start(site: Site, region: &RegionPlan, journal: &Journal) -> io::R
 struct Backend {
     origin: Instant,
     region: String,
+    number: u8,
     latency: Duration,
     /// One permit for each request that it serves at a time, if that number is limited.
     servers: Option<Semaphore>,
@@ -181,7 +187,7 @@ impl Backend {
         loop {
             tokio::select! {
                 biased;
-                () = self.journal.until(&self.region, true) => return,
+                () = self.journal.until(&self.region, self.number, true) => return,
                 accepted = poll_fn(|cx| listener.poll_accept(cx)) => {
                     let Ok(arrival) = accepted else { return };
                     task::spawn_detached("backend connection", Rc::clone(self).serve(arrival.stream));
@@ -196,7 +202,7 @@ impl Backend {
         let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
         tokio::select! {
             biased;
-            () = self.journal.until(&self.region, true) => {}
+            () = self.journal.until(&self.region, self.number, true) => {}
             served = serving => if let Err(error) = served {
                 tracing::debug!(%error, "backend connection failed");
             }

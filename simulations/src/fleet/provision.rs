@@ -58,7 +58,12 @@ impl RegionHosts {
             hosts.clients.insert(region.name.clone(), host(Role::Client, "client")?);
             for backend in 1..=region.backends {
                 let host = host(Role::Backend(backend), &format!("backend-{backend}"))?;
-                hosts.backends.push(backend::start(backend_site(simulation, &host), region, &hosts.journal)?);
+                hosts.backends.push(backend::start(
+                    backend_site(simulation, &host),
+                    region,
+                    backend,
+                    &hosts.journal,
+                )?);
             }
         }
         Ok(hosts)

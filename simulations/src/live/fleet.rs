@@ -225,7 +225,7 @@ fn start_backends(
         };
         let region_name = region.name.clone();
         let address = site.address;
-        let running = backend::start(site, region, journal)?;
+        let running = backend::start(site, region, number, journal)?;
         backends.push(LiveBackend { region: region_name, address, _running: running });
     }
     Ok(backends)

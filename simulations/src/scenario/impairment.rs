@@ -39,6 +39,8 @@ written! {
         pub errors: f64 = share().optional(),
         /// Whether the backends refuse every connection.
         pub down: bool = boolean().optional(),
+        /// How many of each region's backends stay up despite `down`; none if absent.
+        pub spared: Option<u32> = integer::<u32>(1..=40).optional(),
         /// Whether health checks are affected like requests or always succeed.
         pub checks: Checks = one_of(CHECKS).or("as-requests"),
     }
@@ -78,6 +80,9 @@ pub(super) fn backend_fault(table: &mut Table<'_>) -> Option<BackendFault> {
     let (Context { diagnostics, .. }, node) = table.source?;
     if fault.down && fault.checks == Checks::Healthy {
         diagnostics.error(node.location, "backends that refuse every connection refuse those of checks too");
+    }
+    if fault.spared.is_some() && !fault.down {
+        diagnostics.error(node.location, "`spared` needs `down = true`");
     }
     if let Some(tenant) = entry(node, "tenant").filter(|_| fault.down) {
         diagnostics.error_with(
@@ -131,8 +136,19 @@ mod tests {
         };
         assert_eq!(
             how,
-            BackendFault { latency: ms(0), errors: 0.5, down: false, checks: Checks::AsRequests }
+            BackendFault {
+                latency: ms(0),
+                errors: 0.5,
+                down: false,
+                spared: None,
+                checks: Checks::AsRequests
+            }
         );
+    }
+
+    #[test]
+    fn backends_are_spared_only_from_being_down() {
+        assert_error(&[&backends("errors = 0.5, spared = 1")], "`spared` needs `down = true`");
     }
 
     #[test]

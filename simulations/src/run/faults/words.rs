@@ -43,6 +43,7 @@ fn backend_words(how: &BackendFault) -> String {
     what.extend((!how.latency.is_zero()).then(|| format!("{:?} slower", how.latency)));
     what.extend((how.errors > 0.0).then(|| format!("{} % errors", how.errors * 100.0)));
     what.extend(how.down.then(|| "down".to_owned()));
+    what.extend(how.spared.map(|spared| format!("except {spared}")));
     what.join(", ")
 }
 
