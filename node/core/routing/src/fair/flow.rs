@@ -11,6 +11,8 @@ pub(super) struct Flow<W> {
     pub(super) weight: u32,
     /// The backend time that the tenant was charged, in seconds per unit of weight, on the scheduler's virtual clock.
     pub(super) virtual_time: f64,
+    /// The estimates, in seconds, that are charged and not yet settled.
+    advances: f64,
     /// The mean backend time of its requests, in seconds.
     pub(super) cost: f64,
     /// Requests in flight, except long polls.
@@ -29,6 +31,7 @@ impl<W> Flow<W> {
         Self {
             weight: 1,
             virtual_time: 0.0,
+            advances: 0.0,
             cost,
             running: 0,
             long_polls: 0,
@@ -71,13 +74,25 @@ impl<W> Flow<W> {
         self.held_back_at = Some(now);
     }
 
+    /// Charges the estimate for a request that starts.
+    pub(super) fn advance(&mut self, estimate: f64) {
+        self.advances += estimate;
+        self.charge(estimate);
+    }
+
+    /// Forgives what was settled beyond the virtual time `max`. Estimates remain, because they may be refunded.
+    pub(super) fn forgive_beyond(&mut self, max: f64) {
+        self.virtual_time = self.virtual_time.min(max + self.advances / f64::from(self.weight));
+    }
+
     /// Adds backend time in seconds; a negative amount is a refund.
-    pub(super) fn charge(&mut self, seconds: f64) {
+    fn charge(&mut self, seconds: f64) {
         self.virtual_time += seconds / f64::from(self.weight);
     }
 
     /// Replaces the estimate that a request was charged at its start by its backend time.
     pub(super) fn settle(&mut self, estimate: f64, seconds: f64) {
+        self.advances = (self.advances - estimate).max(0.0);
         self.charge(seconds - estimate);
         self.cost += (seconds - self.cost) / 8.0;
     }

@@ -241,7 +241,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
                     flow.settle(estimate, elapsed.as_secs_f64().max(seconds_min));
                     // A flood that was alone is charged for its time in the backends' queue, and would repay that
                     // for minutes.
-                    flow.virtual_time = flow.virtual_time.min(virtual_time + debt_max);
+                    flow.forgive_beyond(virtual_time + debt_max);
                 }
             });
             if ending == Ending::Answered {
@@ -396,7 +396,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         let (virtual_time, estimate) = self.update(&ticket.tenant, |flow| {
             let before = flow.virtual_time;
             let estimate = if flow.may_renew_long_poll() { 0.0 } else { flow.cost };
-            flow.charge(estimate);
+            flow.advance(estimate);
             flow.running += 1;
             (before, estimate)
         });

@@ -120,6 +120,15 @@ fn flood_that_was_alone_does_not_starve_afterwards() {
 }
 
 #[test]
+fn refunds_after_a_long_queue_do_not_starve_the_other_tenant() {
+    let fast = Load { pace: Pace::PerSecond(500.0), work: Work::Steady(0.05), ..QUIET };
+    let slow = Load { pace: Pace::PerSecond(100.0), work: Work::Steady(0.2), from: 3.0, ..QUIET };
+    let report = Model { tenants: vec![fast, slow], measured: 18.0..32.0, ..flood(1) }.run(0);
+    let ratio = report.tenants[0].backend_time / report.tenants[1].backend_time;
+    assert!((0.5..=1.5).contains(&ratio) && report.busy >= 0.8, "{ratio}, busy {}", report.busy);
+}
+
+#[test]
 fn tenant_that_is_alone_is_never_limited() {
     let report = Model { tenants: vec![Load { pace: Pace::Clients(500), ..FLOOD }], ..flood(1) }.run(0);
     assert_eq!(report.tenants[0].waited, 0);
