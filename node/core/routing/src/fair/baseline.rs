@@ -28,6 +28,10 @@ impl Baseline {
         self.samples.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.samples.len()
+    }
+
     /// Returns whether there are too few samples to know how response times vary.
     pub(super) fn is_sparse(&self) -> bool {
         self.samples.len() < SAMPLES_MAX / 2
@@ -116,7 +120,7 @@ impl LogMoments {
 const SAMPLES_MAX: usize = 128;
 const NEWTON_STEPS_MAX: u32 = 12;
 /// Added to every response time, so that the scheduling of threads does not look like a queue of very fast backends.
-const JITTER_SECONDS: f64 = 0.001;
+pub(super) const JITTER_SECONDS: f64 = 0.001;
 
 #[cfg(test)]
 mod tests {

@@ -6,12 +6,14 @@
 //!
 //! While requests are held back, the [`Baseline`] is renewed by probes: short rounds at half the limit. Probes begin
 //! at multiples of their period in wall-clock time, so that all nodes in front of a pool empty its queue together.
+//!
+//! A tenant with slower requests raises the response times like a queue does. The [`Witness`] tells the two apart.
 
 use std::time::Duration;
 
 use graticule_node_base::Moment;
 
-use super::baseline::{Baseline, LogMoments};
+use super::baseline::{Baseline, JITTER_SECONDS, LogMoments};
 
 /// The concurrency limit of one pool at one node.
 #[derive(Debug)]
@@ -41,6 +43,18 @@ pub(super) struct AdaptiveLimit {
     rounds_without_queue: u32,
     /// When the next probe begins. It is scheduled by a request that is held back.
     probe_at: Option<Moment>,
+    witness: Witness,
+}
+
+/// The response times, in seconds, of tenants that do not wait while others do. A queue would delay them, too.
+#[derive(Debug, Default)]
+struct Witness {
+    mean: f64,
+    latest: f64,
+    /// When the youngest of these requests has started.
+    started_at: Option<Moment>,
+    /// The lowest mean of the baseline since the backends seem to have a queue.
+    undelayed: Option<f64>,
 }
 
 /// Identifies the round that measures a request.
@@ -86,6 +100,7 @@ impl Default for AdaptiveLimit {
             replaced: None,
             rounds_without_queue: 0,
             probe_at: None,
+            witness: Witness::default(),
         }
     }
 }
@@ -125,6 +140,15 @@ impl AdaptiveLimit {
             self.round.unfinished = self.round.unfinished.saturating_sub(1);
             self.round.samples.extend(latency.map(|latency| latency.as_secs_f64()));
         }
+    }
+
+    /// Handles a response to a tenant that has no queue while others have one.
+    pub(super) fn handle_witness(&mut self, started_at: Moment, latency: Duration) {
+        let witness = &mut self.witness;
+        witness.latest = latency.as_secs_f64();
+        witness.mean +=
+            (witness.latest - witness.mean) / if witness.started_at.is_some() { 8.0 } else { 1.0 };
+        witness.started_at = witness.started_at.max(Some(started_at));
     }
 
     /// Notes that the limit holds a request back. `wall` is the time since the Unix epoch.
@@ -197,6 +221,14 @@ impl AdaptiveLimit {
         let logs = LogMoments::of(&self.round.samples);
         let concurrency = self.round.concurrency_sum as f64 / f64::from(self.round.members);
         let measured = Measurement { concurrency, logs };
+        if self.baseline.len() >= ROUND_MEMBERS_MIN as usize {
+            let mean = self.baseline.mean();
+            let before = self.witness.undelayed.filter(|_| self.is_congested(now));
+            self.witness.undelayed = Some(before.map_or(mean, |before| before.min(mean)));
+        }
+        if self.has_slower_tenants(now) {
+            return self.accept_slower_tenants(concurrency, now);
+        }
         let is_faster = self.baseline.is_empty() || self.baseline.is_undercut_by(logs);
         let is_slower = !is_faster && self.baseline.is_exceeded_by(logs);
         let is_wanted = self.round.is_probe || self.baseline.is_sparse() && !self.is_congested(now);
@@ -217,6 +249,31 @@ impl AdaptiveLimit {
             self.cuts_in_vain += 1;
             self.accept_slower_responses(now);
         }
+    }
+
+    /// Returns whether the round was slow because of the requests of the tenants that wait, and not of a queue.
+    fn has_slower_tenants(&self, now: Moment) -> bool {
+        let Witness { mean, latest, started_at, undelayed: Some(undelayed) } = self.witness else {
+            return false;
+        };
+        let round = &self.round;
+        let round_mean = round.samples.iter().sum::<f64>() / round.samples.len() as f64;
+        !round.is_probe
+            && round.has_held_back
+            && self.is_congested(now)
+            && started_at.is_some_and(|at| at >= round.opens_at)
+            && mean <= undelayed * WITNESS_FACTOR + JITTER_SECONDS
+            && round_mean > mean.max(latest).max(undelayed) * WITNESS_FACTOR + JITTER_SECONDS
+    }
+
+    /// Takes the round as the baseline, and raises the limit by one step, after which the witness is asked again.
+    fn accept_slower_tenants(&mut self, concurrency: f64, now: Moment) {
+        self.baseline.replace(&self.round.samples);
+        self.congested_at = Some(now);
+        self.rounds_without_queue = ROUNDS_BEFORE_FAST_GROWTH;
+        self.suspicion = None;
+        self.last = None;
+        self.limit = self.limit.max(concurrency * FAST_GROWTH);
     }
 
     fn adjust(&mut self, measured: Measurement, is_slower: bool, now: Moment) {
@@ -265,6 +322,7 @@ impl AdaptiveLimit {
     /// Concludes that the backends or the requests have become slower, and lets the limit recover.
     fn accept_slower_responses(&mut self, now: Moment) {
         let before = std::mem::take(&mut self.baseline);
+        self.witness.undelayed = None;
         self.baseline.replace(&self.round.samples);
         self.rounds_without_queue = ROUNDS_BEFORE_FAST_GROWTH;
         if let Some(suspicion) = self.suspicion.take().filter(|_| self.is_suspicion_refuted()) {
@@ -335,6 +393,8 @@ const RELAPSE_MIN: Duration = Duration::from_secs(3);
 const LOAD_RISE: f64 = 1.6;
 const ROUNDS_BEFORE_FAST_GROWTH: u32 = 5;
 const FAST_GROWTH: f64 = 1.4;
+/// The factor within which the witness counts as undelayed, and from which a round is slower than the witness.
+const WITNESS_FACTOR: f64 = 2.0;
 
 const ROUND_MEMBERS_MIN: u32 = 8;
 const ROUND_MEMBERS_USUAL: u32 = 32;

@@ -234,6 +234,12 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
             if let Some(round) = round {
                 self.adaptive.handle_end(round, sample);
             }
+            let is_witness = self.totals.waiting > 0
+                && estimate > 0.0
+                && self.flows.get(&ticket.tenant).is_some_and(|flow| flow.queue.is_empty());
+            if let Some(latency) = sample.filter(|_| is_witness) {
+                self.adaptive.handle_witness(ticket.started_at, latency);
+            }
             let seconds_min = if ending == Ending::Abandoned { estimate } else { COST_SECONDS_MIN };
             self.update(&ticket.tenant, |flow| {
                 flow.running -= 1;

@@ -152,6 +152,22 @@ fn slower_responses_of_a_pool_with_spare_capacity_fail_no_request() {
 }
 
 #[test]
+fn tenant_with_slower_requests_is_not_taken_for_a_queue() {
+    let fast = Load { pace: Pace::PerSecond(300.0), work: Work::Steady(0.005), ..QUIET };
+    let slow = Load { pace: Pace::PerSecond(200.0), work: Work::Steady(0.5), from: 5.0, ..QUIET };
+    let report =
+        Model { tenants: vec![fast, slow], servers: |_| 10_000, measured: 15.0..30.0, ..flood(1) }.run(0);
+    assert_eq!((report.tenants[0].refused, report.tenants[1].refused), (0, 0));
+}
+
+#[test]
+fn flood_of_slower_requests_keeps_the_backends_busy() {
+    let slow = Load { pace: Pace::PerSecond(400.0), work: Work::Steady(0.2), ..FLOOD };
+    let report = Model { tenants: vec![QUIET, slow], ..flood(1) }.run(0);
+    assert!(report.busy >= 0.9 && report.tenants[0].refused == 0, "busy {}", report.busy);
+}
+
+#[test]
 fn fixed_limit_is_shared_too() {
     assert_protected(&Model { capacity: Capacity::Fixed(8), ..flood(1) }, 2.0);
 }
