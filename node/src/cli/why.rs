@@ -68,8 +68,9 @@ fn claim(written: &str) -> Result<(String, Value), &'static str> {
 pub(crate) fn explain(why: &Why) -> String {
     let Why { tenant, path, edge, edge_region, .. } = why;
     let record = if why.record_here { "may" } else { "may not" };
+    let plan = why.plan.as_ref().map_or_else(String::new, |plan| format!("\n{tenant} has the plan {plan}"));
     format!(
-        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request\n\n{}{}{}{}{}",
+        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request{plan}\n\n{}{}{}{}{}",
         outcome(why),
         country(why),
         stages(why),
@@ -200,6 +201,12 @@ REGION  TIER  COST MS  VERDICT";
     fn shared_pool_of_another_region_is_left_to_its_nodes() {
         let why = Why { shared_pool_region: "us".parse().ok(), ..responded(&json!([])) };
         assert!(explain(&why).ends_with("add --edge with a node of us"));
+    }
+
+    #[test]
+    fn plan_of_the_tenant_is_named() {
+        let why = Why { plan: Some("pro".to_owned()), ..responded(&json!([])) };
+        assert_eq!(explain(&why).lines().nth(2), Some("acme has the plan pro"));
     }
 
     #[test]

@@ -91,7 +91,9 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         _ => None,
     };
     let is_suspended = matches!(routed, Decision::Refuse(Reason::TenantSuspended));
+    let plan = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.plan.as_ref());
     Ok(Why {
+        plan: plan.map(ToString::to_string),
         budgets,
         stages: if is_suspended { vec![suspension()] } else { gate.stages },
         refused_backends,
@@ -170,6 +172,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         budgets: Vec::new(),
         stages: Vec::new(),
         refused_backends: Vec::new(),
+        plan: None,
         shared_pool: None,
         shared_pool_region: None,
     }

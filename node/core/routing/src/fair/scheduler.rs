@@ -45,8 +45,8 @@ pub struct Scheduler<K, W> {
 /// How many requests may wait for the heads of their responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Capacity {
-    /// As many as the response times allow. Not even a tenant that is alone exceeds this number, except with long
-    /// polls.
+    /// As many as the response times allow. Only long polls and the first few requests of each tenant exceed this
+    /// number.
     Adaptive(u32),
     /// This many, whoever sends them.
     Fixed(u32),
@@ -162,7 +162,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     /// Starts a request if it does not have to wait. Otherwise, pass it to [`enqueue`](Self::enqueue).
     pub fn try_start(&mut self, arrival: &Arrival<K>) -> Option<Ticket<K>> {
         self.register(arrival);
-        if self.is_full() {
+        if self.is_full_for(&arrival.tenant) {
             return None;
         }
         let has_place = self.totals.waiting == 0 && self.is_below_limit(arrival.at);
@@ -185,7 +185,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
             flow.note_held_back(arrival.at);
             flow.backlog(1)
         });
-        if self.totals.waiting >= WAITING_MAX {
+        if self.totals.waiting >= self.waiting_max() {
             self.overflowed += 1;
             let longest = self.backlogged_with_least(|flow| -flow.backlog(0));
             let Some((longest, _)) = longest.filter(|(_, least)| -least > own_backlog) else {
@@ -210,15 +210,35 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
 
     /// Frees the place of a request, and charges its tenant for the time since its start.
     pub fn handle_end(&mut self, ticket: &Ticket<K>, ending: Ending, now: Moment) {
+        self.handle_end_after_upload(ticket, ending, Duration::ZERO, now);
+    }
+
+    /// Like [`handle_end`](Self::handle_end), for a request whose client was awaited for `upload`. That time is
+    /// charged, but is no part of the response time. If it exceeds the request's time, nothing is measured.
+    pub fn handle_end_after_upload(
+        &mut self,
+        ticket: &Ticket<K>,
+        ending: Ending,
+        upload: Duration,
+        now: Moment,
+    ) {
         let virtual_time = self.virtual_time;
         let debt_max = self.wait_max().as_secs_f64();
         if let Some(Running { estimate, round }) = self.running.remove(ticket) {
             let elapsed = now.since(ticket.started_at);
             // The time until a client gives up is a lower bound, which matters only if it is long.
-            let is_sample = ending == Ending::Answered
-                || ending == Ending::Abandoned && elapsed > self.adaptive.response_time() * 2;
+            let sample = elapsed.checked_sub(upload).filter(|latency| {
+                ending == Ending::Answered
+                    || ending == Ending::Abandoned && *latency > self.adaptive.response_time() * 2
+            });
             if let Some(round) = round {
-                self.adaptive.handle_end(round, is_sample.then_some(elapsed));
+                self.adaptive.handle_end(round, sample);
+            }
+            let is_witness = self.totals.waiting > 0
+                && estimate > 0.0
+                && self.flows.get(&ticket.tenant).is_some_and(|flow| flow.queue.is_empty());
+            if let Some(latency) = sample.filter(|_| is_witness) {
+                self.adaptive.handle_witness(ticket.started_at, latency);
             }
             let seconds_min = if ending == Ending::Abandoned { estimate } else { COST_SECONDS_MIN };
             self.update(&ticket.tenant, |flow| {
@@ -227,7 +247,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
                     flow.settle(estimate, elapsed.as_secs_f64().max(seconds_min));
                     // A flood that was alone is charged for its time in the backends' queue, and would repay that
                     // for minutes.
-                    flow.virtual_time = flow.virtual_time.min(virtual_time + debt_max);
+                    flow.forgive_beyond(virtual_time + debt_max);
                 }
             });
             if ending == Ending::Answered {
@@ -251,12 +271,9 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         if let Some(waiter) = self.pushed_out.pop_front() {
             return Some((waiter, Verdict::Overflow));
         }
-        if self.totals.waiting == 0 || self.is_full() {
-            return None;
-        }
         let (tenant, _) = self.backlogged_with_least(|flow| flow.virtual_time)?;
         let has_place = self.is_below_limit(now);
-        if !has_place && !self.is_owed_place(&tenant) {
+        if self.is_full_for(&tenant) || !has_place && !self.is_owed_place(&tenant) {
             return None;
         }
         let (id, waiter) = self.update(&tenant, |flow| flow.queue.pop_front())?;
@@ -303,6 +320,13 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         }
     }
 
+    /// Returns how many requests may wait. A fast pool serves more than the usual number long before they time out.
+    fn waiting_max(&self) -> usize {
+        let served =
+            (QUEUE_TIME * self.limit()).as_micros().checked_div(self.adaptive.response_time().as_micros());
+        served.unwrap_or(0).clamp(WAITING_MAX as u128, FAST_POOL_WAITING_MAX as u128) as usize
+    }
+
     fn limit(&self) -> u32 {
         match self.capacity {
             Capacity::Adaptive(requests_max) => self.adaptive.get().min(requests_max),
@@ -310,10 +334,14 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         }
     }
 
-    /// Returns whether no request may start, not even within its tenant's share.
-    fn is_full(&self) -> bool {
+    /// Returns whether no request of the tenant may start, not even within its share.
+    fn is_full_for(&self, tenant: &K) -> bool {
         match self.capacity {
-            Capacity::Adaptive(requests_max) => self.totals.load >= requests_max,
+            // The smallest share is always available, or one tenant's stalled requests would shut out all others.
+            Capacity::Adaptive(requests_max) => {
+                self.totals.load >= requests_max
+                    && self.flows.get(tenant).is_some_and(|flow| f64::from(flow.load()) >= SHARE_REQUESTS_MIN)
+            }
             Capacity::Fixed(requests_max) => {
                 self.running.len() as u32 + self.totals.long_polls >= requests_max
             }
@@ -374,7 +402,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         let (virtual_time, estimate) = self.update(&ticket.tenant, |flow| {
             let before = flow.virtual_time;
             let estimate = if flow.may_renew_long_poll() { 0.0 } else { flow.cost };
-            flow.charge(estimate);
+            flow.advance(estimate);
             flow.running += 1;
             (before, estimate)
         });
@@ -394,8 +422,16 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
             self.swept_at = now;
             self.recognise_long_polls(RESPONSE_TIME_MAX, now);
             let owed_from = if self.totals.waiting == 0 { f64::INFINITY } else { self.virtual_time };
-            self.flows
-                .retain(|_, flow| !flow.is_idle() || flow.is_held_back(now) || flow.virtual_time > owed_from);
+            // Beyond this number, the debts and reports of idle tenants are forgotten, except for those most affected.
+            let is_crowded = self.flows.len() > FLOWS_MAX;
+            self.flows.retain(|_, flow| {
+                let is_remembered = if is_crowded {
+                    flow.is_held_back(now) && flow.held_back > CROWDED_HELD_BACK_MAX
+                } else {
+                    flow.is_held_back(now) || flow.virtual_time > owed_from
+                };
+                !flow.is_idle() || is_remembered
+            });
         }
     }
 
@@ -462,8 +498,10 @@ impl Totals {
     }
 }
 
-/// The most requests that wait for one pool at one node.
+/// The most requests that wait for one pool at one node, unless it serves more in half a second.
 pub const WAITING_MAX: usize = 512;
+const QUEUE_TIME: Duration = Duration::from_millis(500);
+const FAST_POOL_WAITING_MAX: usize = 2_048;
 /// How long a request may wait: this many mean response times, within these bounds.
 const WAIT_RESPONSES_MAX: u32 = 8;
 const WAIT_MAX_SHORTEST: Duration = Duration::from_secs(2);
@@ -482,6 +520,9 @@ const LONG_POLL_MIN: Duration = Duration::from_secs(1);
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 const COST_SECONDS_MIN: f64 = 0.000_1;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+/// From this many flows on, a sweep removes idle ones that had at most so many requests held back.
+const FLOWS_MAX: usize = 4_096;
+const CROWDED_HELD_BACK_MAX: u64 = 16;
 const REPORTED_TENANTS_MAX: usize = 10;
 
 #[cfg(test)]

@@ -120,6 +120,15 @@ fn flood_that_was_alone_does_not_starve_afterwards() {
 }
 
 #[test]
+fn refunds_after_a_long_queue_do_not_starve_the_other_tenant() {
+    let fast = Load { pace: Pace::PerSecond(500.0), work: Work::Steady(0.05), ..QUIET };
+    let slow = Load { pace: Pace::PerSecond(100.0), work: Work::Steady(0.2), from: 3.0, ..QUIET };
+    let report = Model { tenants: vec![fast, slow], measured: 18.0..32.0, ..flood(1) }.run(0);
+    let ratio = report.tenants[0].backend_time / report.tenants[1].backend_time;
+    assert!((0.5..=1.5).contains(&ratio) && report.busy >= 0.8, "{ratio}, busy {}", report.busy);
+}
+
+#[test]
 fn tenant_that_is_alone_is_never_limited() {
     let report = Model { tenants: vec![Load { pace: Pace::Clients(500), ..FLOOD }], ..flood(1) }.run(0);
     assert_eq!(report.tenants[0].waited, 0);
@@ -140,6 +149,22 @@ fn slower_responses_of_a_pool_with_spare_capacity_fail_no_request() {
     let slowness = |time| if time > 17.0 { 3.0 } else { 1.0 };
     let report = Model { tenants, servers: |_| 10_000, slowness, ..flood(3) }.run(0);
     assert_eq!((report.tenants[0].waited, report.tenants[1].refused), (0, 0));
+}
+
+#[test]
+fn tenant_with_slower_requests_is_not_taken_for_a_queue() {
+    let fast = Load { pace: Pace::PerSecond(300.0), work: Work::Steady(0.005), ..QUIET };
+    let slow = Load { pace: Pace::PerSecond(200.0), work: Work::Steady(0.5), from: 5.0, ..QUIET };
+    let report =
+        Model { tenants: vec![fast, slow], servers: |_| 10_000, measured: 15.0..30.0, ..flood(1) }.run(0);
+    assert_eq!((report.tenants[0].refused, report.tenants[1].refused), (0, 0));
+}
+
+#[test]
+fn flood_of_slower_requests_keeps_the_backends_busy() {
+    let slow = Load { pace: Pace::PerSecond(400.0), work: Work::Steady(0.2), ..FLOOD };
+    let report = Model { tenants: vec![QUIET, slow], ..flood(1) }.run(0);
+    assert!(report.busy >= 0.9 && report.tenants[0].refused == 0, "busy {}", report.busy);
 }
 
 #[test]
@@ -202,6 +227,53 @@ fn idle_tenants_take_no_memory() {
         scheduler.handle_end(&ticket, Ending::Answered, at + Duration::from_millis(1));
     }
     assert!(scheduler.flows.is_empty() && scheduler.running.is_empty());
+}
+
+#[test]
+fn stalled_requests_of_one_tenant_do_not_shut_out_another() {
+    let mut scheduler = Scheduler::<char, u64>::new(Capacity::Adaptive(1_024));
+    assert!((0..1_024).all(|id| scheduler.try_start(&arrival(id, 'a')).is_some()));
+    queue(&mut scheduler, 1_024, 'a');
+    let started = (2_000..2_010).filter(|id| scheduler.try_start(&arrival(*id, 'b')).is_some());
+    assert_eq!(started.count(), 3);
+    assert_eq!(scheduler.poll_output(Moment::default()), None);
+}
+
+#[test]
+fn time_of_an_upload_is_no_response_time() {
+    let response_time = |upload| {
+        let mut scheduler = Scheduler::<char, u64>::new(Capacity::Adaptive(1_024));
+        let tickets: Vec<_> = (0..8).map(|id| scheduler.try_start(&arrival(id, 'a')).unwrap()).collect();
+        for ticket in &tickets {
+            scheduler.handle_end_after_upload(ticket, Ending::Answered, upload, Moment::from_millis(900));
+        }
+        scheduler.adaptive.response_time()
+    };
+    assert_eq!(response_time(Duration::from_millis(775)), Duration::from_millis(125));
+    assert_eq!(response_time(Duration::MAX), Duration::ZERO);
+}
+
+#[test]
+fn fast_pool_refuses_none_of_many_clients() {
+    let clients = Load { pace: Pace::Clients(400), work: Work::Steady(0.002), ..QUIET };
+    let quiet = Load { pace: Pace::PerSecond(200.0), ..clients };
+    let tenants = vec![Load { from: 1.0, ..clients }, Load { from: 1.0, ..clients }, quiet];
+    let report = Model { tenants, measured: 5.0..8.0, ..flood(1) }.run(0);
+    assert_eq!((report.tenants[0].refused, report.tenants[1].refused), (0, 0));
+    assert!(report.tenants[0].answered() > 3_000);
+}
+
+#[test]
+fn tenants_that_were_held_back_take_bounded_memory() {
+    let mut scheduler = Scheduler::<u64, ()>::new(Capacity::Fixed(1));
+    for id in 0..30_000 {
+        let arrival = Arrival { id, tenant: id, weight: 1, at: Moment::from_micros(id * 100) };
+        if scheduler.try_start(&arrival).is_none() {
+            scheduler.enqueue(&arrival, (), Duration::ZERO);
+            scheduler.cancel(&id, id, false);
+        }
+        assert!(scheduler.flows.len() < 2 * FLOWS_MAX);
+    }
 }
 
 const SEEDS: u64 = 2;
