@@ -567,3 +567,22 @@ fn quotas_are_shown_and_reset_for_one_tenant_only() {
         saas.until_used("beta", 0).await;
     });
 }
+
+#[test]
+fn only_one_of_several_identical_calls_meets_a_precondition() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        let nodes = &saas.published.fleet.nodes;
+        let create = |node| call(node, &[("if-none-match", "*")], "PUT tenants/acme", on("pro"));
+        let mut statuses: Vec<_> =
+            join_all(nodes.iter().map(create)).await.iter().map(|reply| reply.status).collect();
+        statuses.sort_unstable();
+        assert_eq!(statuses, [201, 412]);
+
+        for status in [201, 412] {
+            let issued =
+                saas.call_with(&[("if-match", "\"1\"")], "POST tenants/acme/consumers/app/keys", NONE).await;
+            assert_eq!(issued.status, status, "{issued:?}");
+        }
+    });
+}

@@ -5,6 +5,7 @@ use graticule_node_api::history::{DocumentText, DocumentTexts, TextsQuery};
 use graticule_node_api::tenants::{TenantCall, TenantRoute};
 use graticule_node_core::history::{Catalogue, DocumentPath};
 use graticule_node_core::policy::TenantId;
+use graticule_node_editing::unmanaged;
 use similar::TextDiff;
 use time::{Date, Month, Time, UtcDateTime};
 
@@ -121,7 +122,10 @@ fn differences(path: &str, texts: &[DocumentText], with_oldest: bool) -> String 
         }
         let old = old.and_then(|old| old.text.as_deref());
         let name = |text: Option<&str>| text.map_or("/dev/null", |_| path);
-        let diff = TextDiff::from_lines(old.unwrap_or_default(), new.text.as_deref().unwrap_or_default());
+        let diff = TextDiff::from_lines(
+            unmanaged(old.unwrap_or_default()),
+            unmanaged(new.text.as_deref().unwrap_or_default()),
+        );
         let diff = diff.unified_diff().header(name(old), name(new.text.as_deref())).to_string();
         all.extend([heading(new).as_str(), "\n", &diff, "\n"]);
     }

@@ -33,6 +33,8 @@ pub(super) struct Call {
     pub(super) budget: Option<String>,
     pub(super) options: Options,
     pub(super) precondition: Precondition,
+    /// A random number, if the call has a precondition.
+    pub(super) nonce: Option<u64>,
 }
 
 /// The parameters of a query.
@@ -45,6 +47,13 @@ pub(super) struct Options {
     pub(super) dry_run: bool,
     pub(super) wait: bool,
     pub(super) adopt: bool,
+}
+
+pub(super) fn random<const BYTES: usize>() -> Result<[u8; BYTES], Refusal> {
+    let mut random = [0; BYTES];
+    aws_lc_rs::rand::fill(&mut random)
+        .map_err(|_| Refusal::new(500, "no-randomness", "Internal error", "cannot get random numbers"))?;
+    Ok(random)
 }
 
 impl Call {
@@ -75,7 +84,9 @@ impl Call {
             if_match: list(head, &header::IF_MATCH),
             if_none_match: list(head, &header::IF_NONE_MATCH),
         };
-        Ok(Self { route, caller, tenant, target, change, budget, options, precondition })
+        let nonce =
+            (precondition != Precondition::default()).then(random).transpose()?.map(u64::from_le_bytes);
+        Ok(Self { route, caller, tenant, target, change, budget, options, precondition, nonce })
     }
 
     /// Returns the tenant in the path.

@@ -9,7 +9,7 @@ use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, Revision, RootSigners,
     SignedDocument, check_change_with, check_tenant_document,
 };
-use graticule_node_editing::{Edit, EditError, Object, Target, is_managed, pointer_of, to_toml};
+use graticule_node_editing::{Action, Edit, EditError, Object, Target, is_managed, pointer_of, to_toml};
 use graticule_node_identity::signing_key::SigningKey;
 use graticule_node_policy::document::{Diagnostic, Documents, Source, with_version};
 use graticule_node_policy::policy::{Policy, TenantId};
@@ -72,7 +72,10 @@ impl Proposal<'_> {
         let latest = Latest::of(&self.history.catalogue, tenant);
         let old = latest.document()?;
         let mut existed = old.as_ref().is_some_and(|old| self.edit.target.find(old).is_some());
-        self.check_access(tenant, &latest, existed)?;
+        // `POST` is sent to the list of keys, which exists with the tenant.
+        let is_posted =
+            matches!(self.edit.action, Action::Create(_)) && self.call.precondition.if_match.is_some();
+        self.check_access(tenant, &latest, if is_posted { old.is_some() } else { existed })?;
         let new = self.edit.apply(tenant.as_str(), old.as_ref());
         let new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
         let result = new.as_ref().and_then(|new| self.edit.target.find(new));
@@ -176,10 +179,13 @@ impl Proposal<'_> {
             let signed = self.signer.key.sign(self.mesh(), path.clone(), version, contents);
             signed.map_err(|error| Refusal::new(500, "cannot-sign", "Internal error", error))
         };
-        Ok(Revision {
-            document: sign(version, new.map(|new| to_toml(tenant.as_str(), version, new)))?,
-            fallback: sign(version.saturating_add(1), old)?,
-        })
+        let text = new.map(|new| to_toml(tenant.as_str(), version, new));
+        // The leader takes an identical document for a repetition, but only one of two calls meets a precondition.
+        let text = text.map(|text| match self.call.nonce {
+            Some(nonce) => text.replacen('\n', &format!(" Call {nonce:016x}.\n"), 1),
+            None => text,
+        });
+        Ok(Revision { document: sign(version, text)?, fallback: sign(version.saturating_add(1), old)? })
     }
 
     /// Checks `signed`, the text of `document`, as `graticule check` does and against the limits of the signer.

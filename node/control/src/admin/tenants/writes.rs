@@ -14,7 +14,7 @@ use graticule_node_policy::document::DocumentFormat;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::call::{Call, EXPECTED_NAME, is_name};
+use super::call::{Call, EXPECTED_NAME, is_name, random};
 use super::draft::{Draft, Proposal, conflict};
 use super::refusal::{IN_PROGRESS, Refusal};
 use super::resources::Shown;
@@ -51,10 +51,7 @@ pub(super) async fn create_key(
     let Target::Consumer(consumer) = call.target.clone() else {
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };
-    let mut random = [0; KEY_BYTES];
-    aws_lc_rs::rand::fill(&mut random)
-        .map_err(|_| Refusal::new(500, "no-randomness", "Internal error", "cannot get random numbers"))?;
-    let secret = format!("gk_{}", hex(&random));
+    let secret = format!("gk_{}", hex(&random::<KEY_BYTES>()?));
     let digest = hex(digest(&SHA256, secret.as_bytes()).as_ref());
     let name = match new.get("name") {
         None | Some(Value::Null) => digest.chars().take(GENERATED_NAME_DIGITS).collect(),

@@ -33,6 +33,14 @@ fn claim_or_key_selects_the_tenant() {
     let policy = policy(&[]);
     let selected = |tenant, by| Recognition::Unverified(TenantIndex(tenant), by);
     assert_eq!(identify(&policy, &[("authorization", &bearer(1, "b"))]), selected(1, SelectedBy::Claim));
+    assert_eq!(
+        identify(&policy, &[("authorization", &bearer(1, vec!["b"]))]),
+        selected(1, SelectedBy::Claim)
+    );
+    assert_eq!(
+        identify(&policy, &[("authorization", &bearer(1, vec!["b", "7"]))]),
+        Recognition::Unidentified
+    );
     assert_eq!(identify(&policy, &[("authorization", &bearer(1, 7))]), selected(0, SelectedBy::Claim));
     assert_eq!(identify(&policy, &[("authorization", "bearer key-b")]), selected(1, SelectedBy::ApiKey));
     assert_eq!(identify(&policy, &[("x-api-key", "key-7")]), selected(0, SelectedBy::ApiKey));

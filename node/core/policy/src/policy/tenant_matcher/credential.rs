@@ -16,7 +16,7 @@ use crate::rules::{ApiKeyDigest, ClaimName};
 /// The credentials by which a tenant claims requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CredentialMatch {
-    /// Bearer tokens in which the claim `name` is this string, or an integer with these digits.
+    /// Bearer tokens in which the claim `name` is this string, an integer with these digits, or a list of only that.
     Claim { name: Box<str>, value: Box<str> },
     /// The API keys of all its consumers, in ascending order.
     ApiKeys(Arc<[ApiKeyDigest]>),
@@ -114,7 +114,11 @@ impl ByCredential {
             return Some(Recognition::Unverified(position.tenant, SelectedBy::ApiKey));
         }
         let (name, _) = self.claim.as_ref()?;
-        let position = match name.find(&unverified_claims(bearer?)?)? {
+        let claims = unverified_claims(bearer?)?;
+        let value = name.find(&claims)?;
+        // A longer list may name several tenants.
+        let only = value.as_array().filter(|items| items.len() == 1).and_then(|items| items.first());
+        let position = match only.unwrap_or(value) {
             Value::String(value) => self.values.get(value.as_str()),
             Value::Number(value) => self.values.get(value.to_string().as_str()),
             _ => None,
