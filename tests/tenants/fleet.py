@@ -146,7 +146,8 @@ class Fleet:
         signer = graticule("signer", "new", self.directory / "signup.key").stdout.strip()
         text = f'version = 1\nmesh = "saas"\n[signers.signup]\nkey = "{signer}"\nplans = ["free", "pro"]\n'
         text += '[sets]\nEU = ["DE"]\n'
-        for region, (country, latitude, longitude) in REGIONS.items():
+        for region in (node.region for node in self.nodes):
+            country, latitude, longitude = REGIONS[region]
             text += f'[regions.{region}]\ncountry = "{country}"\nlatitude = {latitude}\nlongitude = {longitude}\n'
             text += f'[pools.app.{region}]\nbackends = ["127.0.0.1:{self.backend.server_port}"]\n'
         (documents / "fleet.toml").write_text(text)

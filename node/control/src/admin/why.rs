@@ -85,9 +85,9 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
             && decided.rationale.record_here;
     let shared_pool =
         pools::shared_by(&state.shared, &snapshot, tenant, state.clock.now()).filter(|_| is_for_own_pool);
-    let shares_pool = snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.shared_pool.is_some());
+    let has_shared_pool = snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.shared_pool.is_some());
     let shared_pool_region = match routed {
-        Decision::Relay { region, .. } if shares_pool => Some(names.name(region)),
+        Decision::Relay { region, .. } if has_shared_pool => Some(names.name(region)),
         _ => None,
     };
     let is_suspended = matches!(routed, Decision::Refuse(Reason::TenantSuspended));

@@ -256,9 +256,9 @@ mod tests {
         #![proptest_config(seeded())]
 
         #[test]
-        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, is_selected: bool) {
+        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, is_selected: bool, plan: Option<u64>) {
             let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
-            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected };
+            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected, plan_version: plan.map(DocumentVersion) };
             let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
             attestation.write(&mut headers);
             prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));

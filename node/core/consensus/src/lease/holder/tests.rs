@@ -1,5 +1,7 @@
 //! Tests when a node asks, whom, for what, and what it does with each kind of answer.
 
+use std::sync::Arc;
+
 use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::budget::Enforcement;
