@@ -166,8 +166,10 @@ impl Documents {
             }
         }
         // Without this warning, a document that was renamed by mistake would disappear silently.
-        let files = self.disk.list(&self.tenants()).unwrap_or_default();
-        reloaded.diagnostics.extend(document::misnamed(&files));
+        if self.disk.stamped_list(&self.tenants()).is_none() {
+            let files = self.disk.list(&self.tenants()).unwrap_or_default();
+            reloaded.diagnostics.extend(document::misnamed(&files));
+        }
         reloaded
     }
 
@@ -244,7 +246,9 @@ impl Sources for ListedFiles<'_> {
     }
 
     fn name(&self, at: usize) -> Cow<'_, str> {
-        self.path(at).to_string_lossy()
+        let path = self.path(at);
+        // The check for UTF-8 alone is much faster.
+        path.to_str().map_or_else(|| path.to_string_lossy(), Cow::Borrowed)
     }
 
     fn stamp(&self, at: usize) -> Option<u64> {

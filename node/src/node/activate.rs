@@ -9,11 +9,9 @@ use graticule_node_control::peers::Tracking;
 use graticule_node_core::RegionIndex;
 use graticule_node_link::node_state::NodeState;
 use graticule_node_proxy::upstream::checks::CheckedPolicy;
-use graticule_node_runtime::task::Background;
+use graticule_node_runtime::task::{Background, DropQueue};
 use tokio::sync::watch;
 use tokio::time::sleep;
-
-use super::reload::DropQueue;
 
 /// The state needed to activate policies.
 pub(super) struct Activation {
@@ -34,6 +32,10 @@ pub(super) async fn run(activation: Activation, mut checked: watch::Receiver<Che
                 let Ok(()) = changed else { return };
                 let new = checked.borrow_and_update().clone();
                 activation.publish(new, &mut replaced).await;
+                // Further policies may follow before the interval has passed.
+                if replaced.has_unused() {
+                    replaced = activation.drop_unused(replaced).await;
+                }
             }
             // Requests keep the snapshot they were routed by until they have finished.
             () = sleep(DROP_INTERVAL), if !replaced.is_empty() => replaced = activation.drop_unused(replaced).await,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use graticule_geo::Locator;
 use graticule_node_core::{Policy, RegionIndex};
 use graticule_node_link::node_state::{NodeState, ReloadRefusal, Reloadable};
-use graticule_node_runtime::task::Background;
+use graticule_node_runtime::task::{Background, DropQueue};
 use graticule_node_runtime::world::Clock;
 use graticule_node_tls::identity::PeerIdentity;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -18,7 +18,6 @@ use tokio::time::{MissedTickBehavior, interval};
 
 mod certificates;
 mod documents;
-mod drop_queue;
 mod file_watcher;
 pub(super) mod geo;
 mod log_dedup;
@@ -27,7 +26,6 @@ mod start;
 
 use certificates::{ClientCertificates, OwnCertificate};
 use documents::DocumentFiles;
-pub(super) use drop_queue::DropQueue;
 pub(super) use file_watcher::{FileWatcher, ReadReason};
 pub(super) use log_dedup::LogDedup;
 pub(super) use start::{LoadedFiles, ReloadRequests, ReloadSetup, start};

@@ -1,80 +1,60 @@
 //! Presents the documents of the history as files, so that they are read like those of a directory.
 
-use std::collections::HashMap;
 use std::ffi::OsString;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use graticule_node_base::signer_key::SignedBy;
-use graticule_node_consensus::history::{Contents, DocumentKind, DocumentsInForce};
-use graticule_node_runtime::world::{Disk, DiskFile};
+use graticule_node_consensus::history::{DocumentsInForce, SignedDocument};
+use graticule_node_runtime::world::{Disk, DiskFile, StampedFiles};
 
 /// A disk on which the directory of documents contains those of the history, once there are any.
 #[derive(Debug)]
 pub struct DocumentsDisk {
     disk: Arc<dyn Disk>,
-    /// The directory of documents.
-    directory: PathBuf,
+    /// The directory of documents, ending with a separator.
+    prefix: OsString,
     /// The directories of tenants and of plans.
     listed: [PathBuf; 2],
     documents: ArcSwapOption<Presented>,
 }
 
-#[derive(Debug, Default)]
-struct Presented {
-    /// By their paths as bytes, which are compared much faster than paths.
-    files: HashMap<OsString, PresentedFile>,
-    /// The documents of tenants and of plans.
-    listings: [Listing; 2],
-}
-
-#[derive(Debug, Default)]
-struct Listing {
-    paths: Vec<PathBuf>,
-    stamp: u64,
-}
-
 #[derive(Debug)]
-struct PresentedFile {
-    contents: Contents,
-    /// Differs between all versions of the file, also between those of two branches with the same number.
-    stamp: u64,
-    signed_by: Option<SignedBy>,
+struct Presented {
+    documents: Arc<DocumentsInForce>,
+    /// The documents of tenants and of plans.
+    listings: [Arc<StampedFiles>; 2],
 }
 
 impl DocumentsDisk {
     /// Creates a disk that presents the real files of `disk`.
-    pub fn new(disk: Arc<dyn Disk>, directory: PathBuf) -> Self {
+    pub fn new(disk: Arc<dyn Disk>, directory: &Path) -> Self {
         Self {
             disk,
             listed: ["tenants", "plans"].map(|name| directory.join(name)),
-            directory,
+            prefix: directory.join("").into(),
             documents: ArcSwapOption::empty(),
         }
     }
 
     /// Presents these documents from now on.
-    pub(crate) fn present(&self, documents: &DocumentsInForce) {
-        let mut presented = Presented::default();
+    pub(crate) fn present(&self, documents: Arc<DocumentsInForce>) {
+        let [mut tenants, mut plans] = <[StampedFiles; 2]>::default();
         for document in documents.documents() {
-            let Some(contents) = document.contents.clone() else { continue };
-            let path = self.directory.join(document.path.as_str());
-            let [tenants, plans] = &mut presented.listings;
-            match document.path.kind() {
-                DocumentKind::Tenant(_) => tenants.add(&path),
-                DocumentKind::Plan(_) => plans.add(&path),
-                DocumentKind::Fleet | DocumentKind::File => {}
-            }
-            let stamp = hash(document.signature.as_bytes());
-            presented.files.insert(
-                path.into(),
-                PresentedFile { contents, stamp, signed_by: documents.signed_by(document) },
-            );
+            let listing = match &document.path {
+                path if path.is_tenant() => &mut tenants,
+                path if path.is_plan() => &mut plans,
+                _ => continue,
+            };
+            let mut path = OsString::with_capacity(self.prefix.len() + document.path.as_str().len());
+            path.extend([&*self.prefix, document.path.as_str().as_ref()]);
+            listing.paths.push(path.into());
+            listing.stamps.push(stamp(document));
         }
-        self.documents.store(Some(Arc::new(presented)));
+        self.documents
+            .store(Some(Arc::new(Presented { documents, listings: [tenants, plans].map(Arc::new) })));
     }
 
     /// Returns whether the documents are those of the history.
@@ -87,28 +67,16 @@ impl DocumentsDisk {
     fn at<T>(
         &self,
         path: &Path,
-        found: impl FnOnce(&PresentedFile) -> io::Result<T>,
+        found: impl FnOnce(&SignedDocument, &DocumentsInForce) -> io::Result<T>,
         real: impl FnOnce() -> io::Result<T>,
     ) -> io::Result<T> {
-        let Some(documents) = &*self.documents.load() else { return real() };
-        match documents.files.get(path.as_os_str()) {
-            Some(file) => found(file),
+        let Some(presented) = &*self.documents.load() else { return real() };
+        let relative = path.as_os_str().as_encoded_bytes().strip_prefix(self.prefix.as_encoded_bytes());
+        match relative.and_then(|relative| presented.documents.get(str::from_utf8(relative).ok()?)) {
+            Some(document) => found(document, &presented.documents),
             None if path.starts_with(&self.listed[0]) => Err(io::ErrorKind::NotFound.into()),
             None => real(),
         }
-    }
-
-    /// Returns what `read` makes of a directory that has only documents of the history.
-    fn listing<T>(&self, directory: &Path, read: impl FnOnce(&Listing) -> T) -> Option<T> {
-        let at = self.listed.iter().position(|listed| listed.as_os_str() == directory)?;
-        self.documents.load().as_ref().map(|documents| read(&documents.listings[at]))
-    }
-}
-
-impl Listing {
-    fn add(&mut self, path: &Path) {
-        self.stamp ^= hash(path.as_os_str());
-        self.paths.push(path.to_owned());
     }
 }
 
@@ -118,9 +86,10 @@ impl Disk for DocumentsDisk {
     }
 
     fn read_signed(&self, path: &Path, bytes_max: usize) -> io::Result<(Vec<u8>, Option<SignedBy>)> {
-        let found = |file: &PresentedFile| {
-            if file.contents.len() <= bytes_max {
-                return Ok((file.contents.to_vec(), file.signed_by.clone()));
+        let found = |document: &SignedDocument, documents: &DocumentsInForce| {
+            let contents = document.contents.as_deref().unwrap_or_default();
+            if contents.len() <= bytes_max {
+                return Ok((contents.to_vec(), documents.signed_by(document)));
             }
             let message = format!("larger than the limit of {bytes_max} bytes");
             Err(io::Error::new(io::ErrorKind::FileTooLarge, message))
@@ -133,16 +102,24 @@ impl Disk for DocumentsDisk {
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
-        self.listing(directory, |listing| listing.paths.clone()).map_or_else(|| self.disk.list(directory), Ok)
+        self.stamped_list(directory)
+            .map_or_else(|| self.disk.list(directory), |files| Ok(files.paths.clone()))
+    }
+
+    fn stamped_list(&self, directory: &Path) -> Option<Arc<StampedFiles>> {
+        let at = self.listed.iter().position(|listed| listed.as_os_str() == directory)?;
+        self.documents.load().as_ref().map(|presented| Arc::clone(&presented.listings[at]))
     }
 
     fn stamp(&self, path: &Path) -> io::Result<u64> {
-        let of_file = || self.at(path, |file| Ok(file.stamp), || self.disk.stamp(path));
-        self.listing(path, |listing| listing.stamp).map_or_else(of_file, Ok)
+        match self.stamped_list(path) {
+            Some(files) => Ok(files.stamps.iter().fold(0, |all, stamp| all ^ stamp)),
+            None => self.at(path, |document, _| Ok(stamp(document)), || self.disk.stamp(path)),
+        }
     }
 
     fn directory_id(&self, path: &Path) -> io::Result<u64> {
-        self.listing(path, |_| 0).map_or_else(|| self.disk.directory_id(path), Ok)
+        self.stamped_list(path).map_or_else(|| self.disk.directory_id(path), |_| Ok(0))
     }
 
     fn create_directory(&self, path: &Path) -> io::Result<()> {
@@ -162,17 +139,18 @@ impl Disk for DocumentsDisk {
     }
 }
 
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
+/// Returns a number that differs between all versions of a document, also between those of two branches with the same
+/// number.
+fn stamp(document: &SignedDocument) -> u64 {
+    let words = document.signature.as_bytes().as_chunks().0.iter().copied().map(u64::from_le_bytes);
+    words.fold(0, |all, word| all ^ word)
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
 
-    use graticule_node_consensus::history::{Catalogue, DocumentPath};
+    use graticule_node_consensus::history::{Catalogue, Contents, DocumentPath};
     use graticule_node_identity::signing_key::SigningKey;
     use graticule_node_runtime::world::World;
 
@@ -186,7 +164,7 @@ mod tests {
         for name in ["fleet.toml", "tenants/old.toml", "other"] {
             fs::write(path(name), "file").unwrap();
         }
-        let disk = DocumentsDisk::new(World::system().disk, home.path().to_owned());
+        let disk = DocumentsDisk::new(World::system().disk, home.path());
         assert_eq!(disk.read(&path("tenants/old.toml"), 9).unwrap(), b"file");
 
         let key = SigningKey::create(&path("key")).unwrap();
@@ -200,7 +178,7 @@ mod tests {
             let catalogue = Catalogue::found(7, documents, 1, 0);
             let node = "node-1".parse().unwrap();
             let root = graticule_node_consensus::history::RootSigners { mesh: &mesh, keys: &[key.public()] };
-            disk.present(&DocumentsInForce::of(&catalogue, &node, root, &DocumentsInForce::default()));
+            disk.present(DocumentsInForce::of(&catalogue, &node, root, &DocumentsInForce::default()).into());
             disk.stamp(&path("tenants/acme.toml")).unwrap()
         };
         assert_ne!(present(1), present(2), "another version is a change of the file");

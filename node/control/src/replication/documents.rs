@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_node_consensus::history::replica::Replica;
 use graticule_node_consensus::history::{Catalogue, DocumentsInForce, Entry, Rejection};
+use graticule_node_runtime::task::DropQueue;
 use tokio::sync::{mpsc, oneshot};
 
 use super::context::Context;
@@ -22,6 +23,7 @@ pub(super) struct Documents {
     disk: Arc<DocumentsDisk>,
     /// Requests that documents be read again.
     reload: mpsc::Sender<oneshot::Sender<()>>,
+    replaced: DropQueue,
 }
 
 /// A catalogue with everything that is derived from it.
@@ -43,7 +45,7 @@ impl Documents {
         disk: Arc<DocumentsDisk>,
         reload: mpsc::Sender<oneshot::Sender<()>>,
     ) -> Self {
-        Self { context, catalogue, in_force, disk, reload }
+        Self { context, catalogue, in_force, disk, reload, replaced: DropQueue::default() }
     }
 
     pub(super) fn catalogue(&self) -> &Arc<Catalogue> {
@@ -89,6 +91,18 @@ impl Documents {
         }
     }
 
+    /// Frees what has been replaced, which takes long if there are many documents.
+    pub(super) async fn drop_unused(&mut self) {
+        if self.replaced.has_unused() {
+            let mut replaced = std::mem::take(&mut self.replaced);
+            let dropping = self.context.background.run(move || {
+                replaced.drop_unused();
+                replaced
+            });
+            self.replaced = dropping.await.unwrap_or_default();
+        }
+    }
+
     /// Stops this loop for good, because a node must not continue after an entry that it has not applied.
     async fn give_up<T>(&self) -> T {
         tracing::error!("cannot update the history: the computation panicked; restart this node");
@@ -101,7 +115,8 @@ impl Documents {
         let Updated { catalogue, in_force, transaction } = updated;
         let now = self.context.now();
         self.context.consensus.set_catalogue(Arc::clone(&catalogue), replica, transaction, now);
-        self.catalogue = catalogue;
+        let before = std::mem::replace(&mut self.catalogue, catalogue);
+        self.replaced.push(before);
         if Arc::ptr_eq(&in_force, &self.in_force) {
             return;
         }
@@ -113,9 +128,10 @@ impl Documents {
             tracing::error!(%path, version, reason, "rejected a document because of its signature");
             self.context.count_rejected(1);
         }
-        self.in_force = Arc::clone(&in_force);
+        let before = std::mem::replace(&mut self.in_force, Arc::clone(&in_force));
+        self.replaced.push(before);
         let disk = Arc::clone(&self.disk);
-        self.context.background.run(move || disk.present(&in_force)).await;
+        self.context.background.run(move || disk.present(in_force)).await;
         // If the queue is full, the documents are about to be read in any case.
         let _ = self.reload.try_send(oneshot::channel().0);
     }

@@ -60,6 +60,7 @@ impl Driver {
                 reported_at = now;
                 self.rollouts.conduct(&self.documents, self.fetcher.catch_up()).await;
             }
+            self.documents.drop_unused().await;
             let is_waiting = self.requests.is_waiting() || !self.fetcher.catch_up().has_started();
             let call = tokio::select! {
                 biased;

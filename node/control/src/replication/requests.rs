@@ -202,10 +202,10 @@ impl Requests {
         let unapplied =
             self.context.consensus.read(|consensus| consensus.replica().commands_after(catalogue.index()));
         let check = move |claims: &mut ClaimIndex| -> Result<_, ChangeRefusal> {
-            let mut catalogue = Catalogue::clone(&catalogue);
+            let mut catalogue = catalogue;
             for (index, payload) in unapplied {
                 // Its own request learns if an entry has no effect.
-                let _ = apply_entry(&mut catalogue, index, &payload);
+                let _ = apply_entry(Arc::make_mut(&mut catalogue), index, &payload);
             }
             if let Some(index) = catalogue.published(&change) {
                 return Ok(Accepted::Known(index));

@@ -90,7 +90,7 @@ impl DriverParts {
         let random = world.random.generator().next_u64();
         let replica =
             Replica::new(saved.id.unwrap_or(VoterId(random)), &saved.log, random, world.clock.now());
-        let disk = Arc::new(DocumentsDisk::new(Arc::clone(&world.disk), config.documents.clone()));
+        let disk = Arc::new(DocumentsDisk::new(Arc::clone(&world.disk), &config.documents));
         Ok(Self {
             world: World { disk: Arc::clone(&disk) as Arc<_>, ..world.clone() },
             background: Arc::new(background),
@@ -217,7 +217,7 @@ impl DriverParts {
                 in_force.step_back(path, &self.catalogue);
             }
         }
-        self.disk.present(in_force);
+        self.disk.present(Arc::clone(&self.in_force));
         !unreadable.is_empty()
     }
 
@@ -241,8 +241,8 @@ impl DriverParts {
             }
             tracing::error!(%path, version, reason, "rejected a document because of its signature");
         }
-        self.disk.present(&in_force);
         self.in_force = Arc::new(in_force);
+        self.disk.present(Arc::clone(&self.in_force));
         Ok(())
     }
 }

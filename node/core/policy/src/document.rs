@@ -112,8 +112,8 @@ pub fn load_sources(
     cache: &mut DocumentCache,
 ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
     let reading = parsed_documents::ParsedDocuments::of(fleet, sources, None, cache);
-    let conflicts = conflicts::conflicts(&reading.claimants());
-    let loaded = if conflicts.is_empty() { reading.build_policy() } else { None };
+    let loaded = reading.build_policy();
+    let conflicts = if loaded.is_some() { Vec::new() } else { conflicts::conflicts(&reading.claimants()) };
     let conflicts = conflicts.into_iter().map(|conflict| conflict.diagnostic).collect();
     let diagnostics = reading.into_diagnostics(conflicts);
     match loaded {

@@ -114,6 +114,17 @@ impl Policy {
         self.tenants.get(index.0 as usize)
     }
 
+    /// Returns the position of each tenant among `before`, the tenants of another policy, if it is there. This is fast
+    /// if both policies share most of their tenants.
+    pub fn positions_in<'p>(&'p self, before: &'p [Arc<Tenant>]) -> impl Iterator<Item = Option<usize>> {
+        let mut others = before.iter().enumerate().peekable();
+        self.tenants.iter().map(move |tenant| {
+            while others.next_if(|(_, other)| !Arc::ptr_eq(other, tenant) && other.id < tenant.id).is_some() {
+            }
+            others.next_if(|(_, other)| Arc::ptr_eq(other, tenant) || other.id == tenant.id).map(|(at, _)| at)
+        })
+    }
+
     /// Returns the version of a tenant's plan.
     pub fn plan_version(&self, tenant: &Tenant) -> Option<DocumentVersion> {
         let plan = tenant.plan.as_ref()?;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use graticule_node_base::shared::ClientBuckets;
-use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
+use graticule_node_policy::policy::{BudgetLimit, Policy, Tenant, TenantIndex};
 
 use crate::quota::Quotas;
 
@@ -18,7 +18,7 @@ mod tag;
 
 pub use admission::{BudgetRequest, Exceeded, Permits, Remaining};
 pub use key::BudgetKey;
-pub use limiter::Limiter;
+pub use limiter::{Limiter, SharedBudget};
 pub use meter::{Enforcement, Meter, Reading};
 pub use saved::{SavedBuckets, SavedBucketsError};
 use tag::TagOwners;
@@ -29,7 +29,9 @@ pub struct Budgets {
     /// The budgets that are quotas, and have no limiter.
     pub quotas: Quotas,
     /// By the position of the tenant, in the order in which requests pass them.
-    by_tenant: Vec<Box<[Arc<Limiter>]>>,
+    by_tenant: Vec<Arc<[Arc<Limiter>]>>,
+    /// The tenants that these belong to.
+    tenants: Vec<Arc<Tenant>>,
     /// Ordered by key.
     all: Vec<Arc<Limiter>>,
     /// `None` if no budget is per address or consumer.
@@ -50,14 +52,22 @@ impl Budgets {
 
     /// Returns the limiters for the next policy. Budgets with the same name keep tokens and counters.
     pub fn follow(&self, policy: &Policy) -> Self {
-        let by_tenant: Vec<_> = policy.tenants.iter().map(|tenant| self.next_limiters(tenant)).collect();
-        let mut all = by_tenant.iter().flatten().map(Arc::clone).collect::<Vec<_>>();
+        let positions = policy.positions_in(&self.tenants).zip(&policy.tenants);
+        let unchanged: Vec<_> =
+            positions.map(|(at, tenant)| at.filter(|at| Arc::ptr_eq(&self.tenants[*at], tenant))).collect();
+        let next = |(at, tenant): (&Option<usize>, &Arc<Tenant>)| {
+            at.map_or_else(|| self.next_limiters(tenant), |at| Arc::clone(&self.by_tenant[at]))
+        };
+        let by_tenant: Vec<_> = unchanged.iter().zip(&policy.tenants).map(next).collect();
+        let mut all: Vec<_> = by_tenant.iter().flat_map(|limiters| limiters.iter().cloned()).collect();
         all.sort_by(|one, other| one.key.cmp(&other.key));
-        let has_clients = all.iter().any(|limiter| limiter.budget.limit.per_client().is_some());
-        let tag_owners = self.tag_owners.with(all.iter().filter_map(|limiter| limiter.tag()));
+        let mut tags = all.iter().filter_map(|limiter| limiter.tag()).peekable();
+        let has_clients = tags.peek().is_some();
+        let tag_owners = self.tag_owners.with(tags);
         Self {
-            quotas: self.quotas.follow(policy),
+            quotas: self.quotas.follow(policy, &unchanged),
             by_tenant,
+            tenants: policy.tenants.clone(),
             all,
             clients: has_clients.then(|| self.next_clients()),
             tag_owners,
@@ -77,18 +87,18 @@ impl Budgets {
     }
 
     /// Returns the limiters for the next document of a tenant, in the order in which requests pass them.
-    fn next_limiters(&self, tenant: &Tenant) -> Box<[Arc<Limiter>]> {
-        let next = |budget: &Budget| self.next_limiter(BudgetKey::new(&tenant.id, &budget.name), budget);
-        let mut limiters: Box<[_]> =
-            tenant.budgets.iter().filter(|budget| !budget.is_quota()).map(next).collect();
+    fn next_limiters(&self, tenant: &Tenant) -> Arc<[Arc<Limiter>]> {
+        let next = |budget: SharedBudget| self.next_limiter(BudgetKey::new(&tenant.id, &budget.name), budget);
+        let mut limiters: Vec<_> =
+            SharedBudget::all(tenant).filter(|budget| !budget.is_quota()).map(next).collect();
         // What a node's own limits reject is no demand for a share of the fleet's budget.
         limiters.sort_by_key(|limiter| matches!(limiter.budget.limit, BudgetLimit::Fleet { .. }));
-        limiters
+        if limiters.is_empty() { Arc::default() } else { limiters.into() }
     }
 
-    fn next_limiter(&self, key: BudgetKey, budget: &Budget) -> Arc<Limiter> {
+    fn next_limiter(&self, key: BudgetKey, budget: SharedBudget) -> Arc<Limiter> {
         match self.get(&key) {
-            Some(previous) if previous.budget == *budget => Arc::clone(previous),
+            Some(previous) if *previous.budget == *budget => Arc::clone(previous),
             previous => Arc::new(Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed)),
         }
     }

@@ -14,7 +14,7 @@ pub use tally::{CountName, Outlook, Shortage, Tally, Wish};
 #[derive(Debug, Default)]
 pub struct Quotas {
     /// By the position of the tenant. Empty if no tenant has a quota.
-    by_tenant: Vec<Box<[QuotaTallies]>>,
+    by_tenant: Vec<Arc<[QuotaTallies]>>,
 }
 
 /// The tallies of one quota.
@@ -30,21 +30,26 @@ pub struct QuotaTallies {
 }
 
 impl Quotas {
-    /// Returns the tallies for the next policy. Those with the same name, limit and period are kept.
-    pub fn follow(&self, policy: &Policy) -> Self {
+    /// Returns the tallies for the next policy. Those with the same name, limit and period are kept. `unchanged` has the
+    /// previous position of each tenant that is known to be the same.
+    pub fn follow(&self, policy: &Policy, unchanged: &[Option<usize>]) -> Self {
         if !policy.tenants.iter().flat_map(|tenant| tenant.budgets.iter()).any(Budget::is_quota) {
             return Self::default();
         }
-        // The tenants of both policies are ordered by id.
-        let previous = self.by_tenant.iter();
-        let mut previous =
-            previous.filter_map(|quotas| Some((quotas.first()?.common.name.tenant(), &**quotas))).peekable();
+        // The tenants of both policies are ordered by id, so the search continues where it has ended.
+        let mut next = 0;
         let mut by_tenant = Vec::with_capacity(policy.tenants.len());
-        for tenant in &policy.tenants {
-            let id = tenant.id.as_str();
-            while previous.next_if(|(other, _)| *other < id).is_some() {}
-            let quotas = previous.next_if(|(other, _)| *other == id).map_or(&[][..], |(_, quotas)| quotas);
-            by_tenant.push(next_tallies(tenant, quotas));
+        for (at, tenant) in policy.tenants.iter().enumerate() {
+            let same = unchanged.get(at).copied().flatten();
+            if let Some((at, quotas)) = same.and_then(|at| Some((at, self.by_tenant.get(at)?))) {
+                next = at + 1;
+                by_tenant.push(Arc::clone(quotas));
+                continue;
+            }
+            let id = Some(tenant.id.as_str());
+            next += self.by_tenant[next..].iter().take_while(|quotas| owner(quotas) < id).count();
+            let previous = self.by_tenant.get(next).filter(|quotas| owner(quotas) == id);
+            by_tenant.push(next_tallies(tenant, previous.map_or(&[], |quotas| quotas)));
         }
         Self { by_tenant }
     }
@@ -65,7 +70,12 @@ impl Quotas {
     }
 }
 
-fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Box<[QuotaTallies]> {
+/// Returns the id of the tenant, if it has quotas.
+fn owner(quotas: &[QuotaTallies]) -> Option<&str> {
+    quotas.first().map(|tallies| tallies.common.name.tenant())
+}
+
+fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Arc<[QuotaTallies]> {
     let next = |(at, budget): (usize, &Budget)| {
         let BudgetLimit::Calendar { limit, period, is_per_consumer } = budget.limit else { return None };
         let previous = previous.iter().find(|QuotaTallies { common, .. }| {
@@ -126,7 +136,7 @@ mod tests {
 
     #[test]
     fn policy_without_quotas_has_no_table() {
-        assert!(Quotas::default().follow(&policy_with_budgets("a = { rate = '5/s' }")).is_empty());
+        assert!(Quotas::default().follow(&policy_with_budgets("a = { rate = '5/s' }"), &[]).is_empty());
     }
 
     #[test]
@@ -136,8 +146,8 @@ mod tests {
                 ids.iter().map(|id| tenant_with_budgets(id, "m = { quota = '5/day' }")).collect();
             loaded(&sources).policy
         };
-        let before = Quotas::default().follow(&policy(&["a", "a-b", "c", "e"]));
-        let after = before.follow(&policy(&["a-b", "b", "e"]));
+        let before = Quotas::default().follow(&policy(&["a", "a-b", "c", "e"]), &[]);
+        let after = before.follow(&policy(&["a-b", "b", "e"]), &[]);
         let is_kept = |from: usize, to: usize| {
             Arc::ptr_eq(&before.by_tenant[from][0].common, &after.by_tenant[to][0].common)
         };
@@ -148,14 +158,14 @@ mod tests {
     #[test]
     fn tally_is_kept_unless_its_limit_or_period_changes() {
         let before = policy_with_budgets("m = { quota = '5/day' }");
-        let quotas = Quotas::default().follow(&before);
+        let quotas = Quotas::default().follow(&before, &[]);
         for (budgets, is_kept) in [
             ("a = { rate = '5/s' }, m = { quota = '5/day', expose = true }", true),
             ("m = { quota = '6/day' }", false),
             ("m = { quota = '5/hour' }", false),
         ] {
             let after = policy_with_budgets(budgets);
-            let next = quotas.follow(&after);
+            let next = quotas.follow(&after, &[]);
             assert_eq!(Arc::ptr_eq(&first(&quotas, &before).common, &first(&next, &after).common), is_kept);
         }
     }
@@ -168,7 +178,7 @@ mod tests {
             source.text =
                 format!("access = 'anyone'\n{consumers}{}", String::from_utf8_lossy(&source.text)).into();
             let policy = loaded(&[source]).policy;
-            let quotas = Quotas::default().follow(&policy);
+            let quotas = Quotas::default().follow(&policy, &[]);
             let names = [Some("app"), Some("staff"), None].map(|name| name.map(|name| name.parse().unwrap()));
             assert_eq!(names.map(|name| first(&quotas, &policy).of(name.as_ref()).name.as_str()), expected);
         }

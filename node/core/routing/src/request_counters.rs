@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Outcome, Role};
-use graticule_node_policy::policy::{Policy, TenantId, TenantIndex};
+use graticule_node_policy::policy::{Policy, TenantIndex};
 
 /// The counters of all tenants under one policy, and those of requests without a known tenant.
 ///
@@ -86,12 +86,9 @@ impl RequestCounters {
     /// Creates the counters for `policy`, which replaces `before`. Tenants that remain keep their
     /// counters.
     pub fn follow(&self, before: &Policy, policy: &Policy) -> Self {
-        let known = |tenant: &TenantId| {
-            let TenantIndex(at) = before.tenant_by_id(tenant)?;
-            self.tenants.get(at as usize).map(Arc::clone)
-        };
         let fresh = || Arc::new(TenantCounters::new(self.workers));
-        let tenants = policy.tenants.iter().map(|tenant| known(&tenant.id).unwrap_or_else(fresh)).collect();
+        let next = |at: Option<usize>| at.and_then(|at| self.tenants.get(at)).map_or_else(fresh, Arc::clone);
+        let tenants = policy.positions_in(&before.tenants).map(next).collect();
         Self { tenants, unknown_tenant: self.unknown_tenant.clone(), workers: self.workers }
     }
 

@@ -12,9 +12,11 @@ use pin_project_lite::pin_project;
 use tokio::task::JoinHandle;
 
 mod background;
+mod drop_queue;
 mod polls;
 
 pub use background::Background;
+pub use drop_queue::DropQueue;
 pub use polls::Polls;
 use polls::TaskPolls;
 

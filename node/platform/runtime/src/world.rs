@@ -149,6 +149,15 @@ pub trait Chance: Debug + Send + Sync {
     fn generator(&self) -> SmallRng;
 }
 
+/// The files of a directory at one moment.
+#[derive(Debug, Default)]
+pub struct StampedFiles {
+    /// In sort order.
+    pub paths: Vec<PathBuf>,
+    /// The [stamp](Disk::stamp) of each. No two files have the same.
+    pub stamps: Vec<u64>,
+}
+
 /// Files. Calls may block until the disk responds, so a running node makes them on a background thread,
 /// except for single small files.
 pub trait Disk: Debug + Send + Sync {
@@ -175,6 +184,12 @@ pub trait Disk: Debug + Send + Sync {
     /// symlink with an unreachable target is included, so that a file is missing only if its directory
     /// entry was removed. Hidden dangling symlinks are left out, because editors create them as locks.
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
+
+    /// Returns the files of a directory with their stamps, if these are known without looking at each file. They are
+    /// for the documents of a history.
+    fn stamped_list(&self, _directory: &Path) -> Option<Arc<StampedFiles>> {
+        None
+    }
 
     /// Returns a number that changes when a file is changed or replaced, even if its length and
     /// modification time stay the same. The number of a directory changes when an entry is added,

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use graticule_node_runtime::world::Disk;
+use graticule_node_runtime::world::{Disk, StampedFiles};
 
 /// Watches files that are read together. A poll is cheap, however many files there are.
 #[derive(Debug)]
@@ -16,6 +16,8 @@ pub(in crate::node) struct FileWatcher {
     /// The stamps of `files` at the last poll, in the same order.
     stamps: Vec<u64>,
     directory: Option<Directory>,
+    /// The files of the directory, if the disk provides them with their stamps. They are then not among `files`.
+    provided: Option<Arc<StampedFiles>>,
     /// The index in `files` from which the next poll continues if it checks only some of them.
     next: usize,
     /// Whether anything has changed since the files were read.
@@ -74,6 +76,7 @@ impl FileWatcher {
             files,
             stamps: Vec::new(),
             directory,
+            provided: None,
             next: 0,
             has_changed: false,
             polls_between_reads: POLLS_BETWEEN_READS,
@@ -142,6 +145,9 @@ impl FileWatcher {
     /// are included: a file counts as removed only if the directory can be listed and no longer has an
     /// entry for it.
     pub(in crate::node) fn directory_files(&self) -> Result<&[PathBuf], &str> {
+        if let Some(provided) = &self.provided {
+            return Ok(&provided.paths);
+        }
         match self.directory.as_ref().and_then(|directory| directory.fault.as_deref()) {
             Some(fault) => Err(fault),
             None => Ok(&self.files[self.named..]),
@@ -150,7 +156,7 @@ impl FileWatcher {
 
     /// Returns the stamps of the [files of the directory](Self::directory_files) at the last poll.
     pub(in crate::node) fn directory_stamps(&self) -> &[u64] {
-        &self.stamps[self.named..]
+        self.provided.as_ref().map_or(&self.stamps[self.named..], |provided| &provided.stamps)
     }
 
     /// Returns whether anything has changed since the last poll. Unless `all` is set, checks only the
@@ -184,6 +190,12 @@ impl FileWatcher {
     /// listing.
     fn list(&mut self) -> bool {
         let Some(directory) = &mut self.directory else { return false };
+        let before = std::mem::replace(&mut self.provided, self.disk.stamped_list(&directory.path));
+        if let Some(provided) = &self.provided {
+            self.files.truncate(self.named);
+            self.files.shrink_to_fit();
+            return before.is_none_or(|before| before.stamps != provided.stamps);
+        }
         let (found, fault) = match directory.files(&*self.disk) {
             Ok(files) => (Some(files), None),
             Err(fault) => (None, Some(fault)),

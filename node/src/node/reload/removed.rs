@@ -6,9 +6,10 @@ use graticule_node_core::Policy;
 
 /// Logs the tenants and regions of `before` that `after` does not have.
 pub(super) fn log(before: &Policy, after: &Policy) {
-    let tenants = before.tenants.iter().map(|tenant| &tenant.id);
-    let is_kept = |id| after.tenants.binary_search_by(|tenant| tenant.id.cmp(id)).is_ok();
-    if let Some((count, tenants)) = summary(tenants.filter(|id| !is_kept(*id))) {
+    let tenants = before.positions_in(&after.tenants).zip(&before.tenants);
+    if let Some((count, tenants)) =
+        summary(tenants.filter(|(at, _)| at.is_none()).map(|(_, tenant)| &tenant.id))
+    {
         tracing::warn!(count, %tenants, "tenants removed: their documents are gone, and they are no longer served");
     }
     let regions = before.fleet.regions.iter().map(|region| &region.name);

@@ -138,6 +138,15 @@ impl Catalogue {
         )
     }
 
+    /// Returns the records of all documents except those of tenants.
+    pub(super) fn shared_records(&self) -> impl Iterator<Item = &DocumentRecord> {
+        let paths = DocumentPath::tenants();
+        let before = self.records.range(..RecordKey::Document(paths.start));
+        before.chain(self.records.range(RecordKey::Document(paths.end)..)).filter_map(|(_, record)| {
+            if let Record::Document(document) = &**record { Some(&**document) } else { None }
+        })
+    }
+
     /// Returns the records of all plans that were ever published.
     pub(super) fn plan_records(&self) -> impl Iterator<Item = &DocumentRecord> {
         let paths = DocumentPath::plans();

@@ -57,6 +57,11 @@ impl DocumentPath {
         Self(PLANS.into())..Self(format!("{PLANS}~").into())
     }
 
+    /// Returns the range of the paths of all tenants.
+    pub(super) fn tenants() -> Range<Self> {
+        Self(TENANTS.into())..Self(format!("{TENANTS}~").into())
+    }
+
     /// Returns the path as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -72,13 +77,13 @@ impl DocumentPath {
     }
 
     /// Returns whether the path leads to the document of a tenant.
-    pub(super) fn is_tenant(&self) -> bool {
+    pub fn is_tenant(&self) -> bool {
         // The directory contains nothing else.
         self.0.starts_with(TENANTS)
     }
 
     /// Returns whether the path leads to a plan.
-    pub(super) fn is_plan(&self) -> bool {
+    pub fn is_plan(&self) -> bool {
         plan_of(&self.0).is_some()
     }
 

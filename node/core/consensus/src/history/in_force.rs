@@ -1,6 +1,6 @@
 //! Selects the documents that are in force on one node, and verifies them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::signer_key::{SignedBy, SignerKey};
@@ -15,7 +15,8 @@ use super::signer_rights::{RejectedDocument, RootSigners, SignatureProblem, Sign
 /// The documents that are in force on one node, all with valid signatures.
 #[derive(Debug, Clone, Default)]
 pub struct DocumentsInForce {
-    documents: BTreeMap<DocumentPath, SignedDocument>,
+    /// Ordered by path, without removals.
+    documents: Vec<SignedDocument>,
     networks: SignerNetworks,
     /// The keys of the root signers that they were checked with.
     root: Vec<SignerKey>,
@@ -28,17 +29,24 @@ impl DocumentsInForce {
     /// version in `previous`. Only signatures that are not in `previous` are computed.
     pub fn of(catalogue: &Catalogue, node: &NodeName, root: RootSigners<'_>, previous: &Self) -> Self {
         let fleet = DocumentPath::fleet();
-        let versions = |record| Versions::of(record, catalogue, node, previous);
         let mut selection = Self { root: root.keys.to_vec(), ..Self::default() };
-        if let Some(versions) = catalogue.document(&fleet).and_then(versions) {
+        if let Some(versions) = catalogue
+            .document(&fleet)
+            .and_then(|record| Versions::of(record, catalogue, node, previous.get(fleet.as_str())))
+        {
             selection.add(&versions, &root.rights(None));
         }
         let listed = selection.fleet();
         let rights = root.rights(listed.as_ref());
         let has_same_rights =
-            previous.root == root.keys && previous.documents.get(&fleet) == selection.documents.get(&fleet);
+            previous.root == root.keys && previous.get(fleet.as_str()) == selection.get(fleet.as_str());
         let rejected: BTreeSet<_> = previous.rejected.iter().map(|rejected| &rejected.path).collect();
-        for versions in catalogue.documents().filter(|record| record.path != fleet).filter_map(versions) {
+        selection.documents.reserve(previous.documents.len() + previous.documents.len() / 16);
+        let mut used = previous.documents.iter().peekable();
+        for record in catalogue.documents().filter(|record| record.path != fleet) {
+            while used.next_if(|used| used.path < record.path).is_some() {}
+            let last_good = used.next_if(|used| used.path == record.path);
+            let Some(versions) = Versions::of(record, catalogue, node, last_good) else { continue };
             // The limits of some signers can only be checked by parsing the document.
             if has_same_rights
                 && versions.last_good == Some(versions.chosen)
@@ -67,14 +75,30 @@ impl DocumentsInForce {
 
     /// Puts a document into force, unless it is a removal.
     fn insert(&mut self, document: &SignedDocument) {
-        if document.contents.is_some() {
-            self.documents.insert(document.path.clone(), document.clone());
+        if document.contents.is_none() {
+            return;
         }
+        if self.documents.last().is_none_or(|last| last.path < document.path) {
+            return self.documents.push(document.clone());
+        }
+        match self.position(document.path.as_str()) {
+            Ok(at) => self.documents[at] = document.clone(),
+            Err(at) => self.documents.insert(at, document.clone()),
+        }
+    }
+
+    fn position(&self, path: &str) -> Result<usize, usize> {
+        self.documents.binary_search_by(|document| document.path.as_str().cmp(path))
+    }
+
+    /// Returns the document with this path.
+    pub fn get(&self, path: &str) -> Option<&SignedDocument> {
+        self.documents.get(self.position(path).ok()?)
     }
 
     /// Replaces a document by the version before it, or removes it if it is in force already or there is none.
     pub fn step_back(&mut self, path: &DocumentPath, catalogue: &Catalogue) {
-        let removed = self.documents.remove(path);
+        let removed = self.position(path.as_str()).ok().map(|at| self.documents.remove(at));
         if let Some(previous) =
             catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_ref())
         {
@@ -84,12 +108,12 @@ impl DocumentsInForce {
 
     /// Returns the fleet document, if it is valid.
     pub fn fleet(&self) -> Option<Fleet> {
-        self.documents.get(&DocumentPath::fleet())?.fleet()
+        self.get(DocumentPath::fleet().as_str())?.fleet()
     }
 
     /// Returns the contents of a document.
     pub fn contents(&self, path: &DocumentPath) -> Option<&Contents> {
-        self.documents.get(path)?.contents.as_ref()
+        self.get(path.as_str())?.contents.as_ref()
     }
 
     /// Returns the signer of one of the documents; `None` for a root signer.
@@ -99,7 +123,7 @@ impl DocumentsInForce {
 
     /// Returns all documents, ordered by path.
     pub fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
-        self.documents.values()
+        self.documents.iter()
     }
 
     /// Returns whether there is no document.
@@ -123,10 +147,10 @@ impl<'d> Versions<'d> {
         record: &'d DocumentRecord,
         catalogue: &Catalogue,
         node: &NodeName,
-        used: &'d DocumentsInForce,
+        last_good: Option<&'d SignedDocument>,
     ) -> Option<Self> {
         let chosen = version_on(node, record, catalogue)?;
-        Some(Self { chosen, last_good: used.documents.get(&chosen.path), before: record.previous.as_ref() })
+        Some(Self { chosen, last_good, before: record.previous.as_ref() })
     }
 
     /// Checks the chosen version. Its signature is not computed again if the node uses it already.
@@ -205,7 +229,7 @@ mod tests {
     }
 
     fn version(documents: &DocumentsInForce, id: &str) -> Option<u64> {
-        documents.documents.get(&path(id)).map(|document| document.version)
+        documents.get(path(id).as_str()).map(|document| document.version)
     }
 
     #[test]

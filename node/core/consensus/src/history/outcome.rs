@@ -51,10 +51,11 @@ impl<'a> Outcome<'a> {
         self.replaced.keys().copied()
     }
 
-    /// Returns all documents.
-    pub(super) fn documents(&self) -> impl Iterator<Item = &'a SignedDocument> {
-        let kept = self.catalogue.all_active().filter(|active| !self.replaced.contains_key(&active.path));
-        kept.chain(self.replaced.values().copied().filter(|document| document.contents.is_some()))
+    /// Returns the files that documents can refer to.
+    pub(super) fn files(&self) -> impl Iterator<Item = &'a SignedDocument> {
+        let published = self.catalogue.shared_records().map(|record| &record.path);
+        let added = self.replaced().filter(|path| self.catalogue.document(path).is_none());
+        published.chain(added).filter(|path| path.is_file()).filter_map(|path| self.get(path))
     }
 
     pub(super) fn plan_sources(&self) -> impl Iterator<Item = Source> {

@@ -55,8 +55,7 @@ pub(super) fn versions(catalogue: &Catalogue, revisions: &[Revision]) -> [Option
     [&before, &after].map(|outcome| {
         let sources =
             tenants.iter().filter_map(|path| outcome.get(path)?.source()).chain(outcome.plan_sources());
-        let files = outcome.documents().filter(|document| document.path.is_file());
-        let files: BTreeMap<_, _> = files.filter_map(SignedDocument::file).collect();
+        let files: BTreeMap<_, _> = outcome.files().filter_map(SignedDocument::file).collect();
         let fleet = outcome.get(&DocumentPath::fleet())?.source()?;
         load_with_files(&fleet, &sources.collect::<Vec<_>>(), Arc::new(files)).ok()
     })

@@ -55,6 +55,11 @@ pub(super) fn conflicts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     conflicts
 }
 
+/// Returns whether there are conflicts that [`build_policy`] does not notice.
+pub(super) fn conflict_beyond_claims(tenants: &[Claimant<'_>]) -> bool {
+    !same_ids(tenants).is_empty() || !shared_hosts(tenants).is_empty()
+}
+
 fn same_ids(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     let pairs = tenants.windows(2).enumerate().filter(|(_, pair)| pair[0].id.value == pair[1].id.value);
     let conflict = |(at, pair): (usize, &[Claimant<'_>])| {

@@ -7,7 +7,7 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::Source;
 
 use super::Documents;
-use super::conflicts::{Claimant, build_policy};
+use super::conflicts::{Claimant, build_policy, conflict_beyond_claims};
 use super::fleet::{self, FleetDocument, FleetNames, FleetParseResult};
 use super::plans::{self, PlanDocument};
 use super::sources::Sources;
@@ -106,12 +106,15 @@ impl ParsedDocuments {
         self.tenants.iter().filter_map(|read| read.claimant(&self.plans)).collect()
     }
 
-    /// Returns the policy and the documents, if all of them are valid.
+    /// Returns the policy and the documents, if all of them are valid and none conflict.
     pub(super) fn build_policy(&self) -> Option<(Policy, Documents)> {
         let fleet = self.fleet.document.as_ref().filter(|_| self.fleet_is_valid())?;
         let valid =
             self.tenants.iter().map(|read| Some((read.reading.document.as_ref()?, read.tenant.as_ref()?)));
         let valid = valid.collect::<Option<Vec<_>>>()?;
+        if conflict_beyond_claims(&self.claimants()) {
+            return None;
+        }
         let documents = Documents {
             fleet: Arc::clone(fleet),
             plans: self.plans.values().cloned().collect(),

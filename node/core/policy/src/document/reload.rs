@@ -62,8 +62,10 @@ pub fn reload_sources(
         reading.reject_older_fleet(&previous.fleet);
     }
     let outcome = match (&reading.fleet.document, reading.fleet_is_valid()) {
-        (Some(fleet), true) => DocumentSelection::new(previous, &reading, may_go_back)
-            .resolve_conflicts(fleet, reading.plans.values().cloned().collect()),
+        (Some(fleet), true) => select_all(previous.filter(|_| !may_go_back), &reading).unwrap_or_else(|| {
+            DocumentSelection::new(previous, &reading, may_go_back)
+                .resolve_conflicts(fleet, reading.plans.values().cloned().collect())
+        }),
         _ => SelectionOutcome::default(),
     };
     let kept = match (&outcome.loaded, previous) {
@@ -72,6 +74,23 @@ pub fn reload_sources(
     };
     let diagnostics = reading.into_diagnostics(outcome.diagnostics);
     ReloadedDocuments { loaded: outcome.loaded, kept, absent: outcome.absent, diagnostics }
+}
+
+/// Returns the outcome in the usual case: all documents are valid, none conflict, and none is older than in `previous`.
+fn select_all(previous: Option<&Documents>, reading: &ParsedDocuments) -> Option<SelectionOutcome> {
+    let (policy, documents) = reading.build_policy()?;
+    let mut diagnostics = Vec::new();
+    let mut before = previous.into_iter().flat_map(|previous| &previous.tenants).peekable();
+    for (read, new) in reading.tenants.iter().zip(&documents.tenants) {
+        while let Some(old) = before.next_if(|old| !Arc::ptr_eq(old, new) && old.id() <= new.id()) {
+            if old.id() == new.id() && read.reject_if_older(old, &mut diagnostics) {
+                return None;
+            }
+        }
+        before.next_if(|old| Arc::ptr_eq(old, new));
+    }
+    let loaded = Some(LoadedDocuments { policy, documents, warnings: Vec::new() });
+    Some(SelectionOutcome { loaded, diagnostics, ..SelectionOutcome::default() })
 }
 
 #[derive(Default)]

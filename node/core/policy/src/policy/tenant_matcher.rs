@@ -132,6 +132,8 @@ impl TenantMatcher {
     ) -> Result<Self, Vec<MatchConflict>> {
         let mut index = Self::default();
         let mut conflicts = Vec::new();
+        let tenants = tenants.into_iter();
+        index.exact.reserve(tenants.size_hint().0);
         for (tenant, claims) in tenants {
             for (at, claim) in claims.as_ref().iter().enumerate() {
                 let second = MatchPosition { tenant, claim: at };
@@ -140,6 +142,7 @@ impl TenantMatcher {
                 }
             }
         }
+        index.exact.shrink_to_fit();
         if conflicts.is_empty() { Ok(index) } else { Err(conflicts) }
     }
 

@@ -2,10 +2,11 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName};
+use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Tenant};
 
 use super::key::BudgetKey;
 use super::meter::Meter;
@@ -16,7 +17,7 @@ use super::tag::Tag;
 pub struct Limiter {
     /// The names of tenant and budget.
     pub key: BudgetKey,
-    pub budget: Budget,
+    pub budget: SharedBudget,
     /// The value of the header `RateLimit-Policy`.
     pub policy_header: Box<str>,
     /// Tokens and counters, which outlast changes of the limit.
@@ -26,8 +27,30 @@ pub struct Limiter {
     tag: Tag,
 }
 
+/// A budget in the list that all tenants of a plan share.
+#[derive(Debug, Clone)]
+pub struct SharedBudget {
+    all: Arc<[Budget]>,
+    at: usize,
+}
+
+impl SharedBudget {
+    pub(super) fn all(tenant: &Tenant) -> impl Iterator<Item = Self> {
+        (0..tenant.budgets.len()).map(|at| Self { all: Arc::clone(&tenant.budgets), at })
+    }
+}
+
+impl Deref for SharedBudget {
+    type Target = Budget;
+
+    #[inline]
+    fn deref(&self) -> &Budget {
+        &self.all[self.at]
+    }
+}
+
 impl Limiter {
-    pub(super) fn new(key: BudgetKey, budget: &Budget, previous: Option<&Self>, seed: u64) -> Self {
+    pub(super) fn new(key: BudgetKey, budget: SharedBudget, previous: Option<&Self>, seed: u64) -> Self {
         let previous =
             previous.filter(|previous| discriminant(&previous.budget.limit) == discriminant(&budget.limit));
         let meter = previous
@@ -38,7 +61,7 @@ impl Limiter {
             (seed, &key, quota).hash(&mut hasher);
         }
         let tag = Tag::new(hasher.finish());
-        Self { key, budget: budget.clone(), policy_header: policy_header(budget).into(), meter, hasher, tag }
+        Self { key, policy_header: policy_header(&budget).into(), budget, meter, hasher, tag }
     }
 
     pub(super) fn bucket_of(
@@ -91,7 +114,12 @@ mod tests {
 
     fn limiter(keys: &str, previous: Option<&Limiter>) -> Limiter {
         let policy = policy_with_budgets(&format!("logins = {{ {keys} }}"));
-        Limiter::new("a/logins".parse().unwrap(), &policy.tenants[0].budgets[0], previous, 1)
+        Limiter::new(
+            "a/logins".parse().unwrap(),
+            SharedBudget::all(&policy.tenants[0]).next().unwrap(),
+            previous,
+            1,
+        )
     }
 
     fn bucket(limiter: &Limiter, client: u8, consumer: Option<&str>) -> u64 {
@@ -131,7 +159,7 @@ mod tests {
     fn buckets_of_one_client_differ_between_budgets_and_between_seeds() {
         let base = limiter(EACH, None);
         for (key, seed) in [("a/other", 1), ("b/logins", 1), ("a/logins", 2)] {
-            let other = Limiter::new(key.parse().unwrap(), &base.budget, None, seed);
+            let other = Limiter::new(key.parse().unwrap(), base.budget.clone(), None, seed);
             assert_ne!(bucket(&other, 1, None), bucket(&base, 1, None), "{key} with {seed}");
         }
     }

@@ -164,7 +164,8 @@ fn starts_with_burst(limiter: &Limiter) -> bool {
 /// Returns the buckets of clients that are worth saving, and that the active rules permit to store.
 fn used_clients(budgets: &Budgets, policy: &Policy, here: RegionIndex, now: Moment) -> Vec<(u64, Duration)> {
     let mut masks = BTreeMap::new();
-    for (tenant, limiters) in policy.tenants.iter().zip(&budgets.by_tenant) {
+    for (tenant, limiters) in policy.tenants.iter().zip(budgets.by_tenant.iter().map(|limiters| &**limiters))
+    {
         if is_always_recorded(tenant, here) {
             let tags = limiters.iter().filter_map(|limiter| limiter.tag());
             let tags = tags.filter(|tag| budgets.tag_owners.is_unambiguous(*tag));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use graticule_node_base::shared::StreakEvent;
 use graticule_node_base::{Moment, RegionIndex};
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
-use graticule_node_policy::policy::{Policy, Pool, PoolIndex, PoolName, TenantId, TenantIndex};
+use graticule_node_policy::policy::{Policy, Pool, PoolIndex, PoolName, Tenant, TenantIndex};
 
 use super::health::HealthStatus;
 use super::owner::Owner;
@@ -42,7 +42,8 @@ pub struct Pools {
     /// The pool states that requests use, derived from `entries`.
     states: PoolStates,
     ids: BTreeMap<PoolId, usize>,
-    tenants: BTreeMap<TenantId, TenantIndex>,
+    /// The tenants of `states`.
+    tenants: Vec<Arc<Tenant>>,
     members: BTreeMap<MemberId, (usize, usize)>,
     /// Ejected backends, ordered by the end of their ejection.
     out: BTreeSet<(Moment, MemberId)>,
@@ -256,24 +257,23 @@ impl Pools {
             pools.resize(at, None);
             pools.push(Some(Arc::clone(entry.state())));
         }
-        let budget = |tenant: &TenantId| {
-            let known = self.tenants.get(tenant).and_then(|at| self.states.of(*at));
+        let budget = |before: Option<usize>| {
+            let known = before.and_then(|at| self.states.of(TenantIndex(at as u32)));
             known.map_or_else(Arc::default, |known| Arc::clone(&known.budget))
         };
         let position =
             |name: &PoolName| policy.fleet.pools.binary_search_by(|pools| pools.name.cmp(name)).ok();
-        let tenants = pools.into_iter().zip(&policy.tenants);
-        let tenants = tenants.map(|(pools, tenant)| TenantPools {
+        let tenants = pools.into_iter().zip(&policy.tenants).zip(policy.positions_in(&self.tenants));
+        let tenants = tenants.map(|((pools, tenant), before)| TenantPools {
             pools: pools.into_boxed_slice(),
             shared: tenant.shared_pool.as_ref().and_then(position),
-            budget: budget(&tenant.id),
+            budget: budget(before),
         });
         PoolStates::new(tenants.collect()).with_shared(shared)
     }
 
     fn index(&mut self, policy: &Policy) {
-        let tenants = (0..).map(TenantIndex).zip(&policy.tenants);
-        self.tenants = tenants.map(|(at, tenant)| (tenant.id.clone(), at)).collect();
+        self.tenants.clone_from(&policy.tenants);
         self.ids = self.entries.iter().enumerate().map(|(at, entry)| (entry.id().clone(), at)).collect();
         let members = self.entries.iter().enumerate().flat_map(|(at, entry)| {
             entry.members().iter().enumerate().map(move |(position, member)| (member.id, (at, position)))

@@ -1,6 +1,6 @@
 //! Caches parsed documents, so that a reload parses only those that have changed.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_node_reader::source::Source;
@@ -21,7 +21,8 @@ pub struct DocumentCache {
     fleet: Option<Source>,
     /// The plans that they were read with.
     plans: Plans,
-    tenants: HashMap<Arc<str>, CachedRead>,
+    /// Ordered by file name.
+    tenants: Vec<CachedRead>,
     files: Files,
     /// The files that the documents named when they were last read.
     named_files: Vec<Box<str>>,
@@ -31,7 +32,7 @@ pub struct DocumentCache {
 }
 
 /// A parsed tenant's document, with the digest of its source.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct CachedRead {
     contents: Digest,
     /// The [stamp](Sources::stamp) that the source had before it was read.
@@ -42,8 +43,10 @@ struct CachedRead {
 /// One reading of all tenants.
 pub(super) struct Pass<'c> {
     cache: &'c mut DocumentCache,
-    /// The results of the pass before, by file name, that were not used yet.
-    earlier: HashMap<Arc<str>, CachedRead>,
+    /// The results of the pass before, ordered by file name.
+    earlier: Vec<CachedRead>,
+    /// The position in `earlier` after the last one that was used. Sources are usually in the same order.
+    next: usize,
     /// The plans that were added, changed or removed since then.
     changed_plans: BTreeSet<PlanName>,
 }
@@ -82,15 +85,15 @@ impl DocumentCache {
         }
         self.plans.by_name = plans;
         let mut earlier = std::mem::take(&mut self.tenants);
-        self.tenants.reserve(earlier.len());
+        self.tenants.reserve(earlier.len() + earlier.len() / 16);
         if self.fleet.as_ref() != Some(fleet) {
             self.fleet = Some(fleet.clone());
-            earlier = HashMap::new();
+            earlier = Vec::new();
         }
         if earlier.is_empty() || !changed_plans.is_empty() {
             self.plans.forget_templates();
         }
-        Pass { cache: self, earlier, changed_plans }
+        Pass { cache: self, earlier, next: 0, changed_plans }
     }
 }
 
@@ -103,8 +106,9 @@ impl Pass<'_> {
         fleet: Option<&FleetDocument>,
         names: Option<&FleetNames>,
     ) -> Arc<ParsedTenant> {
+        let earlier = self.earlier(&sources.name(at));
         let DocumentCache { plans, files, tenants, .. } = &mut *self.cache;
-        let earlier = self.earlier.remove(&*sources.name(at)).filter(|earlier| {
+        let earlier = earlier.filter(|earlier| {
             let reading = &earlier.read.reading;
             reading.plan.as_ref().is_none_or(|plan| !self.changed_plans.contains(plan))
                 && files.are_unchanged(&reading.files)
@@ -129,12 +133,21 @@ impl Pass<'_> {
             }
         };
         let read = Arc::clone(&cached.read);
-        tenants.insert(Arc::clone(&read.file), cached);
+        tenants.push(cached);
         read
+    }
+
+    fn earlier(&mut self, file: &str) -> Option<CachedRead> {
+        if self.earlier.get(self.next).is_none_or(|next| *next.read.file != *file) {
+            self.next = self.earlier.binary_search_by(|cached| (*cached.read.file).cmp(file)).ok()?;
+        }
+        self.next += 1;
+        self.earlier.get(self.next - 1).cloned()
     }
 
     /// Ends the pass, and returns its plans.
     pub(super) fn finish(self) -> BTreeMap<PlanName, Arc<PlanDocument>> {
+        self.cache.tenants.sort_by(|one, other| one.read.file.cmp(&other.read.file));
         self.cache.named_files = self.cache.files.finish();
         self.cache.plans.by_name.clone()
     }

@@ -353,3 +353,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn tenants_are_found_among_those_of_another_policy() {
+    use crate::document::testing::{loaded, tenant};
+    let policy =
+        |ids: &[&str]| loaded(&ids.iter().map(|id| tenant(id, "allow = ['any']")).collect::<Vec<_>>()).policy;
+    let before = policy(&["b", "c", "d", "f"]);
+    let mut after = policy(&["a", "b", "d", "e", "g"]);
+    after.tenants[2] = before.tenants[2].clone();
+    assert_eq!(after.positions_in(&before.tenants).collect::<Vec<_>>(), [None, Some(0), Some(2), None, None]);
+}

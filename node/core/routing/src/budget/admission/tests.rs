@@ -214,10 +214,10 @@ fn shadow_concurrency_limit_counts_the_excess_and_returns_to_zero() {
 
 #[test]
 fn budget_of_a_consumer_counts_no_other_requests() {
-    let mut budget = budgets("plan = { rate = '2/s' }").all()[0].budget.clone();
-    budget.consumer = Some("partner".parse().unwrap());
-    let limiter = Arc::new(Limiter::new("a/plan".parse().unwrap(), &budget, None, 1));
-    let budgets = Budgets { by_tenant: vec![[limiter].into()], ..Budgets::default() };
+    let mut policy = policy_with_budgets("plan = { rate = '2/s' }");
+    Arc::make_mut(&mut Arc::make_mut(&mut policy.tenants[0]).budgets)[0].consumer =
+        Some("partner".parse().unwrap());
+    let budgets = Budgets::new(&policy, 1);
     let admitted = |consumer| Call { consumer, ..Call::default() }.admitted_of_ten(&budgets);
     assert_eq!([None, Some("other"), Some("partner"), None].map(admitted), [10, 10, 2, 10]);
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 /// References to replaced values, each held until it is the last one.
 #[derive(Debug, Default)]
-pub(in crate::node) struct DropQueue(VecDeque<Arc<dyn Any + Send + Sync>>);
+pub struct DropQueue(VecDeque<Arc<dyn Any + Send + Sync>>);
 
 impl DropQueue {
     /// Adds a value. If the queue is full, drops its reference to the oldest one, which is then freed by
     /// its last user.
-    pub(in crate::node) fn push(&mut self, value: Arc<dyn Any + Send + Sync>) {
+    pub fn push(&mut self, value: Arc<dyn Any + Send + Sync>) {
         self.0.push_back(value);
         if self.0.len() > VALUES_MAX {
             self.0.pop_front();
@@ -20,13 +20,18 @@ impl DropQueue {
     }
 
     /// Drops the values to which there is no other reference.
-    pub(in crate::node) fn drop_unused(&mut self) {
+    pub fn drop_unused(&mut self) {
         // A count of one cannot rise meanwhile: only this queue could clone the last reference.
         self.0.retain(|value| Arc::strong_count(value) > 1);
     }
 
+    /// Returns whether there is a value to which there is no other reference.
+    pub fn has_unused(&self) -> bool {
+        self.0.iter().any(|value| Arc::strong_count(value) == 1)
+    }
+
     /// Returns whether no value is left to drop.
-    pub(in crate::node) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
