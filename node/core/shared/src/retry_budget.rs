@@ -9,7 +9,6 @@ use crate::atomic::{AtomicU32, AtomicU64, Ordering};
 /// successes / 5 + `RETRIES_SAVED_MAX`. During an outage, nothing is added, so there are only that many
 /// retries in total, however long it lasts.
 #[derive(Debug)]
-#[repr(align(128))]
 pub struct RetryBudget {
     /// In fifths of a retry.
     saved: AtomicU32,

@@ -171,8 +171,8 @@ impl Budgets {
                 .try_for_each(|table| table.take(request.bucket(limiter), quota, request.now)),
             BudgetLimit::Calendar { .. } => Ok(()),
             BudgetLimit::InFlight(max) => {
-                permits
-                    .push(Breaker::enter(Arc::clone(&limiter.meter.in_flight), max).ok_or(Duration::ZERO)?);
+                let permit = limiter.meter.in_flight.clone().and_then(|breaker| Breaker::enter(breaker, max));
+                permits.push(permit.ok_or(Duration::ZERO)?);
                 Ok(())
             }
         }

@@ -168,7 +168,7 @@ mod tests {
     fn consumer_has_one_bucket_and_anonymous_requests_one_per_address() {
         let Limiter { key, mut budget, .. } = limiter(EACH, None);
         budget.limit = BudgetLimit::PerConsumer(budget.limit.per_client().unwrap());
-        let limiter = Limiter::new(key, &budget, None, 1);
+        let limiter = Limiter::new(key, budget.clone(), None, 1);
         let partner = bucket(&limiter, 1, Some("partner"));
         assert_eq!(partner, bucket(&limiter, 2, Some("partner")));
         assert_ne!(partner, bucket(&limiter, 1, Some("other")));
@@ -180,7 +180,7 @@ mod tests {
     fn subject_has_one_bucket_at_all_addresses_and_another_with_each_consumer() {
         let Limiter { key, mut budget, .. } = limiter(EACH, None);
         budget.limit = BudgetLimit::PerSubject(budget.limit.per_client().unwrap());
-        let limiter = Limiter::new(key, &budget, None, 1);
+        let limiter = Limiter::new(key, budget.clone(), None, 1);
         let bucket = |client: u8, consumer: &str, subject| {
             limiter.bucket_of(
                 ClientKey::of([192, 0, 2, client].into()),

@@ -10,7 +10,8 @@ use graticule_node_policy::policy::BudgetLimit;
 #[derive(Debug)]
 pub struct Meter {
     pub bucket: TokenBucket,
-    pub(super) in_flight: Arc<Breaker>,
+    /// Only for a limit of the requests in flight.
+    pub(super) in_flight: Option<Arc<Breaker>>,
     admitted: AtomicU64,
     exceeded: AtomicU64,
     /// The last [`Reading`].
@@ -53,7 +54,7 @@ impl Meter {
         let (admitted, exceeded, gauges) = Default::default();
         Self {
             bucket: TokenBucket::with_tokens(tokens),
-            in_flight: Arc::new(Breaker::new()),
+            in_flight: matches!(limit, BudgetLimit::InFlight(_)).then(Arc::default),
             admitted,
             exceeded,
             gauges,
@@ -74,7 +75,7 @@ impl Meter {
     /// Returns the number of requests in flight, if the budget limits it; otherwise 0.
     #[inline]
     pub fn in_flight(&self) -> u32 {
-        self.in_flight.in_flight()
+        self.in_flight.as_ref().map_or(0, |breaker| breaker.in_flight())
     }
 
     /// Returns the gauges, which may belong to two successive samples.
