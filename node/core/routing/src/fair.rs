@@ -8,6 +8,7 @@ use graticule_node_policy::policy::{Pool, PoolLimits};
 mod baseline;
 mod flow;
 mod limit;
+mod measurement;
 mod scheduler;
 
 pub use flow::HELD_BACK_MEMORY;

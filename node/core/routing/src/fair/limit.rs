@@ -1,111 +1,127 @@
 //! Finds how many requests a pool serves at once without queueing them, from its response times.
 //!
 //! Time is divided into rounds. A round takes the requests that start in it, and waits for all of them, so that slow
-//! ones are not missed. As in TCP Vegas, their concurrency divided by the inflation of their response times is what
-//! the backends serve at once, and the limit is a little more than that.
+//! ones are not missed. Slower responses alone do not prove a queue, so the limit goes through three [`State`]s: it
+//! stays ahead of the demand until rounds are delayed, then tries whether less concurrency shortens the delay, and
+//! only if so follows the capacity. As in TCP Vegas, that is the concurrency divided by the inflation of response times.
 //!
 //! While requests are held back, the [`Baseline`] is renewed by probes: short rounds at half the limit. Probes begin
 //! at multiples of their period in wall-clock time, so that all nodes in front of a pool empty its queue together.
-//!
-//! A tenant with slower requests raises the response times like a queue does. The [`Witness`] tells the two apart.
 
 use std::time::Duration;
 
 use graticule_node_base::Moment;
 
-use super::baseline::{Baseline, JITTER_SECONDS, LogMoments};
+use super::baseline::{Baseline, Delay, Sample};
+use super::measurement::{DELAY_SECONDS_MIN, INFLATION_CLEAR, Measurement};
 
-/// The concurrency limit of one pool at one node.
+/// The concurrency limit of one pool at one node. `K` identifies a tenant.
 #[derive(Debug)]
-pub(super) struct AdaptiveLimit {
+pub(super) struct AdaptiveLimit<K> {
     limit: f64,
-    baseline: Baseline,
-    /// Whether the last probe has agreed with the baseline. Until then, probes are more frequent.
-    is_baseline_confirmed: bool,
-    round: Round,
-    /// When the backends last had a queue.
-    congested_at: Option<Moment>,
-    /// The requests in flight at the latest start.
-    latest_concurrency: u32,
-    /// The last round, unless it was a probe.
-    last: Option<Measurement>,
-    /// The last round, while it is not certain that there is a queue: no cut has shortened the response times yet.
-    suspicion: Option<Measurement>,
-    /// Consecutive cuts that have not shortened the response times.
-    cuts_in_vain: u32,
-    /// The mean concurrency of rounds without a queue.
-    usual_concurrency: f64,
-    /// Whether the concurrency has since risen by more than slower responses explain.
-    has_load_risen: bool,
-    /// The baseline that was replaced when a suspicion was last refuted, and when that was.
-    replaced: Option<(Baseline, Moment)>,
-    /// Consecutive rounds that held requests back although the backends had no queue.
-    rounds_without_queue: u32,
+    state: State,
+    baseline: Baseline<K>,
+    /// The mean response time without a queue, in seconds.
+    response_time: f64,
+    /// The usual response time of the requests that are held back, in seconds.
+    held_back_time: f64,
+    round: Round<K>,
+    /// The last round that was no probe.
+    last: Option<Measurement<K>>,
     /// When the next probe begins. It is scheduled by a request that is held back.
     probe_at: Option<Moment>,
-    witness: Witness,
-}
-
-/// The response times, in seconds, of tenants that do not wait while others do. A queue would delay them, too.
-#[derive(Debug, Default)]
-struct Witness {
-    mean: f64,
-    latest: f64,
-    /// When the youngest of these requests has started.
-    started_at: Option<Moment>,
-    /// The lowest mean of the baseline since the backends seem to have a queue.
-    undelayed: Option<f64>,
-}
-
-/// Identifies the round that measures a request.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct RoundId(u32);
-
-#[derive(Debug, Default)]
-struct Round {
-    id: RoundId,
-    is_probe: bool,
-    /// When it begins to take requests.
-    opens_at: Moment,
-    is_closed: bool,
-    members: u32,
-    unfinished: u32,
-    /// The sum of the requests in flight at the start of each member.
-    concurrency_sum: u64,
-    has_held_back: bool,
-    /// Response times in seconds.
-    samples: Vec<f64>,
+    /// Since when requests are held back without any news from the backends.
+    silent_since: Option<Moment>,
+    /// Whether a tenant that is usually answered quickly has started a request since the last response.
+    is_response_due: bool,
+    /// The share of prompt ones among the latest responses that have started close to the limit.
+    prompt_share: f64,
+    /// The concurrency of the last round without a queue.
+    usual_concurrency: f64,
+    /// The requests in flight at the latest start.
+    latest_concurrency: f64,
+    /// Since when every round has held requests back although no queue is known.
+    full_since: Option<Moment>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Measurement {
-    concurrency: f64,
-    logs: LogMoments,
+enum State {
+    /// No queue is known. The limit only bounds the queue that a sudden flood builds before it is measured.
+    Open { delayed_since: Option<Moment> },
+    /// The limit is cut for a few rounds at most, and returns to `open_limit` unless responses become faster.
+    Trial { open_limit: f64, rounds_left: u32 },
+    /// The backends have had a queue, and the limit follows their capacity.
+    Congested(Congestion),
 }
 
-impl Default for AdaptiveLimit {
-    fn default() -> Self {
+#[derive(Debug, Clone, Copy)]
+struct Congestion {
+    /// When the backends last had a queue, and what they served at once then.
+    at: Moment,
+    capacity: f64,
+    /// Rounds since the trial that have held requests back and found a queue.
+    rounds: u32,
+    /// The limit to return to when the queue is gone.
+    open_limit: f64,
+    /// Consecutive rounds that held requests back although the backends had no queue.
+    rounds_without_queue: i32,
+    /// Consecutive cuts that have not shortened the response times.
+    cuts_in_vain: u32,
+    /// Whether the last probe has agreed with the baseline. Until then, probes are more frequent.
+    is_baseline_stable: bool,
+}
+
+/// What the limit needs to know about a request when it ends.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Start {
+    round: Option<u32>,
+    concurrency: u32,
+}
+
+#[derive(Debug)]
+struct Round<K> {
+    id: u32,
+    is_probe: bool,
+    /// When it begins to take requests.
+    opens_at: Moment,
+    /// It takes no requests while those that exceed the limit are still ending.
+    drain: Option<Drain>,
+    is_closed: bool,
+    members: u32,
+    unfinished: u32,
+    has_held_back: bool,
+    samples: Vec<Sample<K>>,
+}
+
+/// The fall of the concurrency after a cut. It may stop above the limit, because tenants keep their shares.
+#[derive(Debug)]
+struct Drain {
+    lowest: f64,
+    lowest_at: Moment,
+    /// How long it may take to fall further.
+    patience: Duration,
+}
+
+impl<K: Ord + Clone> AdaptiveLimit<K> {
+    pub(super) fn new() -> Self {
         Self {
-            limit: UNCONGESTED_LIMIT_MIN,
-            baseline: Baseline::default(),
-            is_baseline_confirmed: false,
-            round: Round::default(),
-            congested_at: None,
-            latest_concurrency: 0,
+            limit: OPEN_LIMIT_MIN,
+            state: OPEN,
+            baseline: Baseline::new(),
+            response_time: 0.0,
+            held_back_time: 0.0,
+            round: Round::new(0, Moment::default()),
             last: None,
-            suspicion: None,
-            cuts_in_vain: 0,
-            usual_concurrency: 0.0,
-            has_load_risen: false,
-            replaced: None,
-            rounds_without_queue: 0,
             probe_at: None,
-            witness: Witness::default(),
+            silent_since: None,
+            is_response_due: false,
+            prompt_share: 0.0,
+            usual_concurrency: 0.0,
+            latest_concurrency: 0.0,
+            full_since: None,
         }
     }
-}
 
-impl AdaptiveLimit {
     /// Returns the current limit, at least 1.
     #[expect(clippy::cast_sign_loss, reason = "the limit is positive")]
     pub(super) fn get(&self) -> u32 {
@@ -115,289 +131,443 @@ impl AdaptiveLimit {
 
     /// Returns the mean response time without a queue; zero if it is unknown.
     pub(super) fn response_time(&self) -> Duration {
-        Duration::from_secs_f64(self.baseline.mean())
+        Duration::from_secs_f64(self.response_time)
     }
 
-    /// Handles the start of a request, which makes `concurrency` in flight. Returns the round that measures it, if
-    /// any. That round lasts until [`handle_end`](Self::handle_end).
-    pub(super) fn handle_start(&mut self, concurrency: u32, now: Moment) -> Option<RoundId> {
-        self.latest_concurrency = concurrency;
+    /// Returns by how much a request that took `latency` must have overtaken another for that to be a long poll.
+    pub(super) fn long_poll_lead(&self, latency: Duration) -> Duration {
+        let usual = if self.baseline.is_empty() { latency } else { self.response_time() };
+        let slow = self.last.as_ref().map_or(0.0, |last| last.mean).max(self.held_back_time);
+        (usual * LONG_POLL_RESPONSES).max(Duration::from_secs_f64(slow * 3.0)).max(LONG_POLL_MIN)
+    }
+
+    /// Returns whether the backends are known to have no room for the requests that wait.
+    pub(super) fn is_confirmed(&self) -> bool {
+        matches!(self.state, State::Congested(congestion) if congestion.rounds >= CONFIRMING_ROUNDS)
+    }
+
+    /// Handles the start of a request, which makes `concurrency` in flight. It must be followed by
+    /// [`handle_end`](Self::handle_end).
+    pub(super) fn handle_start(&mut self, tenant: &K, concurrency: u32, now: Moment) -> Start {
+        self.latest_concurrency = concurrency.into();
+        if self.silent_since.is_some() && !self.is_response_due {
+            let silence = SILENCE_MAX.as_secs_f64();
+            self.is_response_due = self.baseline.usual(tenant).is_some_and(|usual| usual < silence / 2.0);
+        }
+        let is_draining = self.latest_concurrency > self.limit * 1.1 + 2.0
+            && self.round.drain.as_mut().is_some_and(|drain| drain.goes_on(concurrency.into(), now));
+        let members_max = self.members_max();
         let round = &mut self.round;
-        // Only the very first requests are sure to find idle backends.
-        let members_max = if self.baseline.is_empty() { ROUND_MEMBERS_MIN } else { ROUND_MEMBERS_MAX };
-        if round.is_closed || now < round.opens_at || round.members >= members_max {
-            return None;
+        if round.is_closed || now < round.opens_at || is_draining || round.members >= members_max {
+            return Start { round: None, concurrency };
+        }
+        if round.members == 0 && !round.is_probe {
+            round.opens_at = now;
+            round.drain = None;
         }
         round.members += 1;
         round.unfinished += 1;
-        round.concurrency_sum += u64::from(concurrency);
-        Some(round.id)
+        Start { round: Some(round.id), concurrency }
     }
 
-    /// Handles the end of a measured request. `latency` is `None` if it says nothing about the backends' queue.
-    pub(super) fn handle_end(&mut self, round: RoundId, latency: Option<Duration>) {
-        if round == self.round.id {
-            self.round.unfinished = self.round.unfinished.saturating_sub(1);
-            self.round.samples.extend(latency.map(|latency| latency.as_secs_f64()));
+    /// Handles the end of a request. `latency` is `None` if it says nothing about the backends' queue.
+    pub(super) fn handle_end(&mut self, tenant: &K, start: Start, latency: Option<Duration>) {
+        let Start { round, concurrency } = start;
+        let is_member = round == Some(self.round.id);
+        self.round.unfinished -= u32::from(is_member);
+        let Some(seconds) = latency.map(|latency| latency.as_secs_f64()) else { return };
+        self.silent_since.take_if(|_| !self.baseline.is_empty());
+        self.is_response_due = false;
+        if is_member {
+            self.round.samples.push(Sample { tenant: tenant.clone(), concurrency, seconds });
         }
-    }
-
-    /// Handles a response to a tenant that has no queue while others have one.
-    pub(super) fn handle_witness(&mut self, started_at: Moment, latency: Duration) {
-        let witness = &mut self.witness;
-        witness.latest = latency.as_secs_f64();
-        witness.mean +=
-            (witness.latest - witness.mean) / if witness.started_at.is_some() { 8.0 } else { 1.0 };
-        witness.started_at = witness.started_at.max(Some(started_at));
+        // Prompt responses show that there was no queue at their concurrency, long before a round does.
+        let proven = f64::from(concurrency) * PROMPT_HEADROOM;
+        if proven > self.limit
+            && matches!(self.state, State::Open { delayed_since: None })
+            && let Some(usual) = self.baseline.usual(tenant)
+        {
+            let is_prompt = seconds <= usual * PROMPT_FACTOR;
+            self.prompt_share += (f64::from(is_prompt) - self.prompt_share) / 4.0;
+            if is_prompt && self.prompt_share >= PROMPT_SHARE_MIN {
+                self.limit = proven;
+                self.prompt_share = 0.0;
+            }
+        }
     }
 
     /// Notes that the limit holds a request back. `wall` is the time since the Unix epoch.
-    pub(super) fn handle_held_back(&mut self, wall: Duration, now: Moment) {
+    pub(super) fn handle_held_back(&mut self, tenant: &K, wall: Duration, now: Moment) {
         self.round.has_held_back = true;
-        if self.probe_at.is_none() && self.is_congested(now) {
-            let period = (self.response_time() * PROBE_PERIOD_RESPONSES).max(PROBE_PERIOD_MIN);
-            let period = if self.is_baseline_confirmed { period } else { period / 4 };
-            // Powers of two, so that nodes with different periods still meet.
-            let period = period.as_millis().div_ceil(1_000).next_power_of_two() * 1_000_000;
-            self.probe_at = Some(now + Duration::from_micros((period - wall.as_micros() % period) as u64));
+        if let Some(usual) = self.baseline.usual(tenant) {
+            self.held_back_time += (usual - self.held_back_time) / 8.0;
+        }
+        match self.state {
+            State::Open { delayed_since: None } => _ = self.silent_since.get_or_insert(now),
+            State::Congested(congestion) if self.probe_at.is_none() => {
+                let period = (self.turnover() * PROBE_PERIOD_RESPONSES).max(PROBE_PERIOD_MIN);
+                let period = if congestion.is_baseline_stable { period } else { period / 4 };
+                // Powers of two, so that nodes with different periods still meet.
+                let period = period.as_millis().div_ceil(1_000).next_power_of_two() * 1_000_000;
+                self.probe_at =
+                    Some(now + Duration::from_micros((period - wall.as_micros() % period) as u64));
+            }
+            _ => {}
         }
     }
 
-    /// Ends and begins rounds.
-    pub(super) fn advance(&mut self, now: Moment) {
+    /// Ends and begins rounds. The limit has no effect unless the pool `is_contended`. `is_holding_back` says whether
+    /// any request waits.
+    pub(super) fn advance(&mut self, is_contended: bool, is_holding_back: bool, now: Moment) {
+        self.round.has_held_back |= is_holding_back;
+        let silence_max = if self.baseline.is_empty() { COLD_SILENCE_MAX } else { SILENCE_MAX };
+        if !is_holding_back {
+            self.silent_since = None;
+        } else if !self.is_response_due
+            && self.silent_since.take_if(|since| now.since(*since) >= silence_max).is_some()
+        {
+            self.limit = self.limit.max(self.latest_concurrency * 2.0);
+        }
         if let Some(due) = self.probe_at.take_if(|due| *due <= now)
             && now.since(due) < self.probe_duration()
             && !self.round.is_probe
-            && self.last.is_some()
+            && matches!(self.state, State::Congested(_))
+            && self.last.as_ref().is_some_and(|last| last.concurrency < self.limit * 2.0 + 2.0)
         {
             // The queue takes about one response time to drain.
-            self.begin_round(true, due + self.response_time() * 3 / 2);
+            self.begin_round(due + self.turnover() * 3 / 2);
+            self.round.is_probe = true;
         }
         self.round.is_closed = self.round.is_closed || self.is_round_complete(now);
         if self.round.is_closed && self.round.unfinished == 0 {
             self.evaluate(now);
-            self.begin_round(false, now.max(self.round.opens_at + ROUND_MIN));
+            self.begin_round(now.max(self.round.opens_at + ROUND_MIN));
+        }
+        if is_contended
+            && let State::Open { delayed_since: Some(since) } = self.state
+            && let Some(last) = &self.last
+            && last.at.since(since) >= DELAYED_MIN
+        {
+            self.state = State::Trial {
+                open_limit: self.limit.max(last.concurrency * 2.0),
+                rounds_left: TRIAL_ROUNDS_MAX - 1,
+            };
+            self.limit = last.trial_limit();
+            self.silent_since = None;
+            self.full_since = None;
+            self.begin_round(now);
         }
     }
 
-    fn begin_round(&mut self, is_probe: bool, opens_at: Moment) {
-        let mut samples = std::mem::take(&mut self.round.samples);
-        samples.clear();
-        let id = RoundId(self.round.id.0.wrapping_add(1));
-        self.round = Round { id, is_probe, opens_at, samples, ..Round::default() };
+    fn begin_round(&mut self, opens_at: Moment) {
+        self.round = Round::new(self.round.id.wrapping_add(1), opens_at);
+        if let Some(last) = self.last.as_ref().filter(|_| !matches!(self.state, State::Open { .. })) {
+            let growth = (self.latest_concurrency / last.concurrency.max(1.0)).max(1.0);
+            let patience = Duration::from_secs_f64((last.mean * growth * 2.0).min(DRAIN_SECONDS_MAX));
+            self.round.drain = Some(Drain { lowest: self.latest_concurrency, lowest_at: opens_at, patience });
+        }
+    }
+
+    fn members_max(&self) -> u32 {
+        // Only the very first requests are sure to find idle backends.
+        if self.baseline.is_empty() { ROUND_MEMBERS_MIN } else { ROUND_MEMBERS_MAX }
     }
 
     fn is_round_complete(&self, now: Moment) -> bool {
         let Round { members, is_probe, opens_at, .. } = self.round;
         let age = now.since(opens_at);
-        if is_probe {
-            members >= ROUND_MEMBERS_MAX || members as usize >= SAMPLES_MIN && age >= self.probe_duration()
-        } else if self.baseline.is_empty() {
-            members >= ROUND_MEMBERS_MIN
-        } else {
-            members >= ROUND_MEMBERS_MAX
-                || members >= ROUND_MEMBERS_USUAL && age >= ROUND_MIN
-                || members >= ROUND_MEMBERS_MIN && age >= ROUND_USUAL_MAX
+        members >= self.members_max()
+            || if is_probe {
+                members as usize >= SAMPLES_MIN && age >= self.probe_duration()
+            } else if age < self.round_min() {
+                false
+            } else {
+                members >= ROUND_MEMBERS_USUAL && age >= ROUND_MIN
+                    || members >= ROUND_MEMBERS_MIN && age >= ROUND_USUAL_MAX
+            }
+    }
+
+    /// Returns how long a round must take requests. Slow ones of equal length move through a queue in waves, and a
+    /// part of a wave is misleading.
+    fn round_min(&self) -> Duration {
+        match (self.state, &self.last) {
+            (State::Open { delayed_since: Some(_) } | State::Trial { .. }, Some(last)) => {
+                Duration::from_secs_f64(last.mean.min(WAVE_SECONDS_MAX))
+            }
+            (State::Congested(_), _) => self.turnover(),
+            _ => Duration::ZERO,
         }
+    }
+
+    /// Returns how long a change of the limit takes to show.
+    fn turnover(&self) -> Duration {
+        Duration::from_secs_f64(self.response_time.max(self.held_back_time))
     }
 
     fn probe_duration(&self) -> Duration {
-        (self.response_time() * PROBE_RESPONSES).max(PROBE_MIN)
-    }
-
-    fn is_congested(&self, now: Moment) -> bool {
-        self.congested_at.is_some_and(|at| now.since(at) < CONGESTION_MEMORY)
-    }
-
-    /// Returns whether the requests that exceeded the limit when it was cut have ended.
-    fn is_drained(&self, concurrency: f64) -> bool {
-        concurrency <= self.limit * 1.25 + 3.0
+        (self.turnover() * PROBE_RESPONSES).max(PROBE_MIN)
     }
 
     fn evaluate(&mut self, now: Moment) {
-        if self.round.samples.len() < SAMPLES_MIN {
-            return;
-        }
-        let logs = LogMoments::of(&self.round.samples);
-        let concurrency = self.round.concurrency_sum as f64 / f64::from(self.round.members);
-        let measured = Measurement { concurrency, logs };
-        if self.baseline.len() >= ROUND_MEMBERS_MIN as usize {
-            let mean = self.baseline.mean();
-            let before = self.witness.undelayed.filter(|_| self.is_congested(now));
-            self.witness.undelayed = Some(before.map_or(mean, |before| before.min(mean)));
-        }
-        if self.has_slower_tenants(now) {
-            return self.accept_slower_tenants(concurrency, now);
-        }
-        let is_faster = self.baseline.is_empty() || self.baseline.is_undercut_by(logs);
-        let is_slower = !is_faster && self.baseline.is_exceeded_by(logs);
-        let is_wanted = self.round.is_probe || self.baseline.is_sparse() && !self.is_congested(now);
-        if is_faster {
-            self.baseline.replace(&self.round.samples);
-        } else if !is_slower && is_wanted {
-            self.baseline.extend(&self.round.samples);
-        }
-        if !self.round.is_probe {
-            self.adjust(measured, is_slower, now);
-            self.last = Some(measured);
-            return;
-        }
-        self.is_baseline_confirmed = !is_faster && !is_slower;
-        // A slow probe may have met a queue that other nodes keep. If so, it differs from the round before.
-        let was_in_vain = self.last.take().is_some_and(|last| last.logs.resembles(logs));
-        if is_slower && was_in_vain && self.is_drained(concurrency) {
-            self.cuts_in_vain += 1;
-            self.accept_slower_responses(now);
-        }
-    }
-
-    /// Returns whether the round was slow because of the requests of the tenants that wait, and not of a queue.
-    fn has_slower_tenants(&self, now: Moment) -> bool {
-        let Witness { mean, latest, started_at, undelayed: Some(undelayed) } = self.witness else {
-            return false;
-        };
-        let round = &self.round;
-        let round_mean = round.samples.iter().sum::<f64>() / round.samples.len() as f64;
-        !round.is_probe
-            && round.has_held_back
-            && self.is_congested(now)
-            && started_at.is_some_and(|at| at >= round.opens_at)
-            && mean <= undelayed * WITNESS_FACTOR + JITTER_SECONDS
-            && round_mean > mean.max(latest).max(undelayed) * WITNESS_FACTOR + JITTER_SECONDS
-    }
-
-    /// Takes the round as the baseline, and raises the limit by one step, after which the witness is asked again.
-    fn accept_slower_tenants(&mut self, concurrency: f64, now: Moment) {
-        self.baseline.replace(&self.round.samples);
-        self.congested_at = Some(now);
-        self.rounds_without_queue = ROUNDS_BEFORE_FAST_GROWTH;
-        self.suspicion = None;
-        self.last = None;
-        self.limit = self.limit.max(concurrency * FAST_GROWTH);
-    }
-
-    fn adjust(&mut self, measured: Measurement, is_slower: bool, now: Moment) {
-        let Measurement { concurrency, logs } = measured;
-        let inflation = self.baseline.inflation(logs);
-        let is_clear = is_slower && inflation >= INFLATION_CLEAR;
-        let suspicion = self.suspicion.take().filter(|before| is_clear && !before.was_relieved(measured));
-        let was_cut =
-            self.round.has_held_back && self.is_drained(concurrency) && inflation < INFLATION_IMPLAUSIBLE;
-        let in_vain = suspicion.filter(|before| was_cut && before.was_cut_in_vain(measured));
-        self.cuts_in_vain = if in_vain.is_some() { self.cuts_in_vain + 1 } else { 0 };
-        if in_vain.is_some() && self.is_suspicion_refuted() {
-            self.suspicion = in_vain;
-            self.accept_slower_responses(now);
-        } else if suspicion.is_none() && self.is_congested(now) {
-            self.follow_capacity(concurrency, inflation, now);
-        } else if is_clear {
-            self.congested_at = Some(now);
-            let relapse_max = (self.response_time() * RELAPSE_RESPONSES).max(RELAPSE_MIN);
-            if let Some((baseline, _)) = self.replaced.take().filter(|(_, at)| now.since(*at) < relapse_max) {
-                // There was a queue after all, which other nodes kept up during the cut.
-                self.baseline = baseline;
-                return self.follow_capacity(concurrency, self.baseline.inflation(logs), now);
+        let safe_concurrency = self.usual_concurrency * 1.5 + 8.0;
+        let samples = &mut self.round.samples;
+        if samples.len() < if self.baseline.is_empty() { 1 } else { SAMPLES_MIN } {
+            // Without responses a trial never ends, and the backends may be fine.
+            if let State::Trial { open_limit, .. } = self.state {
+                self.state = OPEN;
+                self.limit = open_limit;
             }
-            // Slower responses raise the concurrency, which the round has seen only in part.
-            let peak = concurrency.max(self.latest_concurrency.into());
-            self.has_load_risen |= inflation >= INFLATION_SEVERE && self.round.has_held_back
-                || peak > (self.usual_concurrency + 2.0) * inflation * LOAD_RISE;
-            self.suspicion = Some(Measurement { concurrency: peak, logs });
-            let is_severe = inflation >= INFLATION_SEVERE;
-            self.limit = if is_severe { target(concurrency, inflation) } else { target(peak, 2.0) }.max(1.0);
+            return;
+        }
+        if matches!(self.state, State::Open { .. }) {
+            self.baseline.add_tenants(samples, safe_concurrency, now);
+            // What has started before a sudden rise says nothing about the concurrency after it.
+            let peak = samples.iter().map(|sample| sample.concurrency).max().unwrap_or(0);
+            samples.retain(|sample| sample.concurrency + 4 >= peak * 2 / 3);
+        }
+        let count = samples.len() as f64;
+        let concurrency = samples.iter().map(|sample| f64::from(sample.concurrency)).sum::<f64>() / count;
+        let mean = samples.iter().map(|sample| sample.seconds).sum::<f64>() / count;
+        let profile = self.baseline.profile(samples);
+        let was_too_slow = self.baseline.lower(&profile, now);
+        let delay = self.baseline.delay(&profile).unwrap_or_else(|| {
+            // New tenants that have raised the concurrency can only be compared with the earlier ones.
+            let is_doubtful = matches!(self.state, State::Trial { .. })
+                || concurrency > safe_concurrency
+                    && mean > self.response_time * NEW_TENANT_FACTOR
+                    && !self.baseline.is_empty()
+                    && !self.round.is_probe;
+            let usual = if is_doubtful { self.response_time.min(mean) } else { mean };
+            Delay { seconds: mean - usual, standard_error: 0.0, usual }
+        });
+        let measured = Measurement { profile, concurrency, mean, delay, at: now };
+        if !measured.is_delayed() {
+            let share = if self.response_time > 0.0 { 0.25 } else { 1.0 };
+            self.response_time += (mean - delay.seconds.clamp(0.0, mean) - self.response_time) * share;
+        }
+        match self.state {
+            State::Open { delayed_since } => self.stay_ahead(&measured, delayed_since),
+            State::Trial { open_limit, rounds_left } => {
+                if !self.end_trial(&measured, open_limit, rounds_left) {
+                    return;
+                }
+            }
+            State::Congested(congestion) if self.round.is_probe => {
+                return self.end_probe(&measured, congestion, was_too_slow);
+            }
+            State::Congested(congestion) => self.follow_capacity(&measured, congestion),
+        }
+        self.last = Some(measured);
+    }
+
+    /// Adjusts the limit of a pool without a known queue.
+    fn stay_ahead(&mut self, measured: &Measurement<K>, delayed_since: Option<Moment>) {
+        let Delay { seconds, standard_error, usual } = measured.delay;
+        let is_calm = seconds < DELAY_SECONDS_MIN.max(usual * (INFLATION_CLEAR - 1.0));
+        let has_held_back = self.round.has_held_back;
+        self.full_since = self.full_since.or(Some(measured.at)).filter(|_| has_held_back);
+        // A pool that stays full may have had a queue since its first response, which no baseline shows.
+        let overdue = self.full_since.filter(|since| measured.at.since(*since) >= FULL_MAX);
+        let is_still_slow = delayed_since.is_some() && seconds > DELAY_SECONDS_MIN.max(usual * DELAY_LASTING);
+        if measured.is_delayed()
+            || overdue.is_some()
+            || (is_still_slow || has_held_back && !is_calm) && seconds > 2.5 * standard_error
+        {
+            self.state = State::Open { delayed_since: overdue.or(delayed_since).or(Some(measured.at)) };
+            return;
+        }
+        self.state = OPEN;
+        if is_calm {
+            self.baseline.learn(&measured.profile, false, measured.at);
+            let age = self.last.as_ref().map_or(0.0, |last| measured.at.since(last.at).as_secs_f64());
+            let memory = (-age / OPEN_MEMORY_SECONDS).exp();
+            self.usual_concurrency = measured.concurrency;
+            self.limit = (self.limit * memory).max(measured.concurrency * OPEN_HEADROOM).max(OPEN_LIMIT_MIN);
+        }
+    }
+
+    /// Returns whether the trial has ended.
+    fn end_trial(&mut self, measured: &Measurement<K>, open_limit: f64, rounds_left: u32) -> bool {
+        let has_held_back = self.round.has_held_back;
+        if self.last.as_ref().is_some_and(|last| measured.has_relieved(last)) {
+            self.state = State::Congested(Congestion {
+                at: measured.at,
+                capacity: measured.capacity(),
+                rounds: 0,
+                open_limit,
+                rounds_without_queue: 0,
+                cuts_in_vain: 0,
+                is_baseline_stable: false,
+            });
+            self.limit = measured.target().min(self.limit * 1.2 + 1.0).max(1.0);
+        } else if has_held_back
+            && rounds_left > 0
+            && !self.last.as_ref().is_some_and(|last| measured.refutes(last))
+        {
+            // Samples are too few, or other nodes keep a queue until their own trials begin.
+            self.state = State::Trial { open_limit, rounds_left: rounds_left - 1 };
+            self.limit = (self.limit / 2.0).max(1.0);
+            return false;
         } else {
-            self.has_load_risen = false;
-            self.usual_concurrency += (concurrency - self.usual_concurrency) / 8.0;
-            self.limit =
-                (concurrency * UNCONGESTED_HEADROOM).max(self.limit * 0.99).max(UNCONGESTED_LIMIT_MIN);
+            self.accept_slower_responses(measured);
+            self.state = OPEN;
+            self.limit = open_limit;
         }
+        true
     }
 
-    /// Returns whether a cut in vain shows that there never was a queue. One proves little while the load rises,
-    /// because other nodes may fill the queue meanwhile.
-    fn is_suspicion_refuted(&self) -> bool {
-        !self.has_load_risen || self.cuts_in_vain > 1
-    }
-
-    /// Concludes that the backends or the requests have become slower, and lets the limit recover.
-    fn accept_slower_responses(&mut self, now: Moment) {
-        let before = std::mem::take(&mut self.baseline);
-        self.witness.undelayed = None;
-        self.baseline.replace(&self.round.samples);
-        self.rounds_without_queue = ROUNDS_BEFORE_FAST_GROWTH;
-        if let Some(suspicion) = self.suspicion.take().filter(|_| self.is_suspicion_refuted()) {
-            self.replaced = Some((before, now));
-            self.congested_at = None;
-            self.limit = (suspicion.concurrency * 2.0).max(UNCONGESTED_LIMIT_MIN);
+    fn end_probe(&mut self, measured: &Measurement<K>, mut congestion: Congestion, was_too_slow: bool) {
+        let Delay { seconds, standard_error, usual } = measured.delay;
+        congestion.is_baseline_stable = !was_too_slow && seconds.abs() < 2.0 * standard_error + 0.03 * usual;
+        if seconds < 3.0 * standard_error + 0.03 * usual {
+            self.baseline.learn(&measured.profile, true, measured.at);
+        } else if self.last.as_ref().is_some_and(|last| measured.resembles(last)) {
+            // A slow probe may have met a queue that other nodes keep. If so, it differs from the round before.
+            self.accept_slower_responses(measured);
         }
+        self.state = State::Congested(congestion);
     }
 
     /// Adjusts the limit of a pool that has recently had a queue.
-    fn follow_capacity(&mut self, concurrency: f64, inflation: f64, now: Moment) {
-        let has_queue = inflation >= INFLATION_SLIGHT;
-        if inflation >= INFLATION_CLEAR || has_queue && self.round.has_held_back {
-            self.congested_at = Some(now);
+    fn follow_capacity(&mut self, measured: &Measurement<K>, mut congestion: Congestion) {
+        let has_held_back = self.round.has_held_back;
+        let is_delayed = measured.is_delayed();
+        let is_in_vain = is_delayed
+            && self.last.as_ref().is_some_and(|last| {
+                last.is_delayed()
+                    && (measured.concurrency < last.concurrency * 0.85 || congestion.cuts_in_vain > 0)
+                    && (measured.resembles(last)
+                        || measured.concurrency < last.concurrency / 2.0 && measured.refutes(last))
+            });
+        congestion.cuts_in_vain = if is_in_vain { congestion.cuts_in_vain + 1 } else { 0 };
+        let is_evident = measured.delay.seconds > measured.delay.standard_error;
+        if is_in_vain {
+            congestion.rounds = 0;
+        } else if has_held_back && is_evident && !is_delayed {
+            congestion.rounds = congestion.rounds.saturating_add(1);
         }
-        let is_too_low = self.round.has_held_back && !has_queue;
-        self.rounds_without_queue = if is_too_low { self.rounds_without_queue.saturating_add(1) } else { 0 };
-        let target = target(concurrency, inflation);
-        if inflation >= INFLATION_CLEAR {
-            self.limit = self.limit.min(target);
-        } else if self.rounds_without_queue > ROUNDS_BEFORE_FAST_GROWTH {
-            self.limit = self.limit.max(target).max(concurrency * FAST_GROWTH);
-        } else if has_queue || target > self.limit {
-            self.limit = self.limit.midpoint(target);
+        if measured.delay.seconds > 2.0 * measured.delay.standard_error {
+            congestion.at = measured.at;
+        }
+        let memory = if congestion.rounds < CONFIRMING_ROUNDS { DOUBTFUL_MEMORY } else { CONGESTION_MEMORY };
+        if !has_held_back && measured.at.since(congestion.at) >= memory {
+            self.limit = self.limit.max(congestion.open_limit);
+            self.state = OPEN;
+            return;
+        }
+        if congestion.cuts_in_vain >= CUTS_IN_VAIN_MAX {
+            self.accept_slower_responses(measured);
+            self.limit = self.limit.max(congestion.capacity);
+            congestion.is_baseline_stable = false;
+        } else if is_delayed || has_held_back && measured.has_queue() {
+            congestion.at = measured.at;
+            congestion.rounds_without_queue = 0;
+            self.limit = if !is_delayed {
+                congestion.capacity = measured.capacity();
+                let limit = self.limit.midpoint(measured.target());
+                // A queue that is short for slow requests may be long for their neighbours.
+                let is_harmful = measured.delay.seconds > measured.delay.usual;
+                if is_harmful { limit.min(self.limit - HARM_STEP) } else { limit }
+            } else if self.last.as_ref().is_some_and(Measurement::is_delayed) {
+                self.limit.min(measured.target())
+            } else {
+                measured.target().clamp(self.limit * FIRST_CUT, self.limit)
+            };
+        } else if has_held_back {
+            let step = measured.margin() * 2f64.powi(congestion.rounds_without_queue - 1);
+            congestion.rounds_without_queue += 1;
+            self.limit = (self.limit + step.min(self.limit)).min(LIMIT_MAX);
+        } else {
+            self.limit = self.limit.max(measured.target());
         }
         self.limit = self.limit.max(1.0);
+        let has_room = congestion.rounds_without_queue >= ROUNDS_WITHOUT_QUEUE_MAX
+            && measured.concurrency > congestion.capacity * 2.0 + 8.0;
+        self.state = if has_room { OPEN } else { State::Congested(congestion) };
+    }
+
+    /// Concludes that the backends or the requests have become slower.
+    fn accept_slower_responses(&mut self, measured: &Measurement<K>) {
+        self.baseline.replace(&measured.profile, measured.at);
+        self.response_time = measured.mean;
     }
 }
 
-impl Measurement {
-    /// Returns whether response times have become shorter.
-    fn was_relieved(self, later: Self) -> bool {
-        later.logs.mean < self.logs.mean && !self.logs.resembles(later.logs)
-    }
-
-    /// Returns whether less concurrency has left the response times as they were.
-    fn was_cut_in_vain(self, later: Self) -> bool {
-        later.concurrency <= self.concurrency * 0.85 && self.logs.resembles(later.logs)
+impl<K> Round<K> {
+    fn new(id: u32, opens_at: Moment) -> Self {
+        Self {
+            id,
+            is_probe: false,
+            opens_at,
+            drain: None,
+            is_closed: false,
+            members: 0,
+            unfinished: 0,
+            has_held_back: false,
+            samples: Vec::new(),
+        }
     }
 }
 
-/// Returns the limit that keeps the backends just busy.
-fn target(concurrency: f64, inflation: f64) -> f64 {
-    concurrency / inflation * (1.0 + QUEUE_SHARE) + QUEUE_REQUESTS
+impl Drain {
+    fn goes_on(&mut self, concurrency: f64, now: Moment) -> bool {
+        if concurrency < self.lowest * 0.8 {
+            self.lowest = concurrency;
+            self.lowest_at = now;
+        }
+        now.since(self.lowest_at) < self.patience
+    }
 }
 
-/// The limit of a pool that shows no queue is this multiple of its concurrency, and at least the minimum. It bounds
-/// the queue that a sudden flood builds before a round has measured it.
-const UNCONGESTED_HEADROOM: f64 = 4.0;
-const UNCONGESTED_LIMIT_MIN: f64 = 32.0;
+const OPEN: State = State::Open { delayed_since: None };
+/// The limit of a pool that shows no queue is this multiple of its concurrency, and at least the minimum. It falls
+/// slowly, so that a burst that has been served does not wait the next time.
+const OPEN_HEADROOM: f64 = 3.0;
+const OPEN_LIMIT_MIN: f64 = 32.0;
+const OPEN_MEMORY_SECONDS: f64 = 60.0;
+/// The multiple of the concurrency at the start of a response that took at most the factor times its baseline.
+const PROMPT_HEADROOM: f64 = 3.0;
+const PROMPT_FACTOR: f64 = 1.25;
+/// One prompt response may be luck.
+const PROMPT_SHARE_MIN: f64 = 0.4;
+/// The limit doubles after this time without a response, unless one is due.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Until there is a baseline, it doubles after this time in any case.
+const COLD_SILENCE_MAX: Duration = Duration::from_millis(200);
+const LIMIT_MAX: f64 = 1e6;
+
+/// A trial needs consecutive delayed rounds that end this far apart. A pause of the backends or the node delays only one.
+const DELAYED_MIN: Duration = Duration::from_millis(500);
+/// The share of the usual response time from which a delay that has begun still lasts.
+const DELAY_LASTING: f64 = 0.25;
+/// After holding requests back for this long, a trial begins without any delay.
+const FULL_MAX: Duration = Duration::from_secs(30);
+const TRIAL_ROUNDS_MAX: u32 = 3;
+/// The rounds after a trial in which it may still turn out to be wrong.
+const CONFIRMING_ROUNDS: u32 = 3;
+/// One delayed round may be chance, and leaves this share of the limit.
+const FIRST_CUT: f64 = 0.88;
+/// By how much the limit falls at least in a round whose delay doubles a neighbour's response time.
+const HARM_STEP: f64 = 0.5;
+const CUTS_IN_VAIN_MAX: u32 = 2;
+const ROUNDS_WITHOUT_QUEUE_MAX: i32 = 4;
 /// How long after the last queue the limit stays close to the capacity.
 const CONGESTION_MEMORY: Duration = Duration::from_secs(10);
-/// The queue that one node keeps in the backends, so that they stay busy: a share of its requests, and a constant,
-/// which lets the limits of several nodes converge.
-const QUEUE_SHARE: f64 = 0.08;
-const QUEUE_REQUESTS: f64 = 0.5;
-/// The inflation from which backends count as having a queue, and from which the limit is cut at once.
-const INFLATION_SLIGHT: f64 = 1.04;
-const INFLATION_CLEAR: f64 = 1.5;
-/// Below this inflation, a cut on suspicion only halves the concurrency, because it may be a mistake.
-const INFLATION_SEVERE: f64 = 4.0;
-/// From this inflation on, only a probe can show that the backends have become slower.
-const INFLATION_IMPLAUSIBLE: f64 = 8.0;
-/// How soon after a refuted suspicion another one shows that it was right, in mean response times and at least.
-const RELAPSE_RESPONSES: u32 = 32;
-const RELAPSE_MIN: Duration = Duration::from_secs(3);
-/// The factor from which more requests per second count as more load.
-const LOAD_RISE: f64 = 1.6;
-const ROUNDS_BEFORE_FAST_GROWTH: u32 = 5;
-const FAST_GROWTH: f64 = 1.4;
-/// The factor within which the witness counts as undelayed, and from which a round is slower than the witness.
-const WITNESS_FACTOR: f64 = 2.0;
+/// The same before the queue is confirmed: the trial may have coincided with the end of a slow spell.
+const DOUBTFUL_MEMORY: Duration = Duration::from_secs(1);
+
+/// New tenants without a baseline may be this much slower than the earlier ones before they count as delayed.
+const NEW_TENANT_FACTOR: f64 = 2.5;
+
+/// A request is a long poll once another is answered that started this many mean response times later, and at least
+/// the minimum.
+const LONG_POLL_RESPONSES: u32 = 8;
+const LONG_POLL_MIN: Duration = Duration::from_secs(1);
 
 const ROUND_MEMBERS_MIN: u32 = 8;
 const ROUND_MEMBERS_USUAL: u32 = 32;
+const DRAIN_SECONDS_MAX: f64 = 10.0;
+const WAVE_SECONDS_MAX: f64 = 1.0;
 const ROUND_MEMBERS_MAX: u32 = 128;
 const ROUND_MIN: Duration = Duration::from_millis(50);
 /// How long a round waits for its usual number of members.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use graticule_node_base::Moment;
 
 use super::flow::Flow;
-use super::limit::{AdaptiveLimit, RoundId};
+use super::limit::{AdaptiveLimit, Start};
 
 /// The queues of one shared pool at one node. `K` identifies a tenant, and `W` is what the caller keeps with a waiting
 /// request. Its size depends on the requests in flight, not on the number of tenants.
@@ -22,7 +22,7 @@ use super::limit::{AdaptiveLimit, RoundId};
 #[derive(Debug)]
 pub struct Scheduler<K, W> {
     capacity: Capacity,
-    adaptive: AdaptiveLimit,
+    adaptive: AdaptiveLimit<K>,
     flows: BTreeMap<K, Flow<W>>,
     /// The tenants that have a queue.
     backlogged: Vec<K>,
@@ -117,7 +117,8 @@ pub struct HeldBack<K> {
 struct Running {
     /// The seconds that were charged at the start.
     estimate: f64,
-    round: Option<RoundId>,
+    /// `None` if it is not measured.
+    start: Option<Start>,
 }
 
 /// Sums over all flows.
@@ -140,7 +141,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     pub fn new(capacity: Capacity) -> Self {
         Self {
             capacity,
-            adaptive: AdaptiveLimit::default(),
+            adaptive: AdaptiveLimit::new(),
             flows: BTreeMap::new(),
             backlogged: Vec::new(),
             running: BTreeMap::new(),
@@ -179,7 +180,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     /// be this one. `wall` is the time since the Unix epoch.
     pub fn enqueue(&mut self, arrival: &Arrival<K>, waiter: W, wall: Duration) {
         if self.is_contended(arrival.at) {
-            self.adaptive.handle_held_back(wall, arrival.at);
+            self.adaptive.handle_held_back(&arrival.tenant, wall, arrival.at);
         }
         let own_backlog = self.update(&arrival.tenant, |flow| {
             flow.note_held_back(arrival.at);
@@ -223,22 +224,16 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         now: Moment,
     ) {
         let virtual_time = self.virtual_time;
-        let debt_max = self.wait_max().as_secs_f64();
-        if let Some(Running { estimate, round }) = self.running.remove(ticket) {
+        let debt_max = self.usual_wait_max().as_secs_f64();
+        if let Some(Running { estimate, start }) = self.running.remove(ticket) {
             let elapsed = now.since(ticket.started_at);
             // The time until a client gives up is a lower bound, which matters only if it is long.
             let sample = elapsed.checked_sub(upload).filter(|latency| {
                 ending == Ending::Answered
                     || ending == Ending::Abandoned && *latency > self.adaptive.response_time() * 2
             });
-            if let Some(round) = round {
-                self.adaptive.handle_end(round, sample);
-            }
-            let is_witness = self.totals.waiting > 0
-                && estimate > 0.0
-                && self.flows.get(&ticket.tenant).is_some_and(|flow| flow.queue.is_empty());
-            if let Some(latency) = sample.filter(|_| is_witness) {
-                self.adaptive.handle_witness(ticket.started_at, latency);
+            if let Some(start) = start {
+                self.adaptive.handle_end(&ticket.tenant, start, sample);
             }
             let seconds_min = if ending == Ending::Abandoned { estimate } else { COST_SECONDS_MIN };
             self.update(&ticket.tenant, |flow| {
@@ -252,8 +247,7 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
             });
             if ending == Ending::Answered {
                 // Requests that a much later one has overtaken are not in a queue of the backends.
-                let lead = (self.adaptive.response_time() * LONG_POLL_RESPONSES).max(LONG_POLL_MIN);
-                self.recognise_long_polls(lead, ticket.started_at);
+                self.recognise_long_polls(self.adaptive.long_poll_lead(elapsed), ticket.started_at);
             }
         } else {
             self.update(&ticket.tenant, |flow| flow.long_polls = flow.long_polls.saturating_sub(1));
@@ -297,6 +291,10 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
 
     /// Returns how long a request may wait.
     pub fn wait_max(&self) -> Duration {
+        if self.may_have_room() { WAIT_MAX_LONGEST } else { self.usual_wait_max() }
+    }
+
+    fn usual_wait_max(&self) -> Duration {
         (self.adaptive.response_time() * WAIT_RESPONSES_MAX).clamp(WAIT_MAX_SHORTEST, WAIT_MAX_LONGEST)
     }
 
@@ -322,9 +320,17 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
 
     /// Returns how many requests may wait. A fast pool serves more than the usual number long before they time out.
     fn waiting_max(&self) -> usize {
+        if self.may_have_room() {
+            return FAST_POOL_WAITING_MAX;
+        }
         let served =
             (QUEUE_TIME * self.limit()).as_micros().checked_div(self.adaptive.response_time().as_micros());
         served.unwrap_or(0).clamp(WAITING_MAX as u128, FAST_POOL_WAITING_MAX as u128) as usize
+    }
+
+    /// Returns whether requests wait for a limit that may be too low, and are therefore refused as late as possible.
+    fn may_have_room(&self) -> bool {
+        matches!(self.capacity, Capacity::Adaptive(_)) && !self.adaptive.is_confirmed()
     }
 
     fn limit(&self) -> u32 {
@@ -411,13 +417,18 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         }
         // A round would have to wait until a long poll is recognised.
         let is_measured = estimate > 0.0;
-        let round = is_measured.then(|| self.adaptive.handle_start(self.totals.load, ticket.started_at));
-        self.running.insert(ticket.clone(), Running { estimate, round: round.flatten() });
+        let start = is_measured
+            .then(|| self.adaptive.handle_start(&ticket.tenant, self.totals.load, ticket.started_at));
+        self.running.insert(ticket.clone(), Running { estimate, start });
         ticket
     }
 
     fn advance(&mut self, now: Moment) {
-        self.adaptive.advance(now);
+        let may_have_had_room = self.may_have_room();
+        self.adaptive.advance(self.is_contended(now), self.totals.waiting > 0, now);
+        if may_have_had_room && !self.may_have_room() && self.totals.waiting > self.waiting_max() {
+            self.shorten_queues();
+        }
         if now.since(self.swept_at) >= SWEEP_INTERVAL {
             self.swept_at = now;
             self.recognise_long_polls(RESPONSE_TIME_MAX, now);
@@ -435,14 +446,24 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
         }
     }
 
+    /// Cuts the queues that have grown while the backends might have had room, to equal parts of what may wait.
+    fn shorten_queues(&mut self) {
+        let length_max = (self.waiting_max() / self.backlogged.len()).max(1);
+        for tenant in self.backlogged.clone() {
+            let excess = self.update(&tenant, |flow| flow.queue.split_off(length_max.min(flow.queue.len())));
+            self.overflowed += excess.len() as u64;
+            self.pushed_out.extend(excess.into_iter().map(|(_, waiter)| waiter));
+        }
+    }
+
     /// Stops counting the requests that have started at least `lead` before `moment`.
     fn recognise_long_polls(&mut self, lead: Duration, moment: Moment) {
         while let Some(oldest) = self.running.first_entry()
             && moment.since(oldest.key().started_at) >= lead
         {
-            let (ticket, Running { estimate, round }) = oldest.remove_entry();
-            if let Some(round) = round {
-                self.adaptive.handle_end(round, None);
+            let (ticket, Running { estimate, start }) = oldest.remove_entry();
+            if let Some(start) = start {
+                self.adaptive.handle_end(&ticket.tenant, start, None);
             }
             self.update(&ticket.tenant, |flow| {
                 flow.running -= 1;
@@ -512,10 +533,6 @@ const NEIGHBOUR_MEMORY: Duration = Duration::from_mins(1);
 const SHARE_REQUESTS_MIN: f64 = 3.0;
 /// By how many requests a tenant may be ahead of its share without waiting.
 const BURST_REQUESTS: f64 = 4.0;
-/// A request is a long poll once another is answered that started this many mean response times later, and at least
-/// the minimum.
-const LONG_POLL_RESPONSES: u32 = 8;
-const LONG_POLL_MIN: Duration = Duration::from_secs(1);
 /// After this time, a request is a long poll even if none has overtaken it.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 const COST_SECONDS_MIN: f64 = 0.000_1;

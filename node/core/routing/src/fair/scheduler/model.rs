@@ -1,6 +1,7 @@
 //! A seeded discrete-event model of tenants, nodes, and backends that serve a fixed number of requests at a time.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::f64::consts::TAU;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -20,11 +21,15 @@ pub(super) struct Model {
     pub(super) servers: fn(f64) -> usize,
     /// The factor on all service times, by time.
     pub(super) slowness: fn(f64) -> f64,
+    /// The time in which a response is stalled after its service, by time: jitter and pauses.
+    pub(super) stall: fn(f64) -> f64,
+    /// The tenant that a load belongs to, by its index and a random number.
+    pub(super) tenant_of: fn(usize, u64) -> usize,
     /// The requests that arrive in this time are reported. The run ends with it.
     pub(super) measured: Range<f64>,
 }
 
-/// The requests of one tenant.
+/// A stream of requests, usually those of one tenant.
 #[derive(Clone)]
 pub(super) struct Load {
     pub(super) weight: u32,
@@ -39,6 +44,10 @@ pub(super) enum Pace {
     PerSecond(f64),
     /// Each client sends a request when its last one has ended.
     Clients(usize),
+    /// Like `Clients`, until the given time.
+    ClientsUntil(usize, f64),
+    /// This many requests at once, at random times with this mean interval.
+    Bursts(usize, f64),
 }
 
 #[derive(Clone, Copy)]
@@ -48,6 +57,8 @@ pub(super) enum Work {
     Exponential(f64),
     /// A tenth of the requests takes the second time.
     Mixed(f64, f64),
+    /// With this median, and this standard deviation of the logarithm.
+    LogNormal(f64, f64),
     /// Answered after about this time, without occupying a server.
     LongPoll(f64),
 }
@@ -69,6 +80,7 @@ pub(super) struct Report {
 #[derive(Clone, Copy)]
 struct Request {
     id: u64,
+    load: usize,
     tenant: usize,
     node: usize,
     arrived: f64,
@@ -76,6 +88,7 @@ struct Request {
 
 enum Event {
     Arrive(usize),
+    ArriveInBurst(usize),
     GiveUp(Request),
     Answer(Request, Ticket<usize>),
 }
@@ -99,9 +112,13 @@ impl TenantReport {
     }
 
     pub(super) fn p99(&self) -> f64 {
+        self.percentile(99)
+    }
+
+    pub(super) fn percentile(&self, percent: usize) -> f64 {
         let mut sorted = self.latencies.clone();
         sorted.sort_by(f64::total_cmp);
-        sorted[sorted.len() * 99 / 100]
+        sorted.get(sorted.len() * percent / 100).copied().unwrap_or(f64::INFINITY)
     }
 }
 
@@ -120,7 +137,10 @@ impl Model {
             report: Report { tenants: vec![TenantReport::default(); self.tenants.len()], busy: 0.0 },
         };
         for (tenant, load) in self.tenants.iter().enumerate() {
-            let clients = if let Pace::Clients(clients) = load.pace { clients } else { 1 };
+            let clients = match load.pace {
+                Pace::Clients(clients) | Pace::ClientsUntil(clients, _) => clients,
+                Pace::PerSecond(_) | Pace::Bursts(..) => 1,
+            };
             (0..clients).for_each(|_| run.schedule(load.from, Event::Arrive(tenant)));
         }
         while let Some(((at, _), event)) = run.events.pop_first() {
@@ -148,7 +168,11 @@ impl Run<'_> {
         let now = moment(self.now);
         let node = match event {
             Event::Arrive(_) if self.now >= self.model.measured.end => return,
-            Event::Arrive(tenant) => self.arrive(tenant),
+            Event::Arrive(load) => {
+                self.schedule_next(load);
+                self.arrive(load)
+            }
+            Event::ArriveInBurst(load) => self.arrive(load),
             Event::GiveUp(request) => {
                 if self.waiting.remove(&request.id).is_some() {
                     self.nodes[request.node].cancel(&request.tenant, request.id, true);
@@ -173,16 +197,26 @@ impl Run<'_> {
         self.serve();
     }
 
-    fn arrive(&mut self, tenant: usize) -> usize {
-        let load = &self.model.tenants[tenant];
-        if let Pace::PerSecond(rate) = load.pace {
-            let pause = -self.uniform().ln() / rate;
-            self.schedule(pause, Event::Arrive(tenant));
-        }
+    fn schedule_next(&mut self, load: usize) {
+        let interval = match self.model.tenants[load].pace {
+            Pace::PerSecond(rate) => rate.recip(),
+            Pace::Bursts(size, interval) => {
+                (1..size).for_each(|_| self.schedule(0.0, Event::ArriveInBurst(load)));
+                interval
+            }
+            Pace::Clients(_) | Pace::ClientsUntil(..) => return,
+        };
+        let pause = -self.uniform().ln() * interval;
+        self.schedule(pause, Event::Arrive(load));
+    }
+
+    fn arrive(&mut self, load: usize) -> usize {
+        let weight = self.model.tenants[load].weight;
+        let tenant = (self.model.tenant_of)(load, self.random >> 16);
         let node = (self.next_random() % self.nodes.len() as u64) as usize;
         self.sequence += 1;
-        let request = Request { id: self.sequence, tenant, node, arrived: self.now };
-        let arrival = Arrival { id: request.id, tenant, weight: load.weight, at: moment(self.now) };
+        let request = Request { id: self.sequence, load, tenant, node, arrived: self.now };
+        let arrival = Arrival { id: request.id, tenant, weight, at: moment(self.now) };
         if let Some(ticket) = self.nodes[node].try_start(&arrival) {
             self.send(request, ticket);
         } else {
@@ -212,12 +246,16 @@ impl Run<'_> {
             let time = match self.work(request) {
                 Work::Steady(time) | Work::LongPoll(time) => time * (0.9 + 0.2 * uniform),
                 Work::Exponential(mean) => -uniform.ln() * mean,
+                Work::LogNormal(median, deviation) => {
+                    let normal = (-2.0 * uniform.ln()).sqrt() * (TAU * self.uniform()).cos();
+                    median * (deviation * normal).exp()
+                }
                 Work::Mixed(fast, _) if uniform < 0.9 => fast,
                 Work::Mixed(_, slow) => slow,
             } * (self.model.slowness)(self.now);
             self.serving += 1;
             self.record(request, |report| report.backend_time += time);
-            self.schedule(time, Event::Answer(request, ticket));
+            self.schedule(time + (self.model.stall)(self.now + time), Event::Answer(request, ticket));
         }
     }
 
@@ -229,19 +267,24 @@ impl Run<'_> {
                 if is_answered { report.latencies.push(latency) } else { report.refused += 1 }
             },
         );
-        if let Pace::Clients(_) = self.model.tenants[request.tenant].pace {
-            self.schedule(0.001, Event::Arrive(request.tenant));
+        let goes_on = match self.model.tenants[request.load].pace {
+            Pace::Clients(_) => true,
+            Pace::ClientsUntil(_, until) => self.now < until,
+            Pace::PerSecond(_) | Pace::Bursts(..) => false,
+        };
+        if goes_on {
+            self.schedule(0.001, Event::Arrive(request.load));
         }
     }
 
     fn record(&mut self, request: Request, change: impl FnOnce(&mut TenantReport)) {
         if self.model.measured.contains(&request.arrived) {
-            change(&mut self.report.tenants[request.tenant]);
+            change(&mut self.report.tenants[request.load]);
         }
     }
 
     fn work(&self, request: Request) -> Work {
-        self.model.tenants[request.tenant].work
+        self.model.tenants[request.load].work
     }
 
     fn schedule(&mut self, after: f64, event: Event) {

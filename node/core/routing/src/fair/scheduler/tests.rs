@@ -1,15 +1,17 @@
 //! The rules of the scheduler, and its effect on tenants in a model of floods.
 
-use super::model::{Load, Model, Pace, Work};
+use std::ops::Range;
+
+use super::model::{Load, Model, Pace, TenantReport, Work};
 use super::*;
 
 /// The mean service time in seconds. Eight servers answer 200 requests a second.
 const SERVICE: f64 = 0.04;
 const STEADY: Work = Work::Steady(SERVICE);
 const QUIET: Load = Load { weight: 1, pace: Pace::PerSecond(10.0), work: STEADY, from: 0.0 };
-const FLOOD: Load = Load { weight: 1, pace: Pace::PerSecond(2_000.0), work: STEADY, from: 4.0 };
+const FLOOD: Load = Load { weight: 1, pace: Pace::PerSecond(600.0), work: STEADY, from: 4.0 };
 
-/// Returns a quiet tenant beside one that sends ten times the capacity.
+/// Returns a quiet tenant beside one that sends three times the capacity. More would only be refused.
 fn flood(nodes: usize) -> Model {
     Model {
         tenants: vec![QUIET, FLOOD],
@@ -18,7 +20,9 @@ fn flood(nodes: usize) -> Model {
         capacity: Capacity::Adaptive(1_024),
         servers: |_| 8,
         slowness: |_| 1.0,
-        measured: 15.0..45.0,
+        stall: |_| 0.0,
+        tenant_of: |load, _| load,
+        measured: 15.0..35.0,
     }
 }
 
@@ -38,7 +42,8 @@ fn assert_protected(model: &Model, factor: f64) {
 
 #[test]
 fn flood_at_most_doubles_the_p99_of_a_neighbour() {
-    assert_protected(&flood(1), 2.0);
+    let tenants = vec![QUIET, Load { pace: Pace::PerSecond(2_000.0), ..FLOOD }];
+    assert_protected(&Model { tenants, ..flood(1) }, 2.0);
 }
 
 #[test]
@@ -84,13 +89,17 @@ fn long_polls_neither_count_nor_wait() {
 #[test]
 fn limit_follows_a_backend_that_becomes_slower_for_good() {
     let slowness = |time| if time > 10.0 { 2.0 } else { 1.0 };
-    assert_protected(&Model { slowness, measured: 22.0..52.0, ..flood(1) }, 2.0);
+    assert_protected(&Model { slowness, measured: 22.0..42.0, ..flood(1) }, 2.0);
 }
 
 #[test]
 fn limit_follows_backends_that_are_added_or_removed() {
-    assert_protected(&Model { servers: |time| if time > 11.0 { 32 } else { 8 }, ..flood(3) }, 2.0);
-    assert_protected(&Model { servers: |time| if time < 11.0 { 32 } else { 8 }, ..flood(1) }, 2.0);
+    let model = Model { tenants: vec![QUIET, Load { pace: Pace::PerSecond(1_000.0), ..FLOOD }], ..flood(1) };
+    assert_protected(
+        &Model { servers: |time| if time > 11.0 { 32 } else { 8 }, nodes: 3, ..model.clone() },
+        2.0,
+    );
+    assert_protected(&Model { servers: |time| if time < 11.0 { 32 } else { 8 }, ..model }, 2.0);
 }
 
 #[test]
@@ -125,7 +134,7 @@ fn refunds_after_a_long_queue_do_not_starve_the_other_tenant() {
     let slow = Load { pace: Pace::PerSecond(100.0), work: Work::Steady(0.2), from: 3.0, ..QUIET };
     let report = Model { tenants: vec![fast, slow], measured: 18.0..32.0, ..flood(1) }.run(0);
     let ratio = report.tenants[0].backend_time / report.tenants[1].backend_time;
-    assert!((0.5..=1.5).contains(&ratio) && report.busy >= 0.8, "{ratio}, busy {}", report.busy);
+    assert!((0.7..=1.4).contains(&ratio) && report.busy >= 0.9, "{ratio}, busy {}", report.busy);
 }
 
 #[test]
@@ -155,9 +164,7 @@ fn slower_responses_of_a_pool_with_spare_capacity_fail_no_request() {
 fn tenant_with_slower_requests_is_not_taken_for_a_queue() {
     let fast = Load { pace: Pace::PerSecond(300.0), work: Work::Steady(0.005), ..QUIET };
     let slow = Load { pace: Pace::PerSecond(200.0), work: Work::Steady(0.5), from: 5.0, ..QUIET };
-    let report =
-        Model { tenants: vec![fast, slow], servers: |_| 10_000, measured: 15.0..30.0, ..flood(1) }.run(0);
-    assert_eq!((report.tenants[0].refused, report.tenants[1].refused), (0, 0));
+    assert_served(&spare(vec![fast, slow], 5.0..12.0), 1);
 }
 
 #[test]
@@ -165,6 +172,105 @@ fn flood_of_slower_requests_keeps_the_backends_busy() {
     let slow = Load { pace: Pace::PerSecond(400.0), work: Work::Steady(0.2), ..FLOOD };
     let report = Model { tenants: vec![QUIET, slow], ..flood(1) }.run(0);
     assert!(report.busy >= 0.9 && report.tenants[0].refused == 0, "busy {}", report.busy);
+}
+
+/// Returns a model of backends that never queue.
+fn spare(tenants: Vec<Load>, measured: Range<f64>) -> Model {
+    Model { tenants, servers: |_| 100_000, measured, ..flood(1) }
+}
+
+const fn load(pace: Pace, work: Work, from: f64) -> Load {
+    Load { weight: 1, pace, work, from }
+}
+
+/// Asserts that no request is refused, and that at most `percent` of them wait.
+#[track_caller]
+fn assert_served(model: &Model, percent: usize) {
+    for seed in 0..SEEDS {
+        let tenants = model.run(seed).tenants;
+        let sum = |count: fn(&TenantReport) -> usize| tenants.iter().map(count).sum::<usize>();
+        assert_eq!(sum(|tenant| tenant.refused), 0, "seed {seed}");
+        let waited = sum(|tenant| tenant.waited);
+        let answered = sum(TenantReport::answered);
+        assert!(waited * 100 <= answered * percent, "seed {seed}: {waited} of {answered} have waited");
+    }
+}
+
+#[test]
+fn more_clients_with_slower_requests_are_served() {
+    let loads = vec![
+        load(Pace::ClientsUntil(1, 3.0), Work::Steady(0.000_3), 0.0),
+        load(Pace::ClientsUntil(4, 7.0), Work::Steady(0.02), 3.0),
+        load(Pace::Clients(30), Work::Mixed(0.3, 0.02), 7.0),
+    ];
+    assert_served(&Model { tenant_of: |_, random| random as usize % 2, ..spare(loads, 7.0..20.0) }, 10);
+}
+
+#[test]
+fn sudden_rise_of_load_is_served() {
+    let work = Work::LogNormal(0.2, 0.5);
+    let loads = vec![load(Pace::PerSecond(25.0), work, 0.0), load(Pace::PerSecond(1_000.0), work, 10.0)];
+    assert_served(&spare(loads, 10.0..14.0), 25);
+}
+
+#[test]
+fn cold_pool_with_slow_responses_serves_everything() {
+    for work in [Work::Steady(4.0), Work::LogNormal(4.0, 0.6)] {
+        assert_served(&spare(vec![load(Pace::PerSecond(25.0), work, 0.0); 2], 0.0..60.0), 3);
+    }
+}
+
+#[test]
+fn slow_tenant_of_a_silent_pool_is_served() {
+    let loads = vec![
+        load(Pace::ClientsUntil(1, 2.0), STEADY, 0.0),
+        load(Pace::PerSecond(100.0), Work::Steady(4.0), 5.0),
+    ];
+    assert_served(&spare(loads, 5.0..35.0), 30);
+}
+
+#[test]
+fn varied_tenants_with_bursts_and_pauses_hardly_wait() {
+    let tenant = |rank: i32| {
+        let work = Work::LogNormal(0.005 * 1.6f64.powi(rank * 7 % 11), 0.4 + 0.2 * f64::from(rank % 5));
+        load(Pace::PerSecond(60.0 / f64::from(rank + 1)), work, f64::from(rank % 4) * 3.0)
+    };
+    let mut loads: Vec<_> = (0..20).map(tenant).collect();
+    loads.push(load(Pace::Bursts(40, 5.0), Work::LogNormal(0.1, 0.7), 5.0));
+    let stall = |time: f64| jitter(time) + (1.0 - (time + 3.0) % 11.0).max(0.0);
+    assert_served(&Model { stall, ..spare(loads, 0.0..30.0) }, 3);
+}
+
+/// Returns up to 4 ms, and usually much less.
+fn jitter(time: f64) -> f64 {
+    (time * 7_919.0).fract().powi(3) * 0.004
+}
+
+#[test]
+fn many_rare_tenants_are_protected_together() {
+    let tenant_of = |load, random| if load == 0 { 1 + random as usize % 100_000 } else { 0 };
+    assert_protected(&Model { tenant_of, measured: 9.0..19.0, ..flood(1) }, 2.0);
+}
+
+#[test]
+fn flood_through_many_connections_is_contained_within_four_seconds() {
+    let work = Work::Steady(0.02);
+    let tenants = vec![load(Pace::PerSecond(23.0), work, 0.0), load(Pace::Clients(500), work, 0.0)];
+    assert_protected(&Model { tenants, stall: jitter, measured: 4.0..12.0, ..flood(1) }, 2.0);
+}
+
+#[test]
+fn flood_of_very_slow_requests_leaves_room_for_a_fast_neighbour() {
+    let tenants = vec![
+        load(Pace::PerSecond(23.0), Work::Steady(0.02), 0.0),
+        load(Pace::PerSecond(80.0), Work::Steady(1.0), 4.0),
+    ];
+    for seed in 0..SEEDS {
+        let report = Model { tenants: tenants.clone(), measured: 24.0..64.0, ..flood(1) }.run(seed);
+        let median = report.tenants[0].percentile(50);
+        assert!(median < 0.1 && report.busy >= 0.8, "seed {seed}: {median} s, busy {}", report.busy);
+        assert_eq!(report.tenants[0].refused, 0, "seed {seed}");
+    }
 }
 
 #[test]
