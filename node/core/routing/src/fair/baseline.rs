@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn many_tenants_take_bounded_memory() {
         let mut baseline = Baseline::new();
-        let profile = profile(&baseline, &[(OWN_SAMPLES_MIN, 0.02); 4 * CLASSES_MAX]);
+        let profile = profile(&baseline, &vec![(OWN_SAMPLES_MIN, 0.02); 4 * CLASSES_MAX]);
         baseline.learn(&profile, true, Moment::default());
         assert!(baseline.classes.len() <= CLASSES_MAX);
     }

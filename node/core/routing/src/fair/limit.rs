@@ -3,7 +3,8 @@
 //! Time is divided into rounds. A round takes the requests that start in it, and waits for all of them, so that slow
 //! ones are not missed. Slower responses alone do not prove a queue, so the limit goes through three [`State`]s: it
 //! stays ahead of the demand until rounds are delayed, then tries whether less concurrency shortens the delay, and
-//! only if so follows the capacity. As in TCP Vegas, that is the concurrency divided by the inflation of response times.
+//! only if so follows the capacity. As in TCP Vegas, that is the concurrency divided by the inflation of response
+//! times.
 //!
 //! While requests are held back, the [`Baseline`] is renewed by probes: short rounds at half the limit. Probes begin
 //! at multiples of their period in wall-clock time, so that all nodes in front of a pool empty its queue together.
@@ -536,7 +537,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(1);
 const COLD_SILENCE_MAX: Duration = Duration::from_millis(200);
 const LIMIT_MAX: f64 = 1e6;
 
-/// A trial needs consecutive delayed rounds that end this far apart. A pause of the backends or the node delays only one.
+/// A trial needs consecutive delayed rounds that end this far apart. A pause of the backends or the node delays
+/// only one.
 const DELAYED_MIN: Duration = Duration::from_millis(500);
 /// The share of the usual response time from which a delay that has begun still lasts.
 const DELAY_LASTING: f64 = 0.25;
@@ -566,7 +568,9 @@ const LONG_POLL_MIN: Duration = Duration::from_secs(1);
 
 const ROUND_MEMBERS_MIN: u32 = 8;
 const ROUND_MEMBERS_USUAL: u32 = 32;
+/// The longest that a round waits for the concurrency to fall further.
 const DRAIN_SECONDS_MAX: f64 = 10.0;
+/// The longest that a round takes requests for the sake of a whole wave.
 const WAVE_SECONDS_MAX: f64 = 1.0;
 const ROUND_MEMBERS_MAX: u32 = 128;
 const ROUND_MIN: Duration = Duration::from_millis(50);

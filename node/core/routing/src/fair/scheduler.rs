@@ -343,10 +343,10 @@ impl<K: Ord + Clone, W> Scheduler<K, W> {
     /// Returns whether no request of the tenant may start, not even within its share.
     fn is_full_for(&self, tenant: &K) -> bool {
         match self.capacity {
-            // The smallest share is always available, or one tenant's stalled requests would shut out all others.
+            // A few places are always available, or one tenant's stalled requests would shut out all others.
             Capacity::Adaptive(requests_max) => {
                 self.totals.load >= requests_max
-                    && self.flows.get(tenant).is_some_and(|flow| f64::from(flow.load()) >= SHARE_REQUESTS_MIN)
+                    && self.flows.get(tenant).is_some_and(|flow| flow.load() >= RESERVED_REQUESTS)
             }
             Capacity::Fixed(requests_max) => {
                 self.running.len() as u32 + self.totals.long_polls >= requests_max
@@ -530,7 +530,9 @@ const WAIT_MAX_LONGEST: Duration = Duration::from_secs(10);
 /// A tenant is alone if no other has sent a request for this long.
 const NEIGHBOUR_MEMORY: Duration = Duration::from_mins(1);
 /// The smallest share, however many tenants compete.
-const SHARE_REQUESTS_MIN: f64 = 3.0;
+const SHARE_REQUESTS_MIN: f64 = 4.0;
+/// How many requests a tenant may have even in a pool that is at its `requests_max`.
+const RESERVED_REQUESTS: u32 = 3;
 /// By how many requests a tenant may be ahead of its share without waiting.
 const BURST_REQUESTS: f64 = 4.0;
 /// After this time, a request is a long poll even if none has overtaken it.
