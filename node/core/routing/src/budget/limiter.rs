@@ -167,7 +167,8 @@ mod tests {
     #[test]
     fn consumer_has_one_bucket_and_anonymous_requests_one_per_address() {
         let Limiter { key, mut budget, .. } = limiter(EACH, None);
-        budget.limit = BudgetLimit::PerConsumer(budget.limit.per_client().unwrap());
+        Arc::make_mut(&mut budget.all)[0].limit =
+            BudgetLimit::PerConsumer(budget.limit.per_client().unwrap());
         let limiter = Limiter::new(key, budget.clone(), None, 1);
         let partner = bucket(&limiter, 1, Some("partner"));
         assert_eq!(partner, bucket(&limiter, 2, Some("partner")));
@@ -179,7 +180,7 @@ mod tests {
     #[test]
     fn subject_has_one_bucket_at_all_addresses_and_another_with_each_consumer() {
         let Limiter { key, mut budget, .. } = limiter(EACH, None);
-        budget.limit = BudgetLimit::PerSubject(budget.limit.per_client().unwrap());
+        Arc::make_mut(&mut budget.all)[0].limit = BudgetLimit::PerSubject(budget.limit.per_client().unwrap());
         let limiter = Limiter::new(key, budget.clone(), None, 1);
         let bucket = |client: u8, consumer: &str, subject| {
             limiter.bucket_of(
