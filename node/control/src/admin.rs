@@ -135,7 +135,7 @@ fn router(state: Arc<AdminState>) -> Router {
     let add = |router: Router<Arc<AdminState>>, route: Route| router.route(route.path(), handler(route));
     let router = Route::ALL.into_iter().fold(Router::new(), add);
     let guard = axum::middleware::from_fn_with_state(Arc::clone(&state), access::guard);
-    router.fallback(handlers::unknown).layer(guard).merge(tenants::router()).with_state(state)
+    router.fallback(problems::unknown_path).layer(guard).merge(tenants::router()).with_state(state)
 }
 
 /// Returns the handler of a route.

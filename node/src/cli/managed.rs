@@ -1,5 +1,7 @@
 //! Keeps `apply` and `verify` away from the tenants that the tenant API manages.
 
+use std::collections::BTreeSet;
+
 use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_editing::is_managed;
 
@@ -32,5 +34,14 @@ impl Adoption {
         !is_adopted
             && matches!(path.kind(), DocumentKind::Tenant(_))
             && texts.any(|text| is_managed(text.as_bytes()))
+    }
+}
+
+impl PublishedDocuments {
+    /// Returns the changes that are being rolled out, except those of tenants that the tenant API manages.
+    pub(super) fn rollouts(&self) -> impl Iterator<Item = u64> {
+        let unmanaged = self.paths().filter(|path| !Adoption::None.leaves(self, path, None));
+        let changes = unmanaged.filter_map(|path| Some(self.rolling(path)?.change));
+        changes.collect::<BTreeSet<_>>().into_iter()
     }
 }

@@ -17,7 +17,6 @@ use graticule_node_identity::signing_key::SigningKey;
 use super::Failure;
 use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
-use super::managed::Adoption;
 use super::output::print_error;
 use super::signing::DocumentSigner;
 
@@ -138,13 +137,6 @@ impl PublishedDocuments {
             .iter()
             .find_map(|version| Some(Rolling { change: version.rolling?, version: Some(version) }));
         known.or_else(|| Some(Rolling { change: *self.rolling.get(path)?, version: None }))
-    }
-
-    /// Returns the changes that are being rolled out, except those of tenants that the tenant API manages.
-    pub(super) fn rollouts(&self) -> impl Iterator<Item = u64> {
-        let unmanaged = self.paths().filter(|path| !Adoption::None.leaves(self, path, None));
-        let changes = unmanaged.filter_map(|path| Some(self.rolling(path)?.change));
-        changes.collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Returns whether all nodes are to use the same version of a document.

@@ -17,7 +17,7 @@ use graticule_node_http::headers::gateway_mark;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::{AdminState, handlers, host, problem, problems};
+use super::{AdminState, host, problem, problems};
 
 /// The access rules and rate limit of the admin API.
 #[derive(Debug)]
@@ -239,7 +239,7 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
             .and_then(|()| access.check(bearer(request.headers()), AdminRole::Tenants));
         let uri = request.uri().clone();
         return match checked {
-            Ok(()) => handlers::unknown(uri).await,
+            Ok(()) => problems::unknown_path(uri).await,
             Err(problem) => refusal(problem),
         };
     }

@@ -128,12 +128,3 @@ pub(super) async fn drain(State(state): State<Arc<AdminState>>, headers: HeaderM
         .await
         .map_or_else(problem, |drained| Json(drained).into_response())
 }
-
-pub(super) async fn unknown(uri: Uri) -> Response {
-    problem(api::Problem {
-        r#type: "urn:graticule:admin:unknown-path".to_owned(),
-        title: "Unknown path".to_owned(),
-        status: 404,
-        detail: format!("`{}` is not a path of the admin API; see docs/reference/admin-api.md", uri.path()),
-    })
-}

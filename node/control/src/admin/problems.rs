@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api as api;
 use graticule_node_mesh::framing::AdminAnswer;
@@ -17,6 +17,15 @@ use super::AdminState;
 pub(super) fn problem(problem: api::Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     (status, [(header::CONTENT_TYPE, "application/problem+json")], Json(problem)).into_response()
+}
+
+pub(super) async fn unknown_path(uri: Uri) -> Response {
+    problem(api::Problem {
+        r#type: "urn:graticule:admin:unknown-path".to_owned(),
+        title: "Unknown path".to_owned(),
+        status: 404,
+        detail: format!("`{}` is not a path of the admin API; see docs/reference/admin-api.md", uri.path()),
+    })
 }
 
 /// Converts a problem into the response to another node.

@@ -37,15 +37,11 @@ fn claim_or_key_selects_the_tenant() {
         identify(&policy, &[("authorization", &bearer(1, vec!["b"]))]),
         selected(1, SelectedBy::Claim)
     );
-    assert_eq!(
-        identify(&policy, &[("authorization", &bearer(1, vec!["b", "7"]))]),
-        Recognition::Unidentified
-    );
     assert_eq!(identify(&policy, &[("authorization", &bearer(1, 7))]), selected(0, SelectedBy::Claim));
     assert_eq!(identify(&policy, &[("authorization", "bearer key-b")]), selected(1, SelectedBy::ApiKey));
     assert_eq!(identify(&policy, &[("x-api-key", "key-7")]), selected(0, SelectedBy::ApiKey));
     let twice = [("x-api-key", "key-7"), ("x-api-key", "key-b")];
-    let [unknown, list] = [bearer(1, "c"), bearer(1, ["b"])];
+    let [unknown, list] = [bearer(1, "c"), bearer(1, ["b", "7"])];
     for headers in [
         &[][..],
         &twice,
