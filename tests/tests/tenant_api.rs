@@ -503,11 +503,12 @@ fn apply_and_verify_succeed_while_tenants_keep_signing_up() {
 fn revocation_and_suspension_succeed_during_a_rollout_of_their_tenant() {
     run_test(LIMIT, async {
         let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
-        saas.call("PUT tenants/acme", on("free")).await.has(201);
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
         let keys = "tenants/acme/consumers/app/keys";
         let leaked = saas.call(&format!("POST {keys}"), json!({ "name": "leaked" })).await.has(201);
         let kept = saas.call(&format!("POST {keys}"), json!({ "name": "kept" })).await.has(201);
-        saas.call("PATCH tenants/acme", json!({ "plan": "pro" })).await.has(202);
+        let matches = json!([{ "host": "www.acme.test" }]);
+        saas.call("PATCH tenants/acme", json!({ "match": matches })).await.has(202);
 
         let changes = [
             (format!("DELETE {keys}/leaked"), NONE),
@@ -518,7 +519,7 @@ fn revocation_and_suspension_succeed_during_a_rollout_of_their_tenant() {
         }
         saas.assert_everywhere("acme", kept["key"].as_str(), 403).await;
         let resumed = saas.call("PATCH tenants/acme", json!({ "suspended": null })).await.has(200);
-        assert_eq!(resumed["plan"], "pro");
+        assert_eq!(resumed["document"]["match"], matches);
         saas.assert_everywhere("acme", kept["key"].as_str(), 200).await;
         saas.assert_everywhere("acme", leaked["key"].as_str(), 401).await;
     });
