@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_core::document::Source;
 use graticule_sim::outcome::Outcome;
-use graticule_sim::run::{run, run_tampered};
+use graticule_sim::run::run_tampered;
 use graticule_sim::scenario::Scenario;
 
 /// The requests of a quarter of a minute.
@@ -65,14 +65,15 @@ impl Trial {
     /// Applies a fault twice, if there is one: at `first_ms`, while the quota is being spent, and across the change of
     /// the minute.
     fn run(seed: u64, fault: Option<&str>, first_ms: i64) -> Self {
-        let change = next_minute(seed);
+        let (_, change) = run(&scenario(1_000, ""), seed);
         assert!(
             change >= 40_000,
             "the fleet has taken too long to start: {change} ms of the minute are left"
         );
         let faults = [first_ms, change - 2_000];
         let tables = faults.iter().filter_map(|at| Some(format!("[[fault]]\nat = '{at}ms'\n{}\n", fault?)));
-        let outcome = run(&scenario(change + 45_000, &tables.collect::<String>()), seed).unwrap();
+        // The start of the fleet takes a little more or less time than in the short run.
+        let (outcome, change) = run(&scenario(change + 45_000, &tables.collect::<String>()), seed);
         // That invariant does not know that requests may wait for an allowance.
         let violation =
             outcome.violations.iter().find(|violation| violation.invariant != "suspects-are-spared");
@@ -105,17 +106,15 @@ fn scenario(duration_ms: i64, faults: &str) -> Scenario {
     scenario
 }
 
-/// Returns when the next minute begins after the load has. A simulation begins with a minute, and the start of its
-/// fleet takes the same time in every run with this seed.
-fn next_minute(seed: u64) -> i64 {
+/// Runs a scenario. Also returns when the next minute begins after the load has; a simulation begins with a minute.
+fn run(scenario: &Scenario, seed: u64) -> (Outcome, i64) {
     static TURN: Mutex<()> = Mutex::new(());
     static LOAD_BEGAN_MS: AtomicU64 = AtomicU64::new(0);
     let _turn = TURN.lock().unwrap();
-    run_tampered(&scenario(1_000, ""), seed, |simulation, _| {
+    let outcome = run_tampered(scenario, seed, |simulation, _| {
         LOAD_BEGAN_MS.store(u64::try_from(simulation.elapsed().as_millis()).unwrap(), Ordering::SeqCst);
-    })
-    .unwrap();
-    60_000 - LOAD_BEGAN_MS.load(Ordering::SeqCst).cast_signed()
+    });
+    (outcome.unwrap(), 60_000 - LOAD_BEGAN_MS.load(Ordering::SeqCst).cast_signed())
 }
 
 fn requests(outcome: &Outcome) -> Vec<Request> {
