@@ -30,8 +30,8 @@ fn printed(arguments: &[&str]) -> String {
 
 #[test]
 fn two_runs_in_one_process_have_equal_events() {
-    let first = outcome(3);
-    let second = outcome(3);
+    let first = outcome(4);
+    let second = outcome(4);
     let differs = first.trace.iter().zip(&second.trace).find(|(one, other)| one != other);
     assert_eq!(differs, None, "the first event that differs");
     assert_eq!(serde_json::to_string(&first).unwrap(), serde_json::to_string(&second).unwrap());
@@ -45,20 +45,20 @@ fn two_runs_in_one_process_have_equal_events() {
 
 #[test]
 fn two_processes_have_equal_output() {
-    let trace = printed(&["--seed", "3", "--trace"]);
+    let trace = printed(&["--seed", "4", "--trace"]);
     assert!(trace.lines().count() > 2_000, "{} lines", trace.lines().count());
-    assert!(trace == printed(&["--seed", "3", "--trace"]), "the traces differ");
-    let printed = printed(&["--seed", "3", "--json"]);
+    assert!(trace == printed(&["--seed", "4", "--trace"]), "the traces differ");
+    let printed = printed(&["--seed", "4", "--json"]);
     // The library does not know the path of the file.
     let again = serde_json::from_str::<Outcome>(&printed).unwrap().again;
     assert_eq!(
         printed,
-        report::json(&Outcome { again, ..outcome(3) }).unwrap(),
+        report::json(&Outcome { again, ..outcome(4) }).unwrap(),
         "the contents of report.json"
     );
 }
 
 #[test]
 fn another_seed_results_in_another_run() {
-    assert_ne!(outcome(3).trace, outcome(4).trace);
+    assert_ne!(outcome(4).trace, outcome(5).trace);
 }
