@@ -69,6 +69,12 @@ impl Node {
         self.command = command;
     }
 
+    /// Returns the value of a series in its metrics, such as `name{label="value"}`.
+    pub async fn metric(&self, series: &str) -> Option<u64> {
+        let page = crate::ask(self.admin, &crate::TestRequest::get("localhost", "/metrics")).await.body;
+        String::from_utf8_lossy(&page).lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
+    }
+
     /// Sets an environment variable from its next start on.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.command.env(name, value);

@@ -1,6 +1,7 @@
 //! What one worker keeps between requests. The module `pipeline` leads each request through these parts.
 
-use std::rc::Rc;
+use std::cell::OnceCell;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,9 @@ use graticule_node_base::shared::InFlight;
 use graticule_node_http::headers::{ClientAddressRule, NodeHeaders, RecentHosts};
 use graticule_node_link::node_state::NodeState;
 use graticule_node_runtime::world::World;
+use graticule_node_tls::certificates::Certificates;
 
+use crate::ingress::Intake;
 use crate::message::Response;
 use crate::relay::Tunnels;
 use crate::response_body::{EncoderSlots, ResponseBody};
@@ -54,6 +57,12 @@ pub struct GatewaySettings {
     pub ready_path: Option<String>,
     /// The port of this node for HTTPS, if it has one and it is not the default port.
     pub https_port: Option<u16>,
+    /// The idle timeout of a connection whose bytes are passed on unread.
+    pub tcp_timeout: Duration,
+    /// The port of the admin API, to which no such connection is made at any address.
+    pub admin_port: u16,
+    /// The certificates of the HTTPS listener, if there is one.
+    pub certificates: Option<Certificates>,
 }
 
 /// One worker's gateway.
@@ -74,6 +83,8 @@ pub struct Gateway {
     pub(crate) random: WorkerRandom,
     pub(crate) hosts: RecentHosts,
     pub(crate) encoders: EncoderSlots,
+    /// The ingress, once it accepts clients.
+    pub(crate) intake: OnceCell<Weak<dyn Intake>>,
     dates: DateCache,
 }
 
@@ -116,6 +127,7 @@ impl Gateway {
             random,
             hosts: RecentHosts::default(),
             encoders: EncoderSlots::default(),
+            intake: OnceCell::new(),
             dates: DateCache::default(),
         }
     }

@@ -23,6 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::message::{ClientRequest, Response};
 use crate::response_body::ResponseBody;
+use crate::shutdown_notice::ShutdownSignal;
 
 mod client_certificate;
 mod client_io;
@@ -35,13 +36,13 @@ mod http2;
 mod informational;
 mod limits;
 mod lingering_close;
+mod passthrough;
 mod pending_response;
 mod probe;
 mod proxy_header;
 mod remainder;
 mod responder;
 mod server;
-mod shutdown_notice;
 mod stream;
 mod upgraded_connection;
 mod upload;
@@ -49,12 +50,12 @@ mod upload;
 pub use client_certificate::ClientCertificate;
 pub use informational::InformationalWriter;
 pub use limits::IngressLimits;
+pub use passthrough::{ConnectionHandler, ConnectionSlot, Intake, OpaqueConnection};
 use server::Server;
-use shutdown_notice::ShutdownSignal;
 pub use upload::Upload;
 
 /// Handles requests: the interface between the ingress and the rest of the node.
-pub trait Handler: 'static {
+pub trait Handler: ConnectionHandler {
     /// Handles one request. The future is dropped if the client disconnects.
     fn handle(
         self: Rc<Self>,
@@ -115,8 +116,16 @@ pub struct ListenerConfig {
     pub listener: Box<dyn Listener>,
     /// The networks of load balancers, whose connections begin with a PROXY header.
     pub proxy_protocol_networks: Arc<[IpNet]>,
-    /// The TLS configuration, if connections begin with a TLS handshake.
-    pub tls: Option<Arc<ServerConfigs>>,
+    pub protocol: ListenerProtocol,
+}
+
+/// What the clients of a listener send.
+#[derive(Debug, Clone)]
+pub enum ListenerProtocol {
+    Http,
+    Tls(Arc<ServerConfigs>),
+    /// Anything: the port selects the tenant.
+    Tcp,
 }
 
 /// Accepts and serves connections until `phase` leaves `Serving`. Open connections are served to their
@@ -133,7 +142,8 @@ pub async fn run<H: Handler>(
     let slots = Arc::new(Semaphore::new(limits.client.connections_max as usize));
     let shutdown = ShutdownSignal::default();
     let server = Rc::new(Server::new(limits, handler, shutdown.clone()));
-    let acceptor = Acceptor { listeners, turn: Cell::new(0), slots, server, open, shutdown };
+    let acceptor = Rc::new(Acceptor { listeners, turn: Cell::new(0), slots, server, open, shutdown });
+    acceptor.server.handler.listening(Rc::<Acceptor<H>>::downgrade(&acceptor));
     tokio::select! {
         biased;
         // An error means that the node has been dropped.
@@ -150,8 +160,16 @@ pub async fn run<H: Handler>(
 /// A connection that was just accepted.
 struct Accepted {
     arrival: IncomingConnection,
-    has_proxy_header: bool,
-    tls: Option<Arc<ServerConfigs>>,
+    origin: Origin,
+    protocol: ListenerProtocol,
+}
+
+enum Origin {
+    Client,
+    /// The connection begins with a PROXY header.
+    LoadBalancer,
+    /// Another node has forwarded it. The signal begins when that node drains.
+    Tunnel(ShutdownSignal),
 }
 
 /// Accepts connections from all listeners of a worker.
@@ -197,15 +215,16 @@ impl<H: Handler> Acceptor<H> {
         self.turn.set(self.turn.get().wrapping_add(1));
         let first = self.turn.get() % self.listeners.len().max(1);
         let (after, before) = self.listeners.split_at(first);
-        for ListenerConfig { listener, proxy_protocol_networks, tls } in before.iter().chain(after) {
+        for ListenerConfig { listener, proxy_protocol_networks, protocol } in before.iter().chain(after) {
             if let Poll::Ready(accepted) = listener.poll_accept(cx) {
                 let is_load_balancer = |peer: SocketAddr| {
                     let address = peer.ip().to_canonical();
                     proxy_protocol_networks.iter().any(|network| network.contains(&address))
                 };
                 return Poll::Ready(accepted.map(|arrival| {
-                    let has_proxy_header = is_load_balancer(arrival.peer);
-                    Accepted { arrival, has_proxy_header, tls: tls.clone() }
+                    let origin =
+                        if is_load_balancer(arrival.peer) { Origin::LoadBalancer } else { Origin::Client };
+                    Accepted { arrival, origin, protocol: protocol.clone() }
                 }));
             }
         }
@@ -219,6 +238,21 @@ impl<H: Handler> Acceptor<H> {
             serving.await;
             drop((slot, counted));
         });
+    }
+}
+
+impl<H: Handler> Intake for Acceptor<H> {
+    fn reserve(&self) -> Option<ConnectionSlot> {
+        let permit = Arc::clone(&self.slots).try_acquire_owned().ok()?;
+        Some(ConnectionSlot { _permit: permit, _open: self.open.try_enter(u32::MAX) })
+    }
+
+    fn terminate(self: Rc<Self>, arrival: IncomingConnection, closing: ShutdownSignal) {
+        let mut protocols = self.listeners.iter().map(|listener| &listener.protocol);
+        if let Some(protocol) = protocols.find(|protocol| matches!(protocol, ListenerProtocol::Tls(_))) {
+            let accepted = Accepted { arrival, origin: Origin::Tunnel(closing), protocol: protocol.clone() };
+            task::spawn_detached("forwarded connection", Box::pin(Rc::clone(&self.server).serve(accepted)));
+        }
     }
 }
 

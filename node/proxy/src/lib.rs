@@ -10,4 +10,6 @@ pub mod message;
 mod pipeline;
 pub mod relay;
 pub mod response_body;
+pub mod shutdown_notice;
+mod splice;
 pub mod upstream;

@@ -44,6 +44,7 @@ use crate::upstream::OutgoingRequest;
 
 mod admit;
 mod authorizer;
+mod connection;
 mod edge_body;
 mod edge_budgets;
 mod edge_gate;

@@ -1,6 +1,8 @@
-//! Relays requests through tunnels: an edge sends them, and a node of another region serves them.
+//! Relays requests and connections through tunnels: an edge sends them, and a node of another region serves them.
 
 mod body;
+mod connection;
+mod connection_stream;
 mod limit;
 mod send;
 mod serve;
@@ -8,6 +10,9 @@ mod tunnels;
 mod upload;
 
 pub use body::TunnelBody;
+pub(crate) use connection::{ConnectionAttempt, open_connection};
+pub use connection::{ConnectionOffer, ConnectionReceiver};
+pub(crate) use connection_stream::ConnectionStream;
 pub use send::{TunnelRequest, send};
 pub use serve::{RelayHandler, serve_connection};
 pub use tunnels::{Tunnel, TunnelGuard, Tunnels};

@@ -9,6 +9,7 @@ mod transport;
 mod trust;
 
 pub use client_certificates::ClientCertificateStore;
+pub(crate) use connections::BackendConnection;
 pub use connections::{
     BackendAttempt, Connections, LastAttempt, OutgoingRequest, PoolContext, PooledBody, TargetPool,
 };

@@ -75,10 +75,14 @@ async fn run_node(options: NodeOptions, sockets: InheritedSockets) -> Result<(),
 /// Fails if the node would not accept connections from one of the sockets: its clients would wait forever.
 fn check_sockets(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), Failure> {
     let https = config.ingress.https.as_ref().map(|(address, _)| *address);
-    let configured: Vec<_> = [config.ingress.http, config.admin.listen].into_iter().chain(https).collect();
+    let configured: Vec<_> = [config.ingress.http, config.admin.listen]
+        .into_iter()
+        .chain(https)
+        .chain(config.ingress.tcp.iter().copied())
+        .collect();
     sockets.unused(&configured).map_or(Ok(()), |address| {
         Err(Failure::Failed(format!(
-            "the inherited socket {address} matches none of ingress.http, ingress.https and admin.listen; \
+            "the inherited socket {address} matches none of ingress.http, ingress.https, ingress.tcp and admin.listen; \
              correct ListenStream= in the socket unit"
         )))
     })

@@ -52,6 +52,11 @@ pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
         return print_json(&why);
     }
     print(explain(&why));
+    if why.reason.as_deref() == Some(Reason::ReceiveNotAllowed.row().label) {
+        print(
+            "\nthis applies to cleartext; HTTPS is forwarded, still encrypted, to a node that may receive it: add --edge with such a node",
+        );
+    }
     if query.consumer.is_none() && why.reason.as_deref() == Some(Reason::ConsumerUnknown.row().label) {
         print("\nthis request has no credentials; add --consumer NAME for one with those of a consumer");
     }

@@ -1,5 +1,6 @@
 //! Checks a node's configuration and the files that it names, for `graticule check`.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -43,7 +44,7 @@ impl Check<'_> {
         // The region cannot be checked unless both are valid.
         let region_error =
             own.zip(loaded).and_then(|(own, loaded)| reload::own_region(&loaded.policy, &own.own()).err());
-        let (certificates, certificate_warnings) = self.certificate_faults(loaded);
+        let (certificates, certificate_warnings) = self.certificate_faults(loaded, own);
         let mut warnings = warnings::of_mesh(self.world, self.config, own.is_some());
         warnings.extend(loaded.into_iter().flat_map(|loaded| self.document_warnings(loaded, own)));
         let (admin, unnamed) = self.admin_certificate_faults();
@@ -71,6 +72,11 @@ impl Check<'_> {
         let mut warnings = self.directory.authority_warnings(&loaded.documents, self.world.clock.wall());
         let tenants = loaded.documents.tenants.iter().filter(|_| self.config.history.is_none());
         warnings.extend(tenants.filter_map(|tenant| tenant.approximate_budget_warning()).take(1));
+        let ports: Vec<_> = self.config.ingress.tcp.iter().map(SocketAddr::port).collect();
+        let has_https = self.config.ingress.https.is_some();
+        warnings.extend(
+            loaded.documents.tenants.iter().flat_map(|tenant| tenant.listener_warnings(has_https, &ports)),
+        );
         if let Some(identity) = identity {
             let directory = self.config.backends.client_certificates.clone();
             let store = ClientCertificateStore { directory, region: identity.own().region };
@@ -78,6 +84,9 @@ impl Check<'_> {
             let net = GuardedNet::new(Arc::clone(&self.world.net), self.config.destination_rules());
             let tenants = loaded.documents.tenants.iter();
             warnings.extend(tenants.flat_map(|tenant| tenant.refused_destinations(&store.region, &net)));
+            for tenant in &loaded.documents.tenants {
+                warnings.extend(tenant.admin_port_faults(&store.region, self.config.admin.listen.port()));
+            }
         }
         warnings
     }
@@ -102,13 +111,18 @@ impl Check<'_> {
 
     /// Returns the errors of the certificates for clients, and diagnostics about hosts in `loaded` without
     /// one.
-    fn certificate_faults(&self, loaded: Option<&LoadedDocuments>) -> (Vec<StartError>, Vec<Diagnostic>) {
+    fn certificate_faults(
+        &self,
+        loaded: Option<&LoadedDocuments>,
+        identity: Option<&Identity>,
+    ) -> (Vec<StartError>, Vec<Diagnostic>) {
         match read_certificates(self.world, self.config) {
             Err(error) => (vec![error], Vec::new()),
             Ok(None) => (Vec::new(), Vec::new()),
             Ok(Some((certificates, problems))) => {
+                let region = identity.map(|identity| identity.own().region);
                 let certificate_warnings =
-                    loaded.map(|loaded| loaded.certificate_faults(&certificates.shown()));
+                    loaded.map(|loaded| loaded.certificate_faults(region.as_ref(), &certificates.shown()));
                 let certificate_warnings = warnings::of_clients(
                     self.world,
                     self.config,

@@ -125,7 +125,8 @@ fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static s
         (config.metrics.listen, "metrics.listen"),
         (Some(config.mesh.listen), "mesh.listen"),
     ];
-    listeners.into_iter().find(|(listen, _)| *listen == Some(address)).map(|(_, key)| key)
+    let tcp = config.ingress.tcp.iter().map(|listen| (Some(*listen), "ingress.tcp"));
+    listeners.into_iter().chain(tcp).find(|(listen, _)| *listen == Some(address)).map(|(_, key)| key)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use graticule_node_core::destination::{DestinationCheck, DestinationRefusal, DestinationRules};
-use graticule_node_runtime::world::{Listener, Net, Stream};
+use graticule_node_runtime::world::{CloseMode, Listener, Net, Stream};
 
 use super::Addresses;
 
@@ -27,9 +27,10 @@ impl GuardedNet {
     }
 
     /// Replaces the configured listeners by those that are bound. They differ for port 0 and inherited sockets.
-    pub(super) fn set_listeners(&self, addresses: Addresses) {
+    pub(super) fn set_listeners(&self, addresses: Addresses, tcp: &[SocketAddr]) {
         let Addresses { http, https, admin, metrics, .. } = addresses;
-        let listeners = [admin, http].into_iter().chain(https).chain(metrics).collect();
+        let listeners =
+            [admin, http].into_iter().chain(https).chain(metrics).chain(tcp.iter().copied()).collect();
         let allow_link_local = self.rules.load().allow_link_local.clone();
         self.rules.store(Arc::new(DestinationRules { listeners, allow_link_local }));
     }
@@ -58,11 +59,18 @@ impl Net for GuardedNet {
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
+        Ok(self.connect_resettable(address).await?.0)
+    }
+
+    async fn connect_resettable(
+        &self,
+        address: SocketAddr,
+    ) -> io::Result<(Stream, Option<Arc<dyn CloseMode>>)> {
         if let Some(refusal) = self.try_refusal(address)? {
             let message = format!("this node refuses `{address}`: {refusal}");
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
         }
-        self.net.connect(address).await
+        self.net.connect_resettable(address).await
     }
 
     fn is_local(&self, address: IpAddr) -> io::Result<bool> {
@@ -110,7 +118,8 @@ mod tests {
         let guarded = guarded(&Arc::default(), "127.0.0.1:0");
         let [http, https, admin, metrics, mesh] =
             [1, 2, 3, 4, 5].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        guarded.set_listeners(Addresses { http, https: Some(https), mesh, admin, metrics: Some(metrics) });
+        guarded
+            .set_listeners(Addresses { http, https: Some(https), mesh, admin, metrics: Some(metrics) }, &[]);
         let is_refused =
             [http, https, admin, metrics, mesh].map(|address| guarded.refusal(address).is_some());
         assert_eq!(is_refused, [true, true, true, true, false], "the mesh uses UDP");

@@ -85,7 +85,8 @@ impl Resources {
         let (shared, refusals) = NodeState::new(read.snapshot, worker::workers(config));
         let generation = generation::next(world, &config.data);
         let sockets = loader.bind_sockets()?;
-        let certificates = load_certificates(world, config, &read.files.loaded)?;
+        let certificates =
+            load_certificates(world, config, &read.files.loaded, &loader.identity.own().region)?;
         let admin_certificates = load_admin_certificates(world, config, certificates.as_ref())?;
         let (reports, failing) = mpsc::channel(FAILING_MAX);
         let pools = PoolContext { failing: reports, trust: loader.trust(&read.files.loaded.policy) };

@@ -54,7 +54,7 @@ impl Started {
     async fn start_control(self, codec: GossipCodec) -> Result<Node, StartError> {
         let addresses = self.addresses();
         let drain_control = self.drain_control();
-        self.resources.net.set_listeners(addresses);
+        self.resources.net.set_listeners(addresses, &self.resources.config.ingress.tcp);
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, traces } = recording;
         let shared = Arc::clone(&resources.shared);

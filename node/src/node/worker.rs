@@ -10,7 +10,7 @@ use graticule_node_core::shared::{InFlight, InFlightGauges};
 use graticule_node_link::node_state::{NodeState, Phase};
 use graticule_node_link::tunnel::{self, Backlog, Congestion, EndpointGuard, ShutdownReason, TunnelPurpose};
 use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders};
-use graticule_node_proxy::ingress::{self, IngressLimits, ListenerConfig};
+use graticule_node_proxy::ingress::{self, IngressLimits, ListenerConfig, ListenerProtocol};
 use graticule_node_proxy::relay::Tunnels;
 use graticule_node_proxy::upstream::{Connections, PoolContext};
 use graticule_node_runtime::task::{self, Task};
@@ -46,6 +46,7 @@ pub(super) struct WorkerSetup {
 pub(super) struct ClientListeners {
     pub(super) http: SocketAddr,
     pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
+    pub(super) tcp: Vec<SocketAddr>,
     /// The networks whose connections begin with a header of the PROXY protocol.
     pub(super) proxy_protocol_networks: Arc<[IpNet]>,
 }
@@ -101,22 +102,19 @@ pub(super) struct ClientAddresses {
 
 impl ClientListeners {
     fn bind(self, world: &World) -> Result<(Vec<ListenerConfig>, ClientAddresses), StartError> {
-        let (listener, http) = listen(world, self.http, true)?;
-        let plain = ListenerConfig {
-            listener,
-            proxy_protocol_networks: Arc::clone(&self.proxy_protocol_networks),
-            tls: None,
+        let mut listeners = Vec::new();
+        let mut add = |address, protocol| {
+            let (listener, address) = listen(world, address, true)?;
+            let proxy_protocol_networks = Arc::clone(&self.proxy_protocol_networks);
+            listeners.push(ListenerConfig { listener, proxy_protocol_networks, protocol });
+            Ok::<_, StartError>(address)
         };
-        let Some((https, tls)) = self.https else {
-            return Ok((vec![plain], ClientAddresses { http, https: None }));
-        };
-        let (listener, https) = listen(world, https, true)?;
-        let secured = ListenerConfig {
-            listener,
-            proxy_protocol_networks: self.proxy_protocol_networks,
-            tls: Some(tls),
-        };
-        Ok((vec![plain, secured], ClientAddresses { http, https: Some(https) }))
+        let http = add(self.http, ListenerProtocol::Http)?;
+        let https = self.https.map(|(address, tls)| add(address, ListenerProtocol::Tls(tls))).transpose()?;
+        for address in self.tcp {
+            add(address, ListenerProtocol::Tcp)?;
+        }
+        Ok((listeners, ClientAddresses { http, https }))
     }
 }
 

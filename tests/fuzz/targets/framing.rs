@@ -5,8 +5,9 @@ use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
 use graticule_node_core::framing::{
-    AdminAnswerDecoder, AdminCallDecoder, ExceptionsDecoder, FramingError, HeadForm, Probe, RequestDecoder,
-    RequestFrame, ResponseDecoder, ResponseFrame, decode_gossip, encode_exceptions,
+    AdminAnswerDecoder, AdminCallDecoder, ConnectionDecoder, ConnectionFrame, ExceptionsDecoder,
+    FramingError, HeadForm, Probe, RequestDecoder, RequestFrame, ResponseDecoder, ResponseFrame,
+    decode_gossip, encode_exceptions,
 };
 
 #[cfg(not(test))]
@@ -17,7 +18,7 @@ pub(crate) fn fuzz(input: &[u8]) {
     let [which, piece, stream @ ..] = input else { return };
     let stream = Bytes::copy_from_slice(stream);
     let piece = usize::from(*piece).max(1);
-    match which % 8 {
+    match which % 10 {
         0 => requests(&stream, piece),
         1 => responses(&stream, piece, false),
         2 => responses(&stream, piece, true),
@@ -25,6 +26,8 @@ pub(crate) fn fuzz(input: &[u8]) {
         4 => exceptions(&stream, piece),
         5 => same(&stream, piece, drain!(AdminCallDecoder::new())),
         6 => same(&stream, piece, drain!(AdminAnswerDecoder::new())),
+        8 => connection(&stream, piece, ConnectionDecoder::of_opener),
+        9 => connection(&stream, piece, ConnectionDecoder::of_receiver),
         _ => drop(decode_gossip(stream)),
     }
 }
@@ -77,6 +80,13 @@ fn same<F: Debug + PartialEq>(
     drain: impl Fn(&mut dyn Iterator<Item = Bytes>) -> Drained<F>,
 ) {
     same_joined(stream, piece, drain, |frames| frames);
+}
+
+fn connection(stream: &Bytes, piece: usize, decoder: fn() -> ConnectionDecoder) {
+    let data = |frame: &ConnectionFrame| {
+        if let ConnectionFrame::Data(data) = frame { Some(data.clone()) } else { None }
+    };
+    same_joined(stream, piece, drain!(decoder()), |frames| join(frames, data, ConnectionFrame::Data));
 }
 
 fn requests(stream: &Bytes, piece: usize) {

@@ -37,6 +37,12 @@ impl<'a> Tls<'a> {
     }
 
     pub(super) async fn shake_hands(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>, RequestError> {
+        let host = ServerName::try_from(self.host).expect("a host");
+        TlsConnector::from(Arc::new(self.config())).connect(host, stream).await.map_err(RequestError::of)
+    }
+
+    /// Returns the library's form of these settings. Connections that share it resume their sessions.
+    pub fn config(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         let pem = fs::read(self.believes).expect("a certificate");
         roots.add(CertificateDer::from_pem_slice(&pem).expect("a certificate")).expect("a certificate");
@@ -52,7 +58,6 @@ impl<'a> Tls<'a> {
             }
         };
         config.alpn_protocols = self.alpn.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
-        let host = ServerName::try_from(self.host).expect("a host");
-        TlsConnector::from(Arc::new(config)).connect(host, stream).await.map_err(RequestError::of)
+        config
     }
 }

@@ -38,6 +38,8 @@ pub enum Protocol {
     Http11,
     /// HTTP/2, from a client.
     Http2,
+    /// A connection of a client whose bytes are passed on unread.
+    Tcp,
     /// A tunnel, from another node.
     Tunnel,
 }
@@ -58,18 +60,18 @@ impl Protocol {
     pub const fn role(self) -> Role {
         match self {
             Self::Tunnel => Role::Serving,
-            Self::Http10 | Self::Http11 | Self::Http2 => Role::Edge,
+            Self::Http10 | Self::Http11 | Self::Http2 | Self::Tcp => Role::Edge,
         }
     }
 
-    /// Returns the client's HTTP version; `None` for requests from another node.
+    /// Returns the client's HTTP version; `None` for requests from another node, and for connections.
     #[inline]
     pub const fn version(self) -> Option<&'static str> {
         match self {
             Self::Http10 => Some("1.0"),
             Self::Http11 => Some("1.1"),
             Self::Http2 => Some("2"),
-            Self::Tunnel => None,
+            Self::Tcp | Self::Tunnel => None,
         }
     }
 
@@ -80,6 +82,7 @@ impl Protocol {
             Self::Http10 => "HTTP/1.0",
             Self::Http11 => "HTTP/1.1",
             Self::Http2 => "HTTP/2",
+            Self::Tcp => "TCP",
             Self::Tunnel => "tunnel",
         }
     }

@@ -169,6 +169,7 @@ impl NodeConfig {
             listeners: [self.admin.listen, self.ingress.http]
                 .into_iter()
                 .chain(https)
+                .chain(self.ingress.tcp.iter().copied())
                 .chain(self.metrics.listen)
                 .collect(),
             allow_link_local: self.backends.allow_link_local.clone(),

@@ -1,6 +1,6 @@
-//! Parses PROXY protocol headers, versions 1 and 2, in which load balancers send the client's address.
+//! Headers of the PROXY protocol, which carry the client's address: parses versions 1 and 2, and encodes version 2.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ppp::{HeaderResult, v1, v2};
 
@@ -54,28 +54,72 @@ pub fn next_read(header: &[u8]) -> Result<NextRead, ProxyHeaderError> {
     }
 }
 
-/// Returns the client's address from a complete header; `None` if the load balancer itself connects
-/// (health checks).
-pub fn source(header: &[u8]) -> Result<Option<IpAddr>, ProxyHeaderError> {
+/// The two ends of a client's connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConnectionAddresses {
+    pub source: SocketAddr,
+    pub destination: SocketAddr,
+}
+
+impl ConnectionAddresses {
+    /// Converts IPv4 addresses that are mapped to IPv6.
+    pub fn new(source: impl Into<SocketAddr>, destination: impl Into<SocketAddr>) -> Self {
+        let canonical = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+        Self { source: canonical(source.into()), destination: canonical(destination.into()) }
+    }
+}
+
+/// Returns the addresses of a complete header; `None` if the load balancer itself connects (health checks).
+pub fn addresses(header: &[u8]) -> Result<Option<ConnectionAddresses>, ProxyHeaderError> {
+    let of_v4 = |ends: v2::IPv4| {
+        ConnectionAddresses::new(
+            (ends.source_address, ends.source_port),
+            (ends.destination_address, ends.destination_port),
+        )
+    };
+    let of_v6 = |ends: v2::IPv6| {
+        ConnectionAddresses::new(
+            (ends.source_address, ends.source_port),
+            (ends.destination_address, ends.destination_port),
+        )
+    };
     match HeaderResult::parse(header) {
         HeaderResult::V1(Ok(header)) => Ok(match header.addresses {
-            v1::Addresses::Tcp4(addresses) => Some(addresses.source_address.into()),
-            v1::Addresses::Tcp6(addresses) => Some(canonical(addresses.source_address.into())),
+            v1::Addresses::Tcp4(ends) => Some(of_v4(ends)),
+            v1::Addresses::Tcp6(ends) => Some(of_v6(ends)),
             v1::Addresses::Unknown => None,
         }),
         HeaderResult::V2(Ok(header)) => Ok(match (header.command, header.addresses) {
-            (v2::Command::Proxy, v2::Addresses::IPv4(addresses)) => Some(addresses.source_address.into()),
-            (v2::Command::Proxy, v2::Addresses::IPv6(addresses)) => {
-                Some(canonical(addresses.source_address.into()))
-            }
+            (v2::Command::Proxy, v2::Addresses::IPv4(ends)) => Some(of_v4(ends)),
+            (v2::Command::Proxy, v2::Addresses::IPv6(ends)) => Some(of_v6(ends)),
             _ => None,
         }),
         _ => Err(ProxyHeaderError::Malformed),
     }
 }
 
-fn canonical(address: IpAddr) -> IpAddr {
-    address.to_canonical()
+/// Returns a header of version 2. Without addresses, it announces a connection of the node itself.
+pub fn encode(addresses: Option<ConnectionAddresses>) -> Vec<u8> {
+    let builder = match addresses {
+        None => v2::Builder::with_addresses(
+            v2::Version::Two | v2::Command::Local,
+            v2::Protocol::Unspecified,
+            v2::Addresses::Unspecified,
+        ),
+        Some(ConnectionAddresses { source, destination }) => {
+            // A header has one family for both addresses.
+            let in_common_family = |address: SocketAddr| match address.ip() {
+                IpAddr::V4(ip) if source.is_ipv6() || destination.is_ipv6() => {
+                    SocketAddr::new(ip.to_ipv6_mapped().into(), address.port())
+                }
+                _ => address,
+            };
+            let ends = (in_common_family(source), in_common_family(destination));
+            v2::Builder::with_addresses(v2::Version::Two | v2::Command::Proxy, v2::Protocol::Stream, ends)
+        }
+    };
+    // Only extensions can make a header too long.
+    builder.build().unwrap_or_default()
 }
 
 /// Maximum length of a header: 16 bytes, addresses, and the extensions that load balancers add.
@@ -94,6 +138,21 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    fn source(header: &[u8]) -> Result<Option<IpAddr>, ProxyHeaderError> {
+        Ok(addresses(header)?.map(|addresses| addresses.source.ip()))
+    }
+
+    #[test]
+    fn encoded_header_keeps_addresses_of_any_families() {
+        let ends = ["192.0.2.1:1", "[2001:db8::1]:2"].map(|text| text.parse::<SocketAddr>().unwrap());
+        let pairs = ends
+            .iter()
+            .flat_map(|source| ends.map(|destination| Some(ConnectionAddresses::new(*source, destination))));
+        for pair in pairs.chain([None]) {
+            assert_eq!(addresses(&encode(pair)), Ok(pair));
+        }
+    }
 
     /// Reads a header from the start of a connection. Returns its length and the client's address.
     fn read(bytes: &[u8]) -> Result<(usize, Option<IpAddr>), ProxyHeaderError> {

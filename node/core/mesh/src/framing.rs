@@ -10,6 +10,7 @@
 //! request, edge -> serving     head  data*  end?
 //!          serving -> edge     refused
 //!                              accepted  informational*  head  data*  end?        (a head in either form)
+//! connection                   head  data*  end  <->  refused | accepted  data*  end
 //! exceptions                   ->  exceptions
 //! admin                        call   ->  answer
 //! ```
@@ -28,6 +29,7 @@ use graticule_node_http::headers::Headers;
 
 mod admin;
 mod body;
+mod connection;
 mod credit;
 mod decoder;
 mod error;
@@ -45,6 +47,9 @@ mod tests;
 
 pub use admin::{AdminAnswer, AdminAnswerDecoder, AdminCall, AdminCallDecoder};
 pub use body::{BodyLength, encode_data, encode_data_header, encode_end, encode_trailers};
+pub use connection::{
+    ConnectionDecoder, ConnectionFrame, ConnectionHead, ConnectionProtocol, encode_closing,
+};
 pub use credit::Credit;
 pub use decoder::{Decoder, Protocol};
 pub use error::FramingError;
@@ -79,10 +84,12 @@ pub enum StreamKind {
     Credit = 7,
     /// One call about quotas; bidirectional.
     Quota = 8,
+    /// The bytes of one client's connection; bidirectional, opened by the node that the client has reached.
+    Connection = 9,
 }
 
 impl StreamKind {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Request,
         Self::Gossip,
         Self::History,
@@ -91,6 +98,7 @@ impl StreamKind {
         Self::Admin,
         Self::Credit,
         Self::Quota,
+        Self::Connection,
     ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.
@@ -119,11 +127,13 @@ pub enum ProtocolVersion {
     V2,
     /// Adds [`Credit`], [`HeadForm::Wide`], upgrades with a body, and `upgrade` in responses with status 426.
     V3,
+    /// Adds [`StreamKind::Connection`].
+    V4,
 }
 
 impl ProtocolVersion {
     /// All versions, the preferred one first.
-    pub const ALL: [Self; 3] = [Self::V3, Self::V2, Self::V1];
+    pub const ALL: [Self; 4] = [Self::V4, Self::V3, Self::V2, Self::V1];
 
     /// Returns the name in ALPN.
     pub fn alpn(self) -> &'static [u8] {
@@ -131,6 +141,7 @@ impl ProtocolVersion {
             Self::V1 => b"graticule/1",
             Self::V2 => b"graticule/2",
             Self::V3 => b"graticule/3",
+            Self::V4 => b"graticule/4",
         }
     }
 
@@ -143,8 +154,8 @@ impl ProtocolVersion {
     ) -> Result<(), FramingError> {
         let mut form = match self {
             Self::V1 => HeadForm::Texts,
-            Self::V3 if headers.has_spellings() => HeadForm::Wide,
-            Self::V2 | Self::V3 => HeadForm::Lines,
+            Self::V3 | Self::V4 if headers.has_spellings() => HeadForm::Wide,
+            Self::V2 | Self::V3 | Self::V4 => HeadForm::Lines,
         };
         loop {
             match encode(form) {
@@ -160,6 +171,11 @@ impl ProtocolVersion {
     #[inline]
     pub fn has_all_upgrades(self) -> bool {
         self >= Self::V3
+    }
+
+    /// Returns whether whole connections can be forwarded.
+    pub fn has_connections(self) -> bool {
+        self >= Self::V4
     }
 
     /// Returns whether long bodies need [`Credit`].

@@ -14,7 +14,9 @@ mod client_certificate;
 mod client_country;
 mod content;
 mod fleet;
+mod mode;
 mod pool;
+mod receiving;
 mod residency;
 mod signer;
 mod tenant;
@@ -37,10 +39,12 @@ pub use graticule_node_base::signer_key::{SignedBy, SignerKey, SignerKeyError};
 pub use graticule_node_http::path_prefix::PathPrefix;
 pub use graticule_node_http::url::IssuerUrl;
 pub use graticule_node_shared::{Quota, Rate, RateError};
+pub use mode::Mode;
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
     Pool, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
 };
+pub use receiving::Receiving;
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
 pub use signer::{Signer, SignerName};
 pub use tenant::{NamedPools, Tenant};

@@ -10,10 +10,11 @@ use graticule_gossip_core::NodeName;
 use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet};
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path::NormalizedPath;
+use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_mesh::mesh::{MeshState, PeerId, PeerState, TenantLookup};
 use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
 use graticule_node_policy::policy::{
-    AddressMask, Content, Permission, Policy, PoolIndex, Residency, Tenant, TenantId, TenantIndex,
+    AddressMask, Content, Mode, Permission, Policy, PoolIndex, Residency, Tenant, TenantId, TenantIndex,
 };
 use http::Method;
 
@@ -79,11 +80,17 @@ impl Stages<'_> {
         // Check the server name and redirects before rules refuse the request, but after `record_here`
         // is known.
         tenant::check_server_name(&snapshot.policy, tenant, request.host, request.arrival)?;
+        if document.mode != request.arrival.mode() {
+            return Err(Reason::Misdirected);
+        }
         if tenant::redirects_to_https(document, request) {
             return self.redirect();
         }
         let permission = permission?;
-        residency::may_receive(rules, &permission, snapshot.here.region)?;
+        // A node that passes TLS through reads nothing.
+        if document.mode != Mode::Tls {
+            residency::may_receive(rules, &permission, snapshot.here.region)?;
+        }
         if document.suspended {
             return Err(Reason::TenantSuspended);
         }
@@ -157,7 +164,12 @@ pub fn explain(
     let decision = snapshot.policy.tenant(tenant).ok_or(Reason::UnknownTenant).and_then(|document| {
         let headers = Headers::new();
         let host = document.gate.as_ref().and_then(|gate| gate.redirect_host.as_deref()).unwrap_or_default();
-        let request = Request { host, query, client, ..Request::typical(method, path, &headers) };
+        let arrival = match document.mode {
+            Mode::Http => ClientTransport::Secured { server_name: None },
+            Mode::Tls => ClientTransport::PassedThrough,
+            Mode::Tcp => ClientTransport::Tcp { port: 0 },
+        };
+        let request = Request { host, query, arrival, client, ..Request::typical(method, path, &headers) };
         Stages { snapshot, request: &request, tenant, document, is_explained: true }.run(&mut rationale)
     });
     ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
@@ -201,12 +213,29 @@ pub fn awaited_until(
 pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(TenantIndex, PoolIndex), Reason> {
     let permitted = permitted_here(snapshot, relayed.tenant, relayed.content.path, relayed.client);
     let consistent = permitted.filter(|(_, document)| {
-        !document.suspended && document.rules_agree(&relayed.content, relayed.alternatives)
+        document.mode == Mode::Http
+            && !document.suspended
+            && document.rules_agree(&relayed.content, relayed.alternatives)
     });
     let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
     let split = document.split_for(&relayed.content);
     let pool = snapshot.pools.draw(tenant, split, relayed.random);
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
+}
+
+/// Returns the tenant of a connection that is passed to a backend of this region, if this node's documents permit that.
+pub fn serves_connection(snapshot: &Snapshot, head: &ConnectionHead) -> Option<TenantIndex> {
+    let (tenant, document) = permitted_here(snapshot, &head.tenant, "/", head.client)?;
+    let headers = Headers::new();
+    let request = ScreenedRequest {
+        host: &head.server_name,
+        content: Content { method: &Method::CONNECT, path: "/", query: "", headers: &headers },
+        alternatives: &[],
+        client: Some(head.addresses.source.ip()),
+        is_acme_challenge: false,
+    };
+    let is_permitted = document.gate.as_ref().is_none_or(|gate| gate::screen(gate, &request).is_ok());
+    (is_permitted && document.mode == head.mode && !document.suspended).then_some(tenant)
 }
 
 /// Returns how much of a client's address this node may record of a request that was decided with

@@ -9,3 +9,4 @@ pub mod quota;
 pub mod request_counters;
 pub mod retry;
 pub mod slots;
+pub mod termination;

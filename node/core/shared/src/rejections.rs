@@ -21,11 +21,13 @@ pub enum Rejection {
     FirstBytesTimeout,
     /// The first bytes are not HTTP.
     NotHttp,
+    /// This node must not decrypt the connection, and no node that may has accepted it.
+    NoReceivingNode,
 }
 
 impl Rejection {
     /// All reasons, in the order of their counters.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::ProxyMissing,
         Self::ProxyMalformed,
         Self::ProxyTimeout,
@@ -34,6 +36,7 @@ impl Rejection {
         Self::TlsTimeout,
         Self::FirstBytesTimeout,
         Self::NotHttp,
+        Self::NoReceivingNode,
     ];
 
     /// Returns the label in metrics.
@@ -47,6 +50,7 @@ impl Rejection {
             Self::TlsTimeout => "tls-timeout",
             Self::FirstBytesTimeout => "first-bytes-timeout",
             Self::NotHttp => "not-http",
+            Self::NoReceivingNode => "no-receiving-node",
         }
     }
 }

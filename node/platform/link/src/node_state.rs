@@ -85,6 +85,10 @@ pub struct EventCounters {
     pub floods: FloodCounts,
     /// Client connections that were closed before their first request.
     pub rejections: RejectionCounts,
+    /// TLS connections that this node has forwarded, because it must not decrypt them.
+    pub connections_forwarded: AtomicU64,
+    /// TLS connections that other nodes have forwarded to this one.
+    pub connections_received: AtomicU64,
     /// Documents that were rejected because of their signatures.
     pub documents_rejected: AtomicU64,
     /// Relayed bodies that were aborted because they were read too slowly.

@@ -26,4 +26,4 @@ pub use session::Session;
 pub use shutdown_reason::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
 pub use stream::{FrameReader, FrameWriter, ReadError, Reset, kind};
 pub use stream_limit::{OpenStream, StreamLimit};
-pub use transport::{TunnelPurpose, close_text};
+pub use transport::{CONNECTION_STREAMS_MAX, TunnelPurpose, close_text};

@@ -66,6 +66,16 @@ pub fn abort_by_waker(waker: &Waker) {
     waker.wake_by_ref();
 }
 
+/// Ends the calling task when `event` completes, unless the result has been dropped. `event` has a task of its own, so
+/// that it is not polled at every step of the caller.
+pub async fn abort_on(name: &'static str, event: impl Future<Output = ()> + 'static) -> Task {
+    let caller = std::future::poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+    spawn(name, async move {
+        event.await;
+        abort_by_waker(&caller);
+    })
+}
+
 /// A task that ends when it is polled next.
 struct AbortedTask {
     task: Waker,

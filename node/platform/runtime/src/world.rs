@@ -58,6 +58,14 @@ pub trait Net: Debug + Send + Sync {
     /// Opens a TCP connection. The caller must set a deadline.
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream>;
 
+    /// Like [`connect`](Self::connect), with the means to reset the connection in worlds that have them.
+    async fn connect_resettable(
+        &self,
+        address: SocketAddr,
+    ) -> io::Result<(Stream, Option<Arc<dyn CloseMode>>)> {
+        Ok((self.connect(address).await?, None))
+    }
+
     /// Returns whether `address` is one of this machine. Sends nothing.
     fn is_local(&self, address: IpAddr) -> io::Result<bool>;
 
@@ -91,6 +99,8 @@ pub struct IncomingConnection {
     pub stream: Stream,
     /// The address of the peer.
     pub peer: SocketAddr,
+    /// The address that the peer has connected to.
+    pub local: SocketAddr,
     /// Detects a reset. Drop it with the stream, because it keeps the connection open.
     pub reset: Reset,
     /// Determines how the connection ends. Drop it with the stream, too.

@@ -139,6 +139,11 @@ impl Certificates {
         self.0.current.load().pairs.values().filter(|held| held.problem().is_some()).count()
     }
 
+    /// Returns whether there is a certificate for this server name.
+    pub fn covers(&self, server_name: &str) -> bool {
+        self.0.current.load().find(Some(server_name)).is_some()
+    }
+
     /// Returns the TLS configuration for serving HTTP/2 and HTTP/1.1 with these certificates.
     pub fn server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
         self.config_with(Arc::new(NoClientAuth))

@@ -172,17 +172,23 @@ impl RequestRecord {
 
     /// Records the start of the response. The record is written when the response body has ended.
     pub(crate) fn attach_to(mut self: Box<Self>, response: &mut Response<ResponseBody>) {
+        self.accepted = response.body().accepted();
+        self.begin_response(response.status());
+        response.body_mut().watch(self);
+    }
+
+    /// Records the start of a response whose bytes the caller reports.
+    #[inline]
+    pub(crate) fn begin_response(&mut self, status: http::StatusCode) {
         self.first_byte = self.head.as_ref().map(|_| self.recorder.clock.now());
         // A refusal in the format of gRPC has status 200, so the status of the reason is kept.
         if self.outcome.reason.is_none() {
-            self.outcome.status = Some(response.status().as_u16());
+            self.outcome.status = Some(status.as_u16());
         }
-        self.accepted = response.body().accepted();
         self.slot.start_response();
         if self.recorder.meter.records_usage() && self.usage.is_none() {
             self.usage = self.begin_usage();
         }
-        response.body_mut().watch(self);
     }
 
     /// Counts the bytes of a body that is about to be compressed as usage, as a serving node does.

@@ -9,6 +9,7 @@ use graticule_node_link::node_state::NodeState;
 use graticule_node_policy::policy::Policy;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::RequestCounters;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 #[derive(Debug)]
@@ -17,6 +18,7 @@ pub(crate) struct SnapshotCache {
     /// The newest snapshot, with its number.
     current: RefCell<(u64, SharedSnapshot)>,
     active: RefCell<Rc<ActivePolicy>>,
+    policy_changed: Notify,
 }
 
 impl SnapshotCache {
@@ -24,7 +26,7 @@ impl SnapshotCache {
         let snapshot = shared.snapshot();
         let active = RefCell::new(Rc::new(ActivePolicy::of(&snapshot)));
         // The first request loads another one if this is not the node's first snapshot.
-        Self { shared, current: RefCell::new((0, Rc::new(snapshot))), active }
+        Self { shared, current: RefCell::new((0, Rc::new(snapshot))), active, policy_changed: Notify::new() }
     }
 
     /// Returns the newest snapshot. Writes no shared memory while nothing has changed.
@@ -41,8 +43,16 @@ impl SnapshotCache {
         let mut active = self.active.borrow_mut();
         if !active.is_of(snapshot) {
             *active = Rc::new(ActivePolicy::of(snapshot));
+            self.policy_changed.notify_waiters();
         }
         Rc::clone(&active)
+    }
+
+    /// Waits until `holds` is true. It is evaluated now, and whenever the documents change.
+    pub(crate) async fn until(&self, holds: impl Fn(&Snapshot) -> bool) {
+        while !holds(&self.newest()) {
+            self.policy_changed.notified().await;
+        }
     }
 
     /// Waits until `snapshot` has been replaced, at most `until`.

@@ -76,6 +76,9 @@ impl TestNode {
         let in_flight = shared.capacity.in_flight.worker(0).unwrap();
         let connections = shared.capacity.connections.worker(0).unwrap();
         let settings = GatewaySettings {
+            tcp_timeout: Duration::from_secs(10),
+            admin_port: 0,
+            certificates: None,
             client_address: ClientAddressRule {
                 header: ClientAddressHeader::XForwardedFor,
                 trusted: Vec::new(),
@@ -100,6 +103,7 @@ impl TestNode {
             header_bytes_max: 32 * 1024,
             headers_max: 50,
             body_timeout,
+            tcp_timeout: Duration::from_secs(10),
             upgrade_timeout: Duration::from_secs(10),
             sniff_timeout: Duration::from_secs(5),
             proxy_timeout: Duration::from_millis(300),
@@ -110,7 +114,11 @@ impl TestNode {
         let limits = IngressLimits { client, http2: config::Http2Limits::unconfigured().unwrap() };
         let (phase, phases) = watch::channel(Phase::Serving);
         let serving = ingress::run(
-            vec![ListenerConfig { listener, proxy_protocol_networks: Arc::default(), tls: None }],
+            vec![ListenerConfig {
+                listener,
+                proxy_protocol_networks: Arc::default(),
+                protocol: ingress::ListenerProtocol::Http,
+            }],
             limits,
             Rc::clone(&gateway),
             connections,

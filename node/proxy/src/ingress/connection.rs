@@ -1,19 +1,18 @@
 //! Serves a client connection from its first byte to its last.
 
 use std::future::{Future, poll_fn};
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_base::shared::Rejection;
 use graticule_node_http::http1::MessageError;
-use graticule_node_runtime::task::{self, Task};
+use graticule_node_http::proxy_protocol::ConnectionAddresses;
+use graticule_node_runtime::task;
 use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream, WriteTimeoutStream};
-use graticule_node_tls::certificates::ServerConfigs;
 use http::Version as HttpVersion;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
@@ -26,27 +25,33 @@ use super::lingering_close::{LINGER_TIMEOUT, LingeringClose, UPLOAD_LINGER_TIMEO
 use super::proxy_header::{self, Announcement};
 use super::server::{LAST_REQUEST_GRACE, Server};
 use super::stream::{ClientStream, Opening, Version, sniff};
-use super::{Accepted, Client, Handler, handshake};
+use super::{Accepted, Client, Handler, ListenerProtocol, OpaqueConnection, Origin};
 
 mod multiplexed;
+mod tls;
 
 impl<H: Handler> Server<H> {
     /// Serves one connection to its end. If the client resets it, its requests are cancelled at once,
     /// even if nothing is reading from it.
     pub(super) async fn serve(self: Rc<Self>, accepted: Accepted) {
         let Accepted {
-            arrival: IncomingConnection { mut stream, peer, reset, close_mode },
-            has_proxy_header,
-            tls,
+            arrival: IncomingConnection { mut stream, peer, local, reset, close_mode },
+            origin,
+            protocol,
         } = accepted;
-        let _watching = abort_on_reset(reset, peer).await;
+        let _watching = task::abort_on("client reset", reset).await;
         let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, self.shutdown.clone());
-        let mut client = Client { address: peer.ip(), secured: None, informational: None };
-        if has_proxy_header {
+        let mut addresses = ConnectionAddresses::new(peer, local);
+        if let Origin::LoadBalancer = origin {
             match self.read_proxy_header(&mut stream, &monitor).await {
-                Some(Announcement::Client(address)) => client.address = address.unwrap_or(client.address),
+                Some(Announcement::Client(Some(announced))) => addresses = announced,
+                // The health check of a load balancer is no client of a TCP service.
+                Some(Announcement::Client(None)) if matches!(protocol, ListenerProtocol::Tcp) => return,
+                Some(Announcement::Client(None)) => {}
                 Some(Announcement::Check { is_head, path }) => {
-                    let Some(is_ready) = self.handler.readiness(&path).filter(|_| tls.is_none()) else {
+                    let Some(is_ready) =
+                        self.handler.readiness(&path).filter(|_| matches!(protocol, ListenerProtocol::Http))
+                    else {
                         return self.reject(Some(Rejection::ProxyMissing));
                     };
                     return Box::pin(send_and_close(
@@ -58,15 +63,25 @@ impl<H: Handler> Server<H> {
                 None => return,
             }
         }
-        if let Some(tls) = tls {
-            let Some(connection) = self.secure(stream, &tls, &monitor).await else { return };
-            client.secured = Some(Rc::new(connection.secured));
-            stream = connection.stream;
-            if connection.is_http2 {
-                return Box::pin(self.serve_http2(Opening::default(), stream, monitor, client)).await;
-            }
+        if let ListenerProtocol::Http = protocol {
+            let client = Client { address: addresses.source.ip(), secured: None, informational: None };
+            return self.serve_by_first_bytes(stream, close_mode, monitor, client).await;
         }
-        self.serve_by_first_bytes(stream, close_mode, monitor, client).await;
+        let connection = OpaqueConnection {
+            stream,
+            close_mode,
+            addresses,
+            port: local.port(),
+            server_name: None,
+            hello: Bytes::new(),
+            shutdown: self.shutdown.clone(),
+        };
+        if let ListenerProtocol::Tls(configs) = protocol {
+            Box::pin(self.serve_tls(connection, origin, &configs, monitor)).await;
+        } else {
+            drop(monitor);
+            Box::pin(self.handler.pass_through(connection)).await;
+        }
     }
 
     /// Returns `None` if the connection is rejected.
@@ -83,23 +98,6 @@ impl<H: Handler> Server<H> {
                 tracing::debug!(%error, "cannot read the PROXY header of a load balancer");
             }
             None => self.reject_late(Rejection::ProxyTimeout),
-        }
-        None
-    }
-
-    /// Performs the TLS handshake. Returns `None` if the connection is rejected.
-    async fn secure(
-        &self,
-        stream: Stream,
-        tls: &ServerConfigs,
-        monitor: &ConnectionMonitor,
-    ) -> Option<handshake::TlsConnection> {
-        monitor.await_handshake();
-        let authorities = |name: Option<&str>| self.handler.client_authorities(name);
-        match self.in_time(monitor, Box::pin(handshake::make(stream, tls, authorities))).await {
-            Some(Ok(connection)) => return Some(connection),
-            Some(Err(error)) => self.reject(handshake::rejection(&error)),
-            None => self.reject_late(Rejection::TlsTimeout),
         }
         None
     }
@@ -218,17 +216,6 @@ impl<H: Handler> Server<H> {
     fn with_write_timeout(&self, stream: Stream) -> WriteTimeoutStream {
         WriteTimeoutStream::new(stream, self.limits.client.body_timeout)
     }
-}
-
-/// Aborts the calling task when the client resets its connection, until the result is dropped.
-async fn abort_on_reset(reset: impl Future<Output = ()> + 'static, peer: SocketAddr) -> Task {
-    let serving = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
-    // In a separate task: polled with the connection, it would take a lock at every step of every request.
-    task::spawn("client reset", async move {
-        reset.await;
-        tracing::debug!(%peer, "client reset its connection");
-        task::abort_by_waker(&serving);
-    })
 }
 
 /// Sends the last bytes of a connection, if there are any, and closes it.

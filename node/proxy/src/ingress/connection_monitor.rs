@@ -10,8 +10,8 @@ use graticule_node_runtime::ticker::{Alarm, Ticker, Ticks};
 
 use super::informational::InformationalQueue;
 use super::limits::Deadlines;
-use super::shutdown_notice::ShutdownSignal;
 use super::upgraded_connection::UpgradeTarget;
+use crate::shutdown_notice::ShutdownSignal;
 
 /// The state of one connection that determines its deadlines.
 pub(super) struct ConnectionMonitor {
@@ -94,6 +94,11 @@ impl ConnectionMonitor {
             goaway_while_idle: Cell::default(),
             takeover: Cell::default(),
         })
+    }
+
+    /// Returns the signal after which the connection takes no further requests.
+    pub(super) fn shutdown(&self) -> &ShutdownSignal {
+        &self.shutdown
     }
 
     pub(super) fn await_proxy_header(&self) {

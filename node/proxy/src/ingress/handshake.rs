@@ -3,12 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::{BufMut, Bytes, BytesMut};
 use graticule_node_base::shared::Rejection;
 use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_runtime::world::Stream;
 use graticule_node_tls::certificates::ServerConfigs;
-use rustls::server::Acceptor;
-use tokio_rustls::LazyConfigAcceptor;
+use rustls::server::{Accepted, Acceptor};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_rustls::StartHandshake;
 
 use super::{ClientCertificate, TlsInfo};
 
@@ -21,28 +23,72 @@ pub(super) struct TlsConnection {
     pub(super) is_http2: bool,
 }
 
-/// Accepts a handshake. The caller must set a deadline.
+/// The first message of a client.
+pub(super) struct ClientHello {
+    accepted: Accepted,
+    /// In lower case and without a trailing dot.
+    pub(super) server_name: Option<String>,
+    /// Everything that was read from the client.
+    bytes: Bytes,
+}
+
+impl ClientHello {
+    /// Frees the state of a handshake that is completed elsewhere.
+    pub(super) fn into_name_and_bytes(self) -> (Option<String>, Bytes) {
+        (self.server_name, self.bytes)
+    }
+}
+
+/// Reads a `ClientHello`, and neither selects a certificate nor resumes a session. The caller must set a deadline.
+pub(super) async fn read_hello(stream: &mut Stream) -> io::Result<ClientHello> {
+    let mut acceptor = Acceptor::default();
+    let mut bytes = BytesMut::new();
+    while bytes.len() < HELLO_BYTES_MAX {
+        let from = bytes.len();
+        bytes.reserve(READ_BYTES_MAX);
+        if stream.read_buf(&mut (&mut bytes).limit(READ_BYTES_MAX.min(HELLO_BYTES_MAX - from))).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let mut unread = &bytes[from..];
+        while !unread.is_empty() && acceptor.read_tls(&mut unread)? > 0 {}
+        match acceptor.accept() {
+            Ok(None) => {}
+            Ok(Some(accepted)) => {
+                let server_name = accepted
+                    .client_hello()
+                    .server_name()
+                    .map(|name| name.trim_end_matches('.').to_ascii_lowercase());
+                return Ok(ClientHello { accepted, server_name, bytes: bytes.freeze() });
+            }
+            Err((error, mut alert)) => {
+                let mut record = Vec::new();
+                alert.write_all(&mut record)?;
+                // The client may have disconnected.
+                let _ = stream.write_all(&record).await;
+                return Err(io::Error::other(error));
+            }
+        }
+    }
+    Err(io::Error::other(rustls::Error::from(rustls::InvalidMessage::HandshakePayloadTooLarge)))
+}
+
+/// Completes a handshake. The caller must set a deadline.
 ///
 /// Only clients of the server names for which there are `authorities` are asked for a certificate, because
 /// browsers would show a dialog.
 pub(super) async fn make(
+    hello: ClientHello,
     stream: Stream,
     tls: &ServerConfigs,
-    authorities: impl FnOnce(Option<&str>) -> Option<AuthorityNames>,
+    authorities: Option<AuthorityNames>,
 ) -> io::Result<TlsConnection> {
-    let host = |name: &str| name.trim_end_matches('.').to_ascii_lowercase();
-    let accept = async {
-        let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let config = match authorities(hello.client_hello().server_name().map(host).as_deref()) {
-            Some(authorities) => tls.naming(&authorities).map_err(io::Error::other)?,
-            None => Arc::clone(&tls.anonymous),
-        };
-        hello.into_stream(config).await
+    let ClientHello { accepted, server_name, .. } = hello;
+    let config = match authorities {
+        Some(authorities) => tls.naming(&authorities).map_err(io::Error::other)?,
+        None => Arc::clone(&tls.anonymous),
     };
-    let result = accept.await;
-    let stream = result.inspect_err(|error| tracing::debug!(%error, "TLS handshake with a client failed"))?;
+    let stream = StartHandshake::from_parts(accepted, stream).into_stream(config).await?;
     let (_, connection) = stream.get_ref();
-    let server_name = connection.server_name().map(host);
     let certificate = connection.peer_certificates().map(|chain| Box::new(ClientCertificate::new(chain)));
     let is_http2 = connection.alpn_protocol() == Some(b"h2");
     Ok(TlsConnection { secured: TlsInfo { server_name, certificate }, is_http2, stream: Box::new(stream) })
@@ -56,5 +102,8 @@ pub(super) fn rejection(error: &io::Error) -> Option<Rejection> {
     }
 }
 
+const HELLO_BYTES_MAX: usize = 64 * 1024;
+/// The library has room for this much beyond one record.
+const READ_BYTES_MAX: usize = 2 * 1024;
 /// The library's error message if there is no certificate for a name.
 const NO_CERTIFICATE: &str = "no server certificate chain resolved";

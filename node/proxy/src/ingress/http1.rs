@@ -62,7 +62,7 @@ impl<H: Handler> Server<H> {
         client: &Client,
     ) -> End {
         let mut closed = pin!(async {
-            self.shutdown.started().await;
+            monitor.shutdown().started().await;
             // A request may already be on its way. Its response announces that the connection closes.
             sleep(LAST_REQUEST_GRACE).await;
         });

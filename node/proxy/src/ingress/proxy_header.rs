@@ -2,17 +2,18 @@
 //! sends instead.
 
 use std::io;
-use std::net::IpAddr;
 
 use graticule_node_base::shared::Rejection;
-use graticule_node_http::proxy_protocol::{NextRead, ProxyHeaderError, next_read, source};
+use graticule_node_http::proxy_protocol::{
+    ConnectionAddresses, NextRead, ProxyHeaderError, addresses, next_read,
+};
 use graticule_node_runtime::world::Stream;
 use tokio::io::AsyncReadExt;
 
 /// What a connection of a load balancer begins with.
 pub(super) enum Announcement {
     /// A PROXY header with the client's address, or without one if the load balancer itself is the client.
-    Client(Option<IpAddr>),
+    Client(Option<ConnectionAddresses>),
     /// A request line without a PROXY header, as in the health checks of some load balancers.
     Check { is_head: bool, path: String },
 }
@@ -24,7 +25,7 @@ pub(super) async fn read(stream: &mut Stream) -> io::Result<Announcement> {
         let from = header.len();
         let to = match next_read(&header) {
             Ok(NextRead::Nothing) => {
-                return source(&header).map(Announcement::Client).map_err(io::Error::other);
+                return addresses(&header).map(Announcement::Client).map_err(io::Error::other);
             }
             Ok(NextRead::Bytes(all)) => all,
             Ok(NextRead::Line) => from + 1,

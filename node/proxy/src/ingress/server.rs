@@ -8,8 +8,8 @@ use h2::server;
 
 use super::Handler;
 use super::limits::{Deadlines, IngressLimits};
-use super::shutdown_notice::ShutdownSignal;
 use crate::http2::SharedBudget;
+use crate::shutdown_notice::ShutdownSignal;
 
 /// Serves the connections of one worker.
 pub(super) struct Server<H> {

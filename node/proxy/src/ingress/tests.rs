@@ -35,6 +35,8 @@ struct Sizes {
     rejections: RefCell<Vec<&'static str>>,
 }
 
+impl crate::ingress::ConnectionHandler for Sizes {}
+
 impl Handler for Sizes {
     fn handle(
         self: Rc<Self>,
@@ -65,6 +67,8 @@ impl Handler for Sizes {
 
 /// Handles requests with a function. Panics if a request is refused or a client is rejected.
 struct HandlerFn<F>(F);
+
+impl<F: 'static> crate::ingress::ConnectionHandler for HandlerFn<F> {}
 
 impl<F, A> Handler for HandlerFn<F>
 where
@@ -111,6 +115,7 @@ fn limits_with(change: impl FnOnce(&mut config::IngressLimits)) -> IngressLimits
         header_bytes_max: 8_192,
         headers_max: 10,
         body_timeout: Duration::from_millis(300),
+        tcp_timeout: Duration::from_secs(10),
         upgrade_timeout: Duration::from_secs(10),
         sniff_timeout: Duration::from_millis(300),
         proxy_timeout: Duration::from_millis(300),
@@ -171,7 +176,11 @@ fn serve_secured<H: Handler>(
         Arc::new(graticule_node_tls::certificates::ServerConfigs { anonymous: Arc::clone(&tls), mutual: tls })
     });
     let serving = super::run(
-        vec![ListenerConfig { listener, proxy_protocol_networks, tls }],
+        vec![ListenerConfig {
+            listener,
+            proxy_protocol_networks,
+            protocol: tls.map_or(super::ListenerProtocol::Http, super::ListenerProtocol::Tls),
+        }],
         limits,
         Rc::clone(handler),
         open.clone(),
@@ -327,6 +336,8 @@ impl Drop for UnderWay {
 struct EndlessHandler {
     in_flight: Rc<Cell<usize>>,
 }
+
+impl crate::ingress::ConnectionHandler for EndlessHandler {}
 
 impl Handler for EndlessHandler {
     fn handle(

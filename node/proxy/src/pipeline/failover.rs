@@ -4,7 +4,7 @@ use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{PeerId, SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Request, Snapshot, awaited_until, decide};
-use graticule_node_routing::retry::{Alternative, Attempt, Cost, Retries, Step, Target};
+use graticule_node_routing::retry::{Alternative, Attempt, Cost, Outcome, Replay, Retries, Step, Target};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
@@ -52,16 +52,34 @@ impl Failover {
         decision: Decision,
         result: &AttemptResult,
     ) -> Step<Alternative> {
+        let outcome = result.as_ref().map(|response| response.status().as_u16()).map_err(|failure| *failure);
+        self.step_after(
+            gateway,
+            snapshot,
+            facts,
+            decision,
+            outcome,
+            body.replay(facts.request.method.is_idempotent()),
+        )
+    }
+
+    /// Like [`next_step`](Self::next_step), for any kind of attempt.
+    #[inline]
+    pub(super) fn step_after(
+        &mut self,
+        gateway: &Gateway,
+        snapshot: &Snapshot,
+        facts: &RequestFacts,
+        decision: Decision,
+        outcome: Outcome,
+        replay: Replay,
+    ) -> Step<Alternative> {
         let (target, index, region) = match decision {
             Decision::Local { tenant, .. } => (Target::Pool, tenant, snapshot.here.region),
             Decision::Relay { tenant, region } => (Target::Node, tenant, region),
             Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => return Step::Stop,
         };
-        let attempt = Attempt {
-            target,
-            outcome: result.as_ref().map(|response| response.status().as_u16()).map_err(|failure| *failure),
-            replay: body.replay(facts.request.method.is_idempotent()),
-        };
+        let attempt = Attempt { target, outcome, replay };
         let tenant = snapshot.policy.tenant(index);
         let budget = snapshot.pools.of(index).map(|pools| &*pools.budget);
         let mut retries = self.retries;

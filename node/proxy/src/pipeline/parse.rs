@@ -10,6 +10,7 @@ use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::{self, Headers, HostName, NewTrace, TraceContext};
 use graticule_node_http::http1::TARGET_BYTES_MAX;
 use graticule_node_http::path;
+use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::Content;
 use graticule_node_routing::decide::ClientTransport;
@@ -42,11 +43,19 @@ pub(super) struct RequestFacts {
     tls: Option<Rc<TlsInfo>>,
     /// Whether the client of a trusted proxy used TLS, if the proxy reports it.
     behind_tls: Option<bool>,
+    /// How the client has connected, if the request stands for a whole connection.
+    opaque: Option<OpaqueTransport>,
     /// The client's address, if it is known.
     pub(super) client: Option<IpAddr>,
     trace: TraceContext,
     /// The random ID of this node's span.
     span: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum OpaqueTransport {
+    Tls,
+    Tcp { port: u16 },
 }
 
 /// How a client requests an upgrade.
@@ -107,7 +116,11 @@ impl RequestFacts {
     /// Returns whether the client used TLS, and the server name that it requested.
     pub(super) fn transport(&self) -> ClientTransport<'_> {
         match (self.behind_tls, &self.tls) {
-            (Some(false), _) | (None, None) => ClientTransport::Cleartext,
+            (Some(false), _) | (None, None) => match self.opaque {
+                None => ClientTransport::Cleartext,
+                Some(OpaqueTransport::Tls) => ClientTransport::PassedThrough,
+                Some(OpaqueTransport::Tcp { port }) => ClientTransport::Tcp { port },
+            },
             (_, Some(tls)) => ClientTransport::Secured { server_name: tls.server_name.as_deref() },
             (Some(true), None) => ClientTransport::Secured { server_name: None },
         }
@@ -164,6 +177,7 @@ pub(super) fn client_request(
         duty,
         tls: client.secured.clone(),
         behind_tls,
+        opaque: None,
         matched_path,
         alternatives,
         host,
@@ -172,6 +186,48 @@ pub(super) fn client_request(
         span,
     };
     Ok((facts, body))
+}
+
+/// Returns the request that stands for a connection to a TLS or TCP service in decisions, budgets and records.
+pub(super) fn connection(
+    gateway: &Gateway,
+    addresses: ConnectionAddresses,
+    port: u16,
+    server_name: Option<&str>,
+) -> Result<RequestFacts, Reason> {
+    let mut headers = Headers::new();
+    headers.insert("host", server_name.map_or_else(|| addresses.destination.to_string(), str::to_owned));
+    let host = headers::request_host(
+        &Method::GET,
+        &http::uri::Parts::default(),
+        Version::HTTP_11,
+        &headers,
+        &gateway.hosts,
+    );
+    let (authority, host) = host?.into_parts();
+    let (trace, span) = add_ids(gateway, &mut headers);
+    Ok(RequestFacts {
+        request: Rc::new(UpstreamRequest {
+            method: Method::CONNECT,
+            target: PathAndQuery::from_static("/"),
+            authority,
+            headers,
+            is_upgrade: false,
+            upgrade_body: Bytes::new(),
+        }),
+        informational: None,
+        upgrade: None,
+        duty: None,
+        tls: None,
+        behind_tls: None,
+        opaque: Some(server_name.map_or(OpaqueTransport::Tcp { port }, |_| OpaqueTransport::Tls)),
+        matched_path: None,
+        alternatives: Vec::new(),
+        host,
+        client: Some(addresses.source.ip()),
+        trace,
+        span,
+    })
 }
 
 /// Converts the head of a relayed request, which the edge has checked.

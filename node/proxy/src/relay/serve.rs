@@ -13,7 +13,8 @@ use graticule_node_link::tunnel::{
     Backlog, FrameReader, FrameWriter, Reset, Session, StreamLimit, WatchedBody,
 };
 use graticule_node_mesh::framing::{
-    BodyLength, RequestDecoder, RequestFrame, RequestHead, RequestProtocol, ResponseHeadRef, StreamKind,
+    BodyLength, ConnectionDecoder, RequestDecoder, RequestFrame, RequestHead, RequestProtocol,
+    ResponseHeadRef, StreamKind,
 };
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::ticker::{Alarm, Ticker, Ticks};
@@ -23,6 +24,7 @@ use http_body::{Body, Frame};
 use quinn::{Connection, RecvStream, SendStream};
 
 use super::TunnelBody;
+use super::connection::{ConnectionOffer, ConnectionReceiver};
 use super::limit::within;
 use crate::body::RequestBody;
 use crate::informational::{
@@ -32,7 +34,7 @@ use crate::message::Response;
 use crate::response_body::ResponseBody;
 
 /// Serves relayed requests. Implemented by the part of the node that routes requests to backends.
-pub trait RelayHandler: 'static {
+pub trait RelayHandler: ConnectionReceiver {
     /// The result of [`RelayHandler::admit`], for [`RelayHandler::forward`].
     type Admission;
 
@@ -98,7 +100,9 @@ async fn serve<S: RelayHandler>(
 ) -> Result<(), BodyError> {
     let handler = &edge.handler;
     let mut writer = FrameWriter::new(Rc::clone(&edge.session), sender, FrameWriter::buffer());
-    let (admission, head, body) = match begin(&edge, &mut writer, receiver).await? {
+    let (head, reader) = within(HEAD_TIMEOUT, read_head(receiver)).await.ok_or(LATE_HEAD)??;
+    let Some(head) = head else { return Box::pin(receive_connection(&edge, reader, writer)).await };
+    let (admission, head, body) = match begin(&edge, &mut writer, head, reader).await? {
         Ok(admitted) => admitted,
         Err(reason) => return Ok(writer.refused(reason).await?),
     };
@@ -170,17 +174,16 @@ async fn due(alarm: Option<&Alarm>) {
 /// The head is boxed, because it is moved several times.
 type AdmittedRequest<A> = (A, Box<RequestHead>, RequestBody);
 
-/// Reads a request's head and sends `accepted`, or returns why the request is refused.
+/// Sends `accepted`, or returns why the request is refused.
 ///
 /// If the edge may repeat the request, `accepted` can leave together with the response. Otherwise it has
 /// to leave first: an edge that has not received it assumes that the request has reached no backend.
 async fn begin<S: RelayHandler>(
     edge: &ServedTunnel<S>,
     writer: &mut FrameWriter,
-    receiver: RecvStream,
+    head: Box<RequestHead>,
+    reader: FrameReader<RequestProtocol>,
 ) -> Result<Result<AdmittedRequest<S::Admission>, Reason>, BodyError> {
-    let head = within(HEAD_TIMEOUT, read_head(receiver)).await;
-    let (head, reader) = head.ok_or("a stream was opened, but no head arrived in time")??;
     edge.session.received();
     let admission = match edge.handler.admit(&head, edge.address) {
         Ok(admission) => admission,
@@ -203,15 +206,31 @@ async fn begin<S: RelayHandler>(
     Ok(Ok((admission, head, body)))
 }
 
+async fn receive_connection<S: RelayHandler>(
+    edge: &ServedTunnel<S>,
+    reader: FrameReader<RequestProtocol>,
+    writer: FrameWriter,
+) -> Result<(), BodyError> {
+    let reader = reader.switch_to(ConnectionDecoder::of_opener());
+    let reading = ConnectionOffer::read(reader, writer, &edge.session, &edge.backlog);
+    let (head, offer) = within(HEAD_TIMEOUT, reading).await.ok_or(LATE_HEAD)??;
+    Rc::clone(&edge.handler).receive(&head, offer).await;
+    Ok(())
+}
+
+/// Returns no head if the stream carries a connection.
 async fn read_head(
     receiver: RecvStream,
-) -> Result<(Box<RequestHead>, FrameReader<RequestProtocol>), BodyError> {
+) -> Result<(Option<Box<RequestHead>>, FrameReader<RequestProtocol>), BodyError> {
     let (kind, mut reader) = FrameReader::begin(receiver, RequestDecoder::new()).await?;
+    if kind == StreamKind::Connection {
+        return Ok((None, reader));
+    }
     if kind != StreamKind::Request {
         return Err(format!("a stream of kind {kind:?} cannot be served by a worker").into());
     }
     match reader.next().await? {
-        Some(RequestFrame::Head(head)) => Ok((Box::new(head), reader)),
+        Some(RequestFrame::Head(head)) => Ok((Some(Box::new(head)), reader)),
         _ => Err("the stream ended before its head".into()),
     }
 }
@@ -257,6 +276,7 @@ async fn pass_on(
     Ok(writer.finish().await?)
 }
 
+const LATE_HEAD: &str = "a stream was opened, but no head arrived in time";
 /// How long a peer may take to send a request's head after it has opened the stream.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// A response that takes longer than this is slow, so `accepted` is sent before it. Edges suspect nodes

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use graticule_node_base::Moment;
 use graticule_node_link::node_state::PeerTarget;
-use graticule_node_link::tunnel::{Backlog, Session};
+use graticule_node_link::tunnel::{Backlog, CONNECTION_STREAMS_MAX, Session};
 use graticule_node_mesh::mesh::{self, Condition, PeerId, PeerState};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::Task;
@@ -24,6 +24,8 @@ pub struct Tunnel {
     session: RefCell<Option<Rc<Session>>>,
     backlog: Backlog,
     in_flight: Cell<u32>,
+    /// Each forwarded connection holds a clone.
+    connections: Rc<()>,
     lowest_rtt: Cell<Duration>,
     /// If the peer is suspect: until when it is awaited.
     awaited_until: Cell<Option<Moment>>,
@@ -43,6 +45,7 @@ impl Tunnel {
             session: RefCell::default(),
             backlog,
             in_flight: Cell::new(0),
+            connections: Rc::default(),
             awaited_until: Cell::new(None),
             turned_suspect: Notify::new(),
             reachable: Cell::new(false),
@@ -96,6 +99,16 @@ impl Tunnel {
     pub fn enter(self: &Rc<Self>) -> TunnelGuard {
         self.in_flight.set(self.in_flight.get() + 1);
         TunnelGuard { tunnel: Rc::clone(self), session: None }
+    }
+
+    /// Counts a forwarded connection until the result is dropped. Returns `None` if the tunnel carries too many.
+    pub(super) fn enter_connection(&self) -> Option<Rc<()>> {
+        (Rc::strong_count(&self.connections) <= CONNECTION_STREAMS_MAX as usize)
+            .then(|| Rc::clone(&self.connections))
+    }
+
+    pub(super) fn backlog(&self) -> &Backlog {
+        &self.backlog
     }
 
     /// Records that the peer responded at `now` to data sent at `sent`, which updates the lowest

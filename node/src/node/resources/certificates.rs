@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use graticule_gossip_core::RegionName;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::{LoadedDocuments, Severity};
 use graticule_node_runtime::world::World;
@@ -35,6 +36,7 @@ pub(in crate::node) fn load_certificates(
     world: &World,
     config: &NodeConfig,
     loaded: &LoadedDocuments,
+    region: &RegionName,
 ) -> Result<Option<Certificates>, StartError> {
     let Some((certificates, problems)) = read_certificates(world, config)? else { return Ok(None) };
     for problem in problems {
@@ -43,7 +45,7 @@ pub(in crate::node) fn load_certificates(
     if let Some(warning) = certificates.missing_certificate_warning() {
         tracing::warn!(%warning, "certificates");
     }
-    for diagnostic in loaded.certificate_faults(&certificates.shown()) {
+    for diagnostic in loaded.certificate_faults(Some(region), &certificates.shown()) {
         match diagnostic.severity {
             Severity::Error => tracing::error!(%diagnostic, "certificates"),
             Severity::Warning => tracing::warn!(%diagnostic, "certificates"),

@@ -40,6 +40,7 @@ pub(super) async fn start(
         let listeners = ClientListeners {
             http: started.clients.http,
             https: started.clients.https.zip(tls.clone()),
+            tcp: resources.config.ingress.tcp.clone(),
             proxy_protocol_networks: resources.config.ingress.proxy_protocol.as_slice().into(),
         };
         let setup = setup(resources, index, listeners, recorders())?;
@@ -56,7 +57,7 @@ fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<Cl
     let https = config.ingress.https.as_ref().map(|(listen, _)| *listen);
     // Workers bind with `SO_REUSEPORT`, so another such process could take some clients. A bind without
     // it fails then.
-    for address in std::iter::once(http).chain(https) {
+    for address in std::iter::once(http).chain(https).chain(config.ingress.tcp.iter().copied()) {
         drop(worker::listen(world, address, false)?);
     }
     Ok(ClientAddresses { http, https })
@@ -77,7 +78,7 @@ fn setup(
         mesh: worker_address(config.mesh.listen, index)?,
         congestion: Congestion::new(config.mesh.congestion_control, &resources.world),
         limits: limits(config),
-        settings: settings(config, index),
+        settings: GatewaySettings { certificates: resources.certificates.clone(), ..settings(config, index) },
         links: resources.pools.clone(),
         recorders,
     })
@@ -133,6 +134,9 @@ pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
         body_timeout: config.ingress.limits.body_timeout,
         open_timeout: config.mesh.open_timeout,
         requests_in_flight_max: (config.requests_in_flight_max / workers(config) as u32).max(1),
+        tcp_timeout: config.ingress.limits.tcp_timeout,
+        admin_port: config.admin.listen.port(),
+        certificates: None,
         worker,
         name: config.name.clone(),
         ready_path: config.ingress.ready_path.clone(),

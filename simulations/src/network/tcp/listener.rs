@@ -67,7 +67,13 @@ impl Listener for MemoryListener {
         let peer = SocketAddr::new(seen_by(self.local, client.ip()), client.port());
         let reset = Box::pin(stream.reset());
         let close_mode = stream.close_mode();
-        Poll::Ready(Ok(IncomingConnection { stream: Box::new(stream), peer, reset, close_mode }))
+        Poll::Ready(Ok(IncomingConnection {
+            stream: Box::new(stream),
+            peer,
+            local: self.local,
+            reset,
+            close_mode,
+        }))
     }
 
     fn local_address(&self) -> io::Result<SocketAddr> {

@@ -1,5 +1,7 @@
 //! Metrics of a node's activity besides requests: events, tunnels, and the control runtime.
 
+use std::sync::atomic::Ordering;
+
 use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::PathSummary;
 use graticule_node_mesh::mesh::Limit;
@@ -17,6 +19,14 @@ pub(super) fn write_events(shared: &NodeState, page: &mut Exposition) {
     let help = "Client connections that were closed before their first request, by reason.";
     page.family("graticule_client_connections_rejected_total", Kind::Counter, help);
     page.samples("reason", shared.counters.rejections.counts());
+    let help = "TLS connections that crossed a tunnel to be decrypted in a receiving region, by the role of this node.";
+    page.family("graticule_passthrough_connections_total", Kind::Counter, help);
+    for (role, count) in [
+        ("forwarding", &shared.counters.connections_forwarded),
+        ("receiving", &shared.counters.connections_received),
+    ] {
+        page.sample(&[("role", role)], count.load(Ordering::Relaxed) as f64);
+    }
     let help = "Stalled requests that were evicted to free their slots, by what they were waiting for.";
     page.family("graticule_requests_evicted_total", Kind::Counter, help);
     page.samples("stalled", shared.capacity.slots.evictions.counts());

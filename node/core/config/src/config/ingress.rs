@@ -1,7 +1,7 @@
 //! `[ingress]`: the listeners for clients, and the trusted sources of client addresses.
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,9 +27,11 @@ settings! {
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct IngressConfig {
         /// The address of the HTTP listener.
-        http: SocketAddr = default(([0, 0, 0, 0], 8080).into(), address);
+        http: SocketAddr = default(HTTP_DEFAULT, address);
         /// The address of the HTTPS listener, and the directory of its certificates.
         https: Option<(SocketAddr, PathBuf)> = combined(https) => "https certificates";
+        /// The addresses of the listeners for tenants with `mode = "tcp"`.
+        tcp: Vec<SocketAddr> = combined(tcp) => "tcp";
         /// The port in redirects from HTTP to HTTPS; `None` for the port of `https`, or 443 without it.
         redirect_port: Option<u16> = optional(count(1..=u16::MAX));
         /// The path of the readiness endpoint that the client listeners serve to load balancers; `None`
@@ -70,6 +72,8 @@ settings! {
         body_timeout: Duration = default(Duration::from_mins(1), duration(TIMEOUTS));
         /// Idle timeout of an upgraded connection. The default is that of Envoy (`stream_idle_timeout`).
         upgrade_timeout: Duration = default(Duration::from_mins(5), duration(UPGRADE_TIMEOUTS));
+        /// Idle timeout of a connection whose bytes are passed on unread. The default is that of Envoy's TCP proxy.
+        tcp_timeout: Duration = default(Duration::from_hours(1), duration(UPGRADE_TIMEOUTS));
         /// Maximum number of concurrent connections.
         connections_max: u32 = default(10_000, count(1..=1_000_000));
     }
@@ -90,6 +94,36 @@ fn https(table: &Table<'_>) -> Option<(SocketAddr, PathBuf)> {
         _ => {}
     }
     Some((listen?.value, certificates?.value))
+}
+
+/// Workers share their ports, so the system would not refuse a second listener at one address.
+fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {
+    let ignored = Diagnostics::new("");
+    let other = |key| address(&ignored, &table.entry(key)?.node);
+    let mut taken: Vec<_> =
+        other("https").into_iter().chain([other("http").unwrap_or(HTTP_DEFAULT)]).collect();
+    let written = table.or("tcp", Vec::new(), list(TCP_LISTENERS_MAX, address));
+    for Located { value, location } in &written {
+        let overlaps = |other: &&SocketAddr| {
+            other.port() == value.port()
+                && (other.ip() == value.ip() || other.ip().is_unspecified() || value.ip().is_unspecified())
+        };
+        if value.port() == 0 {
+            table.diagnostics().error_with(
+                *location,
+                "a TCP service cannot have the port 0",
+                "name the `port` that its tenant matches",
+            );
+        } else if let Some(other) = taken.iter().find(overlaps) {
+            table.diagnostics().error_with(
+                *location,
+                format!("`{value}` overlaps with the listener `{other}`"),
+                "choose another port; `[::]` includes IPv4",
+            );
+        }
+        taken.push(*value);
+    }
+    written.into_iter().map(|at| at.value).collect()
 }
 
 fn ready_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
@@ -158,6 +192,8 @@ fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddres
     }
 }
 
+const HTTP_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8080);
+const TCP_LISTENERS_MAX: usize = 256;
 const NETWORKS_MAX: usize = 256;
 const READY_PATH_BYTES_MAX: usize = 512;
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);

@@ -154,7 +154,7 @@ pub fn forwarded_peer_address(headers: &Headers, rule: &ClientAddressRule) -> Op
 impl ClientAddressRule {
     /// Returns whether `address` belongs to a trusted proxy. An IPv4-mapped IPv6 address must be
     /// converted to IPv4 first.
-    pub(super) fn trusts(&self, address: IpAddr) -> bool {
+    pub fn trusts(&self, address: IpAddr) -> bool {
         self.trusted.iter().any(|network| network.contains(&address))
     }
 

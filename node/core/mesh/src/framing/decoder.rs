@@ -43,6 +43,11 @@ impl<P: Protocol> Decoder<P> {
         Self { frames: Frames::default(), protocol, failed: None }
     }
 
+    /// Replaces the protocol before the first frame is decoded, and keeps the bytes that were pushed.
+    pub fn switch_to<Q: Protocol>(&mut self, other: Decoder<Q>) -> Decoder<Q> {
+        Decoder { frames: std::mem::take(&mut self.frames), ..other }
+    }
+
     /// Adds received bytes. This is cheap if everything pushed before has been decoded; otherwise both
     /// chunks are copied into one buffer.
     #[inline]

@@ -19,6 +19,7 @@ pub enum FrameKind {
     AdminAnswer = 9,
     ExactReason = 10,
     HeadOfLines = 11,
+    Closing = 12,
 }
 
 impl FrameKind {
@@ -35,6 +36,7 @@ impl FrameKind {
             Self::AdminCall => "admin call",
             Self::AdminAnswer => "admin answer",
             Self::ExactReason => "exact reason",
+            Self::Closing => "closing",
         }
     }
 
@@ -69,6 +71,7 @@ impl FrameKind {
             9 => Self::AdminAnswer,
             10 => Self::ExactReason,
             11 => Self::HeadOfLines,
+            12 => Self::Closing,
             unknown => return Err(FramingError::UnknownFrame(unknown)),
         })
     }
@@ -230,7 +233,7 @@ mod tests {
     fn kinds_round_trip_and_other_bytes_are_unknown() {
         let known = (0..=u8::MAX).filter_map(|byte| FrameKind::from_byte(byte).ok().map(|kind| (byte, kind)));
         let known: Vec<_> = known.collect();
-        assert_eq!(known.len(), 11);
+        assert_eq!(known.len(), 12);
         assert!(known.iter().all(|(byte, kind)| *byte == *kind as u8));
     }
 

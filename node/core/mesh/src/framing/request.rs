@@ -216,7 +216,7 @@ pub(super) fn decode_trailers(payload: Bytes) -> Result<Headers, FramingError> {
     fields::decode(&mut Payload::new(payload, "trailers"), Section::Trailers).map(|(trailers, _)| trailers)
 }
 
-fn encode_client(client: ClientCountry, out: &mut BytesMut) {
+pub(super) fn encode_client(client: ClientCountry, out: &mut BytesMut) {
     match client {
         ClientCountry::NotAsked => out.put_u8(0),
         ClientCountry::Unknown => out.put_u8(1),
@@ -227,7 +227,7 @@ fn encode_client(client: ClientCountry, out: &mut BytesMut) {
     }
 }
 
-fn decode_client(payload: &mut Payload) -> Result<ClientCountry, FramingError> {
+pub(super) fn decode_client(payload: &mut Payload) -> Result<ClientCountry, FramingError> {
     match payload.u8()? {
         0 => Ok(ClientCountry::NotAsked),
         1 => Ok(ClientCountry::Unknown),
@@ -253,7 +253,7 @@ fn whole_length(body: BodyLength, upgrade_body: &Bytes) -> BodyLength {
     if upgrade_body.is_empty() { body } else { BodyLength::Known(upgrade_body.len() as u64) }
 }
 
-fn decode_tenant(payload: &mut Payload) -> Result<TenantId, FramingError> {
+pub(super) fn decode_tenant(payload: &mut Payload) -> Result<TenantId, FramingError> {
     let length = usize::from(payload.u8()?);
     text(payload.slice(length)?).ok_or(FramingError::Malformed("tenant"))
 }

@@ -1,17 +1,23 @@
 //! Reports hosts for which clients are served no suitable certificate. None of this prevents a node from
 //! starting.
 
+use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::{Diagnostic, Location};
 
 use super::LoadedDocuments;
 use crate::policy::{CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults};
 
 impl LoadedDocuments {
-    /// Returns the hosts that `certificates` do not fit, located at their match. A shared one is an
+    /// Returns the hosts that `certificates` do not fit at a node of `region`, located at their match. A shared one is an
     /// error, because requests may be received where they must not; a missing one is a warning, because
     /// clients merely cannot connect.
-    pub fn certificate_faults(&self, certificates: &[PresentedCertificate]) -> Vec<Diagnostic> {
-        let faults = certificate_faults(&self.policy, certificates);
+    pub fn certificate_faults(
+        &self,
+        region: Option<&RegionName>,
+        certificates: &[PresentedCertificate],
+    ) -> Vec<Diagnostic> {
+        let here = region.and_then(|region| self.policy.fleet.region_by_name(region));
+        let faults = certificate_faults(&self.policy, here, certificates);
         faults.iter().flat_map(|fault| self.diagnostic(fault)).collect()
     }
 
@@ -27,6 +33,10 @@ impl LoadedDocuments {
         let location = claim.map_or(Location::Document, |claim| claim.location);
         match fault.problem {
             CertificateProblem::Shared { .. } => diagnostics.error_with(location, fault.to_string(), help),
+            CertificateProblem::Misplaced { .. } => {
+                let help = "remove the certificate and its key; this node forwards connections without them";
+                diagnostics.warn(location, fault.to_string(), help);
+            }
             CertificateProblem::NoneAlone | CertificateProblem::NoneRedirected => {
                 diagnostics.warn(location, fault.to_string(), help);
             }
@@ -50,7 +60,7 @@ mod tests {
              host = \"b.example\"\n[residency]\nallow = [\"any\"]\n[pools.eu]\nbackends = [\"127.0.0.1:1\"]\n";
         let tenants = [Source::new("tenants/acme.toml", tenant)];
         let loaded = load(&Source::new("fleet.toml", fleet), &tenants).unwrap();
-        let warnings = loaded.certificate_faults(&[]);
+        let warnings = loaded.certificate_faults(None, &[]);
         let places: Vec<_> =
             warnings.iter().map(|one| (one.file.as_str(), one.line, one.column, one.severity)).collect();
         let warning = |line| ("tenants/acme.toml", line, 8, Severity::Warning);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
 use super::Documents;
-use super::tenant::TenantDocument;
+use super::tenant::{ExclusiveHosts, TenantDocument};
 use crate::digest::Canonical;
 use crate::policy::{
     ClientAuthorities, CredentialMatch, Digest, HostPattern, MatchConflict, Policy, Tenant, TenantId,
@@ -22,8 +22,8 @@ pub(super) struct Claimant<'d> {
     pub(super) plan_file: Option<&'d Arc<str>>,
     pub(super) id: &'d Located<TenantId>,
     pub(super) claims: &'d [Located<TenantMatch>],
-    /// The location of `receive = "allowed"`, which forbids sharing hosts, if it is set.
-    pub(super) exclusive_hosts: Option<Location>,
+    /// The setting that forbids sharing hosts, if it has one.
+    pub(super) exclusive_hosts: Option<ExclusiveHosts>,
 }
 
 /// A conflict between two tenants, which are given as positions in the checked list.
@@ -87,6 +87,7 @@ fn same_claim(tenants: &[Claimant<'_>], found: &MatchConflict) -> Conflict {
         }
         Some(_) if same => ("", "give one of them another host, path_prefix or value of the claim"),
         Some(_) => (" by another claim", "use one claim for all tenants of this host and path"),
+        None if claim.port.is_some() => ("", "give one of them another port"),
         None if same => ("", "give one of them another host, path_prefix or header value"),
         None => (" by another header", "use one header name for all tenants of this host and path"),
     };
@@ -120,20 +121,24 @@ fn shared_hosts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
         }
     }
     let exclusive = tenants.iter().enumerate().filter_map(|(at, tenant)| Some((at, tenant.exclusive_hosts?)));
-    exclusive.filter_map(|(at, location)| shared_host(tenants, &hosts, at, location)).collect()
+    exclusive.filter_map(|(at, exclusive)| shared_host(tenants, &hosts, at, exclusive)).collect()
 }
 
-/// Returns the first reason why tenant `at` cannot have `receive = "allowed"`.
+/// Returns the first reason why tenant `at` does not have its hosts to itself.
 fn shared_host(
     tenants: &[Claimant<'_>],
     hosts: &Hosts<'_>,
     at: usize,
-    location: Location,
+    exclusive: ExclusiveHosts,
 ) -> Option<Conflict> {
+    let (setting, location) = match exclusive {
+        ExclusiveHosts::ReceiveAllowed(location) => ("receive = \"allowed\"", location),
+        ExclusiveHosts::TlsMode(location) => ("mode = \"tls\"", location),
+    };
     let tenant = &tenants[at];
     tenant.claims.iter().find_map(|claim| {
         let Some(host) = &claim.value.host else {
-            let message = "`receive = \"allowed\"` for a tenant that is not known by host".to_owned();
+            let message = format!("`{setting}` for a tenant that is not known by host");
             let help = format!("add `host` to the match at {}", claim.location);
             return Some(Conflict {
                 first: at,
@@ -144,9 +149,7 @@ fn shared_host(
         let (first, other_host) = overlapping(hosts, host, at)?;
         let other = &tenants[first].id.value;
         let own = &tenant.id.value;
-        let message = format!(
-            "`receive = \"allowed\"`, but tenant `{other}` shares the host `{host}` of tenant `{own}`"
-        );
+        let message = format!("`{setting}`, but tenant `{other}` shares the host `{host}` of tenant `{own}`");
         let help = format!("see {}: give it a host of its own", tenants[first].place(other_host.location));
         Some(Conflict { first, second: at, diagnostic: tenant.error(location, message, help) })
     })

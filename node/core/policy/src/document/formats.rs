@@ -15,7 +15,7 @@ pub struct DocumentFormat(pub u32);
 
 impl DocumentFormat {
     /// The format of this release. Raise it with the first new key after a release.
-    pub const CURRENT: Self = Self(4);
+    pub const CURRENT: Self = Self(5);
 
     /// The format that has added plans.
     pub const PLANS: Self = Self(4);
@@ -51,6 +51,8 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 5 has added URLs.
+            Value::Text(url) if self.0 < 5 && table == "backend" && url.contains("://") => Some(url.clone()),
             // Format 4 has added the name of a shared pool in place of a table.
             Value::Text(name) if self.0 < 4 && table == "pools" => Some(name.clone()),
             Value::Table(_)
@@ -141,7 +143,7 @@ const KEYS: &[FormatRow] = &[
         "backends:backend balance hash protocol tls:tls connect_timeout response_timeout check:check",
     ),
     (1, "pool", "ejection:ejection slow_start limits:pool_limits retry:retry"),
-    (1, "backend", "address weight"),
+    (1, "backend", "address:backend weight"),
     (1, "tls", "name ca"),
     (1, "check", "kind path host service interval timeout fall rise"),
     (1, "ejection", "failures base max panic_percent"),
@@ -176,6 +178,9 @@ const KEYS: &[FormatRow] = &[
     (4, "api_key", "digest name expires"),
     (4, "budget", "except:budget_except count expose quota first_day"),
     (4, "budget_except", "consumers networks"),
+    (5, "tenant", "mode"),
+    (5, "claim", "port"),
+    (5, "pool", "proxy_protocol"),
 ];
 
 #[cfg(test)]

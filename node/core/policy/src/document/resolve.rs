@@ -18,7 +18,7 @@ use super::tenant::{
 };
 use crate::policy::{
     Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PoolIndex, PoolName, PoolShare, Receive,
-    Residency, Route, Tenant, TrafficSplit, UnknownLocation,
+    Receiving, Residency, Route, Tenant, TrafficSplit, UnknownLocation,
 };
 
 mod names;
@@ -34,6 +34,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
     // Invalid rules do not show which pools are needed.
     if !diagnostics.has_errors() {
         resolver.warn_about_missing_pools(document, &tenant);
+        resolver.warn_without_receiving_region(document, &tenant);
         resolver.warn_about_unused_pools(document, tenant.permitted_regions());
     }
     tenant
@@ -66,6 +67,7 @@ impl Resolver<'_> {
             version: document.version(),
             plan: document.plan().cloned(),
             suspended: document.suspended,
+            mode: document.mode.value,
             routes: self.routes(document).into(),
             residency: self.residency(&document.residency),
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),
@@ -143,6 +145,17 @@ impl Resolver<'_> {
 
     fn listed(&self, regions: RegionSet) -> String {
         listed(regions.iter().filter_map(|index| Some(self.fleet.fleet().region(index)?.name.as_str())))
+    }
+
+    /// Warns if no region may receive all paths, so that connections cannot be forwarded to one.
+    fn warn_without_receiving_region(&self, document: &TenantDocument, tenant: &Tenant) {
+        if Receiving::of(tenant).is_some_and(|receiving| receiving.key_regions().is_empty()) {
+            self.diagnostics.warn(
+                document.residency.location,
+                "the rules with `receive = \"allowed\"` have no region in common, so every node with the key decrypts requests",
+                "give the paths of each region a host and a tenant of their own",
+            );
+        }
     }
 
     /// Warns about permitted regions without a pool.

@@ -8,7 +8,7 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Locat
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, BudgetLimit, Digest, DocumentVersion, PlanName, Pool, PoolName, TenantId, TenantMatch,
+    AddressMask, BudgetLimit, Digest, DocumentVersion, Mode, PlanName, Pool, PoolName, TenantId, TenantMatch,
 };
 
 mod authority_file;
@@ -18,6 +18,7 @@ mod claim;
 mod content;
 mod destinations;
 mod gate;
+mod mode;
 mod place;
 pub(super) mod plan;
 pub(super) mod pool;
@@ -197,9 +198,28 @@ impl TenantDocument {
         diagnostics.into_diagnostics().pop()
     }
 
-    /// Returns the location of `receive = "allowed"`, if it is set.
-    pub(super) fn exclusive_hosts(&self) -> Option<Location> {
-        exclusive_hosts(Some(&self.residency), &self.routes)
+    /// Returns a warning for each service that clients cannot reach at a node with these listeners.
+    pub fn listener_warnings(&self, has_https: bool, tcp_ports: &[u16]) -> Vec<Diagnostic> {
+        let diagnostics = self.diagnostics();
+        if self.mode.value == Mode::Tls && !has_https {
+            diagnostics.warn(
+                self.mode.location,
+                "this node does not listen for TLS",
+                "set `ingress.https` if clients connect to it",
+            );
+        }
+        for claim in self.claims.iter() {
+            if let Some(port) = claim.value.port.filter(|port| !tcp_ports.contains(port)) {
+                let help = format!("add `[::]:{port}` to `ingress.tcp` if clients connect to it");
+                diagnostics.warn(claim.location, format!("this node does not listen on port {port}"), help);
+            }
+        }
+        diagnostics.into_diagnostics()
+    }
+
+    /// Returns the setting that forbids sharing its hosts, if it has one.
+    pub(super) fn exclusive_hosts(&self) -> Option<ExclusiveHosts> {
+        exclusive_hosts(&self.mode, Some(&self.residency), &self.routes)
     }
 
     /// Returns whether both documents mean the same. The default `response_timeout` has the digest of 30 s.
@@ -237,9 +257,26 @@ impl TenantDocument {
     }
 }
 
-fn exclusive_hosts(residency: Option<&Rules>, routes: &[RouteRules]) -> Option<Location> {
+/// A setting by which a server name alone must identify the tenant.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ExclusiveHosts {
+    ReceiveAllowed(Location),
+    TlsMode(Location),
+}
+
+fn exclusive_hosts(
+    mode: &Located<Mode>,
+    residency: Option<&Rules>,
+    routes: &[RouteRules],
+) -> Option<ExclusiveHosts> {
     let all = residency.into_iter().chain(routes.iter().map(|route| &route.rules));
-    all.into_iter().find_map(|rules| rules.exclusive_hosts)
+    match mode.value {
+        Mode::Http => {
+            all.into_iter().find_map(|rules| rules.exclusive_hosts).map(ExclusiveHosts::ReceiveAllowed)
+        }
+        Mode::Tls => Some(ExclusiveHosts::TlsMode(mode.location)),
+        Mode::Tcp => None,
+    }
 }
 
 /// How much of client addresses may be recorded, by the names in documents.

@@ -3,12 +3,14 @@
 //! A client reuses a connection for every name in the server's certificate. So a tenant that restricts
 //! where its requests are received needs its own certificates; otherwise, requests for it would arrive
 //! on connections that were made for others. A tenant that redirects its clients to HTTPS needs a
-//! certificate there.
+//! certificate there. A node that only forwards the connections of a host must not have its key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{HostPattern, Policy, Receive, Tenant, TenantId};
+use graticule_node_base::RegionIndex;
+
+use super::{HostPattern, Mode, Policy, Receiving, Tenant, TenantId};
 
 /// A certificate that a node presents to clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +36,8 @@ pub enum CertificateProblem {
     NoneAlone,
     /// There is none, and the tenant redirects clients to HTTPS.
     NoneRedirected,
+    /// There is one, although this node must not decrypt the connections of the host.
+    Misplaced { file: String },
     /// One is also valid for a host of another tenant, and the host's own tenant restricts where
     /// requests are received.
     Shared {
@@ -44,26 +48,30 @@ pub enum CertificateProblem {
     },
 }
 
-/// Returns all hosts without a suitable certificate, in the order of the tenants.
-pub fn certificate_faults(policy: &Policy, certificates: &[PresentedCertificate]) -> Vec<CertificateFault> {
+/// Returns all hosts without a suitable certificate at a node of the region `here`, in the order of the tenants.
+pub fn certificate_faults(
+    policy: &Policy,
+    here: Option<RegionIndex>,
+    certificates: &[PresentedCertificate],
+) -> Vec<CertificateFault> {
     let asks = |tenant: &Tenant| receives_alone(tenant) || tenant.redirect_http;
     if !policy.tenants.iter().any(|tenant| asks(tenant)) {
         return Vec::new();
     }
     let hosts = Hosts::of(policy);
     let coverage = hosts.coverage(certificates);
-    hosts.all.iter().zip(&coverage).flat_map(|(host, coverage)| host.faults(coverage)).collect()
+    hosts.all.iter().zip(&coverage).flat_map(|(host, coverage)| host.faults(coverage, here)).collect()
 }
 
 fn receives_alone(tenant: &Tenant) -> bool {
-    let routes = tenant.routes.iter().map(|route| &route.residency);
-    std::iter::once(&tenant.residency).chain(routes).any(|rules| rules.receive == Receive::Allowed)
+    Receiving::of(tenant).is_some()
 }
 
 /// The certificates for one host.
 #[derive(Debug, Clone, Default)]
 struct Coverage<'a> {
-    is_covered: bool,
+    /// The file of one of them.
+    file: Option<&'a str>,
     /// The files of the certificates that it shares, with the other host.
     shared: Vec<(&'a str, TenantHost<'a>)>,
 }
@@ -76,12 +84,19 @@ struct TenantHost<'p> {
 }
 
 impl TenantHost<'_> {
-    fn faults(self, coverage: &Coverage<'_>) -> Vec<CertificateFault> {
+    fn faults(self, coverage: &Coverage<'_>, here: Option<RegionIndex>) -> Vec<CertificateFault> {
         let shared = coverage.shared.iter().map(|(file, other)| other.shares(file));
-        let missing = if coverage.is_covered { None } else { self.problem_without_certificate() };
+        let key_regions =
+            Receiving::of(self.tenant).map(Receiving::key_regions).filter(|regions| !regions.is_empty());
+        let is_outside = key_regions.zip(here).is_some_and(|(regions, here)| !regions.contains(here));
+        let own = match (coverage.file, is_outside) {
+            (Some(file), true) => Some(CertificateProblem::Misplaced { file: file.to_owned() }),
+            (None, false) if self.tenant.mode == Mode::Http => self.problem_without_certificate(),
+            _ => None,
+        };
         let fault =
             |problem| CertificateFault { tenant: self.tenant.id.clone(), host: self.host.clone(), problem };
-        shared.chain(missing).map(fault).collect()
+        shared.chain(own).map(fault).collect()
     }
 
     /// Returns the problem of another tenant whose certificate in `file` is also valid for this host.
@@ -146,7 +161,7 @@ impl<'p> Hosts<'p> {
                 let tenant = self.all[*at].tenant;
                 let other = covered.iter().map(|at| self.all[*at]).find(|other| other.tenant.id != tenant.id);
                 let shared = other.filter(|_| receives_alone(tenant));
-                found[*at].is_covered = true;
+                found[*at].file = Some(&certificate.file);
                 found[*at].shared.extend(shared.map(|other| (certificate.file.as_str(), other)));
             }
         }
@@ -181,6 +196,10 @@ impl fmt::Display for CertificateFault {
             CertificateProblem::NoneRedirected => write!(
                 f,
                 "no certificate for `{host}`: tenant `{tenant}` has `redirect_http = true`, which sends its clients to TLS"
+            ),
+            CertificateProblem::Misplaced { file } => write!(
+                f,
+                "this node has the key of {file} for `{host}`, but its region may not receive tenant `{tenant}`"
             ),
             CertificateProblem::Shared { file, other, theirs } => write!(
                 f,
@@ -221,7 +240,10 @@ mod tests {
             names: names.iter().map(ToString::to_string).collect(),
         };
         let certificates: Vec<_> = certificates.iter().enumerate().map(shown).collect();
-        certificate_faults(&policy(tenants), &certificates).iter().map(ToString::to_string).collect()
+        certificate_faults(&policy(tenants), RegionIndex::new(0), &certificates)
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     #[test]

@@ -118,6 +118,7 @@ mod tests {
     fn named(tenants: &[(&str, &[&str])], server_name: &str) -> Option<String> {
         let claim = |at: usize| TenantMatch {
             credential: None,
+            port: None,
             host: tenants[at].0.parse().ok(),
             path_prefix: graticule_node_http::path_prefix::PathPrefix::new(&format!("/{at}")),
             header: None,

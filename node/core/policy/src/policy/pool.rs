@@ -44,6 +44,8 @@ pub struct Pool {
     pub buffer_body_bytes_max: u32,
     /// How long a connection is kept for further requests; zero to keep none.
     pub idle_timeout: Duration,
+    /// Whether connections begin with a header of the PROXY protocol, version 2.
+    pub proxy_protocol: bool,
 }
 
 impl Pool {
@@ -71,6 +73,7 @@ impl Pool {
             response_timeout: None,
             header_case: HeaderCase::Lower,
             buffer_body_bytes_max: 0,
+            proxy_protocol: false,
         }
     }
 

@@ -49,7 +49,8 @@ pub enum Receive {
     /// All nodes. Those outside the permitted regions relay requests in memory, and record only
     /// counters.
     Any,
-    /// Only nodes in permitted regions. Others respond with 421 before they read a body.
+    /// Only nodes in permitted regions. Others forward TLS connections without decrypting them, and respond to
+    /// requests with 421 before they read a body.
     Allowed,
 }
 
@@ -72,7 +73,7 @@ impl Residency {
         named.map(further).fold(self.permission.all.difference(other.permission.all), RegionSet::union)
     }
 
-    fn regions_for(&self, country: Country) -> RegionSet {
+    pub(super) fn regions_for(&self, country: Country) -> RegionSet {
         let rule = self.by_client.iter().find(|(countries, _)| countries.contains(country));
         rule.map_or(self.permission.all, |(_, permission)| permission.all)
     }

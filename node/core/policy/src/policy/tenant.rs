@@ -6,8 +6,8 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Permission, PlanName, Pool, PoolIndex,
-    PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Mode, Permission, PlanName, Pool,
+    PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
 };
 
 /// The validated document of one tenant.
@@ -20,6 +20,7 @@ pub struct Tenant {
     pub plan: Option<PlanName>,
     /// Whether all its requests are refused.
     pub suspended: bool,
+    pub mode: Mode,
     /// The claims that its requests are recognised by, as written.
     pub claims: Vec<TenantMatch>,
     /// Where it may be served, for requests that no route matches.
@@ -66,6 +67,7 @@ impl Tenant {
             version: DocumentVersion(1),
             plan: None,
             suspended: false,
+            mode: Mode::Http,
             claims: Vec::new(),
             residency: Residency::for_all_clients(permission),
             routes: Arc::default(),

@@ -5,7 +5,7 @@
 //! claim with a credential, one with a header, and one with neither. Equal claims are a conflict, which is detected when the index
 //! is built.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
 
 use graticule_node_base::text::TextHasher;
@@ -31,6 +31,8 @@ pub struct TenantMatch {
     pub header: Option<HeaderMatch>,
     /// Never together with `header`.
     pub credential: Option<Box<CredentialMatch>>,
+    /// The port of a TCP service. Never together with another part.
+    pub port: Option<u16>,
 }
 
 /// The owner of a request.
@@ -67,7 +69,7 @@ pub struct MatchConflict {
 }
 
 impl TenantMatch {
-    /// Returns whether some host matches both claims.
+    /// Returns whether some host, or the port of a TCP service, matches both claims.
     pub fn shares_host_with(&self, other: &Self) -> bool {
         let includes = |outer: &HostPattern, inner: &HostPattern| {
             matches!(outer, HostPattern::Wildcard(suffix)
@@ -75,7 +77,7 @@ impl TenantMatch {
         };
         match (&self.host, &other.host) {
             (Some(own), Some(other)) => own == other || includes(own, other) || includes(other, own),
-            _ => true,
+            _ => self.port == other.port,
         }
     }
 
@@ -88,6 +90,7 @@ impl TenantMatch {
         };
         let credentials = self.credential.as_ref().zip(other.credential.as_ref());
         has_both_headers
+            && self.port == other.port
             && credentials.is_none_or(|(own, other)| own.overlaps(other))
             && (self.includes_path_of(other) || other.includes_path_of(self))
     }
@@ -116,6 +119,7 @@ pub struct TenantMatcher {
     exact: Hosts,
     wildcard: Hosts,
     any_host: Scope,
+    ports: BTreeMap<u16, Scope>,
 }
 
 /// A tenant, and the position of one `[[match]]` in its document.
@@ -137,7 +141,7 @@ impl TenantMatcher {
         for (tenant, claims) in tenants {
             for (at, claim) in claims.as_ref().iter().enumerate() {
                 let second = MatchPosition { tenant, claim: at };
-                if let Err(first) = index.scope(claim.host.as_ref()).insert(claim, second) {
+                if let Err(first) = index.scope(claim).insert(claim, second) {
                     conflicts.push(MatchConflict::between(first, second, claim));
                 }
             }
@@ -181,13 +185,26 @@ impl TenantMatcher {
             || claimed.any(|scope| scope.is_claimed_by(tenant))
     }
 
+    /// Returns the tenant that claims `host` (lower case), unless several share it.
+    pub fn owner_of_host(&self, host: &str) -> Option<TenantIndex> {
+        self.exact.get(host).or_else(|| suffixes(host).find_map(|suffix| self.wildcard.get(suffix)))?.owner()
+    }
+
+    /// Returns the tenant whose TCP service has this port.
+    pub fn owner_of_port(&self, port: u16) -> Option<TenantIndex> {
+        self.ports.get(&port)?.owner()
+    }
+
     /// Returns whether any tenant claims `host` (lower case), exactly or by a wildcard.
     pub(super) fn has_host(&self, host: &str) -> bool {
         self.exact.contains_key(host) || suffixes(host).any(|suffix| self.wildcard.contains_key(suffix))
     }
 
-    fn scope(&mut self, host: Option<&HostPattern>) -> &mut Scope {
-        match host {
+    fn scope(&mut self, claim: &TenantMatch) -> &mut Scope {
+        if let Some(port) = claim.port {
+            return self.ports.entry(port).or_default();
+        }
+        match &claim.host {
             Some(HostPattern::Exact(host)) => self.exact.entry(host.as_str().into()).or_default(),
             Some(HostPattern::Wildcard(suffix)) => self.wildcard.entry(suffix.as_str().into()).or_default(),
             None => &mut self.any_host,
@@ -214,6 +231,9 @@ pub(super) fn suffixes(host: &str) -> impl Iterator<Item = &str> {
 
 impl std::fmt::Display for TenantMatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(port) = self.port {
+            return write!(f, "port {port}");
+        }
         match &self.host {
             Some(host) => write!(f, "host `{host}`")?,
             None => f.write_str("any host")?,

@@ -78,6 +78,7 @@ pub fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
         path_prefix: None,
         header: None,
         credential: None,
+        port: None,
     };
     let claims = tenants.iter().enumerate().map(|(at, tenant)| (TenantIndex(at as u32), vec![claim(tenant)]));
     Policy {

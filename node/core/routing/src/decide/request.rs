@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use graticule_node_base::RegionSet;
 use graticule_node_http::headers::Headers;
-use graticule_node_policy::policy::{ClientCountry, Content, TenantId};
+use graticule_node_policy::policy::{ClientCountry, Content, Mode, TenantId};
 use http::Method;
 
 /// The properties of a request that decisions depend on. The body is never read to decide.
@@ -42,6 +42,22 @@ pub enum ClientTransport<'a> {
         /// known here.
         server_name: Option<&'a str>,
     },
+    /// TLS that ends at a backend. The whole connection counts as a request for its server name.
+    PassedThrough,
+    /// A connection to a port of `ingress.tcp`, which counts as a request.
+    Tcp { port: u16 },
+}
+
+impl ClientTransport<'_> {
+    /// Returns the mode of the tenants that can be reached in this way.
+    #[inline]
+    pub fn mode(self) -> Mode {
+        match self {
+            Self::Cleartext | Self::Secured { .. } => Mode::Http,
+            Self::PassedThrough => Mode::Tls,
+            Self::Tcp { .. } => Mode::Tcp,
+        }
+    }
 }
 
 /// The properties of a request that another node relayed, as received from that node.

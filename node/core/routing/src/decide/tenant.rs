@@ -17,7 +17,10 @@ pub(super) fn recognise<'p>(
     rationale: &mut Rationale,
 ) -> Result<(TenantIndex, &'p Tenant), Reason> {
     let claimant = |path: &str| policy.claims.identify(request.host, path, request.headers);
-    let found = claimant(request.path);
+    let found = match request.arrival {
+        ClientTransport::Tcp { port } => policy.claims.owner_of_port(port).map(Recognition::Tenant),
+        _ => claimant(request.path),
+    };
     let is_ambiguous = request.alternatives.iter().any(|path| claimant(path) != found);
     let tenant = match found {
         Some(Recognition::Tenant(tenant)) if !is_ambiguous => tenant,

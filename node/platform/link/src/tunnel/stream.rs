@@ -230,6 +230,13 @@ impl FrameWriter {
         }
     }
 
+    /// Asks the node that has received a connection to end it gracefully.
+    pub async fn closing(&mut self) -> Result<(), WriteError> {
+        self.offset += framing::FRAME_HEADER_BYTES as u64;
+        framing::encode_closing(&mut self.buffer);
+        self.flush().await
+    }
+
     /// Sends the buffered frames.
     pub async fn flush(&mut self) -> Result<(), WriteError> {
         if self.buffer.is_empty() {
@@ -259,6 +266,13 @@ impl FrameWriter {
     pub fn reset(mut self, reset: Reset) {
         self.ended = true;
         let _ = self.stream.reset(code(reset));
+    }
+
+    /// Ends a body of unknown length as incomplete. Unlike a reset, this does not overtake the data that was sent.
+    pub fn truncate(mut self) {
+        self.ended = true;
+        // Fails only if the stream has ended already.
+        let _ = self.stream.finish();
     }
 
     /// Waits until the peer stops reading or the connection is closed.

@@ -101,6 +101,8 @@ const PROBES_BYTES_MAX: usize = 32 * PROBE_BYTES;
 pub(super) const REQUEST_STREAMS_FIRST: u32 = 512;
 /// Maximum number of open request streams on a worker's tunnel.
 pub(super) const REQUEST_STREAMS_MAX: u32 = 8_192;
+/// How many of them may carry forwarded connections, which can be idle for long. The others are left to requests.
+pub const CONNECTION_STREAMS_MAX: u32 = REQUEST_STREAMS_MAX / 2;
 /// Maximum number of open bidirectional streams on a control tunnel.
 const CONTROL_STREAMS_MAX: u32 = 256;
 /// Maximum number of gossip messages in flight from a peer.

@@ -44,11 +44,20 @@ impl Net for SystemNet {
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
+        Ok(self.connect_resettable(address).await?.0)
+    }
+
+    async fn connect_resettable(
+        &self,
+        address: SocketAddr,
+    ) -> io::Result<(Stream, Option<Arc<dyn CloseMode>>)> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         // Without this option, the connection still works, but a lost host is noticed later.
         let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
-        Ok(Box::new(SystemStream::new(stream)))
+        let stream = SystemStream::new(stream);
+        let close_mode = Arc::<Writer>::clone(&stream.writer);
+        Ok((Box::new(stream), Some(close_mode)))
     }
 
     fn is_local(&self, address: IpAddr) -> io::Result<bool> {
@@ -78,6 +87,7 @@ impl Net for SystemNet {
 #[derive(Debug)]
 struct SystemListener {
     socket: TcpListener,
+    address: SocketAddr,
     is_inherited: bool,
 }
 
@@ -86,7 +96,8 @@ impl SystemListener {
         socket.set_nonblocking(true)?;
         // Accepted connections inherit this option. Without it, a slow download costs more memory.
         let _ = socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
-        Ok(Self { socket: TcpListener::from_std(socket.into())?, is_inherited })
+        let socket = TcpListener::from_std(socket.into())?;
+        Ok(Self { address: socket.local_addr()?, socket, is_inherited })
     }
 }
 
@@ -95,15 +106,16 @@ impl Listener for SystemListener {
         self.socket.poll_accept(cx).map_ok(|(stream, peer)| {
             // Without this option, the connection still works, but more slowly.
             let _ = stream.set_nodelay(true);
+            let local = stream.local_addr().unwrap_or(self.address);
             let stream = SystemStream::new(stream);
             let reset = stream.reset();
             let close_mode = Arc::<Writer>::clone(&stream.writer);
-            IncomingConnection { stream: Box::new(stream), peer, reset, close_mode }
+            IncomingConnection { stream: Box::new(stream), peer, local, reset, close_mode }
         })
     }
 
     fn local_address(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
+        Ok(self.address)
     }
 
     fn is_inherited(&self) -> bool {

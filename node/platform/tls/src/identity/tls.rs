@@ -13,7 +13,7 @@ use rustls::pki_types::UnixTime;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::time_provider::TimeProvider;
-use rustls::{CipherSuite, ClientConfig, ServerConfig, SignatureScheme};
+use rustls::{CipherSuite, ClientConfig, NamedGroup, ServerConfig, SignatureScheme};
 
 use super::verifier::PeerVerifier;
 use super::{Identity, IdentityError};
@@ -24,6 +24,8 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     let mut provider = aws_lc_rs::default_provider();
     // AES-256 costs 4 % more and ChaCha20 40 %. QUIC's initial packets require AES-128 in any case.
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    // Recorded traffic must stay secret from a later quantum computer.
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519MLKEM768);
     Arc::new(provider)
 }
 
@@ -129,5 +131,11 @@ mod tests {
             provider().cipher_suites.iter().map(rustls::SupportedCipherSuite::suite).collect();
         assert_eq!(suites[0], CipherSuite::TLS13_AES_128_GCM_SHA256);
         assert_eq!(suites.len(), aws_lc_rs::DEFAULT_CIPHER_SUITES.len());
+    }
+
+    #[test]
+    fn post_quantum_key_exchange_is_preferred_but_not_required() {
+        let groups: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
+        assert_eq!(groups[..2], [NamedGroup::X25519MLKEM768, NamedGroup::X25519]);
     }
 }

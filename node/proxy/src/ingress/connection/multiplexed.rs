@@ -52,7 +52,7 @@ impl<H: Handler> Server<H> {
         let ended = tokio::select! {
             biased;
             ended = poll_fn(|cx| requests.poll_while_open(cx)) => ended,
-            () = self.shutdown.started() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
+            () = monitor.shutdown().started() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
             phase = monitor.expired() => {
                 if phase == Phase::Settings {
                     return self.reject_late(Rejection::FirstBytesTimeout);

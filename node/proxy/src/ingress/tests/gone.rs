@@ -10,6 +10,8 @@ struct StalledHandler {
     in_flight: Rc<Cell<usize>>,
 }
 
+impl crate::ingress::ConnectionHandler for StalledHandler {}
+
 impl Handler for StalledHandler {
     fn handle(
         self: Rc<Self>,

@@ -35,7 +35,11 @@ impl Ingress {
         let limits = IngressLimits { http2, ..limits };
         let server = Rc::new(Server::new(limits, Rc::new(handler), ShutdownSignal::default()));
         let connect = move |arrival| {
-            let accepted = Accepted { arrival, has_proxy_header: false, tls: None };
+            let accepted = Accepted {
+                arrival,
+                origin: crate::ingress::Origin::Client,
+                protocol: crate::ingress::ListenerProtocol::Http,
+            };
             task::spawn_detached("served", Box::pin(Rc::clone(&server).serve(accepted)));
         };
         Self { connect: Box::new(connect), bodies }
@@ -45,7 +49,13 @@ impl Ingress {
         let (near, stream) = tokio::io::duplex(1 << 16);
         let reset = Box::pin(std::future::pending());
         let close_mode = Arc::new(WithoutReset);
-        (self.connect)(IncomingConnection { stream: Box::new(stream), peer: LOOPBACK, reset, close_mode });
+        (self.connect)(IncomingConnection {
+            stream: Box::new(stream),
+            peer: LOOPBACK,
+            local: LOOPBACK,
+            reset,
+            close_mode,
+        });
         let (client, connection) = h2::client::handshake(distant(near)).await.unwrap();
         task::spawn_detached("client", async move { drop(connection.await) });
         client

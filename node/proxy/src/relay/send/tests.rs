@@ -56,6 +56,8 @@ impl Drop for Forwarding<'_> {
     }
 }
 
+impl crate::relay::ConnectionReceiver for Script {}
+
 impl RelayHandler for Script {
     type Admission = ();
 
@@ -503,3 +505,12 @@ mod credit;
 mod slow_readers;
 
 const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[tokio::test(flavor = "local")]
+async fn forwarded_connections_leave_half_of_the_streams_to_requests() {
+    let edge = Edge::of(None).await;
+    let mut connections: Vec<_> = (0..8_192).map_while(|_| edge.tunnel.enter_connection()).collect();
+    assert_eq!((connections.len(), edge.tunnel.in_flight()), (4_096, 0));
+    connections.pop();
+    assert!(edge.tunnel.enter_connection().is_some());
+}

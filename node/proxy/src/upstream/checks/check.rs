@@ -1,12 +1,14 @@
 //! Runs one health check of one backend.
 
 use bytes::Bytes;
+use graticule_node_http::proxy_protocol;
 use graticule_node_policy::policy::{CheckKind, Protocol};
 use graticule_node_routing::pool::{CheckFailure, CheckTarget};
 use graticule_node_runtime::world::{Net, Stream};
 use graticule_node_tls::http_client;
 use http::header::{CONNECTION, HOST};
 use http::{Method, Version};
+use tokio::io::AsyncWriteExt;
 
 use super::{broken, grpc, request};
 use crate::upstream::Trust;
@@ -19,7 +21,10 @@ pub(super) async fn check(net: &dyn Net, trust: &Trust, target: &CheckTarget) ->
 }
 
 async fn probe(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<(), CheckFailure> {
-    let stream = connect(net, trust, target).await?;
+    let mut stream = connect(net, trust, target).await?;
+    if target.check.proxy_protocol {
+        stream.write_all(&proxy_protocol::encode(None)).await.map_err(|_| CheckFailure::Unreachable)?;
+    }
     let host = target.check.kind.host(target.address).unwrap_or_default();
     let origin = format!("{}://{host}", if target.check.tls.is_some() { "https" } else { "http" });
     let head = match &target.check.kind {

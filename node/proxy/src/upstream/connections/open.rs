@@ -62,7 +62,7 @@ async fn open_http1(
 }
 
 /// Records why there is no connection. Without an error, the backend has too many.
-fn record_failure(backend: &Backend, error: Option<ConnectError>) -> Reason {
+pub(super) fn record_failure(backend: &Backend, error: Option<ConnectError>) -> Reason {
     let address = backend.endpoint.address;
     backend.set_unreachable(error.as_ref().map_or(Fault::Unreachable, ConnectError::fault));
     match error {

@@ -56,6 +56,13 @@ fn mesh_port_leaves_room_for_the_ports_of_all_workers() {
     assert_eq!([0, 1, 65_471, 65_472].map(is_valid), [false, true, true, false]);
 }
 
+#[test]
+fn tcp_listeners_overlap_with_no_other_one() {
+    let is_valid = |tcp| is_valid(&[("ingress.http", "10.0.0.1:80"), ("ingress.tcp", tcp)]);
+    assert!(is_valid("10.0.0.2:80,10.0.0.1:5432,10.0.0.2:5432"));
+    assert_eq!(["10.0.0.1:80", "[::]:80", "0.0.0.0:1,[::]:1", "10.0.0.1:0"].map(is_valid), [false; 4]);
+}
+
 /// The settings with their lowest and highest values.
 const INTEGERS: [(&str, i64, i64); 22] = [
     ("workers", 1, 64),

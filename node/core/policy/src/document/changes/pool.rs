@@ -24,6 +24,7 @@ pub(super) fn description(pool: &Pool) -> Part {
         response_timeout: _,
         header_case,
         buffer_body_bytes_max,
+        proxy_protocol,
     } = pool;
     Part::default()
         .with_all(backends.iter().map(backend))
@@ -35,6 +36,7 @@ pub(super) fn description(pool: &Pool) -> Part {
         .with("response_timeout", duration(pool.response_timeout()))
         .with("header_case", (*header_case == HeaderCase::Preserve).then(|| value("preserve")))
         .with("buffer_body_bytes_max", (*buffer_body_bytes_max > 0).then(|| value(buffer_body_bytes_max)))
+        .with("proxy_protocol", proxy_protocol.then(|| value("true")))
         .with("idle_timeout", duration(*idle_timeout))
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
         .with("ejection", ejection.map(self::ejection))
@@ -69,7 +71,7 @@ fn tls(tls: &BackendTls) -> Part {
 }
 
 fn check(check: &HealthCheck, tls: Option<&BackendTls>) -> Part {
-    let HealthCheck { kind, tls: _, interval, timeout, fall, rise } = check;
+    let HealthCheck { kind, tls: _, proxy_protocol: _, interval, timeout, fall, rise } = check;
     let kind = match kind {
         CheckKind::Http { path, .. } => Part::default().with("kind", value("http")).with("path", value(path)),
         CheckKind::Tcp => Part::default().with("kind", value("tcp")),

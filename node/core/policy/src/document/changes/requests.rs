@@ -8,6 +8,9 @@ use crate::policy::{ContentCondition, HeaderMatch, PoolName, TenantMatch};
 
 /// Describes a claim: `host a.example/shop with x-tenant: acme`.
 pub(super) fn claim(claim: &TenantMatch) -> String {
+    if let Some(port) = claim.port {
+        return format!("port {port}");
+    }
     let path = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
     let requests = match (&claim.host, &claim.header) {
         (Some(host), header) => format!("host {host}{path}{}", with_header(header.as_ref())),
@@ -75,7 +78,13 @@ mod tests {
     fn claims_are_described_by_their_conditions() {
         let described = |host: Option<&str>, path, header| {
             let host = host.map(|host| host.parse().unwrap());
-            claim(&TenantMatch { host, path_prefix: PathPrefix::new(path), header, credential: None })
+            claim(&TenantMatch {
+                host,
+                path_prefix: PathPrefix::new(path),
+                header,
+                credential: None,
+                port: None,
+            })
         };
         assert_eq!(described(Some("a.example"), "/shop", None), "host a.example/shop");
         assert_eq!(

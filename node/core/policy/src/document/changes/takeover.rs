@@ -216,6 +216,7 @@ mod tests {
     fn claim_covers_those_with_longer_paths_and_its_header() {
         let claim = |path, header: Option<&'static str>| TenantMatch {
             credential: None,
+            port: None,
             host: None,
             path_prefix: PathPrefix::new(path),
             header: header.map(|value| HeaderMatch {

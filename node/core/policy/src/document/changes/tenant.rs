@@ -40,6 +40,14 @@ fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Difference
         (true, false) => found.add(Effect::Widens, "requests", "no longer suspended"),
         (false, false) | (true, true) => {}
     }
+    if old.mode.value != new.mode.value {
+        // Either nodes begin to decrypt, or request policies cease to apply.
+        found.add(
+            Effect::Widens,
+            "mode",
+            &format!("{} instead of {}", new.mode.value.name(), old.mode.value.name()),
+        );
+    }
     if old.addresses != new.addresses {
         let effect = if records_more(old, new) { Effect::Widens } else { Effect::Narrows };
         let predicate = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));

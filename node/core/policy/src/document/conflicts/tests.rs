@@ -154,7 +154,7 @@ proptest! {
         };
         let overlap = hosts.iter().map(|host| host.trim_end_matches('.')).any(|host| matches(&first_host, host) && matches(&second_host, host));
         let claim = |host: &str| Located {
-            value: TenantMatch { host: Some(host.parse().unwrap()), path_prefix: None, header: None, credential: None },
+            value: TenantMatch { host: Some(host.parse().unwrap()), path_prefix: None, header: None, credential: None, port: None },
             location: Location::Document,
         };
         let id = |id: &str| Located { value: id.parse().unwrap(), location: Location::Document };
@@ -163,7 +163,7 @@ proptest! {
         let my_claims = [claim(&first_host)];
         let second_claims = [claim(&second_host)];
         let tenants = [
-            Claimant { plan_file: None, file: "a", id: &a, claims: &my_claims, exclusive_hosts: Some(Location::Document) },
+            Claimant { plan_file: None, file: "a", id: &a, claims: &my_claims, exclusive_hosts: Some(ExclusiveHosts::ReceiveAllowed(Location::Document)) },
             Claimant { plan_file: None, file: "b", id: &b, claims: &second_claims, exclusive_hosts: None },
         ];
         prop_assert_eq!(!conflicts(&tenants).is_empty(), overlap);

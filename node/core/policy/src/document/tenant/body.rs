@@ -11,7 +11,9 @@ use graticule_node_reader::diagnostics::{Located, Location};
 use super::plan::PlanText;
 use super::{ByRegion, GateDocument, RawContentRule, RouteRules, Rules, budgets, pool};
 use crate::digest::Canonical;
-use crate::policy::{AddressMask, Budget, Digest, FixedResponse, GateRoute, Pool, PoolName, RequestLimits};
+use crate::policy::{
+    AddressMask, Budget, Digest, FixedResponse, GateRoute, Mode, Pool, PoolName, RequestLimits,
+};
 use crate::rules::limits;
 
 /// All keys of a tenant and its plan apart from `id`, `version` and `match`.
@@ -20,6 +22,7 @@ use crate::rules::limits;
 pub struct TenantBody {
     pub(in crate::document) plan: Option<Arc<PlanText>>,
     pub(in crate::document) suspended: bool,
+    pub(in crate::document) mode: Located<Mode>,
     pub(in crate::document) residency: Rules,
     pub(in crate::document) routes: Vec<RouteRules>,
     pub(in crate::document) pools: ByRegion,
@@ -109,6 +112,9 @@ impl TenantBody {
         }
         if self.weight != 1 {
             canonical = canonical.text("weight").number(self.weight.into());
+        }
+        if self.mode.value != Mode::Http {
+            canonical = canonical.text("mode").text(self.mode.value.name());
         }
         if let Some(plan) = &self.plan {
             canonical = canonical.text("plan").text(plan.name.as_str());

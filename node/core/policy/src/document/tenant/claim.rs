@@ -12,7 +12,7 @@ use graticule_node_reader::look_alike::in_text;
 use graticule_node_reader::settings::{required, settings};
 use graticule_node_reader::table_reader::{Key, Table, key, keys, tables};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, header_value, list, text};
+use graticule_node_reader::value_readers::{boolean, count, header_value, list, text};
 use http::HeaderName;
 
 use super::TenantDocument;
@@ -75,6 +75,7 @@ fn read_match(diagnostics: &Diagnostics, node: &Node, id: &str) -> Vec<Located<T
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let header = table.optional("header", HeaderMatch::read).map(|at| at.value);
     let credential = credential(&table, id).map(Box::new);
+    let port = table.optional("port", count(1..=u16::MAX)).map(|at| at.value);
     let written = |key| table.entry(key).is_some();
     report_if_unconditional(&table);
     // An invalid condition must not result in a claim for all requests.
@@ -86,11 +87,14 @@ fn read_match(diagnostics: &Diagnostics, node: &Node, id: &str) -> Vec<Located<T
         path_prefix: path_prefix.clone(),
         header: header.clone(),
         credential: credential.clone(),
+        port,
     };
     match hosts(&table) {
         _ if partly_wrong => Vec::new(),
         Some(hosts) => hosts.into_iter().map(|at| at.map(|host| claim(Some(host)))).collect(),
-        None if path_prefix.is_none() && header.is_none() && credential.is_none() => Vec::new(),
+        None if path_prefix.is_none() && header.is_none() && credential.is_none() && port.is_none() => {
+            Vec::new()
+        }
         None => vec![Located { value: claim(None), location: node.location }],
     }
 }
@@ -258,6 +262,9 @@ pub(super) fn canonical(claim: &TenantMatch) -> Canonical {
         .maybe(claim.host.as_ref().map(|host| text(host.to_string())))
         .text(prefix)
         .maybe(header);
+    if let Some(port) = claim.port {
+        return canonical.text("port").number(port.into());
+    }
     // The keys are in the digest of the gate.
     match claim.credential.as_deref() {
         None => canonical,
@@ -266,7 +273,7 @@ pub(super) fn canonical(claim: &TenantMatch) -> Canonical {
     }
 }
 
-const KEYS: &[Key] = &[keys("host hosts path_prefix header claim api_key")];
+const KEYS: &[Key] = &[keys("host hosts path_prefix header claim api_key port")];
 const CLAIM_KEYS: &[Key] = &[key("name", "\"tenant_id\""), key("value", "\"{id}\"")];
 const CLAIM_PART_BYTES_MAX: usize = 256;
 

@@ -9,7 +9,7 @@ use graticule_node_reader::diagnostics::{Diagnostic, Location};
 
 use super::TenantDocument;
 use crate::destination::DestinationCheck;
-use crate::policy::BackendHost;
+use crate::policy::{BackendHost, Mode};
 
 /// An address in a document.
 struct Destination<'d> {
@@ -31,6 +31,19 @@ impl TenantDocument {
             if let Some(refusal) = check.refusal(address) {
                 diagnostics.error(location, format!("this node refuses the {role} `{address}`: {refusal}"));
             }
+        }
+        diagnostics.into_diagnostics()
+    }
+
+    /// Returns an error for each pool in `region` that would pass the bytes of clients to the port of admin APIs.
+    pub fn admin_port_faults(&self, region: &RegionName, admin_port: u16) -> Vec<Diagnostic> {
+        let diagnostics = self.diagnostics();
+        if let Some(pool) = self.pools.get(region).filter(|_| self.mode.value != Mode::Http)
+            && let Some(backend) = pool.value.backends.iter().find(|backend| backend.port == admin_port)
+        {
+            let message =
+                format!("this node passes no connection to `{backend}`, which has the port of its admin API");
+            diagnostics.error_with(pool.location, message, "give the backend or `admin.listen` another port");
         }
         diagnostics.into_diagnostics()
     }

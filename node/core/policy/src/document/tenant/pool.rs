@@ -9,10 +9,12 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{count, duration, one_of, parsed};
+use graticule_node_reader::value_readers::{boolean, count, duration, one_of, parsed};
 
+use super::mode;
 use crate::policy::{
-    Balance, Fleet, HeaderCase, NamedPools, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant, TenantId,
+    Balance, Fleet, HeaderCase, Mode, NamedPools, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant,
+    TenantId,
 };
 
 mod backend;
@@ -22,6 +24,7 @@ mod client_certificate;
 mod health_check;
 mod resilience;
 mod tls;
+mod url;
 
 pub(in crate::document) use canonical::canonical_by_name;
 pub(super) use canonical::canonical_by_region;
@@ -39,7 +42,7 @@ pub(super) fn read_shared_name(document: &Table<'_>) -> Option<Located<PoolName>
 pub(in crate::document) fn read_shared(fleet: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
     let written = fleet.or("pools", &[][..], entries);
     let written = at_most(fleet.diagnostics(), written, SHARED_POOLS_MAX, "shared pools");
-    let reader = PoolReader { diagnostics: fleet.diagnostics(), tenant_id: None };
+    let reader = PoolReader { diagnostics: fleet.diagnostics(), tenant_id: None, mode: Mode::Http };
     written.iter().filter_map(|entry| reader.named(entry, "pools")).collect()
 }
 
@@ -89,12 +92,13 @@ struct PoolReader<'d> {
     diagnostics: &'d Diagnostics,
     /// The tenant's id; `None` for shared pools, or if it is invalid.
     tenant_id: Option<TenantId>,
+    mode: Mode,
 }
 
 impl<'d> PoolReader<'d> {
     fn of(document: &Table<'d>) -> Self {
         let tenant_id = document.entry("id").and_then(|id| id.node.as_text()?.parse().ok());
-        Self { diagnostics: document.diagnostics(), tenant_id }
+        Self { diagnostics: document.diagnostics(), tenant_id, mode: mode::written(document) }
     }
 
     /// Reads the pools of one name, which are in the table `parent`.
@@ -129,9 +133,11 @@ impl<'d> PoolReader<'d> {
         let backends = table.required("backends", backend::list).map_or_else(Vec::new, |at| at.value);
         let protocol = table.or("protocol", Protocol::Http1, protocol);
         let tls = table.optional("tls", |_, node| tls::read(self.diagnostics, node, self.tenant_id.as_ref()));
-        let tls = tls.map(|at| at.value);
+        let tls = url::pool_tls(table, self.mode, &backends, tls.map(|at| at.value));
+        let proxy_protocol = self.proxy_protocol(table);
         let default = Pool::of([]);
-        let transport = health_check::PoolTransport { protocol, tls: tls.as_ref() };
+        let transport =
+            health_check::PoolTransport { protocol, tls: tls.as_ref(), mode: self.mode, proxy_protocol };
         let balance = balance::read(table, &backends);
         let check = table.optional("check", |_, node| health_check::read(self.diagnostics, node, &transport));
         Pool {
@@ -149,7 +155,23 @@ impl<'d> PoolReader<'d> {
             backends: backends.into_iter().map(|at| at.value).collect(),
             protocol,
             tls,
+            proxy_protocol,
         }
+    }
+
+    fn proxy_protocol(&self, table: &Table<'_>) -> bool {
+        let Some(Located { value, location }) = table.optional("proxy_protocol", boolean) else {
+            return false;
+        };
+        if value && self.mode == Mode::Http {
+            let message = "`proxy_protocol` needs `mode = \"tls\"` or `mode = \"tcp\"`";
+            self.diagnostics.error_with(
+                location,
+                message,
+                "backends of HTTP get the client's address in `x-forwarded-for`",
+            );
+        }
+        value
     }
 }
 
@@ -204,7 +226,7 @@ pub(in crate::document) const UNNAMED: &str = "default";
 const KEYS: &[Key] = &[
     key("backends", "[\"127.0.0.1:9001\"]"),
     keys("balance hash protocol tls connect_timeout response_timeout check ejection slow_start limits retry"),
-    keys("idle_timeout header_case buffer_body_bytes_max"),
+    keys("idle_timeout header_case buffer_body_bytes_max proxy_protocol"),
 ];
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];

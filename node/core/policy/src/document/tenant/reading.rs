@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use graticule_node_base::signer_key::SignedBy;
-use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::settings::{default, within};
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::Node;
@@ -12,8 +12,8 @@ use graticule_node_reader::value_readers::{boolean, count, integer, one_of, pars
 
 use super::plan::PlanText;
 use super::{
-    ADDRESSES, ByRegion, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim, content,
-    exclusive_hosts, gate, pool, residency_rules, route,
+    ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
+    content, exclusive_hosts, gate, mode, pool, residency_rules, route,
 };
 use crate::digest::Canonical;
 use crate::policy::{
@@ -32,8 +32,8 @@ pub(in crate::document) struct TenantParseResult {
     pub(in crate::document) plan: Option<PlanName>,
     /// The valid claims. Conflicts between them are detected even if the document has other errors.
     pub(in crate::document) claims: Arc<[Located<TenantMatch>]>,
-    /// The location of `receive = "allowed"`, if it is set.
-    pub(in crate::document) exclusive_hosts: Option<Location>,
+    /// The setting that forbids sharing hosts, if it has one.
+    pub(in crate::document) exclusive_hosts: Option<ExclusiveHosts>,
     /// The files that the gate names.
     pub(in crate::document) files: UsedFiles,
     /// The document. Invalid values are missing from it, so it must be discarded if there are errors.
@@ -80,13 +80,15 @@ pub(in crate::document) fn read(
         pools.warn_about_unused(diagnostics, policies);
     }
     let settings = Settings::read(&table, policies);
+    let mode = mode::read(&table);
     #[cfg(test)]
     crate::document::formats::assert_listed(Some(tree), diagnostics);
-    let exclusive_hosts = exclusive_hosts(residency.as_ref(), &routes);
+    let exclusive_hosts = exclusive_hosts(&mode, residency.as_ref(), &routes);
     let body = residency.map(|residency| {
         let mut body = TenantBody {
             plan: origin.plan.cloned(),
             signed_by: origin.signed_by.cloned(),
+            mode,
             residency,
             routes,
             pools: pools.unnamed,
@@ -122,7 +124,7 @@ pub(in crate::document) fn read_with_body(
 ) -> TenantParseResult {
     let Some(table) = Table::open(diagnostics, tree, &KEYS) else { return TenantParseResult::default() };
     TenantParseResult {
-        exclusive_hosts: exclusive_hosts(Some(&body.residency), &body.routes),
+        exclusive_hosts: exclusive_hosts(&body.mode, Some(&body.residency), &body.routes),
         ..Identity::read(&table, true).with_body(Some(Arc::clone(body)), origin, diagnostics)
     }
 }
@@ -191,6 +193,9 @@ impl Identity {
         claim::add_api_keys(&mut self.claims, gate);
         if !diagnostics.has_errors() {
             claim::check_issuers(diagnostics, &self.claims, gate);
+            if let Some(body) = &body {
+                mode::check_claims(diagnostics, body.mode.value, &self.claims);
+            }
         }
         let claims: Arc<[_]> = self.claims.into();
         let document =
@@ -277,7 +282,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys("route"),
         key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
         keys(
-            "plan suspended weight named_pools content expose_region redirect_http informational limits budgets record",
+            "mode plan suspended weight named_pools content expose_region redirect_http informational limits budgets record",
         ),
     ];
     own.into_iter().chain(gate::tenant_keys().map(keys)).collect()

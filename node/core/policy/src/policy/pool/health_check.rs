@@ -12,6 +12,8 @@ pub struct HealthCheck {
     pub kind: CheckKind,
     /// The expected certificate; `None` to check without TLS.
     pub tls: Option<BackendTls>,
+    /// Whether the backend expects a PROXY header.
+    pub proxy_protocol: bool,
     /// Interval between two checks.
     pub interval: Duration,
     /// Timeout for the response.
@@ -62,6 +64,7 @@ impl HealthCheck {
         Self {
             kind,
             tls: None,
+            proxy_protocol: false,
             interval: Duration::from_secs(2),
             timeout: Duration::from_secs(1),
             fall: 3,

@@ -56,6 +56,11 @@ impl Scope {
         self.by_prefix.entry(prefix.into()).or_default().insert(claim, position)
     }
 
+    /// Returns the tenant that has all claims, if one has.
+    pub(super) fn owner(&self) -> Option<TenantIndex> {
+        self.tenants.first().copied().filter(|_| self.tenants.len() == 1)
+    }
+
     /// Returns whether `tenant` has a claim.
     pub(super) fn is_claimed_by(&self, tenant: TenantIndex) -> bool {
         self.tenants.binary_search(&tenant).is_ok()

@@ -12,6 +12,7 @@ fn claim(text: &str) -> TenantMatch {
     let part = |at: usize| parts.get(at).filter(|part| **part != "-");
     TenantMatch {
         credential: None,
+        port: None,
         host: part(0).map(|host| host.parse().unwrap()),
         path_prefix: part(1).map(|path| PathPrefix::new(path).unwrap()),
         header: part(2).map(|header| {

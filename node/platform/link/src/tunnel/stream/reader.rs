@@ -126,6 +126,15 @@ impl<P: Protocol> FrameReader<P> {
         Ok((StreamKind::from_preface(preface)?, Self::new(stream, decoder)))
     }
 
+    /// Continues with the decoder for another kind of stream. No frame must have been read.
+    pub fn switch_to<Q: Protocol>(mut self, decoder: Decoder<Q>) -> FrameReader<Q> {
+        FrameReader {
+            source: std::mem::replace(&mut self.source, Source::Own(None)),
+            decoder: self.decoder.switch_to(decoder),
+            ahead: std::mem::take(&mut self.ahead),
+        }
+    }
+
     /// Returns the next frame, or `None` at the regular end of the stream.
     pub async fn next(&mut self) -> Result<Option<P::Frame>, ReadError> {
         poll_fn(|cx| self.poll_next(cx)).await

@@ -8,6 +8,7 @@ use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{count, list as list_of, mismatch, text};
 
+use super::url;
 use crate::policy::{Backend, BackendHost, HostPattern, Pool};
 
 pub(super) fn list(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Backend>>> {
@@ -48,9 +49,9 @@ fn backend(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
     Some(Backend { weight, ..place?.value })
 }
 
-/// Reads `ADDRESS:PORT` or `NAME:PORT`.
+/// Reads `ADDRESS:PORT`, `NAME:PORT` or a URL.
 fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
-    let written = text(diagnostics, node)?;
+    let written = url::host_and_port(diagnostics, node.location, text(diagnostics, node)?)?;
     if let Ok(address) = written.parse::<SocketAddr>() {
         return Some(address.into());
     }

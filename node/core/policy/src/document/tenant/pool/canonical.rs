@@ -54,6 +54,9 @@ fn canonical(pool: &Pool) -> Canonical {
     if pool.header_case == HeaderCase::Preserve {
         canonical = canonical.text("header_case");
     }
+    if pool.proxy_protocol {
+        canonical = canonical.text("proxy_protocol");
+    }
     if pool.buffer_body_bytes_max > 0 {
         canonical = canonical.text("buffer_body_bytes_max").number(pool.buffer_body_bytes_max.into());
     }

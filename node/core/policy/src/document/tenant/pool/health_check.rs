@@ -8,12 +8,14 @@ use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{count, duration, one_of, parsed, text};
 
 use super::{HOUR, MINUTE, location_of};
-use crate::policy::{BackendTls, CheckKind, HealthCheck, HostPattern, Protocol};
+use crate::policy::{BackendTls, CheckKind, HealthCheck, HostPattern, Mode, Protocol};
 
 /// The settings that health checks take from their pool.
 pub(super) struct PoolTransport<'a> {
     pub(super) protocol: Protocol,
     pub(super) tls: Option<&'a BackendTls>,
+    pub(super) mode: Mode,
+    pub(super) proxy_protocol: bool,
 }
 
 pub(super) fn read(
@@ -27,7 +29,15 @@ pub(super) fn read(
     let timeout = table.or("timeout", Duration::from_secs(1), duration(TIMEOUT_MIN..=MINUTE));
     let times = |key, default| table.or(key, default, count(1..=100));
     let tls = if kind == CheckKind::Tcp { None } else { transport.tls.cloned() };
-    let check = HealthCheck { kind, tls, interval, timeout, fall: times("fall", 3), rise: times("rise", 2) };
+    let check = HealthCheck {
+        kind,
+        tls,
+        proxy_protocol: transport.proxy_protocol,
+        interval,
+        timeout,
+        fall: times("fall", 3),
+        rise: times("rise", 2),
+    };
     if check.timeout > check.interval {
         diagnostics.error_with(
             location_of(node, ["timeout", "interval"]),
@@ -62,7 +72,11 @@ impl Kind {
 
 fn kind(table: &Table<'_>, transport: &PoolTransport<'_>) -> CheckKind {
     let written = table.optional("kind", one_of(KINDS)).map(|at| at.value);
-    let kind = written.unwrap_or(Kind::Http);
+    let kind = written.unwrap_or(if transport.mode == Mode::Http { Kind::Http } else { Kind::Tcp });
+    if transport.mode == Mode::Tls && kind != Kind::Tcp {
+        let message = "with `mode = \"tls\"`, a check can only connect";
+        table.diagnostics().error_with(table.location, message, "leave `kind` out");
+    }
     let path = table.or("path", "/".to_owned(), path);
     let named: Option<Located<HostPattern>> = table.optional("host", exact_host);
     // Checks without a host are the same for all tenants, so that one check of a backend serves all of
@@ -74,7 +88,7 @@ fn kind(table: &Table<'_>, transport: &PoolTransport<'_>) -> CheckKind {
     if written.is_some() || table.entry("kind").is_none() {
         kind.report_foreign_keys(table);
     }
-    if kind == Kind::Grpc && transport.protocol == Protocol::Http1 {
+    if kind == Kind::Grpc && transport.protocol == Protocol::Http1 && transport.mode == Mode::Http {
         let help = "for a gRPC service, add `protocol = \"http2\"` to the pool";
         table.diagnostics().warn(table.location, "the check uses gRPC, but requests use HTTP/1.1", help);
     }

@@ -6,10 +6,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-/// The shutdown signal of a worker. Clones share the same state. Checking it costs only the read of a
+/// The shutdown signal of a worker, or of one connection. Clones share the same state. Checking it costs only the read of a
 /// flag.
 #[derive(Debug, Clone, Default)]
-pub(super) struct ShutdownSignal(Rc<State>);
+pub struct ShutdownSignal(Rc<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -21,7 +21,7 @@ struct State {
 
 /// Completes when the worker begins to shut down.
 #[derive(Debug)]
-pub(super) struct ShutdownStarted {
+pub(crate) struct ShutdownStarted {
     shutdown: ShutdownSignal,
     number: u64,
     /// The waker that is registered in the table.
@@ -29,18 +29,18 @@ pub(super) struct ShutdownStarted {
 }
 
 impl ShutdownSignal {
-    pub(super) fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.0.started.set(true);
         let waiting = self.0.waiting.take();
         waiting.into_values().for_each(Waker::wake);
     }
 
-    pub(super) fn has_started(&self) -> bool {
+    pub(crate) fn has_started(&self) -> bool {
         self.0.started.get()
     }
 
     /// Returns a future that completes when the shutdown begins.
-    pub(super) fn started(&self) -> ShutdownStarted {
+    pub(crate) fn started(&self) -> ShutdownStarted {
         let number = self.0.numbered.get() + 1;
         self.0.numbered.set(number);
         ShutdownStarted { shutdown: self.clone(), number, waker: None }

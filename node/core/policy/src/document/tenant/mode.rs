@@ -1,0 +1,95 @@
+//! `mode`: reads it, and reports the keys that have no meaning in it.
+
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::table_reader::Table;
+use graticule_node_reader::toml_tree::{Entry, Node};
+use graticule_node_reader::value_readers::one_of;
+
+use crate::policy::{Mode, TenantMatch};
+
+pub(super) fn read(document: &Table<'_>) -> Located<Mode> {
+    let mode = document.optional("mode", one_of(MODES));
+    let mode = mode.unwrap_or(Located { value: Mode::Http, location: document.location });
+    if mode.value != Mode::Http {
+        report_http_keys(document, mode.value);
+    }
+    mode
+}
+
+/// Returns the mode of a document without reporting mistakes.
+pub(super) fn written(document: &Table<'_>) -> Mode {
+    let name = document.entry("mode").and_then(|entry| entry.node.as_text());
+    Mode::ALL.into_iter().find(|mode| name == Some(mode.name())).unwrap_or_default()
+}
+
+/// Reports the claims by which nodes cannot recognise a tenant in this mode.
+pub(super) fn check_claims(diagnostics: &Diagnostics, mode: Mode, claims: &[Located<TenantMatch>]) {
+    for Located { value: claim, location } in claims {
+        let reads_requests =
+            claim.path_prefix.is_some() || claim.header.is_some() || claim.credential.is_some();
+        let is_name = claim.host.as_ref().is_some_and(|host| !is_address(host.name()));
+        let (message, help) = match mode {
+            Mode::Http if claim.port.is_some() => {
+                ("only TCP services are matched by `port`", "add `mode = \"tcp\"`, or match by `host`")
+            }
+            Mode::Tls if reads_requests || !is_name => (
+                "with `mode = \"tls\"`, nodes see only the server name",
+                "match by a name in `host` or `hosts` alone",
+            ),
+            Mode::Tcp if reads_requests || claim.host.is_some() => (
+                "with `mode = \"tcp\"`, nodes see only the port",
+                "match by `port` alone, and list it in `ingress.tcp` of the nodes",
+            ),
+            Mode::Http | Mode::Tls | Mode::Tcp => continue,
+        };
+        diagnostics.error_with(*location, message, help);
+    }
+}
+
+fn is_address(host: &str) -> bool {
+    host.contains(':') || host.parse::<std::net::Ipv4Addr>().is_ok()
+}
+
+/// The permitted keys are listed, so that a new request policy is never silently ignored.
+fn report_http_keys(document: &Table<'_>, mode: Mode) {
+    let report = |entry: &Entry, what: &str| {
+        let message = format!("{what} needs HTTP, which nodes do not read with `mode = \"{}\"`", mode.name());
+        document.diagnostics().error_with(entry.location, message, "leave it out, or remove `mode`");
+    };
+    let permit = |entries: &[Entry], keys: &str| {
+        for entry in entries {
+            let is_selector = matches!(entry.key.as_str(), "hash" | "per");
+            if !keys.split(' ').any(|key| key == entry.key) {
+                report(entry, &format!("`{}`", entry.key));
+            } else if is_selector && !matches!(entry.node.as_text(), Some("address" | "tenant")) {
+                report(entry, &format!("this value of `{}`", entry.key));
+            }
+        }
+    };
+    // A misspelled key has been reported as unknown.
+    if document.diagnostics().has_errors() {
+        return;
+    }
+    permit(document.entries(), TENANT_KEYS);
+    for (table, keys) in [("pools", POOL_KEYS), ("budgets", BUDGET_KEYS)] {
+        for named in document.entry(table).into_iter().flat_map(|entry| entries(&entry.node)) {
+            permit(entries(&named.node), keys);
+        }
+    }
+    if let Some(shared) = document.entry("pools").filter(|entry| entry.node.as_text().is_some()) {
+        report(shared, "a shared pool");
+    }
+}
+
+fn entries(node: &Node) -> &[Entry] {
+    node.as_table().unwrap_or_default()
+}
+
+const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp", Mode::Tcp)];
+const TENANT_KEYS: &str = "version id mode plan suspended match residency networks pools budgets record";
+const POOL_KEYS: &str =
+    "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
+const BUDGET_KEYS: &str = "rate burst per strict shadow in_flight_max except quota first_day";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,173 @@
+//! Decides where a client's TLS connection ends, from its server name and before any key is used.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::IpAddr;
+
+use graticule_geo::Location;
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::{Moment, RegionIndex, RegionSet};
+use graticule_node_mesh::mesh::{Condition, PeerId, PeerState, TenantLookup};
+use graticule_node_policy::policy::{ClientCountry, Mode, Receiving, Tenant};
+
+use crate::decide::Snapshot;
+
+/// Where a TLS connection is decrypted.
+#[derive(Debug, Clone, Copy)]
+pub enum Termination<'s> {
+    Here,
+    /// At a node in one of the tenant's receiving regions.
+    Elsewhere(&'s Tenant, RegionSet),
+    /// At a backend of the tenant.
+    Backend,
+}
+
+/// `server_name` is in lower case. `client` is `None` for a proxy, whose requests name their own clients.
+pub fn decide<'s>(snapshot: &'s Snapshot, server_name: &str, client: Option<IpAddr>) -> Termination<'s> {
+    let policy = &snapshot.policy;
+    // Tenants that restrict decryption never share a host.
+    let Some(tenant) = policy.claims.owner_of_host(server_name).and_then(|index| policy.tenant(index)) else {
+        return Termination::Here;
+    };
+    if tenant.mode == Mode::Tls {
+        return Termination::Backend;
+    }
+    let Some(receiving) = Receiving::of(tenant) else { return Termination::Here };
+    let location =
+        client.filter(|_| receiving.depends_on_country()).map(|client| snapshot.locator.locate(client));
+    let regions = receiving.regions_for(match location {
+        None => ClientCountry::NotAsked,
+        Some(Location::Unknown) => ClientCountry::Unknown,
+        Some(Location::Known { country, .. }) => ClientCountry::Known(country),
+    });
+    if regions.is_empty() || regions.contains(snapshot.here.region) {
+        Termination::Here
+    } else {
+        Termination::Elsewhere(tenant, regions)
+    }
+}
+
+/// Returns the node in `regions` that gets the connection of `client`, other than those `tried`.
+///
+/// Nodes that can serve the tenant themselves come first, which spares requests a second tunnel, and suspect ones last.
+/// A client keeps its node, because no other one can resume its sessions.
+pub fn receiver<'s>(
+    snapshot: &'s Snapshot,
+    tenant: &Tenant,
+    regions: RegionSet,
+    client: ClientKey,
+    tried: &[PeerId],
+    now: Moment,
+) -> Option<&'s PeerState> {
+    let lookup = TenantLookup::new(&tenant.id);
+    let is_candidate = |peer: &&PeerState| {
+        let is_awaited = peer.awaited_until.is_some_and(|until| until > now);
+        (peer.condition == Condition::Usable || is_awaited) && !tried.contains(&peer.id)
+    };
+    let best_in = |region: RegionIndex| {
+        let tier = tenant.residency.permission.tiers.iter().position(|tier| tier.contains(region));
+        let rank = |peer: &PeerState| {
+            let can_serve = tenant.pool_regions.contains(region) && peer.can_serve(&lookup);
+            (peer.condition, !can_serve, tier.unwrap_or(0))
+        };
+        let peers = snapshot.mesh.region(region)?.peers.iter().filter(is_candidate);
+        let peer = peers.min_by_key(|peer| (rank(peer), hash((client, peer.node.as_str()))))?;
+        Some((rank(peer), region, peer))
+    };
+    let candidates = regions.iter().filter_map(best_in);
+    let best = candidates.min_by(|(rank, region, _), (other_rank, other, _)| {
+        let preferred = snapshot.mesh.prefer(*region, *other, hash(client) as u32);
+        (rank, *region != preferred).cmp(&(other_rank, *other != preferred))
+    });
+    best.map(|(_, _, peer)| peer)
+}
+
+/// The same on all workers.
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::sync::Arc;
+
+    use graticule_node_policy::document::testing::{loaded, tenant};
+
+    use super::*;
+    use crate::decide::testing::{exceptions, peer, snapshot};
+
+    /// The regions of the fleet, in the order of their cost.
+    const REGIONS: [&str; 5] = ["ch", "de", "fr", "gb", "us"];
+    const EU: &str = "allow = ['set:EU']\nreceive = 'allowed'";
+
+    fn in_us(residency: &str) -> Snapshot {
+        snapshot(loaded(&[tenant("shop", residency)]).policy, 4)
+    }
+
+    fn names(regions: RegionSet) -> String {
+        regions.iter().map(|region| REGIONS[region.position()]).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn all_restricted_routes_apply_before_decryption() {
+        let route = |rules: &str| format!("\n[[route]]\npath_prefix = '/a'\nresidency = {{ {rules} }}");
+        let french = route("allow = ['country:FR', 'country:US'], receive = 'allowed'");
+        for (rules, expected) in [
+            ("allow = ['set:EU']".to_owned(), "here"),
+            (EU.to_owned(), "de fr"),
+            (format!("{EU}{french}"), "fr"),
+            (format!("allow = ['set:EU']{french}"), "here"),
+            (format!("{EU}{}", route("allow = ['any']")), "de fr"),
+            (format!("{EU}{}", route("allow = ['country:GB'], receive = 'allowed'")), "here"),
+        ] {
+            let found = match decide(&in_us(&rules), "shop.example", None) {
+                Termination::Elsewhere(_, regions) => names(regions),
+                Termination::Here => "here".to_owned(),
+                Termination::Backend => "backend".to_owned(),
+            };
+            assert_eq!(found, expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn country_without_a_region_is_refused_wherever_the_key_is() {
+        let snapshot = in_us(&format!(
+            "{EU}\nhome = 'de'\nunknown = 'home'
+            client = [{{ when = ['country:GB'], allow = ['country:GB'] }}, {{ when = ['country:US'], allow = [] }}]"
+        ));
+        let receiving = Receiving::of(&snapshot.policy.tenants[0]).unwrap();
+        let of = |country: &str| names(receiving.regions_for(ClientCountry::Known(country.parse().unwrap())));
+        assert_eq!(["GB", "JP", "US"].map(of), ["gb", "de fr", "de fr gb"]);
+        assert_eq!(names(receiving.regions_for(ClientCountry::Unknown)), "de");
+        assert_eq!(names(receiving.regions_for(ClientCountry::NotAsked)), "de fr gb");
+    }
+
+    #[test]
+    fn clients_are_spread_over_the_nearest_nodes_with_backends_and_never_leave_the_regions() {
+        let mut snapshot = in_us(EU);
+        let without_backends = PeerState { exceptions: exceptions(&["shop"]), ..peer(12, Condition::Usable) };
+        Arc::make_mut(&mut snapshot.mesh).regions[1].peers = vec![
+            peer(10, Condition::Usable),
+            peer(11, Condition::Usable),
+            without_backends,
+            peer(13, Condition::Draining),
+        ];
+        let Termination::Elsewhere(tenant, regions) = decide(&snapshot, "shop.example", None) else {
+            panic!("decrypted here")
+        };
+        let order = |last: u8| {
+            let client = ClientKey::of([192, 0, 2, last].into());
+            let mut tried = Vec::new();
+            while let Some(peer) = receiver(&snapshot, tenant, regions, client, &tried, Moment::default()) {
+                tried.push(peer.id);
+            }
+            tried.iter().map(|peer| peer.0).collect::<Vec<_>>()
+        };
+        assert_eq!(
+            (0..40).map(order).collect::<BTreeSet<_>>(),
+            [vec![10, 11, 2, 12], vec![11, 10, 2, 12]].into()
+        );
+    }
+}

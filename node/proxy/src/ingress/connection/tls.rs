@@ -1,0 +1,119 @@
+//! Serves a connection of the HTTPS listener: passes it on, or decrypts it for as long as the rules permit that here.
+
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use graticule_node_base::shared::Rejection;
+use graticule_node_runtime::task;
+use graticule_node_tls::certificates::ServerConfigs;
+
+use crate::ingress::connection_monitor::ConnectionMonitor;
+use crate::ingress::handshake::{self, TlsConnection};
+use crate::ingress::server::Server;
+use crate::ingress::stream::Opening;
+use crate::ingress::{Client, Handler, OpaqueConnection, Origin};
+use crate::shutdown_notice::ShutdownSignal;
+
+impl<H: Handler> Server<H> {
+    pub(super) async fn serve_tls(
+        self: Rc<Self>,
+        connection: OpaqueConnection,
+        origin: Origin,
+        configs: &ServerConfigs,
+        monitor: Rc<ConnectionMonitor>,
+    ) {
+        let address = connection.addresses.source.ip();
+        let close_mode = connection.close_mode.clone();
+        // Boxed, so that the state of the handshake is freed after it.
+        let Some(secured) = Box::pin(self.secure(connection, &origin, configs, monitor)).await else {
+            return;
+        };
+        let TlsConnection { stream, secured, is_http2 } = secured;
+        let client = Client { address, secured: Some(Rc::new(secured)), informational: None };
+        let closing = if let Origin::Tunnel(closing) = origin { closing } else { ShutdownSignal::default() };
+        if self.shutdown.has_started() {
+            closing.begin();
+        }
+        let _watching = task::abort_on(
+            "client residency",
+            Rc::clone(&self).close_when_due(client.clone(), closing.clone()),
+        )
+        .await;
+        let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, closing);
+        if is_http2 {
+            Box::pin(self.serve_http2(Opening::default(), stream, monitor, client)).await;
+        } else {
+            self.serve_by_first_bytes(stream, close_mode, monitor, client).await;
+        }
+    }
+
+    /// Performs the handshake. Returns `None` if the connection is rejected, or was passed on and has ended.
+    async fn secure(
+        &self,
+        mut connection: OpaqueConnection,
+        origin: &Origin,
+        configs: &ServerConfigs,
+        monitor: Rc<ConnectionMonitor>,
+    ) -> Option<TlsConnection> {
+        monitor.await_handshake();
+        let hello =
+            self.handshake_step(&monitor, Box::pin(handshake::read_hello(&mut connection.stream))).await?;
+        let server_name = hello.server_name.as_deref();
+        if server_name.is_some_and(|name| !self.handler.terminates(name, connection.addresses.source.ip())) {
+            if !matches!(origin, Origin::Tunnel(_)) {
+                (connection.server_name, connection.hello) = hello.into_name_and_bytes();
+                drop(monitor);
+                Box::pin(self.handler.pass_through(connection)).await;
+            }
+            return None;
+        }
+        let authorities = self.handler.client_authorities(server_name);
+        self.handshake_step(
+            &monitor,
+            Box::pin(handshake::make(hello, connection.stream, configs, authorities)),
+        )
+        .await
+    }
+
+    async fn handshake_step<T>(
+        &self,
+        monitor: &ConnectionMonitor,
+        step: impl Future<Output = io::Result<T>>,
+    ) -> Option<T> {
+        match self.in_time(monitor, step).await {
+            Some(Ok(done)) => return Some(done),
+            Some(Err(error)) => {
+                tracing::debug!(%error, "TLS handshake with a client failed");
+                self.reject(handshake::rejection(&error));
+            }
+            None => self.reject_late(Rejection::TlsTimeout),
+        }
+        None
+    }
+
+    /// Begins `closing` when the node shuts down, or may no longer decrypt the connection. In the second case, completes
+    /// when its requests have had their time.
+    async fn close_when_due(self: Rc<Self>, client: Client, closing: ShutdownSignal) {
+        let server_name =
+            client.secured.as_ref().and_then(|tls| tls.server_name.as_deref()).unwrap_or_default();
+        let misplaced = async {
+            self.handler.stops_terminating(server_name, client.address).await;
+            closing.begin();
+            Box::pin(tokio::time::sleep(MISPLACED_GRACE)).await;
+        };
+        let shutdown = async {
+            self.shutdown.started().await;
+            closing.begin();
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            () = misplaced => {}
+            () = shutdown => {}
+        }
+    }
+}
+
+/// How long requests in flight, such as WebSocket connections, may continue after the rules have excluded this node.
+const MISPLACED_GRACE: Duration = Duration::from_secs(30);

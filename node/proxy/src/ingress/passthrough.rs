@@ -1,0 +1,65 @@
+//! The interface between the ingress and the rest of the node for connections that are not read where they arrive.
+
+use std::net::IpAddr;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use graticule_node_base::shared::InFlightGuard;
+use graticule_node_http::proxy_protocol::ConnectionAddresses;
+use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::shutdown_notice::ShutdownSignal;
+
+/// Decides about whole connections. By default, every TLS connection is decrypted here, and no other one is served.
+pub trait ConnectionHandler: 'static {
+    /// Returns whether this node may decrypt a connection.
+    fn terminates(&self, _server_name: &str, _client: IpAddr) -> bool {
+        true
+    }
+
+    /// Completes when it no longer may.
+    fn stops_terminating(&self, _server_name: &str, _client: IpAddr) -> impl Future<Output = ()> {
+        std::future::pending()
+    }
+
+    /// Serves a connection to its end without reading it.
+    fn pass_through(&self, _connection: OpaqueConnection) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+
+    /// Called when the ingress begins to accept clients. `intake` lives until it stops.
+    fn listening(&self, _intake: Weak<dyn Intake>) {}
+}
+
+/// A client's connection that this node does not read.
+pub struct OpaqueConnection {
+    pub stream: Stream,
+    pub close_mode: Arc<dyn CloseMode>,
+    pub addresses: ConnectionAddresses,
+    /// The port of the listener. A load balancer may have another one.
+    pub port: u16,
+    /// `None` at a port of `ingress.tcp`.
+    pub server_name: Option<String>,
+    /// The bytes that were taken from the stream to find the server name.
+    pub hello: Bytes,
+    /// Begins when the node shuts down.
+    pub shutdown: ShutdownSignal,
+}
+
+/// Takes in the connections that other nodes forward.
+pub trait Intake {
+    /// Counts a connection of the worker. Returns `None` if it has too many.
+    fn reserve(&self) -> Option<ConnectionSlot>;
+
+    /// Serves a connection as the HTTPS listener does, but never forwards it again. `closing` ends it gracefully.
+    fn terminate(self: Rc<Self>, connection: IncomingConnection, closing: ShutdownSignal);
+}
+
+/// Counts a connection for the worker's limit, and for its drain, until this is dropped.
+#[derive(Debug)]
+pub struct ConnectionSlot {
+    pub(super) _permit: OwnedSemaphorePermit,
+    pub(super) _open: Option<InFlightGuard>,
+}

@@ -1,0 +1,69 @@
+//! The path of a connection that the node at which it arrives does not read.
+//!
+//! ```text
+//! HTTPS outside the receiving regions:  forward ==tunnel==> check residency -> ingress
+//!
+//! TLS and TCP services:  route -> admit -+-> pool --------------------------------+-> splice -> record
+//!                                        +-> ==tunnel==> check residency -> pool -+
+//! ```
+
+use std::net::IpAddr;
+use std::rc::{Rc, Weak};
+
+use graticule_node_base::Reason;
+use graticule_node_mesh::framing::ConnectionHead;
+use graticule_node_policy::policy::Mode;
+use graticule_node_routing::termination::Termination;
+
+use crate::gateway::Gateway;
+use crate::ingress::{ConnectionHandler, Intake, OpaqueConnection};
+use crate::relay::{ConnectionOffer, ConnectionReceiver};
+
+mod head;
+mod passthrough;
+mod recorded;
+mod service;
+
+impl ConnectionHandler for Gateway {
+    fn terminates(&self, server_name: &str, client: IpAddr) -> bool {
+        passthrough::terminates(self, &self.snapshot(), server_name, client)
+    }
+
+    async fn stops_terminating(&self, server_name: &str, client: IpAddr) {
+        self.snapshots.until(|snapshot| !passthrough::terminates(self, snapshot, server_name, client)).await;
+    }
+
+    async fn pass_through(&self, connection: OpaqueConnection) {
+        let client = connection.addresses.source.ip();
+        let is_service = connection.server_name.as_deref().is_none_or(|name| {
+            matches!(passthrough::termination(self, &self.snapshot(), name, client), Termination::Backend)
+        });
+        if is_service {
+            Box::pin(service::serve_at_edge(self, connection)).await;
+        } else {
+            Box::pin(passthrough::forward(self, connection)).await;
+        }
+    }
+
+    fn listening(&self, intake: Weak<dyn Intake>) {
+        // A worker has one ingress.
+        let _ = self.intake.set(intake);
+    }
+}
+
+impl ConnectionReceiver for Gateway {
+    async fn receive(self: Rc<Self>, head: &ConnectionHead, offer: ConnectionOffer) {
+        let Some(intake) = self.intake.get() else { return offer.refuse(Reason::Draining).await };
+        let slot = intake.upgrade().and_then(|intake| intake.reserve());
+        // In this order: see `Drain`.
+        if !self.shared.drain.admits() {
+            offer.refuse(Reason::Draining).await;
+        } else if slot.is_none() {
+            offer.refuse(Reason::Overloaded).await;
+        } else if head.mode == Mode::Http {
+            Box::pin(passthrough::receive(&self, intake, head, offer)).await;
+        } else {
+            Box::pin(service::serve_forwarded(&self, head, offer)).await;
+        }
+    }
+}

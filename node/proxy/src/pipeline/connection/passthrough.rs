@@ -1,0 +1,164 @@
+//! Forwards an HTTPS connection to a node that may decrypt it, and receives it there. The forwarding node only counts it.
+
+use std::net::IpAddr;
+use std::rc::Weak;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::shared::Rejection;
+use graticule_node_base::{Reason, RegionSet};
+use graticule_node_mesh::framing::ConnectionHead;
+use graticule_node_mesh::mesh::PeerId;
+use graticule_node_policy::policy::ClientCountry;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::termination::{self, Termination};
+use graticule_node_runtime::world::WriteTimeoutStream;
+use smallvec::SmallVec;
+use tokio::io::AsyncWriteExt;
+
+use super::head;
+use crate::gateway::Gateway;
+use crate::ingress::{Intake, OpaqueConnection};
+use crate::relay::{ConnectionAttempt, ConnectionOffer, ConnectionStream, open_connection};
+use crate::splice::{Pipe, Side, Socket, splice};
+
+pub(super) fn termination<'s>(
+    gateway: &Gateway,
+    snapshot: &'s Snapshot,
+    server_name: &str,
+    client: IpAddr,
+) -> Termination<'s> {
+    let is_proxy = gateway.settings.client_address.trusts(client);
+    termination::decide(snapshot, server_name, (!is_proxy).then_some(client))
+}
+
+/// Returns whether this node decrypts the connections of a client to a server name.
+pub(super) fn terminates(gateway: &Gateway, snapshot: &Snapshot, server_name: &str, client: IpAddr) -> bool {
+    match termination(gateway, snapshot, server_name, client) {
+        Termination::Here => true,
+        // Until a node there is upgraded, this one serves the routes that it may receive, as earlier releases do.
+        Termination::Elsewhere(_, regions) => has_only_earlier_releases(gateway, snapshot, regions),
+        Termination::Backend => false,
+    }
+}
+
+fn has_only_earlier_releases(gateway: &Gateway, snapshot: &Snapshot, regions: RegionSet) -> bool {
+    let peers =
+        regions.iter().filter_map(|region| snapshot.mesh.region(region)).flat_map(|region| &region.peers);
+    let versions = peers.filter_map(|peer| Some(gateway.tunnels.get(peer.id)?.session()?.version()));
+    versions.max().is_some_and(|version| !version.has_connections())
+}
+
+/// Serves a connection at the node that must not decrypt it.
+pub(super) async fn forward(gateway: &Gateway, mut connection: OpaqueConnection) {
+    let counters = &gateway.shared.counters;
+    let Some((receiver, answer)) = Box::pin(find_receiver(gateway, &connection)).await else {
+        counters.rejections.count(Rejection::NoReceivingNode);
+        // The client may have disconnected. Nothing else has been written, so this does not wait.
+        let _ = connection.stream.write_all(INTERNAL_ERROR_ALERT).await;
+        return;
+    };
+    counters.connections_forwarded.fetch_add(1, Ordering::Relaxed);
+    let stream = WriteTimeoutStream::new(connection.stream, gateway.settings.body_timeout);
+    let client = Socket::new(Box::new(stream), Some(connection.close_mode));
+    if client.write(answer).await.is_ok() {
+        let draining = async {
+            connection.shutdown.started().await;
+            receiver.announce_closing().await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            () = splice(&client, &receiver, IDLE_MAX) => {}
+            () = draining => {}
+        }
+    }
+}
+
+/// Offers the connection to one node after the other, until one answers its `ClientHello`.
+async fn find_receiver(
+    gateway: &Gateway,
+    connection: &OpaqueConnection,
+) -> Option<(ConnectionStream, Bytes)> {
+    let server_name = connection.server_name.as_deref()?;
+    let client = connection.addresses.source.ip();
+    let clock = &*gateway.world.clock;
+    let choose = |tried: &[PeerId]| {
+        let snapshot = gateway.snapshot();
+        let Termination::Elsewhere(tenant, regions) = termination(gateway, &snapshot, server_name, client)
+        else {
+            return None;
+        };
+        let peer =
+            termination::receiver(&snapshot, tenant, regions, ClientKey::of(client), tried, clock.now())?;
+        Some((peer.id, head::of(connection, &snapshot, tenant, ClientCountry::NotAsked)))
+    };
+    let mut tried = SmallVec::<[PeerId; ATTEMPTS_MAX]>::new();
+    while tried.len() < ATTEMPTS_MAX {
+        let (peer, head) = choose(&tried)?;
+        tried.push(peer);
+        let Some(tunnel) = gateway.tunnels.get(peer) else { continue };
+        let attempt = ConnectionAttempt {
+            head: &head,
+            hello: Some(connection.hello.clone()),
+            may_leave: &|| choose(&tried).is_some(),
+            open_timeout: gateway.settings.open_timeout,
+        };
+        match open_connection(clock, &tunnel, attempt).await {
+            Ok(opened) => return Some(opened),
+            Err(failure) => {
+                tracing::debug!(node = %tunnel.target.node, reason = failure.reason.row().label, "cannot forward a connection");
+            }
+        }
+    }
+    None
+}
+
+/// Serves a forwarded connection, if this node's own documents let it decrypt it, and it has the key.
+pub(super) async fn receive(
+    gateway: &Gateway,
+    intake: &Weak<dyn Intake>,
+    head: &ConnectionHead,
+    offer: ConnectionOffer,
+) {
+    let counters = &gateway.shared.counters;
+    if !agrees(gateway, head) {
+        return offer.refuse(Reason::PolicySkew).await;
+    }
+    if !gateway
+        .settings
+        .certificates
+        .as_ref()
+        .is_some_and(|certificates| certificates.covers(&head.server_name))
+    {
+        counters.rejections.count(Rejection::UnknownServerName);
+        return offer.refuse(Reason::Misdirected).await;
+    }
+    let Some(client) = offer.accept(head).await else { return };
+    let Some(intake) = intake.upgrade() else { return };
+    counters.connections_received.fetch_add(1, Ordering::Relaxed);
+    let (pipe, connection) = Pipe::open(head.addresses);
+    intake.terminate(connection, client.closing.clone());
+    splice(&client, &pipe, IDLE_MAX).await;
+}
+
+fn agrees(gateway: &Gateway, head: &ConnectionHead) -> bool {
+    let snapshot = gateway.snapshot();
+    let owner = snapshot
+        .policy
+        .claims
+        .owner_of_host(&head.server_name)
+        .and_then(|index| snapshot.policy.tenant(index));
+    owner.is_some_and(|tenant| tenant.id == head.tenant)
+        && matches!(
+            termination(gateway, &snapshot, &head.server_name, head.addresses.source.ip()),
+            Termination::Here
+        )
+}
+
+const ATTEMPTS_MAX: usize = 8;
+/// The timeouts of the receiving node's ingress apply. None of them is longer than this.
+const IDLE_MAX: std::time::Duration = std::time::Duration::from_hours(48);
+/// A fatal TLS alert (RFC 8446, section 6).
+const INTERNAL_ERROR_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 80];

@@ -1,0 +1,263 @@
+//! Serves the connections of tenants with `mode = "tls"` or `"tcp"`. Each is routed, admitted and recorded as one request.
+
+use std::rc::Rc;
+
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_base::outcome::Protocol;
+use graticule_node_base::{Reason, RegionIndex};
+use graticule_node_http::headers::Headers;
+use graticule_node_mesh::framing::ConnectionHead;
+use graticule_node_policy::policy::{PoolIndex, Tenant, TenantIndex};
+use graticule_node_routing::decide::{Decision, Snapshot, peers, serves_connection};
+use graticule_node_routing::retry::{Failure, Replay, Step};
+use graticule_node_routing::slots::Admission;
+use graticule_node_runtime::task;
+use http::StatusCode;
+
+use super::head;
+use super::recorded::Recorded;
+use crate::gateway::{DecisionSummary, Gateway, RequestRecord};
+use crate::ingress::OpaqueConnection;
+use crate::pipeline::edge_budgets::{Charging, EdgeBudgets};
+use crate::pipeline::edge_gate::EdgeGate;
+use crate::pipeline::failover::Failover;
+use crate::pipeline::parse::{self, RequestFacts};
+use crate::pipeline::pool;
+use crate::relay::{ConnectionAttempt, ConnectionOffer, ConnectionStream, open_connection};
+use crate::splice::{Side, Socket, splice};
+use crate::upstream::BackendConnection;
+
+/// Serves a client's connection to its end. One that is refused is reset, because its protocol is unknown.
+pub(super) async fn serve_at_edge(gateway: &Gateway, connection: OpaqueConnection) {
+    connection.close_mode.set_reset(true);
+    let facts =
+        parse::connection(gateway, connection.addresses, connection.port, connection.server_name.as_deref());
+    let Ok((facts, record)) = begin_record(gateway, Protocol::Tcp, facts).await else { return };
+    let failover = Failover::new(gateway.random.next_u32());
+    let mut edge = EdgeConnection { gateway, connection, facts, failover, record };
+    let (head, upstream) = match Box::pin(edge.dispatch()).await {
+        Ok(established) => established,
+        Err(reason) => return edge.record.refused(edge.failover.refusal(reason)),
+    };
+    let EdgeConnection { connection, facts, failover, record, .. } = edge;
+    let client = Socket::new(connection.stream, Some(connection.close_mode));
+    client.unread(connection.hello);
+    let client = Recorded::begin(client, record).await;
+    let tenant = head.tenant.clone();
+    let is_refused = move |snapshot: &Snapshot| {
+        let routed = failover.route(snapshot, &facts);
+        routed.rationale.tenant != snapshot.policy.tenant_by_id(&tenant)
+            || matches!(routed.decision, Decision::Refuse(reason) if reason != Reason::NoCompliantRegion)
+    };
+    match upstream {
+        Upstream::Backend(backend) => {
+            let is_forbidden = move |snapshot: &Snapshot| {
+                is_refused(snapshot) || serves_connection(snapshot, &head).is_none()
+            };
+            splice_until(gateway, &client, &backend.socket, is_forbidden).await;
+        }
+        Upstream::Node(stream) => splice_until(gateway, &client, &*stream, is_refused).await,
+    }
+}
+
+/// Serves a connection that an edge has forwarded, if this node's own documents permit that.
+pub(super) async fn serve_forwarded(gateway: &Gateway, head: &ConnectionHead, offer: ConnectionOffer) {
+    let (backend, record) = match Box::pin(admit_forwarded(gateway, head)).await {
+        Ok(admitted) => admitted,
+        Err(reason) => return offer.refuse(reason).await,
+    };
+    let Some(client) = offer.accept(head).await else { return };
+    let client = Recorded::begin(client, record).await;
+    let head = head.clone();
+    splice_until(gateway, &client, &backend.socket, move |snapshot| {
+        serves_connection(snapshot, &head).is_none()
+    })
+    .await;
+}
+
+async fn admit_forwarded(
+    gateway: &Gateway,
+    head: &ConnectionHead,
+) -> Result<(BackendConnection, Box<RequestRecord>), Reason> {
+    let server_name = Some(head.server_name.as_str()).filter(|name| !name.is_empty());
+    let facts = parse::connection(gateway, head.addresses, head.addresses.destination.port(), server_name);
+    let (_, mut record) = begin_record(gateway, Protocol::Tunnel, facts).await?;
+    let snapshot = gateway.snapshot();
+    let connecting = async {
+        let tenant = serves_connection(&snapshot, head).ok_or(Reason::PolicySkew)?;
+        record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
+        record.slot().assign(&snapshot, tenant)?;
+        connect(gateway, &snapshot, tenant, head, &record, || true).await.map_err(|failure| failure.reason)
+    };
+    let backend = connecting.await.inspect_err(|reason| record.refused(*reason))?;
+    Ok((backend, record))
+}
+
+/// Takes one of the worker's request slots, or records the refusal.
+async fn begin_record(
+    gateway: &Gateway,
+    protocol: Protocol,
+    facts: Result<RequestFacts, Reason>,
+) -> Result<(RequestFacts, Box<RequestRecord>), Reason> {
+    let beginning = async {
+        let facts = facts?;
+        let client = ClientKey::of(facts.client.ok_or(Reason::BadRequest)?);
+        let guard = match gateway.slots.acquire(|| client) {
+            Err(Admission::Queue) => gateway.slots.queue_for_worker(client).await,
+            acquired => acquired.ok(),
+        };
+        let slot = gateway.slots.take(client, guard.ok_or(Reason::Overloaded)?);
+        let mut record = RequestRecord::begin(&gateway.recorder, protocol, slot);
+        record.describe(|| facts.logged_head());
+        Ok((facts, record))
+    };
+    beginning.await.inspect_err(|reason| gateway.recorder.record_early_refusal(protocol, |_| None, *reason))
+}
+
+/// A client's connection that has no backend yet.
+struct EdgeConnection<'g> {
+    gateway: &'g Gateway,
+    connection: OpaqueConnection,
+    facts: RequestFacts,
+    failover: Failover,
+    record: Box<RequestRecord>,
+}
+
+enum Upstream {
+    Backend(BackendConnection),
+    Node(Box<ConnectionStream>),
+}
+
+impl EdgeConnection<'_> {
+    /// Tries pools and nodes until a backend is connected. None of the client's bytes is sent before that.
+    async fn dispatch(&mut self) -> Result<(ConnectionHead, Upstream), Reason> {
+        let gateway = self.gateway;
+        let mut is_admitted = false;
+        loop {
+            let snapshot = gateway.snapshot();
+            let here = snapshot.here.region;
+            let routed = self.failover.route(&snapshot, &self.facts);
+            let summary = DecisionSummary::of(&routed, here);
+            self.record.begin_attempt(&snapshot, summary.refused());
+            let (index, region) = match routed.decision {
+                Decision::Local { tenant, .. } => (tenant, here),
+                Decision::Relay { tenant, region } => (tenant, region),
+                Decision::Refuse(reason @ Reason::NoCompliantRegion) => {
+                    let until =
+                        self.failover.await_suspect_until(gateway, &snapshot, &self.facts, &routed, None);
+                    gateway.snapshots.replaced(&snapshot, until.ok_or(reason)?).await;
+                    continue;
+                }
+                Decision::Refuse(reason) => return Err(reason),
+                Decision::Redirect { .. } | Decision::Respond { .. } => return Err(Reason::Misdirected),
+            };
+            if !is_admitted {
+                is_admitted = true;
+                self.admit(&snapshot, index).await?;
+                // The rules may have changed while it waited for a quota.
+                continue;
+            }
+            self.record.begin_attempt(&snapshot, summary);
+            let tenant = snapshot.policy.tenant(index).ok_or(Reason::UnknownTenant)?;
+            let head = head::of(&self.connection, &snapshot, tenant, routed.rationale.client);
+            let result = if region == here {
+                let may_wait = || !self.failover.has_other_region(gateway, &self.facts, here);
+                connect(gateway, &snapshot, index, &head, &self.record, may_wait).await.map(Upstream::Backend)
+            } else {
+                self.forward(&snapshot, tenant, region, &head).await
+            };
+            let outcome =
+                result.as_ref().map(|_| StatusCode::SWITCHING_PROTOCOLS.as_u16()).map_err(|failure| *failure);
+            let step = self.failover.step_after(
+                gateway,
+                &snapshot,
+                &self.facts,
+                routed.decision,
+                outcome,
+                Replay::IfUnprocessed,
+            );
+            if step == Step::Stop {
+                return result.map(|upstream| (head, upstream)).map_err(|failure| failure.reason);
+            }
+            self.record.slot().leave_pool();
+        }
+    }
+
+    async fn admit(&mut self, snapshot: &Snapshot, tenant: TenantIndex) -> Result<(), Reason> {
+        let Self { gateway, facts, record, .. } = self;
+        record.slot().assign(snapshot, tenant)?;
+        let gate = &EdgeGate::default();
+        let mut budgets = EdgeBudgets::default();
+        match budgets.charge(Charging { gateway, facts, gate, record }, snapshot, tenant) {
+            Ok(()) => Ok(()),
+            Err(stop) => budgets.settle(Charging { gateway, facts, gate, record }, stop).await,
+        }
+    }
+
+    async fn forward(
+        &mut self,
+        snapshot: &Snapshot,
+        tenant: &Tenant,
+        region: RegionIndex,
+        head: &ConnectionHead,
+    ) -> Result<Upstream, Failure> {
+        let Self { gateway, facts, failover, .. } = self;
+        let in_flight = |peer| gateway.tunnels.in_flight(peer);
+        let peer = snapshot.mesh.region(region).and_then(|state| {
+            peers::choose(state, &tenant.id, failover.tried_peers(), in_flight, gateway.random.next_u32())
+        });
+        let tunnel = peer
+            .and_then(|peer| gateway.tunnels.get(peer.id))
+            .ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+        failover.add_tried_peer(tunnel.target.id);
+        let attempt = ConnectionAttempt {
+            head,
+            hello: None,
+            may_leave: &|| {
+                failover.has_other_node(gateway, tenant, region)
+                    || failover.has_other_region(gateway, facts, region)
+            },
+            open_timeout: gateway.settings.open_timeout,
+        };
+        let (stream, _) = open_connection(&*gateway.world.clock, &tunnel, attempt).await?;
+        Ok(Upstream::Node(Box::new(stream)))
+    }
+}
+
+/// Connects to a backend of this region. `may_wait` returns whether the connection queues for a full pool.
+async fn connect(
+    gateway: &Gateway,
+    snapshot: &Snapshot,
+    tenant: TenantIndex,
+    head: &ConnectionHead,
+    record: &RequestRecord,
+    may_wait: impl FnOnce() -> bool,
+) -> Result<BackendConnection, Failure> {
+    let target = pool::target(gateway, snapshot, tenant, PoolIndex::UNNAMED, &Headers::new());
+    let mut target = target.ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+    // Admin APIs recognise the requests of tenants by a header, which cannot be added to bytes that are passed on.
+    if target.state.members().iter().any(|member| member.address.port() == gateway.settings.admin_port) {
+        return Err(Failure::not_sent(Reason::BackendUnreachable));
+    }
+    target.last_attempt = Some(record.last_attempt());
+    if !record.slot().try_enter_pool(&target) {
+        record.slot().queue_for_pool(&target, may_wait()).await.map_err(Failure::not_sent)?;
+    }
+    gateway.backends.connect(&target, gateway.random.next_u32(), head.addresses).await
+}
+
+/// A connection can last for months, so it is reset when new documents forbid it.
+async fn splice_until(
+    gateway: &Gateway,
+    client: &impl Side,
+    upstream: &impl Side,
+    is_forbidden: impl Fn(&Snapshot) -> bool + 'static,
+) {
+    if is_forbidden(&gateway.snapshot()) {
+        return;
+    }
+    let snapshots = Rc::clone(&gateway.snapshots);
+    let _watching =
+        task::abort_on("connection residency", async move { snapshots.until(is_forbidden).await }).await;
+    splice(client, upstream, gateway.settings.tcp_timeout).await;
+}
