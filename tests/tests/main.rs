@@ -4,6 +4,7 @@ mod backend_certificates;
 mod browser_policies;
 mod budgets;
 mod budgets_after_restart;
+mod certificate_directories;
 mod cli;
 mod client_certificates;
 mod client_limits;

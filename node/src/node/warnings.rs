@@ -26,7 +26,8 @@ pub(super) fn of_clients(
     mut found: Vec<Diagnostic>,
 ) -> Vec<Diagnostic> {
     if let Some(lack) = certificates.missing_certificate_warning().filter(|_| found.is_empty()) {
-        found.push(config.places.warning(CLIENTS, lack, "put NAME.pem and NAME.key there"));
+        let help = "put NAME.pem and NAME.key there, or name a readable directory of certbot (live), lego or cert-manager";
+        found.push(config.places.warning(CLIENTS, lack, help));
     }
     for shown in certificates.shown() {
         found.extend(of_file(world, config, CLIENTS, Path::new(&shown.file)));

@@ -1,7 +1,7 @@
 //! The certificates that clients are served: a directory of certificates and keys, selected by server
 //! name.
 //!
-//! `NAME.pem` and `NAME.key` are a pair. An invalid pair affects only its own names.
+//! A certificate and its key are a pair. An invalid pair affects only its own names.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::{fmt, io};
 
 use arc_swap::ArcSwap;
 use graticule_node_policy::policy::{AuthorityNames, PresentedCertificate};
-use graticule_node_runtime::world::World;
+use graticule_node_runtime::world::{Disk, World};
 use rustls::ServerConfig;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::danger::ClientCertVerifier;
@@ -24,10 +24,12 @@ use crate::identity::inspection::log_warnings;
 use crate::identity::{HandshakeSignatures, WallClock};
 
 mod key_possession;
+mod layout;
 mod pair;
 mod table;
 
 use key_possession::KeyPossession;
+use layout::PairPaths;
 use pair::Pair;
 use table::{CertificateTable, Contents, PairState};
 
@@ -53,11 +55,17 @@ struct Inner {
 
 impl Certificates {
     /// The file extensions of certificates and keys.
-    pub const EXTENSIONS: &[&str] = &[CERTIFICATE, KEY];
+    pub const EXTENSIONS: &[&str] = &["pem", "crt", "key"];
+
+    /// Returns the subdirectories among the `entries` of a directory that may have a pair, and the files of these pairs.
+    pub fn nested_paths(disk: &dyn Disk, entries: &[PathBuf]) -> Vec<PathBuf> {
+        layout::nested_paths(disk, entries)
+    }
 
     /// Reads the directory. Pairs that cannot be used are left out and reported in the returned list.
     pub fn load(directory: PathBuf, world: &World) -> io::Result<(Self, Vec<String>)> {
-        let files = world.disk.list(&directory)?;
+        let mut files = world.disk.list(&directory)?;
+        files.extend(Self::nested_paths(&*world.disk, &files));
         let provider = Arc::new(aws_lc_rs::default_provider());
         let inner = Inner { directory, world: world.clone(), provider, current: ArcSwap::default() };
         let certificates = Self(Arc::new(inner));
@@ -65,27 +73,39 @@ impl Certificates {
         Ok((certificates, problems.unwrap_or_default()))
     }
 
-    /// Compares `files`, which must be all files of the directory, with the pairs in use by their
+    /// Compares `files`, which must be all files of the directory and its nested paths, with the pairs in use by their
     /// contents, and loads the pairs that have changed. Later handshakes use the new certificates.
     /// Returns `None` if nothing has changed, and otherwise the problems that are new since the last
     /// call. A pair stays in use until both of its files are removed.
     pub fn reload(&self, files: &[PathBuf]) -> Option<Vec<String>> {
         let old = self.0.current.load();
-        let mut next = CertificateTable::default();
-        let mut has_changed = false;
-        for name in names(files) {
-            let before = old.pairs.get(&name);
-            let contents = self.contents(&name);
-            let unchanged = before.filter(|before| before.contents == contents);
-            has_changed |= unchanged.is_none();
-            let held = match unchanged {
-                Some(PairState { pair, fault, .. }) => {
-                    PairState { contents, pair: pair.clone(), fault: fault.clone(), conflict: None }
-                }
-                None => self.read(&name, contents, before),
-            };
-            next.put(name, held);
+        let mut pairs = layout::pairs(&self.0.directory, files);
+        let is_nested = |paths: &PairPaths| paths.key.parent() != Some(self.directory());
+        let has_own_pairs = !pairs.values().all(is_nested);
+        for (name, before) in &old.pairs {
+            if before.paths.is_managed
+                && !pairs.contains_key(name)
+                && self.may_exist(&before.paths.certificate)
+            {
+                pairs.insert(name.clone(), before.paths.clone());
+            }
         }
+        let mut states = Vec::new();
+        let mut has_changed = false;
+        for (name, paths) in pairs {
+            let before = old.pairs.get(&name);
+            let contents = self.contents(&paths);
+            let unchanged = before.filter(|before| before.contents == contents && before.paths == paths);
+            has_changed |= unchanged.is_none();
+            let (pair, fault) = match unchanged {
+                Some(before) => (before.pair.clone(), before.fault.clone()),
+                None => self.read(&name, &paths, before),
+            };
+            let conflict = (has_own_pairs && is_nested(&paths))
+                .then(|| format!("{}: {BESIDE_PAIRS}", paths.certificate.display()));
+            states.push((name, PairState { paths, contents, pair, fault, conflict }));
+        }
+        let next = CertificateTable::new(states);
         if !has_changed && next.pairs.len() == old.pairs.len() {
             return None;
         }
@@ -102,11 +122,11 @@ impl Certificates {
     /// Returns the names of each certificate that clients are served.
     pub fn shown(&self) -> Vec<PresentedCertificate> {
         let current = self.0.current.load();
-        let shown = |(name, held): (&String, &PairState)| {
+        let shown = |held: &PairState| {
             let names = held.pair.as_ref()?.names.clone();
-            Some(PresentedCertificate { file: self.certificate(name).display().to_string(), names })
+            Some(PresentedCertificate { file: held.paths.certificate.display().to_string(), names })
         };
-        current.pairs.iter().filter_map(shown).collect()
+        current.pairs.values().filter_map(shown).collect()
     }
 
     /// Returns whether there is a certificate for clients that send no server name.
@@ -181,26 +201,30 @@ impl Certificates {
     }
 
     /// Loads a pair that has changed since `before`. If that fails, the certificate of `before` stays in
-    /// use.
-    fn read(&self, name: &str, contents: Contents, before: Option<&PairState>) -> PairState {
+    /// use, and is returned with the reason.
+    fn read(
+        &self,
+        name: &str,
+        paths: &PairPaths,
+        before: Option<&PairState>,
+    ) -> (Option<Arc<Pair>>, Option<String>) {
         let Inner { world, provider, .. } = &*self.0;
-        let files = (self.certificate(name), self.key(name));
-        match Pair::load(&files.0, &files.1, name == DEFAULT, &*world.disk, provider) {
+        match Pair::load(&paths.certificate, &paths.key, name == DEFAULT, &*world.disk, provider) {
             Ok(pair)
                 if pair.not_after < world.clock.wall()
                     && let Some(valid) = self.valid(before) =>
             {
-                let file = files.0.display();
+                let file = paths.certificate.display();
                 let fault = format!("{file}: has expired; the previous certificate stays in use; renew it");
-                PairState { contents, pair: Some(valid), fault: Some(fault), conflict: None }
+                (Some(valid), Some(fault))
             }
             Ok(pair) => {
-                log_warnings(world, &files.0);
-                PairState { contents, pair: Some(Arc::new(pair)), fault: None, conflict: None }
+                log_warnings(world, &paths.certificate);
+                (Some(Arc::new(pair)), None)
             }
             Err(error) => {
                 let pair = before.and_then(|before| before.pair.clone());
-                PairState { contents, pair, fault: Some(error.to_string()), conflict: None }
+                (pair, Some(error.to_string()))
             }
         }
     }
@@ -210,17 +234,15 @@ impl Certificates {
         held?.pair.clone().filter(|pair| pair.not_after >= self.0.world.clock.wall())
     }
 
-    fn certificate(&self, name: &str) -> PathBuf {
-        self.0.directory.join(format!("{name}.{CERTIFICATE}"))
+    /// Returns whether a file exists, or is in a directory that cannot be read.
+    fn may_exist(&self, path: &Path) -> bool {
+        let error = self.0.world.disk.stamp(path).err().map(|error| error.kind());
+        !matches!(error, Some(io::ErrorKind::NotFound | io::ErrorKind::NotADirectory))
     }
 
-    fn key(&self, name: &str) -> PathBuf {
-        self.0.directory.join(format!("{name}.{KEY}"))
-    }
-
-    fn contents(&self, name: &str) -> Contents {
-        [self.certificate(name), self.key(name)].map(|path| {
-            let digest = self.0.world.disk.digest(&path, CONTENTS_BYTES_MAX);
+    fn contents(&self, paths: &PairPaths) -> Contents {
+        [&paths.certificate, &paths.key].map(|path| {
+            let digest = self.0.world.disk.digest(path, CONTENTS_BYTES_MAX);
             digest.map_err(|error| error.kind())
         })
     }
@@ -280,28 +302,12 @@ impl fmt::Debug for Certificates {
     }
 }
 
-/// Returns the names of the pairs in `files`, sorted: the file names without their extensions.
-fn names(files: &[PathBuf]) -> Vec<String> {
-    let name = |path: &Path| {
-        let ending = path.extension()?.to_str()?;
-        let name = path.file_stem()?.to_str()?;
-        Certificates::EXTENSIONS.contains(&ending).then(|| name.to_owned())
-    };
-    let mut names: Vec<_> = files.iter().filter_map(|path| name(path)).collect();
-    names.sort();
-    names.dedup();
-    names.truncate(PAIRS_MAX);
-    names
-}
-
-const CERTIFICATE: &str = "pem";
-const KEY: &str = "key";
+const BESIDE_PAIRS: &str = "is ignored after a restart, because there are .pem or .key files beside its directory; \
+     move those into a subdirectory, as tls.crt and tls.key";
 /// The pair for clients that send no server name.
 const DEFAULT: &str = "default";
 /// Size limit for the digest of a file. Larger files are rejected when they are loaded, too.
 const CONTENTS_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of pairs in one directory.
-const PAIRS_MAX: usize = 10_000;
 
 #[cfg(test)]
 mod tests;

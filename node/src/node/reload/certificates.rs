@@ -128,7 +128,8 @@ impl ClientCertificates {
 impl CertificateDirectory {
     fn new(world: &World, certificates: Certificates) -> Self {
         let directory = certificates.directory().to_owned();
-        let watcher = FileWatcher::directory(&world.disk, Vec::new(), directory, Certificates::EXTENSIONS);
+        let watcher = FileWatcher::directory(&world.disk, Vec::new(), directory, Certificates::EXTENSIONS)
+            .with_nested(Certificates::nested_paths);
         Self { certificates, watcher, log_dedup: LogDedup::default(), refusal: None }
     }
 

@@ -42,6 +42,7 @@ pub(in crate::node) enum ReadReason {
 struct Directory {
     path: PathBuf,
     extensions: &'static [&'static str],
+    nested: Option<NestedPaths>,
     /// The directory's stamp at the last poll; `None` if it could not be read.
     stamp: Option<u64>,
     /// Identifies the directory that was last found with files at `path`.
@@ -49,6 +50,9 @@ struct Directory {
     /// Why the files of the directory are unknown, if they are.
     fault: Option<String>,
 }
+
+/// Returns more paths to watch, given all entries of a directory.
+type NestedPaths = fn(&dyn Disk, &[PathBuf]) -> Vec<PathBuf>;
 
 impl FileWatcher {
     /// Starts to watch the `named` files, which need not exist. Read them after this call, so that no
@@ -65,7 +69,8 @@ impl FileWatcher {
         path: PathBuf,
         extensions: &'static [&'static str],
     ) -> Self {
-        let directory = Directory { path, extensions, stamp: None, last_with_files: None, fault: None };
+        let directory =
+            Directory { path, extensions, nested: None, stamp: None, last_with_files: None, fault: None };
         Self::new(disk, named, Some(directory))
     }
 
@@ -84,6 +89,15 @@ impl FileWatcher {
         };
         watcher.detect_changes(true);
         watcher
+    }
+
+    /// Also watches the paths that `nested` finds. They count as files of the directory.
+    pub(in crate::node) fn with_nested(mut self, nested: NestedPaths) -> Self {
+        if let Some(directory) = &mut self.directory {
+            directory.nested = Some(nested);
+        }
+        self.detect_changes(true);
+        self
     }
 
     /// Sets the number of polls after which files are read again even if no change was detected.
@@ -225,9 +239,11 @@ impl Directory {
         let mut files = disk.list(&self.path).map_err(unlisted)?;
         let is_watched =
             |path: &Path| path.extension().is_some_and(|ending| self.extensions.iter().any(|e| ending == *e));
+        let nested = self.nested.map(|nested| nested(disk, &files)).unwrap_or_default();
         files.retain(|path| is_watched(path));
+        files.extend(nested);
         let found_directory = disk.directory_id(&self.path).map_err(unlisted)?;
-        if !files.is_empty() {
+        if files.iter().any(|path| is_watched(path)) {
             self.last_with_files = Some(found_directory);
         } else if self.last_with_files.is_some_and(|before| before != found_directory) {
             return Err(REPLACED_BY_EMPTY.to_owned());

@@ -1,8 +1,10 @@
 //! The certificates in use, by pair and by server name.
 
+use super::DEFAULT;
+use super::layout::PairPaths;
 use super::pair::Pair;
-use super::{CERTIFICATE, DEFAULT};
 use rustls::sign::CertifiedKey;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
@@ -16,11 +18,12 @@ pub(super) struct CertificateTable {
 
 /// One pair of files at the last reload.
 pub(super) struct PairState {
+    pub(super) paths: PairPaths,
     pub(super) contents: Contents,
     pub(super) pair: Option<Arc<Pair>>,
     /// Why the files in their current state cannot be used.
     pub(super) fault: Option<String>,
-    /// Why one of its names is served with the certificate of another pair.
+    /// Why one of its names is served with the certificate of another pair, now or after a restart.
     pub(super) conflict: Option<String>,
 }
 
@@ -34,17 +37,32 @@ impl PairState {
 }
 
 impl CertificateTable {
-    /// Adds a pair. A name that another pair already serves stays with that pair and is reported as a
-    /// conflict.
-    pub(super) fn put(&mut self, name: String, mut held: PairState) {
+    /// Creates the table. The operator's own pairs take precedence in the given order, then the managed ones that
+    /// expire last.
+    pub(super) fn new(mut states: Vec<(String, PairState)>) -> Self {
+        states.sort_by_key(|(_, state)| {
+            state.paths.is_managed.then(|| Reverse(state.pair.as_ref().map(|pair| pair.not_after)))
+        });
+        let mut table = Self::default();
+        for (name, state) in states {
+            table.put(name, state);
+        }
+        table
+    }
+
+    /// Adds a pair. A name that another pair already serves stays with that pair. This is a conflict unless the new
+    /// pair is managed.
+    fn put(&mut self, name: String, mut held: PairState) {
         let pair = held.pair.clone();
         let names = pair.iter().flat_map(|pair| &pair.names).map(String::as_str);
         let unnamed = pair.iter().filter(|_| name == DEFAULT).map(|_| NO_SERVER_NAME);
         for host in names.chain(unnamed) {
             if self.by_name.contains_key(host) {
-                let problem = format!(
-                    "{name}.{CERTIFICATE}: `{host}` is shown with another pair already; remove one of them"
-                );
+                if held.paths.is_managed {
+                    continue;
+                }
+                let problem =
+                    format!("{name}.pem: `{host}` is shown with another pair already; remove one of them");
                 held.conflict.get_or_insert(problem);
             } else if let Some(pair) = &pair {
                 self.by_name.insert(host.into(), Arc::clone(&pair.certified));
