@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::Source;
 
 mod apply;
@@ -25,8 +26,13 @@ mod environment;
 mod export_base;
 mod history;
 mod init;
+mod invitation;
+mod invite;
+mod join;
 mod local_documents;
 mod managed;
+mod mesh_address;
+mod new_files;
 pub mod output;
 mod plan;
 mod publication;
@@ -64,6 +70,10 @@ enum Command {
     Check(check::CheckOptions),
     /// Write starter documents and a node's configuration
     Init(init::InitOptions),
+    /// Write the secret file with which another machine joins the fleet to standard output
+    Invite(invite::InviteOptions),
+    /// Test the mesh ports, write a node's files from an invitation, and delete the invitation
+    Join(join::JoinOptions),
     /// Create certificates for the mesh
     Ca(ca::CaOptions),
     /// Show the fleet as one node sees it
@@ -159,6 +169,8 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Node(options) => run::run(options),
         Command::Check(options) => check::run(&options),
         Command::Init(options) => init::run(&options),
+        Command::Invite(options) => invite::run(&options),
+        Command::Join(options) => join::run(&options),
         Command::Ca(options) => ca::run(options),
         Command::Status(options) => status::run(&options.admin),
         Command::Why(options) => why::run(options),
@@ -226,6 +238,13 @@ fn source(path: &Path) -> Result<Source, Failure> {
         File::open(path).and_then(|file| file.take(Source::BYTES_MAX as u64 + 1).read_to_end(&mut text));
     read.map_err(failed)?;
     Ok(Source::new(display_path(path), text))
+}
+
+/// Parses the configuration of a node in `directory`, and prints its errors and warnings.
+fn node_config(source: &Source, directory: &Path) -> Result<NodeConfig, Failure> {
+    let (config, diagnostics) = NodeConfig::parse(source, &[]);
+    diagnostics.iter().for_each(output::print_error);
+    Ok(config.ok_or(Failure::Found)?.relative_to(directory))
 }
 
 /// Returns a path as text for messages.

@@ -27,6 +27,7 @@ mod history_writers;
 mod http2;
 mod identity_providers;
 mod interface;
+mod joining;
 mod listeners;
 mod messages;
 mod passthrough;

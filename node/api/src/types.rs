@@ -227,6 +227,9 @@ pub struct Tunnel {
     /// The requests and responses that the node has sent to the peer in the last 2 s. None if there were hardly any.
     #[serde(default)]
     pub traffic: Option<TunnelTraffic>,
+    /// The UDP ports of a usable peer's workers that this node dials, and has no tunnel to. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_ports: Vec<u16>,
 }
 
 /// What a node sends to a peer through the tunnels of its workers. Figures have two significant digits.

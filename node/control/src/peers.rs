@@ -17,7 +17,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::refusal::PeerRefusal;
 use graticule_node_tls::identity::{Identity, PeerIdentity};
 use quinn::Endpoint;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::history::HistoryHandle;
 
@@ -28,6 +28,7 @@ mod link;
 mod links;
 mod load;
 mod loss;
+mod port_check;
 mod probes;
 mod quotas;
 mod seed;
@@ -40,6 +41,7 @@ pub use gossip::send_gossip;
 pub(crate) use history::call_history;
 pub use links::{Link, Links, Role};
 pub use load::measure;
+pub use port_check::{PortReport, request_port_check, unreachable_ports};
 pub use streams::{AdminHandler, REMOTE_ADMIN_BYTES_MAX};
 pub use tracking::{Tracking, run as track};
 
@@ -86,6 +88,7 @@ pub struct Mesh {
     gossip_in: mpsc::Sender<Inbound>,
     admin: AdminHandler,
     history: Option<HistoryHandle>,
+    port_checks: Semaphore,
     pub(crate) quotas: quotas::QuotaBooks,
 }
 
@@ -130,6 +133,7 @@ impl Mesh {
             gossip_in,
             admin,
             history,
+            port_checks: Semaphore::new(port_check::PORT_CHECKS_MAX),
             quotas: quotas::QuotaBooks::default(),
         })
     }

@@ -2,13 +2,21 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_core::document::{Source, check_fleet, starter};
+use graticule_node_core::document::{FleetDocument, Source, check_fleet, starter};
+use graticule_node_core::policy::Fleet;
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::IdentityError;
+use graticule_node_tls::identity::ca::{self, Authority};
 
+use super::invitation::CONFIGURATION_LINK;
+use super::new_files::{CreatedFiles, NewFile};
 use super::output::{print, print_error};
-use super::{Failure, display_path};
+use super::{Failure, display_path, mesh_address, node_config};
 
 /// Write starter documents and a node's configuration.
 #[derive(Debug, clap::Args)]
@@ -22,25 +30,29 @@ pub(super) struct InitOptions {
     /// Region of the node, one of those in fleet.toml
     #[arg(long, requires = "node")]
     region: Option<RegionName>,
+    /// Also issue the node's certificate with the authority in this directory, which is created if there is none
+    #[arg(long, requires = "node", value_name = "DIR")]
+    ca: Option<PathBuf>,
+    /// Address at which other nodes reach the node; by default that of this machine's default route
+    #[arg(long, requires = "ca", value_name = "ADDRESS[:PORT]", value_parser = mesh_address::parse)]
+    advertise: Option<SocketAddr>,
 }
 
 pub(super) fn run(options: &InitOptions) -> Result<(), Failure> {
     let directory = options.directory.as_deref().unwrap_or(Path::new(""));
     match (&options.node, &options.region) {
-        (Some(node), Some(region)) => init_node(directory, node, region),
+        (Some(node), Some(region)) => match &options.ca {
+            Some(ca) => init_with_certificate(directory, node, region, ca, options.advertise),
+            None => init_node(directory, node, region),
+        },
         _ => write_new(directory, &starter::files()),
     }
 }
 
 fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(), Failure> {
     let (mut files, fleet) = documents(directory)?;
-    check_region(&fleet, region)?;
-    let name = format!("{node}.toml");
-    if name == starter::FLEET {
-        return Err(Failure::Failed(format!(
-            "a node cannot be named `{node}`: {name} is the fleet document"
-        )));
-    }
+    fleet_with_region(&fleet, region)?;
+    let name = configuration_name(node)?;
     files.push((&name, configuration(&starter_text(starter::NODE), node)));
     write_new(directory, &files)?;
     let certificates = directory.join("certificates");
@@ -48,6 +60,110 @@ fn init_node(directory: &Path, node: &NodeName, region: &RegionName) -> Result<(
         "next, issue its certificate: graticule ca issue --ca AUTHORITY --region {region} --node {node} --out {}",
         display_path(&certificates)
     ));
+    Ok(())
+}
+
+/// Writes everything that the node needs to start.
+fn init_with_certificate(
+    directory: &Path,
+    node: &NodeName,
+    region: &RegionName,
+    authority_directory: &Path,
+    advertise: Option<SocketAddr>,
+) -> Result<(), Failure> {
+    if node.as_str() == "ca" {
+        return Err(Failure::Failed("a node cannot be named `ca`: ca.pem is the authority".to_owned()));
+    }
+    let (documents, source) = documents(directory)?;
+    let document = fleet_with_region(&source, region)?;
+    let path = directory.join(configuration_name(node)?);
+    let text = with_address(&configuration(&starter_text(starter::NODE), node), advertise)?;
+    let mesh = node_config(&Source::new(display_path(&path), text.clone()), directory)?.mesh;
+
+    let now = World::system().clock.wall();
+    let failed = |error: IdentityError| Failure::Failed(error.to_string());
+    let is_new = !authority_directory.join("ca.pem").exists();
+    let authority = if is_new {
+        Authority::create(&document.fleet().mesh, ca::AUTHORITY_DAYS_DEFAULT, now)
+    } else {
+        ca::load(authority_directory)
+    };
+    let authority = authority.map_err(failed)?;
+    check_admission(&source, document.fleet(), &authority, node)?;
+    let issued = authority.issue(region, node, ca::UNTIL_AUTHORITY_EXPIRES_DAYS, now).map_err(failed)?;
+
+    let mut files: Vec<_> =
+        documents.into_iter().map(|(name, text)| NewFile::public(directory.join(name), text)).collect();
+    if is_new {
+        files.push(NewFile::secret(authority_directory.join("ca.key"), authority.key()));
+        files.push(NewFile::public(authority_directory.join("ca.pem"), authority.certificate()));
+    }
+    if !fs::read(&mesh.authorities).is_ok_and(|bundle| authority.is_in(&bundle)) {
+        files.push(NewFile::public(mesh.authorities, authority.certificate()));
+    }
+    files.push(NewFile::secret(mesh.key, issued.key));
+    files.push(NewFile::public(mesh.certificate, issued.certificate));
+    files.push(NewFile::public(path.clone(), text));
+    let mut created = CreatedFiles::default();
+    created.create_directory(&directory.join("tenants"))?;
+    created.write(&files)?;
+    if is_new {
+        created.link(&authority_directory.join(CONFIGURATION_LINK), &path)?;
+    }
+    created.keep()?;
+    for file in &files {
+        print(display_path(&file.path));
+    }
+    print_error(format_args!(
+        "other nodes will dial {}; keep {} off the nodes\nnext, start the node: graticule node --config {}",
+        mesh.advertise,
+        display_path(&authority_directory.join("ca.key")),
+        display_path(&path)
+    ));
+    Ok(())
+}
+
+fn configuration_name(node: &NodeName) -> Result<String, Failure> {
+    let name = format!("{node}.toml");
+    if name == starter::FLEET {
+        return Err(Failure::Failed(format!(
+            "a node cannot be named `{node}`: {name} is the fleet document"
+        )));
+    }
+    Ok(name)
+}
+
+/// Replaces the mesh addresses of the starter configuration.
+fn with_address(template: &str, advertise: Option<SocketAddr>) -> Result<String, Failure> {
+    let advertise = advertise.or_else(|| mesh_address::towards(mesh_address::PLACEHOLDER).ok());
+    let advertise = advertise.ok_or_else(|| {
+        Failure::Failed(
+            "this machine has no default IPv4 route; name its address with --advertise".to_owned(),
+        )
+    })?;
+    Ok(template
+        .replace("0.0.0.0:7400", &mesh_address::listen(advertise).to_string())
+        .replace(&mesh_address::PLACEHOLDER.to_string(), &advertise.to_string()))
+}
+
+/// Fails if the fleet in `source` would refuse a certificate of `authority` for `node`.
+pub(super) fn check_admission(
+    source: &Source,
+    fleet: &Fleet,
+    authority: &Authority,
+    node: &NodeName,
+) -> Result<(), Failure> {
+    if fleet.mesh != *authority.mesh() {
+        return Err(Failure::Failed(format!(
+            "the authority is for mesh `{}`, and {} for `{}`; choose another --ca, or write that `mesh` to the file",
+            authority.mesh(),
+            source.name,
+            fleet.mesh
+        )));
+    }
+    if fleet.revoked.contains(node) {
+        return Err(Failure::Failed(format!("{} revokes `{node}`; choose another --node", source.name)));
+    }
     Ok(())
 }
 
@@ -68,8 +184,8 @@ fn starter_text(file: &str) -> String {
     starter::files().into_iter().find(|(name, _)| *name == file).map(|(_, text)| text).unwrap_or_default()
 }
 
-/// Fails unless the fleet document is valid and defines the region.
-fn check_region(source: &Source, region: &RegionName) -> Result<(), Failure> {
+/// Returns the fleet document if it is valid and defines the region.
+pub(super) fn fleet_with_region(source: &Source, region: &RegionName) -> Result<Arc<FleetDocument>, Failure> {
     let (document, found) = check_fleet(source);
     let Some(document) = document else {
         found.iter().for_each(print_error);
@@ -77,7 +193,7 @@ fn check_region(source: &Source, region: &RegionName) -> Result<(), Failure> {
     };
     let regions = &document.fleet().regions;
     if regions.iter().any(|defined| defined.name == *region) {
-        return Ok(());
+        return Ok(document);
     }
     let defined: Vec<&str> = regions.iter().map(|defined| defined.name.as_str()).collect();
     Err(Failure::Failed(format!(

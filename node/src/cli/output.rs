@@ -73,6 +73,12 @@ pub(super) fn listed(items: &[impl fmt::Display]) -> String {
     }
 }
 
+/// Returns `UDP port 7400`, or `UDP ports 7400, 7401` with all ports.
+pub(super) fn udp_ports(ports: &[u16]) -> String {
+    let numbers: Vec<_> = ports.iter().map(u16::to_string).collect();
+    format!("UDP port{} {}", if ports.len() == 1 { "" } else { "s" }, numbers.join(", "))
+}
+
 /// Returns a table of rows under headings, in columns as wide as their widest cell. Control characters are
 /// replaced, because cells can contain texts of other people.
 pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {

@@ -6,7 +6,7 @@ use graticule_node_api::{Node, Pool, Region, Reload, Tunnel};
 use serde::Serialize;
 
 use super::client::{Caller, block_on, call_as};
-use super::output::{print, print_json, table};
+use super::output::{print, print_json, table, udp_ports};
 use super::{AdminOptions, Failure};
 
 mod history;
@@ -44,6 +44,7 @@ pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
     if let Some(pools) = pools::summary(&status.pools) {
         print(format_args!("\n{pools}"));
     }
+    status.tunnels.iter().filter_map(|tunnel| blocked_ports(&status.nodes, tunnel)).for_each(print);
     status.nodes.iter().filter_map(refused_by_peer).for_each(print);
     status.reloads.iter().filter_map(refused).for_each(print);
     if let Some(history) = &status.history {
@@ -99,6 +100,17 @@ fn nodes(status: &Status) -> String {
     };
     let rows: Vec<_> = status.nodes.iter().map(row).collect();
     table(&["NODE", "REGION", "STATE", "TUNNEL", "RTT MS", "CLIENTS", "FLEET", "DOCUMENTS", "REASON"], &rows)
+}
+
+/// Names the ports at which a peer does not answer this node, although it is alive.
+fn blocked_ports(nodes: &[Node], tunnel: &Tunnel) -> Option<String> {
+    let own = &nodes.iter().find(|node| node.this)?.name;
+    let peer = &nodes.iter().find(|node| node.name == tunnel.node && node.alive && !node.draining)?.name;
+    let is_silent = tunnel.reason.as_ref().is_some_and(|reason| reason.starts_with("no answer"));
+    let ports = if is_silent { &[tunnel.address.port()] } else { &tunnel.unreachable_ports[..] };
+    (!ports.is_empty()).then(|| format!(
+            "\nno answer on {} from {own} to {peer} ({}); if this lasts, allow it in the firewalls, or correct \
+             `mesh.advertise` of {peer}", udp_ports(ports), tunnel.address.ip()))
 }
 
 /// Lists the documents that another node refuses. For this node, [`refused`] also gives the reasons.

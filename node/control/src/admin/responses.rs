@@ -1,8 +1,10 @@
 //! Builds the responses of the admin API from the node's state.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+use graticule_gossip_core::{MeshAddress, NodeName};
 use graticule_node_api as api;
 use graticule_node_link::node_state::Reloadable;
 use graticule_node_mesh::mesh::{self, Cost, PeerId};
@@ -155,6 +157,12 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
             rtt_ms: tunnel.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
             load: tunnel.load,
             loss: tunnel.loss.map(f64::from),
+            unreachable_ports: if tunnel.region != state.region && condition(&snapshot, tunnel.id) == "usable"
+            {
+                unreachable_ports(state, &tunnel.node, tunnel.address)
+            } else {
+                Vec::new()
+            },
             traffic: tunnel.traffic.map(|traffic| api::TunnelTraffic {
                 bytes_per_second: traffic.bytes_per_second,
                 loss: traffic.loss,
@@ -162,6 +170,19 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
             }),
         })
         .collect()
+}
+
+/// Returns the ports that workers dial without success, for a peer of another region with its control port at `base`.
+fn unreachable_ports(state: &AdminState, peer: &NodeName, base: SocketAddr) -> Vec<u16> {
+    let workers =
+        |node| state.view.borrow().member(node).map_or(0, |member| member.announcement.mesh.workers);
+    let address = MeshAddress { base, workers: workers(peer) };
+    let open = state.shared.paths.dialled_ports(peer);
+    let dialled =
+        (0..workers(&state.node)).filter_map(|worker| mesh::worker_address(&state.node, worker, address));
+    let ports: BTreeSet<_> =
+        dialled.map(|address| address.port()).filter(|port| !open.contains(port)).collect();
+    ports.into_iter().collect()
 }
 
 /// Returns a routing cost in milliseconds.

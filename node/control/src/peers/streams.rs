@@ -122,12 +122,13 @@ impl Mesh {
             StreamKind::Quota => {
                 timeout(CALL_TIMEOUT, self.answer_about_quotas(&link.peer.node, sender, receiver)).await?
             }
-            _ => timeout(CALL_TIMEOUT, self.answer_call(kind, sender, receiver)).await?,
+            _ => timeout(CALL_TIMEOUT, self.answer_call(link, kind, sender, receiver)).await?,
         }
     }
 
     async fn answer_call(
         &self,
+        link: &Link,
         kind: StreamKind,
         mut sender: SendStream,
         mut receiver: RecvStream,
@@ -140,7 +141,10 @@ impl Mesh {
             }
             StreamKind::Admin => {
                 let call = only(AdminCallDecoder::new(), bytes)?;
-                (self.admin.0)(call).await.encode(&mut answer)?;
+                match self.answer_port_check(link, &call).await {
+                    Some(report) => report.encode(&mut answer)?,
+                    None => (self.admin.0)(call).await.encode(&mut answer)?,
+                }
             }
             kind => return Err(format!("unexpected kind {kind:?} of a stream on a control tunnel").into()),
         }

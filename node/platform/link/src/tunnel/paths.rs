@@ -19,6 +19,8 @@ pub struct Paths(Mutex<BTreeMap<NodeName, PeerPaths>>);
 #[derive(Debug, Default)]
 struct PeerPaths {
     open: Vec<Arc<PathGauges>>,
+    /// The peer's port of each open tunnel that this node has dialled.
+    dialled_ports: Vec<u16>,
     /// The counts of tunnels that were closed while others remained.
     closed: TrafficCounts,
 }
@@ -40,14 +42,24 @@ pub struct PathGuard {
     paths: Arc<Paths>,
     node: NodeName,
     gauges: Arc<PathGauges>,
+    dialled_port: Option<u16>,
 }
 
 impl Paths {
     /// Adds a request tunnel to `node`.
     pub fn add(self: &Arc<Self>, node: &NodeName, connection: &Connection) -> Option<PathGuard> {
         let gauges = congestion::gauges(connection)?;
-        self.lock().entry(node.clone()).or_default().open.push(Arc::clone(&gauges));
-        Some(PathGuard { paths: Arc::clone(self), node: node.clone(), gauges })
+        let dialled_port = connection.side().is_client().then(|| connection.remote_address().port());
+        let mut by_peer = self.lock();
+        let paths = by_peer.entry(node.clone()).or_default();
+        paths.open.push(Arc::clone(&gauges));
+        paths.dialled_ports.extend(dialled_port);
+        Some(PathGuard { paths: Arc::clone(self), node: node.clone(), gauges, dialled_port })
+    }
+
+    /// Returns the ports of `node` to which workers of this node have opened a tunnel.
+    pub fn dialled_ports(&self, node: &NodeName) -> Vec<u16> {
+        self.lock().get(node).map(|paths| paths.dialled_ports.clone()).unwrap_or_default()
     }
 
     /// Returns how long ago `node` last acknowledged a packet after it had sent data; `None` if there is no tunnel to it.
@@ -77,6 +89,9 @@ impl Drop for PathGuard {
         let mut by_peer = self.paths.lock();
         let Some(paths) = by_peer.get_mut(&self.node) else { return };
         paths.open.retain(|gauges| !Arc::ptr_eq(gauges, &self.gauges));
+        if let Some(at) = paths.dialled_ports.iter().position(|port| Some(*port) == self.dialled_port) {
+            paths.dialled_ports.swap_remove(at);
+        }
         paths.closed = paths.closed + self.gauges.counts();
         if paths.open.is_empty() {
             by_peer.remove(&self.node);

@@ -23,7 +23,7 @@ mod files;
 mod hosts;
 mod period;
 
-pub use files::{Issue, IssuedFiles, init, issue};
+pub use files::{Issue, IssuedFiles, init, issue, load};
 pub use hosts::HostAuthority;
 
 use period::Period;
@@ -139,7 +139,8 @@ impl Authority {
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem(), not_after: period.end() })
     }
 
-    fn is_in(&self, bundle: &[u8]) -> bool {
+    /// Returns whether the contents of a file of certificates include this authority.
+    pub fn is_in(&self, bundle: &[u8]) -> bool {
         pem::certificates(bundle, AUTHORITIES_MAX).is_ok_and(|found| found.contains(&self.der))
     }
 }
@@ -182,6 +183,8 @@ fn number(serial: &[u8; SERIAL_BYTES]) -> u32 {
 pub const AUTHORITY_DAYS_DEFAULT: u32 = 3_650;
 /// The default validity of a node's certificate for `graticule ca issue`.
 pub const CERTIFICATE_DAYS_DEFAULT: u32 = 90;
+/// A validity with which a certificate expires together with its authority.
+pub const UNTIL_AUTHORITY_EXPIRES_DAYS: u32 = 36_500;
 
 const SERIAL_BYTES: usize = 16;
 

@@ -92,7 +92,8 @@ pub fn issue(
     Ok(IssuedFiles { files, not_after })
 }
 
-fn load(directory: &Path) -> Result<Authority, IdentityError> {
+/// Reads the authority in `directory`: `ca.pem` and `ca.key`.
+pub fn load(directory: &Path) -> Result<Authority, IdentityError> {
     let certificate = directory.join(CERTIFICATE);
     let key = directory.join(KEY);
     let text = |path: &Path| match read(path) {

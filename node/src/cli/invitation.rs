@@ -1,0 +1,140 @@
+//! The file that `graticule invite` writes and `graticule join` reads.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_core::config::HostAndPort;
+use graticule_node_core::history::DocumentPath;
+use serde::{Deserialize, Serialize};
+
+use super::{Failure, display_path};
+
+/// Everything that a machine needs to become one node. It has no `Debug`, because it is secret.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Invitation {
+    #[serde(rename = "graticule_invitation")]
+    pub(super) format: u32,
+    pub(super) node: NodeName,
+    pub(super) certificate: String,
+    pub(super) key: String,
+    pub(super) authorities: String,
+    pub(super) seeds: Vec<String>,
+    /// Values by their dotted keys, which are among [`SHARED_SETTINGS`].
+    pub(super) settings: BTreeMap<String, toml::Value>,
+    /// Texts by their paths in the directory of documents; empty with a history.
+    pub(super) documents: BTreeMap<String, String>,
+}
+
+/// The part of an invitation that all formats have.
+#[derive(Deserialize)]
+struct Header {
+    graticule_invitation: u32,
+}
+
+impl Invitation {
+    pub(super) const FORMAT: u32 = 1;
+
+    /// Reads an untrusted file.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let name = display_path(path);
+        let mut bytes = Vec::new();
+        File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)).map_err(|error| {
+            Failure::Failed(format!(
+                "cannot read {name}: {error}; check the path, or start the node if `join` has succeeded and deleted the file"
+            ))
+        })?;
+        Self::decode(&bytes).map_err(|problem| {
+            Failure::Failed(format!(
+                "{name}: {problem}; copy it again, or create another with `graticule invite` of this release"
+            ))
+        })
+    }
+
+    /// Returns the text of the file, unless [`read`](Self::read) would refuse it.
+    pub(super) fn encode(&self) -> Result<String, Failure> {
+        let failed = |problem: String| Failure::with_cause("cannot create the invitation", problem);
+        self.validate().map_err(failed)?;
+        let text = serde_json::to_string_pretty(self).map_err(|error| failed(error.to_string()))? + "\n";
+        if text.len() > BYTES_MAX {
+            return Err(failed(format!("{TOO_LARGE}; begin a history, from which nodes copy the documents")));
+        }
+        Ok(text)
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.len() > BYTES_MAX {
+            return Err(TOO_LARGE.to_owned());
+        }
+        // The parser's own message could quote the key.
+        let malformed = |error: serde_json::Error| {
+            format!("is not a complete invitation (line {}, column {})", error.line(), error.column())
+        };
+        let format = serde_json::from_slice::<Header>(bytes).map_err(malformed)?.graticule_invitation;
+        if format != Self::FORMAT {
+            return Err(format!("has format {format}, expected {}", Self::FORMAT));
+        }
+        let invitation: Self = serde_json::from_slice(bytes).map_err(malformed)?;
+        invitation.validate()?;
+        Ok(invitation)
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        if !(1..=SEEDS_MAX).contains(&self.seeds.len())
+            || self.seeds.iter().any(|seed| seed.parse::<HostAndPort>().is_err())
+        {
+            return Err(format!("expected 1 to {SEEDS_MAX} seeds, each HOST:PORT"));
+        }
+        if let Some(key) = self.settings.keys().find(|key| !SHARED_SETTINGS.contains(&key.as_str())) {
+            return Err(format!(
+                "`{:.80}` is not a setting that nodes share",
+                key.escape_debug().to_string()
+            ));
+        }
+        if self.settings.contains_key("history") != self.documents.is_empty() {
+            return Err("expected either documents or the setting `history`".to_owned());
+        }
+        for path in self.documents.keys() {
+            path.parse::<DocumentPath>().map_err(|error| error.to_string().replace(char::is_control, " "))?;
+        }
+        let documents = self.documents.iter().map(|(path, text)| (path.as_str(), text));
+        let mut public = documents.chain([("the file of `mesh.authorities`", &self.authorities)]);
+        match public.find(|(_, text)| text.contains("PRIVATE KEY-----")) {
+            Some((name, _)) => Err(format!("{name} contains a private key, which must be removed from it")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The settings that a new node takes over. None of them names a file or contains a secret: tokens are digests.
+pub(super) const SHARED_SETTINGS: &[&str] = &[
+    "admin.tokens",
+    "drain",
+    "geo.embedded",
+    "geo.overrides",
+    "history",
+    "ingress.client_address",
+    "ingress.http",
+    "ingress.http2",
+    "ingress.limits",
+    "ingress.proxy_protocol",
+    "ingress.ready_path",
+    "ingress.redirect_port",
+    "ingress.trusted",
+    "limits",
+    "log",
+    "mesh.congestion_control",
+    "mesh.open_timeout",
+    "mesh.tunnels_per_region_max",
+    "metrics.consumers_max",
+    "metrics.tenants_max",
+    "usage",
+];
+/// The link in an authority's directory to the configuration from which invitations are made by default.
+pub(super) const CONFIGURATION_LINK: &str = "first-node.toml";
+pub(super) const SEEDS_MAX: usize = 64;
+const BYTES_MAX: usize = 16 << 20;
+const TOO_LARGE: &str = "it exceeds the limit of 16 MiB";

@@ -1,0 +1,169 @@
+//! Tests that the seeds admit a new node, and that all mesh ports are open in both directions.
+
+use std::net::SocketAddr;
+use std::num::NonZero;
+use std::time::Duration;
+
+use graticule_gossip_core::MeshAddress;
+use graticule_node_control::peers::{PortReport, request_port_check, unreachable_ports};
+use graticule_node_core::config::{HostAndPort, NodeConfig};
+use graticule_node_link::tunnel::{self, Dial, PeeringError, TUNNEL_CLOSE_TIMEOUT, TunnelPurpose};
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::World;
+use graticule_node_tls::identity::{ExpectedPeer, Identity, PeerIdentity};
+use quinn::{Connection, Endpoint};
+
+use crate::cli::Failure;
+use crate::cli::output::{print, print_error, udp_ports};
+
+/// Tests every seed, and prints the results. Returns the digests of the seeds' documents if there is no problem.
+pub(super) async fn check(config: &NodeConfig, identity: &Identity) -> Result<Vec<String>, Failure> {
+    let world = World::system();
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let workers = config.workers.unwrap_or(cores.min(NodeConfig::WORKERS_MAX.into()) as u16);
+    let server = identity.server_config().map_err(|error| Failure::Failed(error.to_string()))?;
+    let listen = config.mesh.listen;
+    let bind = |port| {
+        let address = SocketAddr::new(listen.ip(), port);
+        tunnel::bind(&world, address, server.clone(), &identity.tunnel_secret(), TunnelPurpose::Control)
+            .map_err(|error| {
+                Failure::Failed(format!("{error}; --advertise ADDRESS:PORT selects other ports"))
+            })
+    };
+    let mut listeners = Vec::new();
+    for port in listen.port()..=listen.port() + workers {
+        let hold = |connection: Connection, _| async move { drop(connection.closed().await) };
+        listeners.push(task::spawn("port check", tunnel::accept(bind(port)?, None, |_| Ok(()), hold)));
+    }
+    // From a mesh port, dialling would open a stateful firewall for the seed, and hide that it is closed to others.
+    let endpoint = bind(0)?;
+    let own = MeshAddress { base: config.mesh.advertise, workers };
+    let check = SeedCheck { world, config, identity, endpoint, own };
+    let mut digests = Vec::new();
+    let mut has_problems = false;
+    // All nodes may have the same list of seeds.
+    for seed in config.mesh.seeds.iter().filter(|seed| seed.to_string() != own.base.to_string()) {
+        match check.seed(seed).await {
+            Ok(report) => digests.push(report.policy_digest),
+            Err(problems) => {
+                print_error(problems);
+                has_problems = true;
+            }
+        }
+    }
+    let _ = tokio::time::timeout(TUNNEL_CLOSE_TIMEOUT, check.endpoint.wait_idle()).await;
+    if has_problems {
+        print_error(
+            "nothing was written; correct this and run the command again, or skip the test with --no-check",
+        );
+        return Err(Failure::Found);
+    }
+    if digests.is_empty() {
+        return Err(Failure::Failed(format!(
+            "there is no seed but this machine, {}; name a running node with --seed",
+            own.base
+        )));
+    }
+    Ok(digests)
+}
+
+/// The errors of its methods are lines for the operator.
+struct SeedCheck<'a> {
+    world: World,
+    config: &'a NodeConfig,
+    identity: &'a Identity,
+    endpoint: Endpoint,
+    own: MeshAddress,
+}
+
+impl SeedCheck<'_> {
+    async fn seed(&self, seed: &HostAndPort) -> Result<PortReport, String> {
+        let (connection, peer) = self.connect(seed).await?;
+        let node = &peer.node;
+        let report = request_port_check(&connection, self.own).await.map_err(|error| {
+            match connection.close_reason() {
+                Some(reason) => refusal(seed, &tunnel::close_text(&reason)),
+                None => format!("{node} at {seed} did not test this machine's ports: {error}"),
+            }
+        })?;
+        let address = MeshAddress { base: connection.remote_address(), workers: report.workers };
+        let outbound = unreachable_ports(&self.endpoint, self.identity, &peer, address).await;
+        let mut problems = Vec::new();
+        if !outbound.is_empty() {
+            problems.push(format!(
+                "outbound: no answer on {} from this machine to {node} ({}); allow this in the firewalls",
+                udp_ports(&outbound),
+                address.base.ip()
+            ));
+        }
+        if !report.unreachable.is_empty() {
+            problems.push(format!(
+                "inbound: no answer on {} from {node} to this machine ({}); allow this in the firewalls, or name the \
+                 address that other nodes reach with --advertise",
+                udp_ports(&report.unreachable), self.own.base.ip()
+            ));
+        }
+        if let Some(address) = report.namesake {
+            problems.push(format!(
+                "a node named `{}` is alive at {address}; stop it, or invite another name",
+                self.config.name
+            ));
+        }
+        match (self.config.history.is_some(), report.has_history) {
+            (true, false) => problems.push(format!(
+                "{node} has no history to copy the documents from; begin it with `graticule history init`"
+            )),
+            (false, true) => problems.push(format!(
+                "{node} has a history; create another invitation from a configuration with `[history]`"
+            )),
+            _ => {}
+        }
+        if !problems.is_empty() {
+            return Err(problems.join("\n"));
+        }
+        print(format_args!("{node} at {seed}: all UDP ports are open in both directions"));
+        Ok(report)
+    }
+
+    /// Dials the addresses of a seed until one answers.
+    async fn connect(&self, seed: &HostAndPort) -> Result<(Connection, PeerIdentity), String> {
+        let addresses = self.world.names.resolve(&seed.to_string()).await;
+        let addresses = addresses.map_err(|error| format!("cannot resolve {seed}: {error}; {OTHER_SEED}"))?;
+        let mut problem =
+            format!("{seed} has no address that {} can dial; {OTHER_SEED}", self.config.mesh.listen);
+        for address in addresses.into_iter().filter(|address| *address != self.own.base).take(ADDRESSES_MAX) {
+            let dial = Dial {
+                address,
+                expect: ExpectedPeer::ANY,
+                expected_rtt: SEED_RTT,
+                carries: TunnelPurpose::Control,
+            };
+            match tunnel::dial(&self.endpoint, self.identity, dial, |_| Ok(())).await {
+                Ok(connected) => return Ok(connected),
+                Err(PeeringError::Silent { .. }) => {
+                    problem = format!(
+                        "outbound: no answer on {} from this machine to {}; allow this in the firewalls, start that node, or {OTHER_SEED}",
+                        udp_ports(&[address.port()]),
+                        address.ip()
+                    );
+                }
+                Err(PeeringError::Local(_)) => {}
+                Err(PeeringError::Refused(reason) | PeeringError::NotAdmitted(reason)) => {
+                    problem = refusal(seed, &reason);
+                }
+            }
+        }
+        Err(problem)
+    }
+}
+
+fn refusal(seed: &HostAndPort, reason: &str) -> String {
+    format!(
+        "no tunnel with {seed}: {reason}; check the clocks, and --ca, --node and --region of the invitation"
+    )
+}
+
+const OTHER_SEED: &str = "name another node with --seed";
+/// Maximum number of addresses of one seed that are tried.
+const ADDRESSES_MAX: usize = 16;
+const SEED_RTT: Duration = Duration::from_millis(100);

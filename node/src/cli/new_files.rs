@@ -1,0 +1,123 @@
+//! Creates several files, or none of them.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
+use std::path::{Path, PathBuf};
+
+use super::{Failure, display_path};
+
+/// A file to create.
+pub(super) struct NewFile {
+    pub(super) path: PathBuf,
+    text: String,
+    is_secret: bool,
+}
+
+/// The files and directories created so far. They are removed when this is dropped before [`keep`](Self::keep).
+#[derive(Default)]
+pub(super) struct CreatedFiles(Vec<PathBuf>);
+
+impl NewFile {
+    pub(super) fn public(path: PathBuf, text: impl Into<String>) -> Self {
+        Self { path, text: text.into(), is_secret: false }
+    }
+
+    /// Returns a file that only its owner can read.
+    pub(super) fn secret(path: PathBuf, text: impl Into<String>) -> Self {
+        Self { path, text: text.into(), is_secret: true }
+    }
+
+    /// Returns whether the file exists with these contents. Fails if something else has its path.
+    pub(super) fn exists(&self) -> Result<bool, Failure> {
+        if fs::symlink_metadata(&self.path).is_err() {
+            return Ok(false);
+        }
+        if self.path.is_file() && fs::read(&self.path).is_ok_and(|contents| contents == self.text.as_bytes())
+        {
+            return Ok(true);
+        }
+        Err(Failure::Failed(format!(
+            "{} exists with other contents; nothing was written: choose another directory or remove it",
+            display_path(&self.path)
+        )))
+    }
+
+    fn write_in(&self, directory: &Path) -> io::Result<()> {
+        let permissions = Permissions::from_mode(if self.is_secret { 0o600 } else { 0o644 });
+        let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(directory)?;
+        // The package gives the directory of certificates to the node's user, who must be able to read them.
+        if rustix::process::geteuid().is_root() && directory.ends_with("certificates") {
+            fchown(&file, Some(fs::metadata(directory)?.uid()), None)?;
+        }
+        file.write_all(self.text.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist_noclobber(&self.path)?;
+        Ok(())
+    }
+}
+
+impl CreatedFiles {
+    /// Creates those of the files that do not exist yet, each atomically.
+    pub(super) fn write(&mut self, files: &[NewFile]) -> Result<(), Failure> {
+        for file in files {
+            if !file.exists()? {
+                let directory = parent(&file.path);
+                self.create_directory(directory)?;
+                self.record(&file.path, file.write_in(directory))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates a directory and its missing parents.
+    pub(super) fn create_directory(&mut self, path: &Path) -> Result<(), Failure> {
+        let ancestors: Vec<_> = path.ancestors().filter(|path| !path.as_os_str().is_empty()).collect();
+        let mut missing = ancestors.into_iter().rev().filter(|path| !path.is_dir());
+        missing.try_for_each(|path| self.record(path, fs::create_dir(path)))
+    }
+
+    /// Creates a symbolic link to the absolute path of `target`.
+    pub(super) fn link(&mut self, path: &Path, target: &Path) -> Result<(), Failure> {
+        self.record(path, fs::canonicalize(target).and_then(|target| symlink(target, path)))
+    }
+
+    /// Makes the files durable, and keeps them.
+    pub(super) fn keep(mut self) -> Result<(), Failure> {
+        let mut directories: Vec<_> = self.0.iter().map(|path| parent(path)).collect();
+        directories.dedup();
+        for path in directories {
+            File::open(path)
+                .and_then(|directory| directory.sync_all())
+                .map_err(|error| unwritable(path, &error))?;
+        }
+        self.0.clear();
+        Ok(())
+    }
+
+    fn record(&mut self, path: &Path, creation: io::Result<()>) -> Result<(), Failure> {
+        creation.map_err(|error| unwritable(path, &error))?;
+        self.0.push(path.to_owned());
+        Ok(())
+    }
+}
+
+impl Drop for CreatedFiles {
+    fn drop(&mut self) {
+        for path in self.0.iter().rev() {
+            // The failure that led here is the one to report.
+            let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
+        }
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Failure {
+    Failure::Failed(format!(
+        "cannot create {}: {error}; nothing was written: check the path, its permissions and the free space",
+        display_path(path)
+    ))
+}
