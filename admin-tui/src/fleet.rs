@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use graticule_node_api::history::HistoryChange;
 use graticule_node_api::{
-    Budget, Drained, Event, Forecast, ForecastQuery, Health, List, ListUpdate, LoggedRequest, Node, Pool,
-    Region, Reload, Reported, Session, Status, Tenant, Traffic, Tunnel, Update, Why,
+    Budget, Domain, Drained, Event, Forecast, ForecastQuery, Health, List, ListUpdate, LoggedRequest, Node,
+    Pool, Region, Reload, Reported, Session, Status, Tenant, Traffic, Tunnel, Update, Why,
 };
 use serde::{Deserialize, Serialize};
 
@@ -74,6 +74,7 @@ pub struct Fleet {
     pub tenants: KeyedList<Tenant>,
     /// The changes in the history of documents.
     pub rollouts: KeyedList<HistoryChange>,
+    pub domains: KeyedList<Domain>,
     /// The status that each node reports, by `NODE/status`.
     pub status: KeyedList<Reported<Status>>,
     /// The tunnels from each node to its peers.
@@ -154,6 +155,7 @@ impl Fleet {
             ListUpdate::Nodes(update) => self.nodes.apply(update, now),
             ListUpdate::Regions(update) => self.regions.apply(update, now),
             ListUpdate::Tenants(update) => self.tenants.apply(update, now),
+            ListUpdate::Domains(update) => self.domains.apply(update, now),
             ListUpdate::Rollouts(update) => self.rollouts.apply(update, now),
             ListUpdate::Tunnels(update) => self.tunnels.apply(update, now),
             ListUpdate::Pools(update) => self.pools.apply(update, now),
@@ -177,6 +179,7 @@ impl Fleet {
             List::Nodes => self.nodes.updated,
             List::Regions => self.regions.updated,
             List::Tenants => self.tenants.updated,
+            List::Domains => self.domains.updated,
             List::Rollouts => self.rollouts.updated,
             List::Status => self.status.updated,
             List::Tunnels => self.tunnels.updated,

@@ -13,6 +13,7 @@ use crate::fleet::Fleet;
 use crate::theme::Level;
 
 mod budgets;
+mod certificates;
 mod documents;
 mod events;
 mod nodes;
@@ -29,7 +30,7 @@ mod why;
 pub(crate) use regions::state as region_state;
 
 /// All screens, in the order in which help shows them.
-pub const SCREENS: [Screen; 13] = [
+pub const SCREENS: [Screen; 14] = [
     regions::SCREEN,
     nodes::SCREEN,
     tunnels::SCREEN,
@@ -41,6 +42,7 @@ pub const SCREENS: [Screen; 13] = [
     requests::SCREEN,
     documents::SCREEN,
     rollouts::SCREEN,
+    certificates::SCREEN,
     events::SCREEN,
     why::SCREEN,
 ];

@@ -185,6 +185,7 @@ fn operator_finds_drains_and_loses_nodes() {
         "requests",
         "documents",
         "rollouts",
+        "certificates",
         "events",
         "why",
         "fleet",

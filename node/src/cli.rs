@@ -20,6 +20,7 @@ pub(crate) mod client;
 mod consumer;
 mod demo;
 mod descriptors;
+mod domains;
 mod drain;
 mod drift;
 mod environment;
@@ -38,6 +39,7 @@ mod plan;
 mod publication;
 mod published;
 pub(crate) mod run;
+mod serve;
 mod signer;
 mod signing;
 mod status;
@@ -66,6 +68,8 @@ enum Command {
     Demo(demo::DemoOptions),
     /// Run one node
     Node(run::NodeOptions),
+    /// Serve an app with HTTPS from this machine, with automatic certificates
+    Serve(serve::ServeOptions),
     /// Check documents or a node's configuration; exit 1 with every error's line and column
     Check(check::CheckOptions),
     /// Write starter documents and a node's configuration
@@ -82,6 +86,8 @@ enum Command {
     Why(why::WhyOptions),
     /// Show demand, use and shares of budgets
     Budget(budget::BudgetOptions),
+    /// Show the hosts of tenants with their DNS records and certificates, or renew one
+    Domains(domains::DomainsOptions),
     /// Show requests and bytes by tenant and consumer, or export them for billing
     Usage(usage::UsageOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
@@ -167,6 +173,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
     match command {
         Command::Demo(options) => demo::run(&options),
         Command::Node(options) => run::run(options),
+        Command::Serve(options) => serve::run(options),
         Command::Check(options) => check::run(&options),
         Command::Init(options) => init::run(&options),
         Command::Invite(options) => invite::run(&options),
@@ -174,6 +181,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Ca(options) => ca::run(options),
         Command::Status(options) => status::run(&options.admin),
         Command::Why(options) => why::run(options),
+        Command::Domains(options) => domains::run(options),
         Command::Budget(options) => budget::run(options),
         Command::Usage(options) => usage::run(options),
         Command::Drain(options) => drain::drain(&options),

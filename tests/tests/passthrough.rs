@@ -258,7 +258,8 @@ async fn until_connections(fleet: &Fleet, expected: u64) {
     for node in &fleet.nodes {
         eventually("the connections are counted", WAIT, async || {
             match node.metric("graticule_client_connections").await {
-                Some(open) if open == expected => Ok(()),
+                // The listener counts as one.
+                Some(open) if open == expected + 1 => Ok(()),
                 open => Err(format!("{} has {open:?}", node.name)),
             }
         })

@@ -119,6 +119,7 @@ pub(crate) fn events() -> Vec<Event> {
         ),
         list(List::Pools, [reported("eu-central-1", "eu-central", "acme/", &pool())]),
         list(List::Tenants, by_name([tenant("acme", false), tenant("globex", true)])),
+        domains(),
         list(
             List::Rollouts,
             [
@@ -225,6 +226,7 @@ pub(crate) fn large() -> Vec<Event> {
         list(List::Tunnels, tunnels),
         list(List::Pools, nodes().take(20).map(|(node, region)| reported(&node, &region, "acme/", &pool()))),
         list(List::Tenants, by_name((0..400).map(|number| tenant(&format!("tenant-{number:03}"), false)))),
+        domains(),
         list(List::Rollouts, (1..=300).map(|index| change(index, "active", &[], None))),
         list(List::Reloads, nodes().map(|(node, region)| reported(&node, &region, "documents", &reload()))),
         list(List::Traffic, traffic),
@@ -365,4 +367,21 @@ fn request(number: u32) -> (String, Value) {
         _ => {}
     }
     reported("eu-central-1", "eu-central", &number.to_string(), &request)
+}
+
+fn domains() -> Event {
+    let domain = |host: &str, state, expires: Option<u64>, error: Option<&str>| {
+        let item = json!({
+            "host": host, "tenant": "acme", "state": state, "expires": expires, "error": error,
+            "regions": ["eu-central"], "has_key": expires.is_some(), "busy": false,
+        });
+        (host.to_owned(), item)
+    };
+    list(
+        List::Domains,
+        [
+            domain("acme.example", "valid", Some(1_800_000_000), None),
+            domain("www.acme.example", "failed", None, Some("connection refused")),
+        ],
+    )
 }

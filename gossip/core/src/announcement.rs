@@ -71,6 +71,8 @@ pub struct Announcement {
     pub refused: RefusedDocuments,
     /// The latest format of documents that it can read; 0 for releases that do not announce it.
     pub document_format: u32,
+    /// Whether it can order certificates: it reaches a CA, and has copied those of its peers.
+    pub orders_certificates: bool,
 }
 
 impl Announcement {
@@ -87,6 +89,7 @@ impl Announcement {
             draining: false,
             refused: RefusedDocuments::default(),
             document_format: 0,
+            orders_certificates: false,
         }
     }
 }

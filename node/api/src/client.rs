@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -143,6 +144,16 @@ pub fn session() -> Call<Session> {
 /// Returns the budgets of tenants at every node.
 pub fn budgets(query: &BudgetQuery) -> Call<Vec<Reported<Budget>>> {
     Call::new(format!("/v1/budgets?{}", encode(query)))
+}
+
+/// Lists hosts with the state of their certificates.
+pub fn domains(query: &DomainQuery) -> Call<Domains> {
+    Call::new(format!("/v1/domains?{}", encode(query)))
+}
+
+/// Begins to replace the certificate of a host.
+pub fn renew_domain(query: &RenewQuery) -> Call<Domain> {
+    Call::new(format!("/v1/domains/renew?{}", encode(query))).posting()
 }
 
 /// Gets what a tenant has used of its quotas.

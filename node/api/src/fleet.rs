@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::budgets::Budget;
+use crate::domains::Domain;
 use crate::history::HistoryChange;
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
 use crate::types::{Node, Pool, Region, Reload, Tenant, Tunnel};
@@ -38,11 +39,13 @@ pub enum List {
     Events,
     /// The [`LoggedRequest`]s of every node.
     Requests,
+    /// [`Domain`]s, as the called node knows them.
+    Domains,
 }
 
 impl List {
     /// All lists.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Nodes,
         Self::Regions,
         Self::Tenants,
@@ -55,6 +58,7 @@ impl List {
         Self::Budgets,
         Self::Events,
         Self::Requests,
+        Self::Domains,
     ];
 
     /// Returns the list's name in queries and events.
@@ -72,6 +76,7 @@ impl List {
             Self::Budgets => "budgets",
             Self::Events => "events",
             Self::Requests => "requests",
+            Self::Domains => "domains",
         }
     }
 
@@ -93,7 +98,7 @@ impl List {
             Self::Budgets => checked::<Budget>(item),
             Self::Events => checked::<Event>(item),
             Self::Requests => checked::<LoggedRequest>(item),
-            Self::Nodes | Self::Regions | Self::Tenants | Self::Rollouts => None,
+            Self::Nodes | Self::Regions | Self::Tenants | Self::Domains | Self::Rollouts => None,
         }
     }
 }
@@ -161,6 +166,7 @@ pub enum ListUpdate {
     Budgets(Update<Reported<Budget>>),
     Events(Update<Reported<Event>>),
     Requests(Update<Reported<LoggedRequest>>),
+    Domains(Update<Domain>),
 }
 
 impl ListUpdate {
@@ -178,6 +184,7 @@ impl ListUpdate {
             List::Traffic => Self::Traffic(serde_json::from_slice(data)?),
             List::Budgets => Self::Budgets(serde_json::from_slice(data)?),
             List::Events => Self::Events(serde_json::from_slice(data)?),
+            List::Domains => Self::Domains(serde_json::from_slice(data)?),
             List::Requests => Self::Requests(serde_json::from_slice(data)?),
         })
     }

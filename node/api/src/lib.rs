@@ -7,6 +7,7 @@
 
 mod budgets;
 pub mod client;
+mod domains;
 mod drain;
 mod fleet;
 mod forecast;
@@ -23,6 +24,7 @@ mod why;
 
 pub use budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 pub use client::{Call, ClientError, Method};
+pub use domains::{Domain, DomainQuery, Domains, RenewQuery};
 pub use drain::{DrainQuery, Drained};
 pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};
 pub use forecast::{Forecast, ForecastMove, ForecastQuery, ForecastRegion};

@@ -6,6 +6,7 @@ use schemars::generate::SchemaGenerator;
 use schemars::{JsonSchema, Schema};
 
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
 use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
@@ -98,6 +99,10 @@ routes! {
         query: QuotaQuery, response: Json<Vec<QuotaUsage>>;
     QuotaReset: "/v1/quotas/reset", "Sets what is used of a quota to 0",
         query: QuotaResetQuery, response: Json<Vec<QuotaUsage>>;
+    Domains: "/v1/domains", "The hosts of tenants, with the state of their automatic certificates",
+        query: DomainQuery, response: Json<Domains>;
+    DomainRenew: "/v1/domains/renew", "Begins to replace the certificate of a host, and returns its state before",
+        query: RenewQuery, response: Json<Domain>;
     Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer",
         query: UsageQuery, response: Json<UsageTotals>;
     UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first",
@@ -147,6 +152,7 @@ impl Route {
             Self::Drain
                 | Self::Undrain
                 | Self::QuotaReset
+                | Self::DomainRenew
                 | Self::UsageAcknowledge
                 | Self::HistoryFound
                 | Self::HistoryRecover
@@ -236,6 +242,7 @@ impl Content for Updates {
             schemas.subschema_for::<Update<Reported<Budget>>>(),
             schemas.subschema_for::<Update<Reported<Event>>>(),
             schemas.subschema_for::<Update<Reported<LoggedRequest>>>(),
+            schemas.subschema_for::<Update<Domain>>(),
             schemas.subschema_for::<WatchEnd>(),
         ];
         schemars::json_schema!({ "anyOf": updates })

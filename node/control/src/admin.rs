@@ -24,6 +24,7 @@ mod access;
 mod budget_states;
 mod budgets;
 mod connection_slots;
+mod domains;
 mod drain;
 mod event_stream;
 mod events;
@@ -94,6 +95,8 @@ pub struct AdminState {
     pub tenant_publisher: Option<TenantPublisher>,
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
+    /// The automatic certificates, if they are enabled.
+    pub acme: Option<Arc<crate::acme::Acme>>,
 }
 
 /// An admin call that is sent to another node.
@@ -156,6 +159,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Budgets => get(handlers::budgets),
         Route::Quotas => get(quotas::get),
         Route::QuotaReset => post(quotas::post_reset),
+        Route::Domains => get(domains::get),
+        Route::DomainRenew => post(domains::post_renew),
         Route::Usage => get(usage::totals),
         Route::UsageRecords => get(usage::records),
         Route::UsageAcknowledge => post(usage::acknowledge),

@@ -1,5 +1,6 @@
 //! What the control runtime of a node runs: peers, the history, leases, quotas, issuers, the admin API and exports.
 
+pub mod acme;
 pub mod admin;
 pub mod history;
 pub mod issuers;

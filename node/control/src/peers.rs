@@ -21,6 +21,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::history::HistoryHandle;
 
+mod certificates;
 mod gossip;
 mod history;
 mod leases;
@@ -37,6 +38,7 @@ mod targets;
 mod tracking;
 mod traffic;
 
+pub(crate) use certificates::CertificateHandler;
 pub use gossip::send_gossip;
 pub(crate) use history::call_history;
 pub use links::{Link, Links, Role};
@@ -89,6 +91,7 @@ pub struct Mesh {
     admin: AdminHandler,
     history: Option<HistoryHandle>,
     port_checks: Semaphore,
+    pub(crate) certificates: std::cell::OnceCell<std::rc::Weak<dyn CertificateHandler>>,
     pub(crate) quotas: quotas::QuotaBooks,
 }
 
@@ -134,6 +137,7 @@ impl Mesh {
             admin,
             history,
             port_checks: Semaphore::new(port_check::PORT_CHECKS_MAX),
+            certificates: std::cell::OnceCell::new(),
             quotas: quotas::QuotaBooks::default(),
         })
     }

@@ -80,9 +80,9 @@ impl Handler for Gateway {
         request: Box<ClientRequest<Upload>>,
         client: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-        if parse::is_readiness_check(&self.settings, &request) {
+        if let Some(response) = immediate::of_node(&self, &request) {
             // It takes no request slot, so that a full node responds too.
-            return respond_now(&self, responses::readiness(self.shared.is_ready()));
+            return response;
         }
         match self.slots.acquire(|| parse::client_key(&self.settings, &request.headers, client)) {
             Ok(guard) => serve_at_edge(self, request, client, guard),

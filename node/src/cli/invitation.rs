@@ -111,6 +111,7 @@ impl Invitation {
 
 /// The settings that a new node takes over. None of them names a file or contains a secret: tokens are digests.
 pub(super) const SHARED_SETTINGS: &[&str] = &[
+    "acme",
     "admin.tokens",
     "drain",
     "geo.embedded",
@@ -119,6 +120,7 @@ pub(super) const SHARED_SETTINGS: &[&str] = &[
     "ingress.client_address",
     "ingress.http",
     "ingress.http2",
+    "ingress.https",
     "ingress.limits",
     "ingress.proxy_protocol",
     "ingress.ready_path",

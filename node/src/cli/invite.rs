@@ -141,9 +141,19 @@ fn shared_settings(config: &NodeConfig, source: &Source) -> Result<BTreeMap<Stri
             value => settings.extend([(name, value)]),
         }
     }
+    // Only with ACME does a new node get certificates. An invitation carries no files of CAs.
+    let names_files = config
+        .acme
+        .iter()
+        .flat_map(|acme| &acme.authorities)
+        .any(|authority| authority.ca.is_some() || authority.eab.is_some());
+    let has_portable_https = config.acme.is_some()
+        && config.ingress.https.as_ref().is_some_and(|(address, _)| address.ip().is_unspecified());
     let (shared, own): (BTreeMap<_, _>, BTreeMap<_, _>) = settings.into_iter().partition(|(key, _)| {
         SHARED_SETTINGS.contains(&key.as_str())
             && (key != "ingress.http" || config.ingress.http.ip().is_unspecified())
+            && (key != "ingress.https" || has_portable_https)
+            && (key != "acme" || has_portable_https && !names_files)
     });
     let is_empty = |value: &toml::Value| {
         value.as_array().is_some_and(Vec::is_empty) || value.as_table().is_some_and(toml::Table::is_empty)

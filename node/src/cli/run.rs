@@ -25,13 +25,13 @@ use settings::{ConfigWatcher, Settings};
 pub(super) struct NodeOptions {
     /// The node's configuration
     #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    pub(super) config: PathBuf,
     /// Override one setting, such as ingress.http=0.0.0.0:80; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
-    set: Vec<String>,
+    pub(super) set: Vec<String>,
     /// Stop when standard input is closed
     #[arg(long, hide = true)]
-    until_input_closes: bool,
+    pub(super) until_input_closes: bool,
 }
 
 pub(super) fn run(options: NodeOptions) -> Result<(), Failure> {
@@ -90,7 +90,7 @@ fn check_sockets(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), 
 
 /// Returns the settings that override the file: first those of the environment, then those of flags,
 /// which take precedence.
-fn overrides(flags: &[String]) -> Result<Vec<(String, String)>, Failure> {
+pub(super) fn overrides(flags: &[String]) -> Result<Vec<(String, String)>, Failure> {
     let mut overrides = environment()?;
     for set in flags {
         let (key, value) = set.split_once('=').ok_or_else(|| {

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use graticule_gossip::Gossip;
 use graticule_gossip_core::{Announcement, Generation, MeshAddress};
@@ -65,12 +66,15 @@ pub(super) async fn run(
         let refused = shared.reloads.documents();
         let same_policy = Arc::ptr_eq(&snapshot.policy, &known.policy);
         let same_pools = Arc::ptr_eq(&snapshot.pools, &known.pools);
-        if same_policy && same_pools && draining == announcement.draining && refused == announcement.refused {
+        let orders = shared.orders_certificates.load(Ordering::Relaxed);
+        let same_state = draining == announcement.draining && orders == announcement.orders_certificates;
+        if same_policy && same_pools && same_state && refused == announcement.refused {
             continue;
         }
         let (report, exceptions) = report(&snapshot, draining);
         tracking.set_report(report, exceptions);
         (announcement.draining, announcement.refused) = (draining, refused);
+        announcement.orders_certificates = orders;
         announcement.fleet_version = snapshot.policy.fleet.version.0;
         announcement.policy_digest = snapshot.policy.digest.to_string();
         gossip.announce(announcement.clone());

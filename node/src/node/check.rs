@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use graticule_node_control::acme::Authority;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::{Diagnostic, DocumentCache, LoadedDocuments};
 use graticule_node_proxy::upstream::ClientCertificateStore;
@@ -55,6 +56,7 @@ impl Check<'_> {
             documents,
             region_error,
             self.geo_fault(),
+            self.acme_fault(),
             self.access_log_fault(),
             signing::tenant_publisher(self.config).err(),
         ];
@@ -91,6 +93,11 @@ impl Check<'_> {
         warnings
     }
 
+    fn acme_fault(&self) -> Option<StartError> {
+        let mut authorities = self.config.acme.as_ref()?.authorities.iter();
+        authorities.find_map(|authority| Authority::load(self.world, authority).err()).map(StartError::Acme)
+    }
+
     fn geo_fault(&self) -> Option<StartError> {
         reload::geo::load(self.world, &self.config.geo).err().map(StartError::Geo)
     }
@@ -121,8 +128,13 @@ impl Check<'_> {
             Ok(None) => (Vec::new(), Vec::new()),
             Ok(Some((certificates, problems))) => {
                 let region = identity.map(|identity| identity.own().region);
-                let certificate_warnings =
-                    loaded.map(|loaded| loaded.certificate_faults(region.as_ref(), &certificates.shown()));
+                let certificate_warnings = loaded.map(|loaded| {
+                    loaded.certificate_faults(
+                        region.as_ref(),
+                        self.config.acme.is_some(),
+                        &certificates.shown(),
+                    )
+                });
                 let certificate_warnings = warnings::of_clients(
                     self.world,
                     self.config,
@@ -141,7 +153,8 @@ impl Check<'_> {
             Err(error) => (vec![StartError::AdminCertificates(unlisted(directory, &error))], None),
             Ok((certificates, problems)) => {
                 // If other clients use the same directory, its problems have already been reported.
-                let clients = self.config.ingress.https.as_ref().map(|(_, directory)| directory);
+                let clients =
+                    self.config.ingress.https.as_ref().and_then(|(_, directory)| directory.as_ref());
                 let problems = problems.into_iter().filter(|_| clients != Some(directory));
                 let unnamed = warnings::of_admin(self.config, &certificates);
                 (problems.map(StartError::AdminCertificates).collect(), unnamed)

@@ -10,7 +10,7 @@ use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::telemetry::LogCounts;
 use graticule_node_control::usage::UsageLog;
-use graticule_node_control::{issuers, replication};
+use graticule_node_control::{acme, issuers, replication};
 use graticule_node_core::Policy;
 use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
@@ -92,6 +92,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
         mesh::settings(&setup.resources.config, seeds),
     );
     let history = start_history(&mut setup, &mesh, channels);
+    let certificates = start_acme(&setup.resources, &mesh);
     let queues = MeshQueues { gossip: outbound, calls: remote_calls };
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
@@ -103,7 +104,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
         tasks.push(task::spawn("first documents", waiting));
     }
     tasks.extend(local.start(setup.resources, setup.reloads, policies)?);
-    tasks.extend(exporting.into_iter().chain(history));
+    tasks.extend(exporting.into_iter().chain(history).chain(certificates));
     Ok(Control { tasks, view: fleet.view, history: fleet.history })
 }
 
@@ -197,6 +198,12 @@ fn start_pool_tasks(
 
 fn background(name: &'static str, threads: Threads) -> Result<Arc<Background>, StartError> {
     Background::start(name, threads).map(Arc::new).map_err(StartError::thread)
+}
+
+fn start_acme(Resources { world, net, acme, .. }: &Resources, mesh: &Rc<Mesh>) -> Option<Task> {
+    let acme = acme.clone()?;
+    let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
+    Some(task::spawn("certificates", Box::pin(acme::run(acme, Rc::clone(mesh), dialer))))
 }
 
 /// Starts the task that maintains the history, if this node takes part in it.

@@ -36,6 +36,8 @@ pub enum StartError {
     AdminCertificates(String),
     /// The key for the tenant API cannot be used.
     SigningKey(String),
+    /// Automatic certificates cannot be set up.
+    Acme(String),
     /// A geo database cannot be used.
     Geo(String),
     /// The access log cannot be opened.
@@ -101,6 +103,7 @@ impl StartError {
             Self::AdminCertificates(_) => Some("admin.certificates"),
             Self::SigningKey(_) => Some("admin.signing_key"),
             Self::History(_) => Some("history"),
+            Self::Acme(_) => Some("acme"),
             Self::Geo(_) => Some("geo.databases"),
             Self::AccessLog(..) => Some("access_log.path"),
             Self::Documents(_) | Self::Identity(_) | Self::Gossip(_) | Self::Thread(_) => None,

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
+use graticule_node_control::acme::{Acme, AcmeSetup};
 use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_core::Policy;
 use graticule_node_core::config::NodeConfig;
@@ -46,6 +47,8 @@ pub(super) struct Resources {
     pub(super) files: ReloadSetup,
     /// The certificates for clients, if there is an HTTPS listener.
     pub(super) certificates: Option<Certificates>,
+    /// The automatic certificates, if they are enabled.
+    pub(super) acme: Option<Arc<Acme>>,
     pub(super) admin_certificates: Option<Certificates>,
     pub(super) sockets: ControlSockets,
     pub(super) generation: Generation,
@@ -76,7 +79,21 @@ impl Resources {
         let mut loader = Loader { world, net, config: Arc::new(config), identity, threads };
         let mut history = loader.open_history().await?;
         let files = loader.read_files(history.as_deref_mut()).await?;
-        Self::bind(loader, files, history)
+        let mut resources = Self::bind(loader, files, history)?;
+        let Self { world, config, shared, identity, certificates, .. } = &resources;
+        if let Some((acme, certificates)) = config.acme.as_ref().zip(certificates.clone()) {
+            let setup = AcmeSetup {
+                world,
+                config,
+                acme,
+                shared,
+                region: identity.own().region,
+                certificates,
+                threads,
+            };
+            resources.acme = Some(Box::pin(Acme::open(setup)).await.map_err(StartError::Acme)?);
+        }
+        Ok(resources)
     }
 
     /// Completes the resources of a node whose documents have been read.
@@ -96,7 +113,12 @@ impl Resources {
             identity: identity.clone(),
             files: read.files,
             file_thread: read.thread,
-            certificates: certificates.iter().chain(&admin_certificates).cloned().collect(),
+            certificates: certificates
+                .iter()
+                .filter(|own| own.has_directory())
+                .chain(&admin_certificates)
+                .cloned()
+                .collect(),
             trust: pools.trust.clone(),
             geo: config.geo.clone(),
             history: history.as_deref().map(DriverParts::documents_disk),
@@ -112,6 +134,7 @@ impl Resources {
             refusals,
             files,
             certificates,
+            acme: None,
             admin_certificates,
             sockets,
             generation,

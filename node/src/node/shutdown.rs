@@ -89,6 +89,7 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
         // A single node that is down delays readiness less than a region.
         let _ = timeout(EVERY_PEER_TIMEOUT, until(&shared, reaches_every_peer)).await;
         tokio::time::sleep(DIALLED_BACK_TIME).await;
+        let _ = shared.readiness.lacks_certificates.subscribe().wait_for(|lacks| !lacks).await;
         if let Some(history) = history {
             history.caught_up().await;
             shared.leases.steward_found().await;
@@ -98,7 +99,9 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
     if has_seeds && timeout(JOINING_TIMEOUT, joined).await.is_err() {
         let regions = unreached(&shared.snapshot());
         if regions.is_empty() {
-            tracing::warn!("ready without having caught up with the history, or found its leader");
+            tracing::warn!(
+                "ready without having caught up with certificates or the history, or found its leader"
+            );
         } else {
             tracing::warn!(?regions, "ready without having reached every region");
         }

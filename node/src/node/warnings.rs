@@ -25,7 +25,9 @@ pub(super) fn of_clients(
     certificates: &Certificates,
     mut found: Vec<Diagnostic>,
 ) -> Vec<Diagnostic> {
-    if let Some(lack) = certificates.missing_certificate_warning().filter(|_| found.is_empty()) {
+    if let Some(lack) =
+        certificates.missing_certificate_warning().filter(|_| found.is_empty() && config.acme.is_none())
+    {
         let help = "put NAME.pem and NAME.key there, or name a readable directory of certbot (live), lego or cert-manager";
         found.push(config.places.warning(CLIENTS, lack, help));
     }

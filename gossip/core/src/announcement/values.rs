@@ -25,6 +25,11 @@ impl Announcement {
         } else {
             format!("{} {digest}", self.fleet_version)
         };
+        let format = if self.orders_certificates {
+            format!("{} {ACME}", self.document_format)
+        } else {
+            self.document_format.to_string()
+        };
         vec![
             (REGION, self.region.to_string()),
             (MESH, format!("{} {}", self.mesh.base, self.mesh.workers)),
@@ -32,7 +37,7 @@ impl Announcement {
             (DOCUMENTS, documents),
             (DRAINING, if self.draining { YES } else { NO }.to_owned()),
             (REFUSED, self.refused.to_value()),
-            (FORMAT, self.document_format.to_string()),
+            (FORMAT, format),
         ]
     }
 
@@ -77,6 +82,7 @@ impl Announcement {
             draining,
             refused,
             document_format,
+            orders_certificates: lookup(FORMAT).is_some_and(|value| value.split(' ').nth(1) == Some(ACME)),
         })
     }
 }
@@ -135,6 +141,8 @@ const DOCUMENTS: &str = "documents";
 const DRAINING: &str = "draining";
 const REFUSED: &str = "refused";
 const FORMAT: &str = "format";
+/// The second word of `format`.
+const ACME: &str = "acme";
 const YES: &str = "yes";
 const NO: &str = "no";
 

@@ -8,6 +8,7 @@ use super::types::{
     Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
 };
 use crate::budgets::QuotaUsage;
+use crate::domains::Domains;
 use crate::history::DocumentTexts;
 
 /// Declares [`TenantRoute`]: for each route its method, path and description, the parameters of its query, and the
@@ -91,6 +92,8 @@ routes! {
         &[Parameter::Consumer], => Vec<QuotaUsage>;
     ResetQuota: POST "/v1/tenants/{id}/quotas/{budget}/reset", "Sets what is used of a quota to 0",
         &[Parameter::Consumer], => Vec<QuotaUsage>;
+    ListDomains: GET "/v1/tenants/{id}/domains", "The hosts of a tenant, their DNS records and the state of their certificates",
+        &[], => Domains;
     ListConsumers: GET "/v1/tenants/{id}/consumers", "The consumers of a tenant, in pages",
         PAGE, => ConsumerPage;
     GetConsumer: GET "/v1/tenants/{id}/consumers/{consumer}", "A consumer",

@@ -14,7 +14,7 @@ use graticule_node_identity::signing_key::SigningKey;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::{AdminState, quotas};
+use super::{AdminState, domains, quotas};
 
 mod batches;
 mod call;
@@ -81,6 +81,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
     let read = |respond| reads::in_background(&state, history, call.clone(), respond);
     let action = match route {
         TenantRoute::ListTenants => return read(reads::tenants).await,
+        TenantRoute::ListDomains => {
+            return Ok(domains::list(Arc::clone(&state), Some(call.tenant()?.to_string())).await?);
+        }
         TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey => {
             return read(reads::one).await;
         }

@@ -76,6 +76,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     let shared = Arc::new(shared);
     let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
     let state = AdminState {
+        acme: None,
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
         shared,
         view: watch::channel(Arc::new(View { members })).1,

@@ -130,6 +130,10 @@ impl Disk for DocumentsDisk {
         self.disk.rename(path, new)
     }
 
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove(path)
+    }
+
     fn append(&self, path: &Path) -> io::Result<Box<dyn io::Write + Send>> {
         self.disk.append(path)
     }

@@ -1,4 +1,4 @@
-//! Opens connections to the servers of issuers, directly or through a forward proxy.
+//! Opens connections to the servers of issuers of tokens and certificates, directly or through a forward proxy.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl Dialer {
     }
 
     /// Connects to the server of `url`, which must be within `networks`. The caller must set a deadline.
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         &self,
         url: &IssuerUrl,
         networks: Option<&NetworkSet>,

@@ -33,7 +33,7 @@ pub(super) async fn keys(dialer: &Dialer, source: &KeySource) -> Result<KeySet, 
     KeySet::parse(&client.get(&url).await?).map_err(|error| error.to_string())
 }
 
-fn tls_config(world: &World, listed: &[Vec<u8>]) -> Result<Arc<ClientConfig>, rustls::Error> {
+pub(crate) fn tls_config(world: &World, listed: &[Vec<u8>]) -> Result<Arc<ClientConfig>, rustls::Error> {
     let roots = if listed.is_empty() { Roots::public() } else { Roots::of_listed(listed) };
     let clock = WallClock(Arc::clone(&world.clock));
     let config = ClientConfig::builder_with_details(Arc::new(aws_lc_rs::default_provider()), Arc::new(clock))

@@ -119,6 +119,9 @@ impl Mesh {
             StreamKind::Lease => {
                 timeout(CALL_TIMEOUT, self.answer_ask(&link.peer.node, sender, receiver)).await?
             }
+            StreamKind::Certificates => {
+                timeout(CALL_TIMEOUT, self.answer_about_certificates(link, sender, receiver)).await?
+            }
             StreamKind::Quota => {
                 timeout(CALL_TIMEOUT, self.answer_about_quotas(&link.peer.node, sender, receiver)).await?
             }

@@ -76,6 +76,7 @@ impl Mesh {
     /// Dead nodes are dialled until gossip forgets them, so that the parts of a partitioned mesh
     /// reconnect. They have a separate limit, so that they do not displace live ones. A connected node
     /// counts as live regardless of gossip. Voters are always included: each may become leader and steward.
+    /// So are the ACME leaders, which send challenges to all nodes.
     fn select_targets(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
         let fleet = &snapshot.policy.fleet;
         let own = &snapshot.here.node;
@@ -87,15 +88,18 @@ impl Mesh {
                 by_region.entry((&announcement.region, alive)).or_default().push(announcement);
             }
         }
+        let leaders = graticule_node_acme::regional_leaders(view.live());
         let mut targets = Vec::new();
         for ((region, _), members) in by_region {
             let Some(index) = fleet.region_by_name(region) else { continue };
             let expected_rtt = expected_rtt(fleet, snapshot.here.region, index);
             let names = members.iter().map(|member| &member.node);
             let chosen = mesh::select(own, names, self.settings.tunnels_per_region_max);
-            let chosen = members
-                .iter()
-                .filter(|member| chosen.contains(&&member.node) || voters.contains(&member.node));
+            let chosen = members.iter().filter(|member| {
+                chosen.contains(&&member.node)
+                    || voters.contains(&member.node)
+                    || leaders.of(region) == Some(&member.node)
+            });
             targets.extend(chosen.filter_map(|member| self.target(member, expected_rtt)));
         }
         targets

@@ -34,6 +34,8 @@ mod shared_pools;
 /// The sources of the metrics.
 #[derive(Debug)]
 pub struct MetricsSources {
+    /// The automatic certificates, if they are enabled.
+    pub acme: Option<Arc<crate::acme::Acme>>,
     /// Snapshot, gauges and counters.
     pub shared: Arc<NodeState>,
     /// The members of the mesh that gossip knows.
@@ -125,6 +127,7 @@ impl Metrics {
     fn components(&self, page: &mut Exposition) {
         let MetricsSources { shared, clock, .. } = &self.sources;
         certificates::write(self.sources.certificates.as_ref(), page);
+        certificates::write_acme(self.sources.acme.as_deref(), shared, page);
         reloads::write(&shared.reloads, page);
         issuers::write(&shared.issuers, clock.now(), page);
         accounting::write(&shared.accounting, clock.now(), page);

@@ -14,6 +14,7 @@ use graticule_node_reader::table_reader::{Key, Table, key};
 use graticule_node_reader::toml_tree::{Node, parse};
 use graticule_node_reader::value_readers::{count, expecting, one_of, parsed, text, values};
 
+mod acme;
 mod admin;
 mod backends;
 mod drain;
@@ -29,6 +30,7 @@ mod overrides;
 mod setting_locations;
 mod usage;
 
+pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
 pub use geo::GeoConfig;
@@ -59,6 +61,8 @@ settings! {
         workers: Option<u16> = optional(count(1..=Self::WORKERS_MAX));
         /// The listeners for clients.
         ingress: IngressConfig = section(IngressConfig::read);
+        /// Automatic certificates, if they are enabled.
+        acme: Option<AcmeConfig> = combined(acme::read);
         /// The connections to other nodes.
         mesh: MeshConfig = required(MESH_EXAMPLE, MeshConfig::read);
         /// The address and the access tokens of the admin API.
@@ -148,7 +152,7 @@ impl NodeConfig {
             &mut mesh.key,
             &mut mesh.authorities,
         ];
-        let certificates = self.ingress.https.as_mut().map(|(_, directory)| directory);
+        let certificates = self.ingress.https.as_mut().and_then(|(_, directory)| directory.as_mut());
         let log = self.access_log.as_mut().filter(|path| path.as_os_str() != Self::STANDARD_OUTPUT);
         paths
             .into_iter()
@@ -157,6 +161,7 @@ impl NodeConfig {
             .chain(&mut self.admin.signing_key)
             .chain(&mut self.backends.client_certificates)
             .chain(log)
+            .chain(self.acme.iter_mut().flat_map(AcmeConfig::paths))
             .chain(&mut self.geo.databases)
             .for_each(|path| *path = directory.join(&*path));
         self

@@ -86,10 +86,12 @@ pub enum StreamKind {
     Quota = 8,
     /// The bytes of one client's connection; bidirectional, opened by the node that the client has reached.
     Connection = 9,
+    /// One call about certificates; bidirectional.
+    Certificates = 10,
 }
 
 impl StreamKind {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Request,
         Self::Gossip,
         Self::History,
@@ -99,6 +101,7 @@ impl StreamKind {
         Self::Credit,
         Self::Quota,
         Self::Connection,
+        Self::Certificates,
     ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.
@@ -127,7 +130,7 @@ pub enum ProtocolVersion {
     V2,
     /// Adds [`Credit`], [`HeadForm::Wide`], upgrades with a body, and `upgrade` in responses with status 426.
     V3,
-    /// Adds [`StreamKind::Connection`].
+    /// Adds [`StreamKind::Connection`] and [`StreamKind::Certificates`].
     V4,
 }
 

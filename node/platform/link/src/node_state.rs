@@ -60,6 +60,8 @@ pub struct NodeState {
     pub leases: LeaseControl,
     pub quotas: QuotaControl,
     pub issuers: IssuerKeys,
+    /// Whether the node announces that it can order certificates.
+    pub orders_certificates: AtomicBool,
     /// The request tunnels of all workers.
     pub paths: Arc<Paths>,
     pub liveness: WorkerLiveness,
@@ -72,6 +74,8 @@ pub struct Readiness {
     pub joining: watch::Sender<bool>,
     /// Whether the node has just started with documents that others may have replaced, and accepts no clients.
     pub outdated: watch::Sender<bool>,
+    /// Whether the node has yet to copy the certificates of its peers.
+    pub lacks_certificates: watch::Sender<bool>,
     /// Whether the node's certificate has expired, so that peers refuse it.
     pub is_certificate_expired: AtomicBool,
 }
@@ -126,6 +130,7 @@ impl NodeState {
             leases: LeaseControl::default(),
             quotas: QuotaControl::default(),
             issuers: IssuerKeys::default(),
+            orders_certificates: AtomicBool::new(false),
             paths: Arc::default(),
             liveness: WorkerLiveness::new(workers),
         };

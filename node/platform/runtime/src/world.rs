@@ -224,6 +224,14 @@ pub trait Disk: Debug + Send + Sync {
         ))
     }
 
+    /// Deletes a file durably. Worlds without this return an error.
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            format!("files cannot be removed here: {}", path.display()),
+        ))
+    }
+
     /// Opens a file for appending, and creates it if it is missing; `-` is standard output. Pipes and
     /// sockets are refused. Writes may block. Worlds without such files return an error.
     fn append(&self, path: &Path) -> io::Result<Box<dyn io::Write + Send>> {

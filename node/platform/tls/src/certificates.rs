@@ -23,11 +23,15 @@ use rustls::time_provider::TimeProvider;
 use crate::identity::inspection::log_warnings;
 use crate::identity::{HandshakeSignatures, WallClock};
 
+mod challenges;
+mod issued;
 mod key_possession;
 mod layout;
 mod pair;
 mod table;
 
+pub use challenges::{ACME_TLS_ALPN, Challenges};
+pub use issued::{IssuedCertificates, IssuedChain, new_key_and_request};
 use key_possession::KeyPossession;
 use layout::PairPaths;
 use pair::Pair;
@@ -51,6 +55,8 @@ struct Inner {
     world: World,
     provider: Arc<CryptoProvider>,
     current: ArcSwap<CertificateTable>,
+    issued: IssuedCertificates,
+    challenges: Challenges,
 }
 
 impl Certificates {
@@ -66,9 +72,7 @@ impl Certificates {
     pub fn load(directory: PathBuf, world: &World) -> io::Result<(Self, Vec<String>)> {
         let mut files = world.disk.list(&directory)?;
         files.extend(Self::nested_paths(&*world.disk, &files));
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let inner = Inner { directory, world: world.clone(), provider, current: ArcSwap::default() };
-        let certificates = Self(Arc::new(inner));
+        let certificates = Self::empty(directory, world);
         let problems = certificates.reload(&files);
         Ok((certificates, problems.unwrap_or_default()))
     }
@@ -136,9 +140,14 @@ impl Certificates {
 
     /// Returns a warning for the operator if there is no certificate at all.
     pub fn missing_certificate_warning(&self) -> Option<String> {
+        if !self.has_directory() {
+            return Some("there is neither `ingress.certificates` nor `[acme]`, so this node can only pass TLS through".to_owned());
+        }
         let directory = self.0.directory.display();
         let is_empty = self.0.current.load().pairs.is_empty();
-        is_empty.then(|| format!("{directory} holds no certificate, so every TLS handshake fails"))
+        is_empty.then(|| {
+            format!("{directory} holds no certificate, so this node completes no TLS handshake itself")
+        })
     }
 
     /// Returns when each certificate in use expires, by the name of its pair.
@@ -159,8 +168,42 @@ impl Certificates {
         self.0.current.load().pairs.values().filter(|held| held.problem().is_some()).count()
     }
 
+    /// Creates the certificates of a listener without a directory.
+    pub fn without_files(world: &World) -> Self {
+        Self::empty(PathBuf::new(), world)
+    }
+
+    fn empty(directory: PathBuf, world: &World) -> Self {
+        Self(Arc::new(Inner {
+            directory,
+            world: world.clone(),
+            provider: Arc::new(aws_lc_rs::default_provider()),
+            current: ArcSwap::default(),
+            issued: IssuedCertificates::default(),
+            challenges: Challenges::new(Arc::clone(&world.clock)),
+        }))
+    }
+
+    pub fn has_directory(&self) -> bool {
+        !self.0.directory.as_os_str().is_empty()
+    }
+
+    /// Returns the certificates from ACME, which serve the names without a file.
+    pub fn issued(&self) -> &IssuedCertificates {
+        &self.0.issued
+    }
+
+    pub fn challenges(&self) -> &Challenges {
+        &self.0.challenges
+    }
+
     /// Returns whether there is a certificate for this server name.
     pub fn covers(&self, server_name: &str) -> bool {
+        self.has_file_for(server_name) || self.0.issued.get(server_name).is_some()
+    }
+
+    /// Returns whether the directory has a certificate for this server name.
+    pub fn has_file_for(&self, server_name: &str) -> bool {
         self.0.current.load().find(Some(server_name)).is_some()
     }
 
@@ -292,7 +335,8 @@ fn configure(
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.0.current.load().find(hello.server_name()).map(Arc::clone)
+        let from_file = self.0.current.load().find(hello.server_name()).map(Arc::clone);
+        from_file.or_else(|| self.0.issued.get(hello.server_name()?.trim_end_matches('.')))
     }
 }
 

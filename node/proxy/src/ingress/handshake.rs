@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use graticule_node_base::shared::Rejection;
 use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_runtime::world::Stream;
-use graticule_node_tls::certificates::ServerConfigs;
+use graticule_node_tls::certificates::{ACME_TLS_ALPN, ServerConfigs};
 use rustls::server::{Accepted, Acceptor};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::StartHandshake;
@@ -33,6 +33,21 @@ pub(super) struct ClientHello {
 }
 
 impl ClientHello {
+    /// Returns the name that a CA wants to validate with TLS-ALPN-01, if the client is one.
+    pub(super) fn challenged_name(&self) -> Option<&str> {
+        let is_challenge = self.accepted.client_hello().alpn()?.eq([ACME_TLS_ALPN]);
+        self.server_name.as_deref().filter(|_| is_challenge)
+    }
+
+    /// Completes the handshake of a challenge, and closes the connection. The caller must set a deadline.
+    pub(super) async fn answer_challenge(
+        self,
+        stream: Stream,
+        config: Arc<rustls::ServerConfig>,
+    ) -> io::Result<()> {
+        StartHandshake::from_parts(self.accepted, stream).into_stream(config).await?.shutdown().await
+    }
+
     /// Frees the state of a handshake that is completed elsewhere.
     pub(super) fn into_name_and_bytes(self) -> (Option<String>, Bytes) {
         (self.server_name, self.bytes)

@@ -29,6 +29,11 @@ pub trait ConnectionHandler: 'static {
         std::future::ready(())
     }
 
+    /// Returns the configuration that answers a CA's challenge for a server name, if there is one.
+    fn challenge(&self, _server_name: &str) -> Option<Arc<rustls::ServerConfig>> {
+        None
+    }
+
     /// Called when the ingress begins to accept clients. `intake` lives until it stops.
     fn listening(&self, _intake: Weak<dyn Intake>) {}
 }

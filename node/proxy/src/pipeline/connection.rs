@@ -9,11 +9,12 @@
 
 use std::net::IpAddr;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use graticule_node_base::Reason;
 use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_policy::policy::Mode;
-use graticule_node_routing::termination::Termination;
+use graticule_node_routing::termination::{self, Termination};
 
 use crate::gateway::Gateway;
 use crate::ingress::{ConnectionHandler, Intake, OpaqueConnection};
@@ -43,6 +44,13 @@ impl ConnectionHandler for Gateway {
         } else {
             Box::pin(passthrough::forward(self, connection)).await;
         }
+    }
+
+    fn challenge(&self, server_name: &str) -> Option<Arc<rustls::ServerConfig>> {
+        // The backends of a TLS service answer their own challenges.
+        let config = self.settings.certificates.as_ref()?.challenges().tls_config(server_name)?;
+        (!matches!(termination::decide(&self.snapshot(), server_name, None), Termination::Backend))
+            .then_some(config)
     }
 
     fn listening(&self, intake: Weak<dyn Intake>) {

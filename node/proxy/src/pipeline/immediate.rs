@@ -5,7 +5,9 @@ use std::pin::Pin;
 
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::Protocol;
+use graticule_node_http::headers;
 
+use super::parse;
 use super::responses::{self, ErrorFormat};
 use crate::gateway::Gateway;
 use crate::ingress::Upload;
@@ -15,6 +17,22 @@ use crate::response_body::ResponseBody;
 /// A response that is being prepared. Boxed, because it has more than a thousand bytes and would be
 /// moved several times.
 pub(super) type FutureResponse = Pin<Box<dyn Future<Output = Response<ResponseBody>>>>;
+
+/// Answers a readiness check or the challenge of a CA, to which no rule of a tenant applies.
+#[inline]
+pub(super) fn of_node(gateway: &Gateway, request: &ClientRequest<Upload>) -> Option<FutureResponse> {
+    if parse::is_readiness_check(&gateway.settings, request) {
+        return Some(respond_now(gateway, responses::readiness(gateway.shared.is_ready())));
+    }
+    let certificates = gateway.settings.certificates.as_ref()?;
+    let token =
+        request.target.path_and_query.as_ref()?.as_str().strip_prefix("/.well-known/acme-challenge/")?;
+    let ClientRequest { method, target, version, headers, .. } = request;
+    let (authority, host) =
+        headers::request_host(method, target, *version, headers, &gateway.hosts).ok()?.into_parts();
+    let answer = certificates.challenges().key_authorization(host.of(&authority), token)?;
+    Some(respond_now(gateway, responses::text(http::StatusCode::OK, answer.into())))
+}
 
 pub(super) fn refuse_overloaded(gateway: &Gateway, request: &ClientRequest<Upload>) -> FutureResponse {
     gateway.recorder.record_early_refusal(Protocol::of(request.version), |_| None, Reason::Overloaded);

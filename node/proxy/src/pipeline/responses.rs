@@ -110,7 +110,12 @@ pub(super) fn refuse_unread(
 pub(super) fn readiness(is_ready: bool) -> Response<ResponseBody> {
     let (status, text) =
         if is_ready { (StatusCode::OK, "ready\n") } else { (StatusCode::SERVICE_UNAVAILABLE, "not ready\n") };
-    let mut response = Response::new(ResponseBody::own(Bytes::from_static(text.as_bytes())));
+    self::text(status, text.into())
+}
+
+/// Returns plain text that must not be cached.
+pub(super) fn text(status: StatusCode, body: Bytes) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::own(body));
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert("content-type", "text/plain");

@@ -22,6 +22,7 @@ pub(super) fn measure_polls(resources: &Resources) -> Arc<Polls> {
 pub(super) fn metrics(setup: &ControlSetup, fleet: &FleetState, polls: Arc<Polls>) -> Arc<Metrics> {
     let resources = &setup.resources;
     Arc::new(Metrics::new(MetricsSources {
+        acme: resources.acme.clone(),
         shared: Arc::clone(&resources.shared),
         view: fleet.view.clone(),
         tunnels: fleet.tracking.tunnels(),
@@ -84,5 +85,6 @@ pub(super) fn admin_state(
         usage: setup.usage.clone(),
         history: fleet.history.clone(),
         tenant_publisher,
+        acme: setup.resources.acme.clone(),
     })
 }

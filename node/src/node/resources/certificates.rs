@@ -42,10 +42,10 @@ pub(in crate::node) fn load_certificates(
     for problem in problems {
         tracing::error!(%problem, "cannot load a certificate");
     }
-    if let Some(warning) = certificates.missing_certificate_warning() {
+    if let Some(warning) = certificates.missing_certificate_warning().filter(|_| config.acme.is_none()) {
         tracing::warn!(%warning, "certificates");
     }
-    for diagnostic in loaded.certificate_faults(Some(region), &certificates.shown()) {
+    for diagnostic in loaded.certificate_faults(Some(region), config.acme.is_some(), &certificates.shown()) {
         match diagnostic.severity {
             Severity::Error => tracing::error!(%diagnostic, "certificates"),
             Severity::Warning => tracing::warn!(%diagnostic, "certificates"),
@@ -60,6 +60,9 @@ pub(in crate::node) fn read_certificates(
     config: &NodeConfig,
 ) -> Result<Option<(Certificates, Vec<String>)>, StartError> {
     let Some((_, directory)) = &config.ingress.https else { return Ok(None) };
+    let Some(directory) = directory else {
+        return Ok(Some((Certificates::without_files(world), Vec::new())));
+    };
     Certificates::load(directory.clone(), world)
         .map(Some)
         .map_err(|error| StartError::Certificates(unlisted(directory, &error)))

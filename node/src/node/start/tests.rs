@@ -520,7 +520,7 @@ fn host_without_certificate_causes_a_warning_and_does_not_prevent_start() {
         std::fs::create_dir(home.path("tls")).unwrap();
         let mut config = home.config("node-1", &[]);
         assert_eq!(found(&config), [""; 0], "without TLS there is nothing to show");
-        config.ingress.https = Some(("127.0.0.1:0".parse().unwrap(), home.path("tls")));
+        config.ingress.https = Some(("127.0.0.1:0".parse().unwrap(), Some(home.path("tls"))));
         let warnings = found(&config);
         assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(
@@ -549,7 +549,7 @@ fn start_errors_are_found_by_check_with_their_location() {
             ("mesh.authorities", |config, path| config.mesh.authorities = path),
             ("geo.databases", |config, path| config.geo.databases = vec![path]),
             ("ingress.certificates", |config, path| {
-                config.ingress.https = Some(("127.0.0.1:0".parse().unwrap(), path));
+                config.ingress.https = Some(("127.0.0.1:0".parse().unwrap(), Some(path)));
             }),
         ] {
             // Each start uses new ports, because those of a failed start are released with a delay.

@@ -30,6 +30,7 @@ fn announcement() -> impl Strategy<Value = Announcement> {
                 draining,
                 refused,
                 document_format: fleet_version as u32,
+                orders_certificates: fleet_version % 2 == 1,
             }
         },
     )

@@ -221,7 +221,7 @@ mod tests {
     fn only_live_nodes_are_queried_and_only_for_lists_of_the_fleet() {
         let (state, _calls) = state();
         assert_eq!(names(reporters(&state, List::Status)), ["node-1", "edge-1"]);
-        for list in [List::Nodes, List::Regions, List::Tenants, List::Rollouts] {
+        for list in [List::Nodes, List::Regions, List::Tenants, List::Rollouts, List::Domains] {
             assert_eq!(names(reporters(&state, list)), ["node-1"], "{list:?}");
         }
     }

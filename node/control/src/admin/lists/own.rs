@@ -175,6 +175,10 @@ fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap
             let changes = state.history.as_ref().map(|known| history::changes(&known.state()));
             by_key(changes.unwrap_or_default(), |change| change.index.to_string())
         }
+        List::Domains => {
+            let domains = state.acme.iter().flat_map(|acme| crate::acme::report(acme, |_| true).domains);
+            by_key(domains, |domain| format!("{}/{}", domain.tenant, domain.host))
+        }
         List::Status => {
             let status = status(state, rates.sample(&state.shared.snapshot(), now));
             by_key([status], |_| STATUS_KEY.to_owned())

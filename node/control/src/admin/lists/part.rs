@@ -135,7 +135,7 @@ pub(super) fn retain_nodes(log: &mut ChangeLog, nodes: &BTreeSet<String>) {
 
 /// Returns whether the list is read only from this node.
 pub(super) fn is_own(list: List) -> bool {
-    matches!(list, List::Nodes | List::Regions | List::Tenants | List::Rollouts)
+    matches!(list, List::Nodes | List::Regions | List::Tenants | List::Rollouts | List::Domains)
 }
 
 /// Returns whether items are records of past events, which stay valid.

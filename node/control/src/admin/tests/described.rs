@@ -55,6 +55,11 @@ fn every_response_matches_api_description() {
                 assert_eq!((status, &problem["title"]), (409, &"No history".into()), "{path}");
                 continue;
             }
+            if path.starts_with("/v1/domains") {
+                let (status, problem) = server.ask(&method.to_uppercase(), path).await;
+                assert_eq!((status, &problem["title"]), (409, &"No ACME".into()), "{path}");
+                continue;
+            }
             if operation["tags"][0] == "tenants" {
                 let path = path.replace("{change}", "1").replace(['{', '}'], "");
                 let (status, problem) = server.ask(&method.to_uppercase(), &path).await;

@@ -27,6 +27,7 @@ async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
     snapshot.request_counters = Arc::new(RequestCounters::new(&snapshot.policy, 1));
     let (shared, _) = NodeState::new(snapshot, 1);
     Metrics::new(MetricsSources {
+        acme: None,
         shared: Arc::new(shared),
         view: watch::channel(Arc::default()).1,
         tunnels: watch::channel(Arc::default()).1,

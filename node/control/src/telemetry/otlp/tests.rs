@@ -56,6 +56,7 @@ async fn metrics() -> Arc<Metrics> {
     let policy = policy(&[tenant("acme", &["DE"], &[("eu", "127.0.0.1:9".parse().unwrap())])]);
     let (shared, _) = NodeState::new(snapshot(policy, ("node-1", "eu"), &[]), 1);
     Arc::new(Metrics::new(MetricsSources {
+        acme: None,
         shared: Arc::new(shared),
         view: watch::channel(Arc::default()).1,
         tunnels: watch::channel(Arc::default()).1,

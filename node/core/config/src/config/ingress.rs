@@ -14,7 +14,7 @@ use graticule_node_reader::network_readers::network;
 use graticule_node_reader::settings::{combined, default, optional, section, settings};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, list, text};
+use graticule_node_reader::value_readers::{count, duration, expecting, list, text, values};
 use http::HeaderName;
 use http::uri::PathAndQuery;
 use ipnet::IpNet;
@@ -28,10 +28,12 @@ settings! {
     pub struct IngressConfig {
         /// The address of the HTTP listener.
         http: SocketAddr = default(HTTP_DEFAULT, address);
-        /// The address of the HTTPS listener, and the directory of its certificates.
-        https: Option<(SocketAddr, PathBuf)> = combined(https) => "https certificates";
+        /// The address of the HTTPS listener, and the directory of its certificates if it has one.
+        https: Option<(SocketAddr, Option<PathBuf>)> = combined(https) => "https certificates";
         /// The addresses of the listeners for tenants with `mode = "tcp"`.
         tcp: Vec<SocketAddr> = combined(tcp) => "tcp";
+        /// The addresses at which clients on the internet reach this node.
+        public: Vec<IpAddr> = default(Vec::new(), values(16, expecting("an IP address without a port")));
         /// The port in redirects from HTTP to HTTPS; `None` for the port of `https`, or 443 without it.
         redirect_port: Option<u16> = optional(count(1..=u16::MAX));
         /// The path of the readiness endpoint that the client listeners serve to load balancers; `None`
@@ -79,21 +81,14 @@ settings! {
     }
 }
 
-fn https(table: &Table<'_>) -> Option<(SocketAddr, PathBuf)> {
+fn https(table: &Table<'_>) -> Option<(SocketAddr, Option<PathBuf>)> {
     let listen = table.optional("https", address);
     let certificates = table.optional("certificates", path);
-    match (table.entry("https"), table.entry("certificates")) {
-        (Some(entry), None) => {
-            let help = "add `certificates = \"tls\"`, a directory of certificates and their keys";
-            table.diagnostics().error_with(entry.location, "`https` without `certificates`", help);
-        }
-        (None, Some(entry)) => {
-            let help = "add `https = \"0.0.0.0:8443\"`";
-            table.diagnostics().error_with(entry.location, "`certificates` without `https`", help);
-        }
-        _ => {}
+    if let (None, Some(entry)) = (table.entry("https"), table.entry("certificates")) {
+        let help = "add `https = \"0.0.0.0:8443\"`";
+        table.diagnostics().error_with(entry.location, "`certificates` without `https`", help);
     }
-    Some((listen?.value, certificates?.value))
+    Some((listen?.value, certificates.map(|at| at.value)))
 }
 
 /// Workers share their ports, so the system would not refuse a second listener at one address.

@@ -14,14 +14,15 @@ impl LoadedDocuments {
     pub fn certificate_faults(
         &self,
         region: Option<&RegionName>,
+        has_acme: bool,
         certificates: &[PresentedCertificate],
     ) -> Vec<Diagnostic> {
         let here = region.and_then(|region| self.policy.fleet.region_by_name(region));
         let faults = certificate_faults(&self.policy, here, certificates);
-        faults.iter().flat_map(|fault| self.diagnostic(fault)).collect()
+        faults.iter().flat_map(|fault| self.diagnostic(fault, has_acme)).collect()
     }
 
-    fn diagnostic(&self, fault: &CertificateFault) -> Vec<Diagnostic> {
+    fn diagnostic(&self, fault: &CertificateFault, has_acme: bool) -> Vec<Diagnostic> {
         let tenants = &self.documents.tenants;
         let Ok(at) = tenants.binary_search_by(|document| document.id().cmp(&fault.tenant)) else {
             return Vec::new();
@@ -37,6 +38,7 @@ impl LoadedDocuments {
                 let help = "remove the certificate and its key; this node forwards connections without them";
                 diagnostics.warn(location, fault.to_string(), help);
             }
+            _ if has_acme && document.acme && fault.host.is_domain_name() => {}
             CertificateProblem::NoneAlone | CertificateProblem::NoneRedirected => {
                 diagnostics.warn(location, fault.to_string(), help);
             }
@@ -60,7 +62,7 @@ mod tests {
              host = \"b.example\"\n[residency]\nallow = [\"any\"]\n[pools.eu]\nbackends = [\"127.0.0.1:1\"]\n";
         let tenants = [Source::new("tenants/acme.toml", tenant)];
         let loaded = load(&Source::new("fleet.toml", fleet), &tenants).unwrap();
-        let warnings = loaded.certificate_faults(None, &[]);
+        let warnings = loaded.certificate_faults(None, false, &[]);
         let places: Vec<_> =
             warnings.iter().map(|one| (one.file.as_str(), one.line, one.column, one.severity)).collect();
         let warning = |line| ("tenants/acme.toml", line, 8, Severity::Warning);

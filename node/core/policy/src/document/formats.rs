@@ -178,7 +178,7 @@ const KEYS: &[FormatRow] = &[
     (4, "api_key", "digest name expires"),
     (4, "budget", "except:budget_except count expose quota first_day"),
     (4, "budget_except", "consumers networks"),
-    (5, "tenant", "mode"),
+    (5, "tenant", "mode acme"),
     (5, "claim", "port"),
     (5, "pool", "proxy_protocol"),
 ];

@@ -68,6 +68,7 @@ impl Resolver<'_> {
             plan: document.plan().cloned(),
             suspended: document.suspended,
             mode: document.mode.value,
+            acme: document.acme,
             routes: self.routes(document).into(),
             residency: self.residency(&document.residency),
             pool_regions: pools.iter().map(|(region, _)| *region).collect(),

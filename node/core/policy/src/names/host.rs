@@ -40,6 +40,11 @@ pub enum HostPatternError {
 }
 
 impl HostPattern {
+    /// Returns whether it is one name of several labels that a CA could certify, and no address or wildcard.
+    pub fn is_domain_name(&self) -> bool {
+        matches!(self, Self::Exact(name) if name.contains('.') && !name.contains([':', '_']) && name.parse::<std::net::Ipv4Addr>().is_err())
+    }
+
     /// Maximum length of a host name in DNS, in bytes.
     pub const BYTES_MAX: usize = 253;
 

@@ -21,6 +21,8 @@ pub struct Tenant {
     /// Whether all its requests are refused.
     pub suspended: bool,
     pub mode: Mode,
+    /// Whether nodes with `[acme]` order certificates for its hosts.
+    pub acme: bool,
     /// The claims that its requests are recognised by, as written.
     pub claims: Vec<TenantMatch>,
     /// Where it may be served, for requests that no route matches.
@@ -68,6 +70,7 @@ impl Tenant {
             plan: None,
             suspended: false,
             mode: Mode::Http,
+            acme: true,
             claims: Vec::new(),
             residency: Residency::for_all_clients(permission),
             routes: Arc::default(),

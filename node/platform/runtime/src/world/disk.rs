@@ -88,6 +88,11 @@ impl Disk for SystemDisk {
         File::open(parent(new))?.sync_all()
     }
 
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)?;
+        File::open(parent(path))?.sync_all()
+    }
+
     fn append(&self, path: &Path) -> io::Result<Box<dyn Write + Send>> {
         // `/dev/stdout` is standard output even if it leads to a pipe.
         if path == Path::new("-") || path == Path::new("/dev/stdout") {

@@ -59,6 +59,10 @@ impl<H: Handler> Server<H> {
         monitor.await_handshake();
         let hello =
             self.handshake_step(&monitor, Box::pin(handshake::read_hello(&mut connection.stream))).await?;
+        if let Some(config) = hello.challenged_name().and_then(|name| self.handler.challenge(name)) {
+            self.handshake_step(&monitor, Box::pin(hello.answer_challenge(connection.stream, config))).await;
+            return None;
+        }
         let server_name = hello.server_name.as_deref();
         if server_name.is_some_and(|name| !self.handler.terminates(name, connection.addresses.source.ip())) {
             if !matches!(origin, Origin::Tunnel(_)) {

@@ -32,6 +32,8 @@ fn known_keys(table: &str) -> BTreeSet<String> {
     let names = |keys: &[Key]| keys.iter().flat_map(Key::names).map(str::to_owned).collect();
     match table {
         "" => names(NodeConfig::KEYS),
+        "ingress" => names(IngressConfig::KEYS),
+        "ingress.limits" => names(IngressLimits::KEYS),
         "ingress.http2" => names(Http2Limits::KEYS),
         // The error for an unknown key lists the others, unless there are too many.
         _ => {

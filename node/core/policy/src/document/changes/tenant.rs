@@ -85,6 +85,7 @@ fn description(document: &TenantDocument) -> Part {
         .with_all(named)
         .with("pools", document.shared_pool().map(value))
         .with("plan", document.plan().map(value))
+        .with("acme", value(&document.acme))
         .with("weight", value(&document.weight))
         .with("expose_region", value(&document.expose_region))
         .with("informational", value(&document.informational))

@@ -23,6 +23,7 @@ pub struct TenantBody {
     pub(in crate::document) plan: Option<Arc<PlanText>>,
     pub(in crate::document) suspended: bool,
     pub(in crate::document) mode: Located<Mode>,
+    pub(in crate::document) acme: bool,
     pub(in crate::document) residency: Rules,
     pub(in crate::document) routes: Vec<RouteRules>,
     pub(in crate::document) pools: ByRegion,
@@ -112,6 +113,9 @@ impl TenantBody {
         }
         if self.weight != 1 {
             canonical = canonical.text("weight").number(self.weight.into());
+        }
+        if !self.acme {
+            canonical = canonical.text("no_acme");
         }
         if self.mode.value != Mode::Http {
             canonical = canonical.text("mode").text(self.mode.value.name());

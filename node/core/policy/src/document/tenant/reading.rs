@@ -97,6 +97,7 @@ pub(in crate::document) fn read(
             named_pools: pools.named,
             content: pools.content,
             suspended: settings.suspended,
+            acme: settings.acme,
             expose_region: settings.expose_region,
             redirect_http: settings.redirect_http,
             informational: settings.informational,
@@ -166,6 +167,7 @@ struct Pools {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
 struct Settings {
     suspended: bool,
+    acme: bool,
     expose_region: bool,
     redirect_http: bool,
     informational: bool,
@@ -269,7 +271,8 @@ impl Settings {
         budgets::check_consumers(table.diagnostics(), &own, gate);
         let address = default(AddressMask::default(), one_of(ADDRESSES));
         let addresses = within("address", address)(table, "record").unwrap_or_default();
-        Self { suspended, expose_region, redirect_http, informational, limits, budgets, addresses }
+        let acme = table.or("acme", true, boolean);
+        Self { suspended, acme, expose_region, redirect_http, informational, limits, budgets, addresses }
     }
 }
 
@@ -282,7 +285,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys("route"),
         key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
         keys(
-            "mode plan suspended weight named_pools content expose_region redirect_http informational limits budgets record",
+            "mode acme plan suspended weight named_pools content expose_region redirect_http informational limits budgets record",
         ),
     ];
     own.into_iter().chain(gate::tenant_keys().map(keys)).collect()

@@ -1,0 +1,75 @@
+//! The hosts of tenants, and the state of their certificates. Times are seconds since 1970.
+
+use std::net::IpAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The response to `GET /v1/domains`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Domains {
+    /// The public addresses of the fleet, for A and AAAA records.
+    pub addresses: Vec<IpAddr>,
+    /// The values of CAA records that admit only the accounts of these domains' receiving regions.
+    pub caa: Vec<String>,
+    /// The domains, by tenant and host.
+    pub domains: Vec<Domain>,
+}
+
+/// A host of a tenant, as the called node knows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Domain {
+    /// The host, as in the tenant's match.
+    pub host: String,
+    /// The tenant's id.
+    pub tenant: String,
+    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file` or `unmanaged`.
+    pub state: String,
+    /// The serial number of its certificate, in hexadecimal digits.
+    pub serial: Option<String>,
+    /// When that expires.
+    pub expires: Option<u64>,
+    /// When it is to be renewed.
+    pub renews: Option<u64>,
+    /// The regions that were permitted its key, or will be.
+    pub regions: Vec<String>,
+    /// Whether the called node has the key.
+    pub has_key: bool,
+    /// The node that orders its certificates.
+    pub orderer: Option<String>,
+    /// Whether an order or a revocation is running or about to begin.
+    pub busy: bool,
+    /// Why the last attempt has failed, or why none is made.
+    pub error: Option<String>,
+    /// When a failed order is repeated, at the earliest.
+    pub next_attempt: Option<u64>,
+}
+
+/// The query of `GET /v1/domains`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainQuery {
+    /// Only the hosts of this tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+}
+
+/// The query of `POST /v1/domains/renew`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RenewQuery {
+    /// The host that gets a new key and certificate.
+    pub host: String,
+    /// Whether its current certificate is revoked afterwards.
+    #[serde(default)]
+    pub revoke: bool,
+}
+
+impl Domain {
+    /// Returns the day and minute of a time in UTC, or `-`.
+    pub fn shown_time(time: Option<u64>) -> String {
+        let time = time.and_then(|time| time::UtcDateTime::from_unix_timestamp(time.try_into().ok()?).ok());
+        time.map_or_else(
+            || "-".to_owned(),
+            |time| format!("{} {:02}:{:02}", time.date(), time.hour(), time.minute()),
+        )
+    }
+}

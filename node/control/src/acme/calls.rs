@@ -1,0 +1,81 @@
+//! Answers calls about certificates, by this node's own documents and the region in the caller's certificate.
+
+use std::ops::BitXor;
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_acme::{Account, Answer, Call};
+
+use super::handle::Acme;
+use super::state::State;
+use crate::peers::CertificateHandler;
+
+pub(super) struct Responder(pub(super) Arc<Acme>);
+
+impl CertificateHandler for Responder {
+    fn answer(&self, from: RegionName, call: Call) -> LocalBoxFuture<'_, Option<Answer>> {
+        Box::pin(answer(&self.0, from, call))
+    }
+}
+
+pub(super) async fn answer(acme: &Arc<Acme>, from: RegionName, call: Call) -> Option<Answer> {
+    // The documents on the disk of a node that has just started may permit more than the current ones.
+    if *acme.shared.readiness.outdated.borrow() {
+        return Some(Answer::Refused);
+    }
+    let node = acme.node.clone();
+    acme.with(move |state, _| decide(state, &node, &from, call)).await
+}
+
+fn decide(state: &mut State, node: &NodeName, from: &RegionName, call: Call) -> Answer {
+    let here = state.inventory.region().clone();
+    match call {
+        Call::Describe => {
+            let for_caller = |account: &Account| Account {
+                key: account.key.clone().filter(|_| *from == here),
+                ..account.clone()
+            };
+            Answer::Description {
+                addresses: state.addresses.get(node).cloned().unwrap_or_default(),
+                accounts: state.own_accounts().iter().map(for_caller).collect(),
+            }
+        }
+        Call::Compare { digest } => {
+            let digests = state.inventory.digests(&here, from);
+            if digests.iter().fold(0, u64::bitxor) == digest {
+                Answer::Done
+            } else {
+                Answer::Digests(digests)
+            }
+        }
+        Call::Fetch { bucket, known, after } => {
+            let mut missing =
+                state.inventory.missing(from, bucket, &known).filter(|record| record.host > after);
+            Answer::Records {
+                records: missing.by_ref().take(Answer::RECORDS_MAX).collect(),
+                has_more: missing.next().is_some(),
+            }
+        }
+        Call::Challenge { host, key_authorization }
+            if state.inventory.hosts().is_received_in(&host, from) =>
+        {
+            state
+                .certificates
+                .challenges()
+                .add(host, key_authorization)
+                .map_or(Answer::Refused, |()| Answer::Done)
+        }
+        Call::Renew { host, request } if state.inventory.hosts().is_received_in(&host, &here) => {
+            state.inventory.update(&host, |record| {
+                let progress = &mut record.progress;
+                progress.request = progress.request.max(Some(request));
+                progress.error = None;
+                progress.failures = 0;
+                progress.next_attempt = 0;
+            });
+            Answer::Done
+        }
+        Call::Challenge { .. } | Call::Renew { .. } => Answer::Refused,
+    }
+}

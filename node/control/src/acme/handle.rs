@@ -1,0 +1,135 @@
+//! The access to a node's automatic certificates, for its tasks, the admin API and metrics.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_acme::Request;
+use graticule_node_config::config::{AcmeConfig, NodeConfig};
+use graticule_node_link::node_state::NodeState;
+use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_tls::certificates::Certificates;
+use tokio::sync::{mpsc, oneshot};
+
+use super::authority::Authority;
+use super::files::Files;
+use super::state::State;
+
+/// The arguments of [`Acme::open`].
+pub struct AcmeSetup<'a> {
+    pub world: &'a World,
+    pub config: &'a NodeConfig,
+    pub acme: &'a AcmeConfig,
+    pub shared: &'a Arc<NodeState>,
+    /// The region in the node's certificate.
+    pub region: RegionName,
+    pub certificates: Certificates,
+    pub threads: Threads,
+}
+
+pub struct Acme {
+    pub(super) world: World,
+    pub(super) shared: Arc<NodeState>,
+    pub(super) node: NodeName,
+    pub(super) region: RegionName,
+    pub(super) email: String,
+    pub(super) authorities: Vec<Authority>,
+    /// Whether the node has seeds other than itself.
+    pub(super) has_seeds: bool,
+    pub(super) renewals: tokio::sync::Mutex<mpsc::Receiver<Renewal>>,
+    pub(crate) counts: Counts,
+    renewal_sender: mpsc::Sender<Renewal>,
+    /// Only background threads take the lock.
+    state: Mutex<State>,
+    thread: Background,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) issued: AtomicU64,
+    pub(crate) failed: AtomicU64,
+    pub(crate) rate_limited: AtomicU64,
+    /// In the order of `DomainState::MANAGED`.
+    pub(crate) domains: [AtomicU64; 6],
+    pub(crate) is_disk_failing: AtomicBool,
+}
+
+/// An operator's request on its way to the orderer.
+pub(super) struct Renewal {
+    pub(super) host: String,
+    pub(super) request: Request,
+    pub(super) accepted: oneshot::Sender<()>,
+}
+
+impl Acme {
+    /// Reads the node's certificates, and hands them to its listeners. The error is for the operator.
+    pub async fn open(setup: AcmeSetup<'_>) -> Result<Arc<Self>, String> {
+        let AcmeSetup { world, config, acme, shared, region, certificates, threads } = setup;
+        let authorities = acme
+            .authorities
+            .iter()
+            .map(|authority| Authority::load(world, authority))
+            .collect::<Result<_, _>>()?;
+        let thread = Background::start_urgent("certificates", threads).map_err(|error| error.to_string())?;
+        let files = Files::new(Arc::clone(&world.disk), &config.data, region.clone());
+        let policy = Arc::clone(&shared.snapshot().policy);
+        let own_region = region.clone();
+        let loading = thread.run(move || State::load(files, own_region, policy, certificates));
+        let mut state = loading.await.ok_or("cannot read the certificates in the data directory")??;
+        state.addresses.insert(config.name.clone(), config.ingress.public.clone());
+        shared.readiness.lacks_certificates.send_replace(true);
+        let (renewal_sender, renewals) = mpsc::channel(RENEWALS_MAX);
+        Ok(Arc::new(Self {
+            world: world.clone(),
+            shared: Arc::clone(shared),
+            node: config.name.clone(),
+            region,
+            email: acme.email.clone(),
+            authorities,
+            has_seeds: config
+                .mesh
+                .seeds
+                .iter()
+                .any(|seed| seed.to_string().parse() != Ok(config.mesh.advertise)),
+            renewals: renewals.into(),
+            counts: Counts::default(),
+            renewal_sender,
+            state: Mutex::new(state),
+            thread,
+        }))
+    }
+
+    /// Returns whether the orderer of the host has accepted the request.
+    pub(crate) async fn renew(&self, host: String, request: Request) -> bool {
+        let (accepted, is_accepted) = oneshot::channel();
+        self.renewal_sender.try_send(Renewal { host, request, accepted }).is_ok() && is_accepted.await.is_ok()
+    }
+
+    /// Runs `job` with the state and the time on the thread for certificates. Returns `None` if it panics.
+    pub(super) async fn with<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&mut State, u64) -> T + Send + 'static,
+    ) -> Option<T> {
+        let acme = Arc::clone(self);
+        self.thread.run(move || acme.with_blocking(job)).await
+    }
+
+    /// Like [`with`](Self::with), for callers on a background thread. The job always sees the newest documents.
+    pub(super) fn with_blocking<T>(&self, job: impl FnOnce(&mut State, u64) -> T) -> T {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.follow(&self.shared.snapshot().policy);
+        let result = job(&mut state, self.world.clock.wall_s());
+        state.publish();
+        result
+    }
+}
+
+impl fmt::Debug for Acme {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acme").field("counts", &self.counts).finish_non_exhaustive()
+    }
+}
+
+const RENEWALS_MAX: usize = 64;

@@ -1,0 +1,154 @@
+//! Describes the state of each domain, for the admin API and metrics.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use graticule_node_acme::{Account, Host, Record, why_unmanaged};
+use graticule_node_api::{Domain, Domains};
+use graticule_node_policy::policy::{HostPattern, Tenant};
+
+use super::handle::Acme;
+use super::state::State;
+
+/// The state of a host for which certificates can be ordered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DomainState {
+    Valid,
+    Overdue,
+    Pending,
+    Failed,
+    Unresolved,
+    File,
+}
+
+impl DomainState {
+    pub(crate) const MANAGED: [Self; 6] =
+        [Self::Valid, Self::Overdue, Self::Pending, Self::Failed, Self::Unresolved, Self::File];
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Valid => "valid",
+            Self::Overdue => "overdue",
+            Self::Pending => "pending",
+            Self::Failed => "failed",
+            Self::Unresolved => "unresolved",
+            Self::File => "file",
+        }
+    }
+
+    fn of(state: &State, name: &str, host: &Host, now: u64) -> Self {
+        let is_usable =
+            |record: &Record| record.key.is_some() || !host.regions.contains(state.inventory.region());
+        match state.inventory.get(name) {
+            _ if state.certificates.has_file_for(name) => Self::File,
+            Some(record) if record.is_overdue(now) => Self::Overdue,
+            Some(record) if record.valid(now).is_some() && is_usable(record) => Self::Valid,
+            Some(record) if record.progress.is_unresolved => Self::Unresolved,
+            Some(record) if record.progress.error.is_some() => Self::Failed,
+            _ => Self::Pending,
+        }
+    }
+}
+
+/// Updates the gauges.
+pub(super) fn count(acme: &Acme, state: &State, now: u64) {
+    let mut counts = DomainState::MANAGED.map(|_| 0);
+    for (name, host) in &state.inventory.hosts().wanted {
+        counts[DomainState::of(state, name, host, now) as usize] += 1;
+    }
+    for (gauge, count) in acme.counts.domains.iter().zip(counts) {
+        gauge.store(count, Ordering::Relaxed);
+    }
+    acme.counts.is_disk_failing.store(state.is_disk_failing, Ordering::Relaxed);
+}
+
+/// Describes the hosts of the selected tenants. Call this on a background thread.
+pub(crate) fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
+    acme.with_blocking(|state, now| {
+        let hosts = state.inventory.hosts();
+        let mut domains = Vec::new();
+        let mut regions = BTreeSet::new();
+        for tenant in hosts.policy.tenants.iter().filter(|tenant| is_selected(tenant)) {
+            for pattern in
+                tenant.claims.iter().filter_map(|claim| claim.host.as_ref()).collect::<BTreeSet<_>>()
+            {
+                let name = pattern.to_string();
+                let domain = match hosts.wanted.get(&name) {
+                    Some(host) => {
+                        regions.extend(host.regions.iter());
+                        managed(state, &name, host, now)
+                    }
+                    None => unmanaged(state, tenant, pattern),
+                };
+                domains.push(Domain { host: name, tenant: tenant.id.to_string(), ..domain });
+            }
+        }
+        let accounts = regions
+            .into_iter()
+            .filter_map(|region| state.accounts.get(region))
+            .flat_map(graticule_node_acme::Accounts::all);
+        let is_configured = |account: &&Account| {
+            acme.authorities.iter().any(|authority| authority.directory == account.directory)
+        };
+        let addresses: BTreeSet<_> = state.addresses.values().flatten().copied().collect();
+        Domains {
+            addresses: addresses.into_iter().collect(),
+            caa: accounts.filter(is_configured).filter_map(caa_record).collect(),
+            domains,
+        }
+    })
+}
+
+fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
+    let domain_state = DomainState::of(state, name, host, now);
+    if domain_state == DomainState::File {
+        return Domain { state: domain_state.label().to_owned(), has_key: true, ..Domain::default() };
+    }
+    let blank = Record::default();
+    let Record { certificate, key, progress, .. } = state.inventory.get(name).unwrap_or(&blank);
+    let certificate = certificate.as_ref();
+    let orderer = state.leaders.orderer(host);
+    let error = if domain_state == DomainState::Unresolved {
+        Some("the name does not resolve; point its A or AAAA record at the fleet".to_owned())
+    } else if orderer.is_none() && domain_state != DomainState::Valid {
+        let cause = state.problem.as_deref().unwrap_or("they are starting, unreachable, or reach no CA");
+        Some(format!("no node of its regions can order: {cause}"))
+    } else {
+        progress.error.clone()
+    };
+    let is_requested = progress.request.is_some() && progress.next_attempt <= now;
+    Domain {
+        state: domain_state.label().to_owned(),
+        serial: certificate.map(|certificate| certificate.serial.clone()),
+        expires: certificate.map(|certificate| certificate.expires),
+        renews: certificate.map(|_| progress.renews),
+        regions: certificate
+            .map_or(&*host.regions, |certificate| &certificate.regions)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        has_key: key.is_some(),
+        orderer: orderer.map(ToString::to_string),
+        busy: progress.ordering.is_some() || progress.revoking.is_some() || is_requested,
+        error,
+        next_attempt: Some(progress.next_attempt).filter(|at| *at > 0 && progress.ordering.is_none()),
+        ..Domain::default()
+    }
+}
+
+fn unmanaged(state: &State, tenant: &Tenant, pattern: &HostPattern) -> Domain {
+    let has_key = state.certificates.has_file_for(&pattern.to_string());
+    let reason =
+        why_unmanaged(tenant, pattern).filter(|_| !has_key || matches!(pattern, HostPattern::Wildcard(_)));
+    let state = if has_key { DomainState::File.label() } else { "unmanaged" };
+    Domain { state: state.to_owned(), has_key, error: reason.map(str::to_owned), ..Domain::default() }
+}
+
+fn caa_record(account: &Account) -> Option<String> {
+    let identity = account.caa_identity.as_ref()?;
+    let is_plain = identity
+        .bytes()
+        .chain(account.url.bytes())
+        .all(|byte| byte.is_ascii_graphic() && !b"\";\\".contains(&byte));
+    is_plain.then(|| format!("0 issue \"{identity}; accounturi={}\"", account.url))
+}

@@ -1,0 +1,136 @@
+//! Everything that a node knows about automatic certificates. Handshakes and the disk follow its changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_acme::{Account, Accounts, Hosts, Inventory, Leaders, Queue, Record};
+use graticule_node_policy::policy::Policy;
+use graticule_node_tls::certificates::Certificates;
+
+use super::files::{Files, certified};
+
+pub(super) struct State {
+    pub(super) inventory: Inventory,
+    pub(super) queue: Queue,
+    pub(super) leaders: Leaders,
+    pub(super) certificates: Certificates,
+    /// The public addresses of this node and of its peers.
+    pub(super) addresses: BTreeMap<NodeName, Vec<IpAddr>>,
+    /// Only those of this node's region have keys.
+    pub(super) accounts: BTreeMap<RegionName, Accounts>,
+    /// Why this node reaches no CA.
+    pub(super) problem: Option<String>,
+    /// Whether the last write has failed.
+    pub(super) is_disk_failing: bool,
+    files: Files,
+    unsaved: BTreeSet<String>,
+    are_accounts_unsaved: bool,
+}
+
+impl State {
+    pub(super) fn load(
+        files: Files,
+        region: RegionName,
+        policy: Arc<Policy>,
+        certificates: Certificates,
+    ) -> Result<Self, String> {
+        let mut state = Self {
+            inventory: Inventory::new(region.clone(), Hosts::of(policy), files.records()?.into_iter()),
+            queue: Queue::default(),
+            leaders: Leaders::default(),
+            certificates,
+            addresses: BTreeMap::new(),
+            accounts: [(region, files.accounts())].into(),
+            problem: None,
+            is_disk_failing: false,
+            files,
+            unsaved: BTreeSet::new(),
+            are_accounts_unsaved: false,
+        };
+        state.inventory.records().for_each(|record| state.present(&record.host));
+        state.publish();
+        Ok(state)
+    }
+
+    pub(super) fn follow(&mut self, policy: &Arc<Policy>) {
+        if !Arc::ptr_eq(policy, &self.inventory.hosts().policy) {
+            self.inventory.set_hosts(Hosts::of(Arc::clone(policy)));
+        }
+    }
+
+    pub(super) fn own_accounts(&self) -> &[Account] {
+        self.accounts.get(self.inventory.region()).map_or(&[], Accounts::all)
+    }
+
+    pub(super) fn add_account(&mut self, region: &RegionName, account: Account) {
+        let is_own = region == self.inventory.region();
+        if account.key.is_some() == is_own {
+            self.are_accounts_unsaved |=
+                self.accounts.entry(region.clone()).or_default().merge(account) && is_own;
+        }
+    }
+
+    /// Checks and merges the record of a peer.
+    pub(super) fn merge(&mut self, from: &RegionName, record: Record) {
+        match certified(&record) {
+            Ok(_) => self.inventory.merge(from, record),
+            Err(problem) => tracing::debug!(region = %from, problem, "ignoring a certificate of a peer"),
+        }
+    }
+
+    /// Applies changes to handshakes. Keys that this node has lost leave its disk at once.
+    pub(super) fn publish(&mut self) {
+        for host in self.inventory.take_changed() {
+            self.present(&host);
+            let record = self.inventory.get(&host);
+            let is_keyless =
+                record.is_some_and(|record| record.certificate.is_some() && record.key.is_none());
+            if !is_keyless || self.files.save(&host, record).is_err() {
+                self.unsaved.insert(host);
+            }
+        }
+    }
+
+    /// Writes some of the changes. What cannot be written is served from memory, and tried again.
+    pub(super) fn save(&mut self) {
+        self.publish();
+        let result = self.save_batch();
+        if let Err(error) = &result
+            && !self.is_disk_failing
+        {
+            tracing::error!(%error, "cannot save certificates in the data directory; serving them from memory");
+        }
+        self.is_disk_failing = result.is_err();
+    }
+
+    fn save_batch(&mut self) -> io::Result<()> {
+        if self.are_accounts_unsaved {
+            self.files
+                .save_accounts(self.accounts.get(self.inventory.region()).cloned().unwrap_or_default())?;
+            self.are_accounts_unsaved = false;
+        }
+        let has_key = |host: &&String| self.inventory.get(host).is_some_and(|record| record.key.is_some());
+        let others = self.unsaved.iter().filter(|host| !has_key(host));
+        let batch: Vec<_> =
+            self.unsaved.iter().filter(has_key).chain(others).take(BATCH_FILES_MAX).cloned().collect();
+        let mut result = Ok(());
+        for host in batch {
+            match self.files.save(&host, self.inventory.get(&host)) {
+                Ok(()) => drop(self.unsaved.remove(&host)),
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+
+    fn present(&self, host: &str) {
+        let record = self.inventory.get(host).filter(|_| self.inventory.hosts().wanted.contains_key(host));
+        self.certificates.issued().set(host, record.and_then(|record| certified(record).ok()?));
+    }
+}
+
+/// Calls of peers wait while files are written.
+const BATCH_FILES_MAX: usize = 32;

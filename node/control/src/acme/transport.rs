@@ -1,0 +1,157 @@
+//! HTTP to a CA, on the node's `World`.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use graticule_node_base::BodyError;
+use graticule_node_http::headers::gateway_mark;
+use graticule_node_http::url::IssuerUrl;
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::Clock;
+use graticule_node_tls::http_client::{self, HttpError};
+use http::{Method, Request, Response, StatusCode, header};
+use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use rustls::ClientConfig;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::authority::Authority;
+use crate::issuers::Dialer;
+
+/// Sends the requests of one job, one at a time.
+#[derive(Clone)]
+pub(super) struct Transport {
+    dialer: Arc<Dialer>,
+    clock: Arc<dyn Clock>,
+    tls: Arc<ClientConfig>,
+    directory: String,
+    last: Arc<Mutex<LastResponse>>,
+}
+
+/// What the errors of the library lose.
+#[derive(Clone, Copy, Default)]
+pub(super) struct LastResponse {
+    /// `None` if there was no response.
+    pub(super) status: Option<StatusCode>,
+    pub(super) retry_after_s: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Directory {
+    new_nonce: String,
+    pub(super) renewal_info: Option<String>,
+    #[serde(default)]
+    pub(super) meta: serde_json::Value,
+}
+
+impl Transport {
+    pub(super) fn new(dialer: Arc<Dialer>, clock: Arc<dyn Clock>, authority: &Authority) -> Self {
+        Self {
+            dialer,
+            clock,
+            tls: Arc::clone(&authority.tls),
+            directory: authority.directory.clone(),
+            last: Arc::default(),
+        }
+    }
+
+    pub(super) fn last_response(&self) -> LastResponse {
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn directory(&self) -> Result<Directory, Error> {
+        self.get(&self.directory).await
+    }
+
+    pub(super) async fn get<T: DeserializeOwned>(&self, url: &str) -> Result<T, Error> {
+        Ok(serde_json::from_slice(self.send(Method::GET, url, Bytes::new()).await?.body())?)
+    }
+
+    async fn send(&self, method: Method, url: &str, body: Bytes) -> Result<Response<Bytes>, Error> {
+        let is_directory =
+            method == Method::GET && url.trim_end_matches('/') == self.directory.trim_end_matches('/');
+        let exchanging = timeout(REQUEST_TIMEOUT, Box::pin(self.exchange(method, url, body)));
+        let mut result = exchanging.await.unwrap_or_else(|_| Err("no response in time".into()));
+        let last = result.as_mut().map(|response| LastResponse {
+            status: Some(response.status()),
+            retry_after_s: self.take_retry_after(response),
+        });
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last.unwrap_or_default();
+        let response = result.map_err(Error::Other)?;
+        // The library panics if the URL for nonces is invalid.
+        let is_valid = |directory: Directory| IssuerUrl::parse(&directory.new_nonce).is_some();
+        if is_directory && !serde_json::from_slice(response.body()).is_ok_and(is_valid) {
+            return Err(Error::Other(
+                format!("the response with status {} is no ACME directory", response.status()).into(),
+            ));
+        }
+        Ok(response)
+    }
+
+    async fn exchange(&self, method: Method, url: &str, body: Bytes) -> Result<Response<Bytes>, BodyError> {
+        let url =
+            IssuerUrl::parse(url).filter(|url| !url.is_cleartext || self.directory.starts_with("http:"));
+        let url = url.ok_or("the CA names a URL without `https`")?;
+        let mut stream = self.dialer.connect(&url, None).await?;
+        if !url.is_cleartext {
+            stream = http_client::secure(stream, Arc::clone(&self.tls), url.server_name()).await.map_err(
+                |error| match error {
+                    HttpError::Certificate(_) => format!("{error}; name the roots of a private CA in `ca`"),
+                    _ => error.to_string(),
+                },
+            )?;
+        }
+        let mut head = Request::builder()
+            .method(method)
+            .uri(url.target.as_str())
+            .header(header::HOST, url.authority.as_str())
+            .header(gateway_mark::NAME, gateway_mark::VALUE)
+            .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")));
+        if !body.is_empty() {
+            head = head.header(header::CONTENT_TYPE, "application/jose+json");
+        }
+        let (parts, body) =
+            http_client::send(stream, head, body).await?.collect(RESPONSE_BYTES_MAX).await?.into_parts();
+        Ok(Response::from_parts(parts, body.to_bytes()))
+    }
+
+    /// Removes the header, because the library would add it to the machine's clock.
+    fn take_retry_after(&self, response: &mut Response<Bytes>) -> Option<u64> {
+        let value = response.headers_mut().remove(header::RETRY_AFTER)?;
+        let text = value.to_str().ok()?.trim();
+        let until =
+            || Some(httpdate::parse_http_date(text).ok()?.duration_since(self.clock.wall()).ok()?.as_secs());
+        Some(text.parse().ok().or_else(until)?.clamp(1, RETRY_AFTER_MAX_S))
+    }
+}
+
+impl HttpClient for Transport {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
+        let transport = self.clone();
+        let (sender, receiver) = oneshot::channel();
+        // In a task, because the library needs a future that could move between threads.
+        let task = task::spawn("certificate request", async move {
+            let (head, body) = request.into_parts();
+            let body =
+                axum::body::to_bytes(axum::body::Body::new(body), usize::MAX).await.unwrap_or_default();
+            let _ = sender.send(transport.send(head.method, &head.uri.to_string(), body).await);
+        });
+        Box::pin(async move {
+            let (parts, body) = receiver.await.map_err(|error| Error::Other(error.into()))??.into_parts();
+            drop(task);
+            Ok(BytesResponse { parts, body: Box::new(body) })
+        })
+    }
+}
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+const RETRY_AFTER_MAX_S: u64 = 7 * 24 * 3_600;

@@ -1,0 +1,80 @@
+//! Shows the state of domains, and has their certificates replaced.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use graticule_node_acme::Request;
+use graticule_node_api::{Domain, DomainQuery, Problem, RenewQuery};
+use graticule_node_policy::policy::HostPattern;
+
+use super::problems::{self, bad_query, by_a_page, parameters};
+use super::{AdminState, problem, responses};
+use crate::acme::{Acme, report};
+
+pub(super) async fn get(
+    State(state): State<Arc<AdminState>>,
+    query: Result<Query<DomainQuery>, QueryRejection>,
+) -> Response {
+    async { list(state, parameters(query)?.tenant).await }.await.unwrap_or_else(problems::problem)
+}
+
+/// Responds with the domains of one tenant, or of all.
+pub(super) async fn list(state: Arc<AdminState>, id: Option<String>) -> Result<Response, Problem> {
+    let acme = enabled(&state)?;
+    if let Some(id) = &id {
+        responses::find_tenant(&state.shared.snapshot(), id)?;
+    }
+    let respond = move |_: &AdminState| {
+        Json(report(&acme, |tenant| id.as_ref().is_none_or(|id| tenant.id.as_str() == id))).into_response()
+    };
+    Ok(problems::in_background(state, respond).await)
+}
+
+pub(super) async fn post_renew(
+    State(state): State<Arc<AdminState>>,
+    headers: HeaderMap,
+    query: Result<Query<RenewQuery>, QueryRejection>,
+) -> Response {
+    if headers.contains_key(header::ORIGIN) {
+        return problems::problem(by_a_page());
+    }
+    let renewing = async { renew(&state, enabled(&state)?, parameters(query)?).await };
+    renewing.await.map_or_else(problems::problem, |domain| Json(domain).into_response())
+}
+
+async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result<Domain, Problem> {
+    let pattern: HostPattern = query.host.parse().map_err(bad_query)?;
+    let host = pattern.to_string();
+    let reporter = Arc::clone(&acme);
+    let finding = state.background.run(move || {
+        let domains = report(&reporter, |tenant| {
+            tenant.claims.iter().any(|claim| claim.host.as_ref() == Some(&pattern))
+        })
+        .domains;
+        domains.into_iter().find(|domain| domain.host == pattern.to_string())
+    });
+    let Some(domain) =
+        finding.await.flatten().filter(|domain| !matches!(domain.state.as_str(), "file" | "unmanaged"))
+    else {
+        let detail =
+            format!("`{host}` gets no automatic certificate; `graticule domains` lists the hosts that do");
+        return Err(problem(404, "unknown-domain", "Unknown domain", detail));
+    };
+    if !acme.renew(host.clone(), if query.revoke { Request::RenewAndRevoke } else { Request::Renew }).await {
+        let detail = format!(
+            "no node that can order for `{host}` has answered; see `graticule domains`, and try again"
+        );
+        return Err(problem(503, "no-orderer", "No orderer", detail));
+    }
+    tracing::info!(host, revoke = query.revoke, "requested a new certificate");
+    Ok(domain)
+}
+
+fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {
+    let detail = "this node has no automatic certificates; add `[acme]` with `email` to its node.toml";
+    state.acme.clone().ok_or_else(|| problem(409, "no-acme", "No ACME", detail.to_owned()))
+}

@@ -1,0 +1,87 @@
+//! The hosts that need a certificate, and the regions that may have their keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_policy::policy::{HostPattern, Mode, Policy, Receiving, Tenant, TenantId};
+
+use crate::stable_hash;
+
+pub type Regions = BTreeSet<RegionName>;
+
+/// A host that needs a certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Host {
+    /// The first of the tenants that claim it.
+    pub tenant: TenantId,
+    /// Its receiving regions, at least one.
+    pub regions: Arc<Regions>,
+    pub(crate) hash: u64,
+}
+
+/// The hosts of one policy.
+#[derive(Debug)]
+pub struct Hosts {
+    pub policy: Arc<Policy>,
+    pub wanted: BTreeMap<String, Host>,
+}
+
+impl Hosts {
+    pub fn of(policy: Arc<Policy>) -> Self {
+        let all: Arc<Regions> =
+            Arc::new(policy.fleet.regions.iter().map(|region| region.name.clone()).collect());
+        let mut wanted = BTreeMap::new();
+        for tenant in &policy.tenants {
+            let regions = restricted_regions(&policy, tenant).map_or_else(|| Arc::clone(&all), Arc::new);
+            let patterns = tenant.claims.iter().filter_map(|claim| claim.host.as_ref());
+            for name in patterns.filter(|host| why_unmanaged(tenant, host).is_none()).map(HostPattern::name) {
+                wanted.entry(name.to_owned()).or_insert_with(|| Host {
+                    tenant: tenant.id.clone(),
+                    regions: Arc::clone(&regions),
+                    hash: stable_hash(name),
+                });
+            }
+        }
+        Self { policy, wanted }
+    }
+
+    /// Returns whether the host needs a certificate, and `region` may have its key.
+    pub fn is_received_in(&self, host: &str, region: &RegionName) -> bool {
+        self.wanted.get(host).is_some_and(|host| host.regions.contains(region))
+    }
+
+    /// Returns whether `region` must delete a key. That of a removed tenant may stay, in case it is restored.
+    pub(crate) fn forbids_key(&self, host: &str, region: &RegionName) -> bool {
+        if let Some(host) = self.wanted.get(host) {
+            return !host.regions.contains(region);
+        }
+        let owner = self.policy.claims.owner_of_host(host).and_then(|index| self.policy.tenant(index));
+        owner.is_some_and(|tenant| {
+            tenant.mode != Mode::Http
+                || restricted_regions(&self.policy, tenant).is_some_and(|regions| !regions.contains(region))
+        })
+    }
+}
+
+/// Returns why no certificate is ordered for a host of a tenant; `None` if one is.
+pub fn why_unmanaged(tenant: &Tenant, host: &HostPattern) -> Option<&'static str> {
+    Some(if tenant.mode != Mode::Http {
+        "its backends terminate TLS"
+    } else if !tenant.acme {
+        "the tenant has `acme = false`"
+    } else if matches!(host, HostPattern::Wildcard(_)) {
+        "a wildcard needs a certificate file, which covers one label, while the match covers several"
+    } else if !host.is_domain_name() {
+        "only domain names get a certificate"
+    } else if Receiving::of(tenant).is_some_and(|receiving| receiving.key_regions().is_empty()) {
+        "its rules have no receiving region in common"
+    } else {
+        return None;
+    })
+}
+
+fn restricted_regions(policy: &Policy, tenant: &Tenant) -> Option<Regions> {
+    let regions = Receiving::of(tenant)?.key_regions().iter();
+    Some(regions.filter_map(|index| Some(policy.fleet.region(index)?.name.clone())).collect())
+}

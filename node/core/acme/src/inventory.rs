@@ -1,0 +1,178 @@
+//! The records of one node, and what it takes from peers and gives to them.
+//!
+//! Every change passes `Inventory::store`, which removes a key that this node's documents forbid.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use graticule_gossip_core::RegionName;
+
+use crate::hosts::Hosts;
+use crate::record::Record;
+use crate::stable_hash;
+
+/// Nodes compare their records in this many parts.
+pub const BUCKETS: usize = 64;
+
+#[derive(Debug)]
+pub struct Inventory {
+    region: RegionName,
+    hosts: Hosts,
+    entries: BTreeMap<String, Entry>,
+    /// The digests of the buckets, by the regions of sender and receiver.
+    digests: BTreeMap<[RegionName; 2], Vec<u64>>,
+    changed: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    record: Record,
+    bucket: usize,
+    digest: u64,
+}
+
+impl Inventory {
+    /// Creates the inventory of a node in `region` from the records on its disk.
+    pub fn new(region: RegionName, hosts: Hosts, records: impl Iterator<Item = Record>) -> Self {
+        let entries = records.map(|record| (record.host.clone(), Entry::of(record))).collect();
+        let mut inventory =
+            Self { region, hosts, entries, digests: BTreeMap::new(), changed: BTreeSet::new() };
+        for record in inventory.records().cloned().collect::<Vec<_>>() {
+            inventory.store(record);
+        }
+        inventory
+    }
+
+    pub fn region(&self) -> &RegionName {
+        &self.region
+    }
+
+    pub fn hosts(&self) -> &Hosts {
+        &self.hosts
+    }
+
+    pub fn get(&self, host: &str) -> Option<&Record> {
+        self.entries.get(host).map(|entry| &entry.record)
+    }
+
+    pub fn records(&self) -> impl Iterator<Item = &Record> {
+        self.entries.values().map(|entry| &entry.record)
+    }
+
+    /// Returns the hosts whose records or rules have changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// Applies new documents.
+    pub fn set_hosts(&mut self, hosts: Hosts) {
+        let before = std::mem::replace(&mut self.hosts, hosts);
+        self.digests.clear();
+        let is_affected = |record: &&Record| {
+            before.wanted.get(&record.host) != self.hosts.wanted.get(&record.host)
+                || record.key.is_some() && self.hosts.forbids_key(&record.host, &self.region)
+        };
+        for record in self.records().filter(is_affected).cloned().collect::<Vec<_>>() {
+            self.changed.insert(record.host.clone());
+            self.store(record);
+        }
+    }
+
+    /// Removes the records of former hosts whose certificates have expired.
+    pub fn remove_obsolete(&mut self, now: u64) {
+        let is_obsolete = |host: &String, entry: &mut Entry| {
+            entry.record.valid(now).is_none() && !self.hosts.wanted.contains_key(host)
+        };
+        self.changed.extend(self.entries.extract_if(.., is_obsolete).map(|(host, _)| host));
+    }
+
+    /// Changes a record as its orderer.
+    pub fn update(&mut self, host: &str, change: impl FnOnce(&mut Record)) {
+        let before = self.copy(host);
+        let mut record = before.clone();
+        change(&mut record);
+        if record != before {
+            record.progress.revision = before.progress.revision.saturating_add(1);
+            self.store(record);
+        }
+    }
+
+    /// Merges the record of a peer, if the region in its certificate may receive the host.
+    pub fn merge(&mut self, from: &RegionName, other: Record) {
+        if self.hosts.is_received_in(&other.host, from) {
+            let mut record = self.copy(&other.host);
+            record.merge(other);
+            self.store(record);
+        }
+    }
+
+    /// Returns a digest for each bucket of what a node in `from` sends to one in `to`.
+    pub fn digests(&mut self, from: &RegionName, to: &RegionName) -> Vec<u64> {
+        let route = [from.clone(), to.clone()];
+        if let Some(digests) = self.digests.get(&route) {
+            return digests.clone();
+        }
+        let mut digests = vec![0; BUCKETS];
+        for entry in self.entries.values() {
+            digests[entry.bucket] ^= self.digest(entry, from, to).unwrap_or(0);
+        }
+        self.digests.insert(route, digests.clone());
+        digests
+    }
+
+    /// Returns the digests of the records in a bucket that a node in `from` need not send.
+    pub fn known(&self, from: &RegionName, bucket: usize) -> BTreeSet<u64> {
+        self.in_bucket(bucket).filter_map(|entry| self.digest(entry, from, &self.region)).collect()
+    }
+
+    /// Returns the records of a bucket that a node in `to` lacks, by host, with the keys that it may have.
+    pub fn missing<'i>(
+        &'i self,
+        to: &'i RegionName,
+        bucket: usize,
+        known: &'i BTreeSet<u64>,
+    ) -> impl Iterator<Item = Record> {
+        let is_missing = |entry: &&Entry| {
+            self.digest(entry, &self.region, to).is_some_and(|digest| !known.contains(&digest))
+        };
+        self.in_bucket(bucket).filter(is_missing).map(|entry| {
+            let mut record = entry.record.clone();
+            record.key.take_if(|_| !self.hosts.is_received_in(&record.host, to));
+            record
+        })
+    }
+
+    fn in_bucket(&self, bucket: usize) -> impl Iterator<Item = &Entry> {
+        self.entries.values().filter(move |entry| entry.bucket == bucket)
+    }
+
+    fn digest(&self, entry: &Entry, from: &RegionName, to: &RegionName) -> Option<u64> {
+        let host = self.hosts.wanted.get(&entry.record.host).filter(|host| host.regions.contains(from))?;
+        let has_key = entry.record.key.is_some() && host.regions.contains(to);
+        Some(entry.digest.rotate_left(has_key.into()))
+    }
+
+    fn copy(&self, host: &str) -> Record {
+        self.get(host).cloned().unwrap_or_else(|| Record { host: host.to_owned(), ..Record::default() })
+    }
+
+    fn store(&mut self, mut record: Record) {
+        record.key.take_if(|_| self.hosts.forbids_key(&record.host, &self.region));
+        if record.key.is_some()
+            && let Some((certificate, host)) =
+                record.certificate.as_mut().zip(self.hosts.wanted.get(&record.host))
+        {
+            certificate.regions.extend(host.regions.iter().cloned());
+        }
+        if self.get(&record.host) != Some(&record) {
+            self.digests.clear();
+            self.changed.insert(record.host.clone());
+            self.entries.insert(record.host.clone(), Entry::of(record));
+        }
+    }
+}
+
+impl Entry {
+    fn of(record: Record) -> Self {
+        Self { bucket: stable_hash(&record.host) as usize % BUCKETS, digest: record.digest(), record }
+    }
+}

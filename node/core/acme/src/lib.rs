@@ -1,0 +1,27 @@
+//! Automatic certificates: which node orders which one and when, and where its key may be.
+//!
+//! Times are seconds since 1970, because they are stored, and shared between nodes.
+
+mod accounts;
+mod hosts;
+mod inventory;
+mod leaders;
+mod messages;
+mod queue;
+mod record;
+#[cfg(test)]
+mod tests;
+
+pub use accounts::{Account, Accounts};
+pub use hosts::{Host, Hosts, Regions, why_unmanaged};
+pub use inventory::{BUCKETS, Inventory};
+pub use leaders::{Leaders, regional_leaders};
+pub use messages::{Answer, Call};
+pub use queue::{Job, Queue, Surroundings};
+pub use record::{Certificate, ChallengeKind, Failure, Progress, Record, Request, Secret};
+
+/// Returns a hash that is the same on every node and in every release.
+pub fn stable_hash(bytes: impl AsRef<[u8]>) -> u64 {
+    use sha2::Digest;
+    sha2::Sha256::digest(bytes).first_chunk().copied().map_or(0, u64::from_be_bytes)
+}

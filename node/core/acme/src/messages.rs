@@ -1,0 +1,63 @@
+//! The calls between nodes about certificates, which are sent as JSON.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::Account;
+use crate::record::{Record, Request};
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Call {
+    /// Asks for the node's public addresses and accounts.
+    Describe,
+    /// Asks for the digests of all buckets, unless their XOR is `digest`.
+    Compare {
+        digest: u64,
+    },
+    /// Asks for some records of a bucket whose hosts follow `after`, and whose digests are not `known`.
+    Fetch {
+        bucket: usize,
+        known: BTreeSet<u64>,
+        after: String,
+    },
+    /// Makes the node answer the CA's challenge.
+    Challenge {
+        host: String,
+        key_authorization: String,
+    },
+    Renew {
+        host: String,
+        request: Request,
+    },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Answer {
+    Done,
+    /// The node's documents do not permit the call.
+    Refused,
+    /// The node has no `[acme]`.
+    Disabled,
+    Description {
+        addresses: Vec<IpAddr>,
+        accounts: Vec<Account>,
+    },
+    Digests(Vec<u64>),
+    Records {
+        records: Vec<Record>,
+        has_more: bool,
+    },
+}
+
+impl Call {
+    pub const BYTES_MAX: usize = 256 * 1024;
+}
+
+impl Answer {
+    pub const BYTES_MAX: usize = 1024 * 1024;
+    pub const RECORDS_MAX: usize = 16;
+}

@@ -1,0 +1,296 @@
+//! Decides what an orderer does next, so that broken domains take neither the time nor the rate limits of others.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_policy::policy::TenantId;
+
+use crate::hosts::Host;
+use crate::inventory::Inventory;
+use crate::leaders::Leaders;
+use crate::record::{Failure, Record};
+
+/// The next step for one host, which has one at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Job {
+    Resolve,
+    Order,
+    /// Fetch the CA's renewal information.
+    Check,
+    Revoke,
+}
+
+/// What the queue depends on besides the records.
+pub struct Surroundings<'a> {
+    pub node: &'a NodeName,
+    pub leaders: &'a Leaders,
+    /// The other nodes that there are tunnels to.
+    pub connected: &'a BTreeSet<NodeName>,
+    /// The addresses that are known to lead to the fleet.
+    pub addresses: &'a BTreeSet<IpAddr>,
+    /// The directories of the configured CAs.
+    pub directories: &'a [String],
+    /// Whether all live nodes have the same documents.
+    pub documents_agree: bool,
+    pub has_file: &'a dyn Fn(&str) -> bool,
+    pub now: u64,
+}
+
+#[derive(Debug, Default)]
+pub struct Queue {
+    waiting: BTreeMap<String, Waiting>,
+    running: BTreeMap<String, (Job, Priority)>,
+    /// The number of each tenant's last order.
+    turns: BTreeMap<TenantId, u64>,
+    orders: u64,
+    /// The addresses of names that have passed a challenge, such as those of a load balancer.
+    proven: BTreeSet<IpAddr>,
+    /// When the allowance for doubtful orders is full again.
+    doubtful_full_at: u64,
+    /// Until when only renewals are ordered.
+    paused_until: u64,
+}
+
+/// A host that needs another certificate.
+#[derive(Debug, Default)]
+struct Waiting {
+    since: u64,
+    addresses: Vec<IpAddr>,
+    next_lookup: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    Renewal,
+    LeadsToFleet,
+    /// The name leads elsewhere, or has failed before.
+    Doubtful,
+}
+
+/// In the order of urgency. Of a tenant's hosts, the newest comes first: somebody is waiting for it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate<'h> {
+    priority: Priority,
+    failures: u32,
+    turn: u64,
+    since: Reverse<u64>,
+    name: &'h str,
+    tenant: &'h TenantId,
+    job: Job,
+}
+
+impl Queue {
+    /// Returns the jobs to start now. Each must be reported to one of the other methods.
+    pub fn poll(&mut self, inventory: &mut Inventory, around: &Surroundings<'_>) -> Vec<(String, Job)> {
+        let hosts = inventory.hosts();
+        self.waiting.retain(|name, _| hosts.wanted.contains_key(name));
+        self.turns.retain(|tenant, _| hosts.policy.tenant_by_id(tenant).is_some());
+        let blank = Record::default();
+        let mut candidates = Vec::new();
+        for (name, host) in &hosts.wanted {
+            let record = inventory.get(name).unwrap_or(&blank);
+            if around.leaders.orderer(host) != Some(around.node) || (around.has_file)(name) {
+                self.waiting.remove(name);
+            } else if !self.running.contains_key(name)
+                && let Some((job, priority)) = self.next_job(name, host, record, around)
+            {
+                let since = Reverse(self.waiting.get(name).map_or(0, |waiting| waiting.since));
+                let turn = self.turns.get(&host.tenant).copied().unwrap_or(0);
+                candidates.push(Candidate {
+                    priority,
+                    failures: record.progress.failures,
+                    turn,
+                    since,
+                    name,
+                    tenant: &host.tenant,
+                    job,
+                });
+            }
+        }
+        let started = self.start(candidates, around.now);
+        for (name, _) in started.iter().filter(|(_, job)| *job == Job::Order) {
+            inventory.update(name, |record| {
+                let progress = &mut record.progress;
+                if self.leads_to_fleet(name, around) && !progress.led_to_fleet {
+                    progress.failures = 0;
+                }
+                progress.led_to_fleet = self.leads_to_fleet(name, around);
+                progress.ordering = Some(around.node.clone());
+                progress.next_attempt = around.now + CLAIM_S;
+            });
+        }
+        started
+    }
+
+    /// Ends a job that is neither a lookup nor an order.
+    pub fn handle_end(&mut self, name: &str) {
+        self.running.remove(name);
+    }
+
+    /// `addresses` is empty if the name does not resolve.
+    pub fn handle_lookup(&mut self, inventory: &mut Inventory, name: &str, addresses: Vec<IpAddr>, now: u64) {
+        self.running.remove(name);
+        let Some(waiting) = self.waiting.get_mut(name) else { return };
+        inventory.update(name, |record| record.progress.is_unresolved = addresses.is_empty());
+        waiting.addresses = addresses;
+        waiting.next_lookup = now
+            + (now.saturating_sub(waiting.since) / 10).clamp(LOOKUP_INTERVAL_MIN_S, LOOKUP_INTERVAL_MAX_S);
+    }
+
+    pub fn handle_order(&mut self, name: &str, result: Result<(), Failure>, now: u64) {
+        let was_doubtful =
+            self.running.remove(name).is_some_and(|(_, priority)| priority == Priority::Doubtful);
+        match result {
+            Ok(()) => {
+                let addresses = self.waiting.remove(name).into_iter().flat_map(|waiting| waiting.addresses);
+                self.proven.extend(addresses.take(PROVEN_MAX - self.proven.len()));
+            }
+            Err(Failure::RateLimited { retry_after_s }) => {
+                self.paused_until = now + retry_after_s.min(PAUSE_MAX_S);
+            }
+            Err(Failure::Unavailable) => self.paused_until = self.paused_until.max(now + UNAVAILABLE_PAUSE_S),
+            Err(Failure::Challenge | Failure::Other) => return,
+        }
+        // Only orders that were wasted count.
+        if was_doubtful {
+            self.doubtful_full_at = self.doubtful_full_at.saturating_sub(DOUBTFUL_INTERVAL_S);
+        }
+    }
+
+    fn next_job(
+        &mut self,
+        name: &str,
+        host: &Host,
+        record: &Record,
+        around: &Surroundings<'_>,
+    ) -> Option<(Job, Priority)> {
+        let now = around.now;
+        let progress = &record.progress;
+        if progress.revoking.is_some() {
+            let obtained = record.certificate.as_ref().map_or(0, |certificate| certificate.obtained);
+            return (now.abs_diff(obtained) >= SPREAD_S).then_some((Job::Revoke, Priority::Renewal));
+        }
+        let Some(patience) = patience_s(host, record, around) else {
+            self.waiting.remove(name);
+            return (now >= progress.next_check).then_some((Job::Check, Priority::Renewal));
+        };
+        let leads_to_fleet = self.leads_to_fleet(name, around);
+        let waiting = self
+            .waiting
+            .entry(name.to_owned())
+            .or_insert_with(|| Waiting { since: now, ..Waiting::default() });
+        let is_corrected = leads_to_fleet && !progress.led_to_fleet && progress.failures > 0;
+        let is_abandoned = progress.ordering.as_ref().is_some_and(|node| !around.connected.contains(node));
+        let is_due =
+            now >= waiting.since + patience && (now >= progress.next_attempt || is_abandoned || is_corrected);
+        let is_valid = record.valid(now).is_some();
+        // A renewal does not depend on this node's resolver.
+        if is_due && (is_valid || progress.request.is_some()) && (progress.failures < 2 || leads_to_fleet) {
+            Some((Job::Order, Priority::Renewal))
+        } else if now >= waiting.next_lookup {
+            Some((
+                Job::Resolve,
+                if waiting.next_lookup == 0 { Priority::LeadsToFleet } else { Priority::Doubtful },
+            ))
+        } else if !is_due || waiting.addresses.is_empty() && !is_valid {
+            None
+        } else if is_corrected || leads_to_fleet && progress.failures < 2 {
+            Some((Job::Order, Priority::LeadsToFleet))
+        } else {
+            Some((Job::Order, Priority::Doubtful))
+        }
+    }
+
+    fn leads_to_fleet(&self, name: &str, around: &Surroundings<'_>) -> bool {
+        let mut addresses = self.waiting.get(name).into_iter().flat_map(|waiting| &waiting.addresses);
+        addresses.any(|address| around.addresses.contains(address) || self.proven.contains(address))
+    }
+
+    /// Starts as many candidates as the limits allow. Within a priority, tenants take turns.
+    fn start(&mut self, mut candidates: Vec<Candidate<'_>>, now: u64) -> Vec<(String, Job)> {
+        candidates.sort_unstable();
+        let mut rounds = BTreeMap::new();
+        let mut round = |candidate: &Candidate<'_>| {
+            *rounds
+                .entry((candidate.tenant.clone(), candidate.job))
+                .and_modify(|round| *round += 1)
+                .or_insert(0_u32)
+        };
+        let mut ranked: Vec<_> =
+            candidates.iter().map(|candidate| (candidate.priority, round(candidate), candidate)).collect();
+        ranked.sort_unstable();
+        let mut full = BTreeSet::new();
+        let mut started = Vec::new();
+        for (priority, _, &Candidate { name, tenant, job, .. }) in ranked {
+            if full.contains(&job) || !self.has_room(job, priority, now) {
+                full.insert(job);
+                continue;
+            }
+            if job == Job::Order {
+                self.orders += 1;
+                self.turns.insert(tenant.clone(), self.orders);
+                if priority == Priority::Doubtful {
+                    self.doubtful_full_at = self.doubtful_full_at.max(now) + DOUBTFUL_INTERVAL_S;
+                }
+            }
+            self.running.insert(name.to_owned(), (job, priority));
+            started.push((name.to_owned(), job));
+        }
+        started
+    }
+
+    fn has_room(&self, job: Job, priority: Priority, now: u64) -> bool {
+        let running = self.running.values().filter(|(other, _)| *other == job).count();
+        let limit = match (job, priority) {
+            (Job::Resolve, _) => LOOKUPS_MAX,
+            (_, Priority::LeadsToFleet | Priority::Doubtful) if now < self.paused_until => 0,
+            (_, Priority::Doubtful)
+                if self.doubtful_full_at >= now + DOUBTFUL_BURST * DOUBTFUL_INTERVAL_S =>
+            {
+                0
+            }
+            _ => ORDERS_MAX,
+        };
+        running < if priority == Priority::Doubtful { limit / 2 } else { limit }
+    }
+}
+
+/// Returns for how long a host must have needed another certificate before it is ordered; `None` if it needs none.
+fn patience_s(host: &Host, record: &Record, around: &Surroundings<'_>) -> Option<u64> {
+    let Some(certificate) = record.valid(around.now) else { return Some(0) };
+    let is_due = around.now >= record.progress.renews || record.progress.request.is_some();
+    if is_due
+        || !around.directories.contains(&certificate.directory)
+        || certificate.regions.is_disjoint(&host.regions)
+    {
+        Some(0)
+    } else if record.key.is_none() {
+        Some(KEY_WAIT_S)
+    } else if certificate.regions.is_subset(&host.regions) {
+        None
+    } else {
+        // A node with the earlier documents would pass the new key to the same regions again.
+        Some(if around.documents_agree { SPREAD_S } else { DISAGREEMENT_WAIT_S })
+    }
+}
+
+/// The most orders at once, and as many checks and revocations.
+const ORDERS_MAX: usize = 8;
+const LOOKUPS_MAX: usize = 128;
+const LOOKUP_INTERVAL_MIN_S: u64 = 10;
+const LOOKUP_INTERVAL_MAX_S: u64 = 300;
+/// Let's Encrypt allows an account 300 orders, and then one in 36 s. Doubtful names get a third of that.
+const DOUBTFUL_BURST: u64 = 100;
+const DOUBTFUL_INTERVAL_S: u64 = 108;
+const PAUSE_MAX_S: u64 = 60;
+const UNAVAILABLE_PAUSE_S: u64 = 5;
+const PROVEN_MAX: usize = 1_024;
+/// How long a new orderer waits for an order that the previous one has begun.
+const CLAIM_S: u64 = 120;
+/// The time in which a certificate or gossip reaches all nodes.
+const SPREAD_S: u64 = 5;
+/// How long an orderer waits for a key that its peers do not send, for example during a rollout.
+const KEY_WAIT_S: u64 = 60;
+const DISAGREEMENT_WAIT_S: u64 = 3_600;

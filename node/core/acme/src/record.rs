@@ -1,0 +1,215 @@
+//! What nodes store and share about one host: its certificate, and the attempts to get the next one.
+
+use std::fmt;
+
+use graticule_gossip_core::NodeName;
+use serde::{Deserialize, Serialize};
+
+use crate::hosts::Regions;
+use crate::stable_hash;
+
+/// A private key as text, which `Debug` does not show.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret(pub String);
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    pub host: String,
+    pub certificate: Option<Certificate>,
+    /// The key of the certificate in PEM, only in receiving regions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Secret>,
+    pub progress: Progress,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Certificate {
+    /// Orders the certificates of a host. Their dates cannot, because CAs backdate.
+    pub counter: u64,
+    /// In PEM.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub chain: String,
+    pub serial: String,
+    pub obtained: u64,
+    pub expires: u64,
+    /// The URL of the CA's directory.
+    pub directory: String,
+    /// The URL of the account that has ordered it.
+    pub account: String,
+    /// Every region that was ever permitted its key.
+    pub regions: Regions,
+}
+
+/// What has happened since the certificate was obtained. Of two copies, the greater one wins.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Progress {
+    pub revision: u64,
+    pub renews: u64,
+    /// When the CA is asked again for its renewal information (ARI).
+    pub next_check: u64,
+    /// The node that is ordering. Others wait until `next_attempt` for as long as it is connected.
+    pub ordering: Option<NodeName>,
+    pub next_attempt: u64,
+    pub failures: u32,
+    pub error: Option<String>,
+    /// The challenge of the next order.
+    pub challenge: ChallengeKind,
+    pub is_unresolved: bool,
+    /// Whether the name led to the fleet when it was last ordered.
+    pub led_to_fleet: bool,
+    pub request: Option<Request>,
+    /// The previous certificate, until it is revoked.
+    pub revoking: Option<Box<Certificate>>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ChallengeKind {
+    #[default]
+    #[serde(rename = "tls-alpn-01")]
+    TlsAlpn,
+    #[serde(rename = "http-01")]
+    Http,
+}
+
+/// What an operator has asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Request {
+    Renew,
+    RenewAndRevoke,
+}
+
+/// Why an order has failed. Of the failures at several CAs, the greatest one counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Failure {
+    /// No order was created, and the name is not to blame.
+    Unavailable,
+    Other,
+    RateLimited {
+        retry_after_s: u64,
+    },
+    /// The CA did not get the answer to its challenge.
+    Challenge,
+}
+
+impl Record {
+    /// Returns the certificate unless it has expired.
+    pub fn valid(&self, now: u64) -> Option<&Certificate> {
+        self.certificate.as_ref().filter(|certificate| now < certificate.expires)
+    }
+
+    /// Returns whether a renewal has been due for a day, or for a quarter of the time until the expiry.
+    pub fn is_overdue(&self, now: u64) -> bool {
+        let renews = self.progress.renews;
+        self.valid(now).is_some_and(|certificate| {
+            now.saturating_sub(renews) > (certificate.expires.saturating_sub(renews) / 4).min(DAY_S)
+        })
+    }
+
+    pub fn handle_issuance(&mut self, mut certificate: Certificate, key: Secret) {
+        let now = certificate.obtained;
+        let previous = self.certificate.take();
+        // The time keeps the counter rising even if all receiving nodes have lost their disks.
+        certificate.counter =
+            previous.as_ref().map_or(0, |previous| previous.counter.saturating_add(1)).max(now);
+        let lifetime = certificate.lifetime_s();
+        let revoking = previous.filter(|_| self.progress.request == Some(Request::RenewAndRevoke));
+        self.progress = Progress {
+            renews: now + if lifetime < 10 * DAY_S { lifetime / 2 } else { lifetime / 3 * 2 },
+            challenge: self.progress.challenge,
+            led_to_fleet: true,
+            revoking: revoking.map(Box::new),
+            ..Progress::default()
+        };
+        self.certificate = Some(certificate);
+        self.key = Some(key);
+    }
+
+    pub fn handle_failure(&mut self, failure: Failure, error: String, now: u64) {
+        // A certificate gets further attempts before it expires, however short its life is.
+        let pause_max =
+            self.valid(now).map_or(DAY_S, |certificate| ((certificate.expires - now) / 4).clamp(2, DAY_S));
+        let progress = &mut self.progress;
+        let pause = match failure {
+            Failure::Unavailable => UNAVAILABLE_PAUSE_S.min(pause_max),
+            Failure::RateLimited { retry_after_s } => retry_after_s,
+            Failure::Challenge | Failure::Other => {
+                progress.failures = progress.failures.saturating_add(1);
+                progress.challenge = progress.challenge.other();
+                // Often only one of the two ports is open.
+                if progress.failures == 1 {
+                    0
+                } else {
+                    (BACKOFF_MIN_S << (progress.failures - 2).min(10)).min(pause_max)
+                }
+            }
+        };
+        progress.next_attempt = now.saturating_add(pause);
+        progress.ordering = None;
+        progress.error = Some(error);
+    }
+
+    /// Moves the renewal to a random point of the CA's window. A wrong window can cause neither a stream of orders nor
+    /// an expiry.
+    pub fn handle_renewal_window(&mut self, start: u64, end: u64) {
+        let Some(certificate) = self.certificate.as_ref().filter(|_| start <= end) else { return };
+        let lifetime = certificate.lifetime_s();
+        let earliest = certificate.obtained.saturating_add((lifetime / 10).min(3_600));
+        let latest = certificate.expires - lifetime / 10 * 3;
+        let [start, end] = [start, end].map(|time| time.min(latest).max(earliest));
+        self.progress.renews = start + stable_hash(&certificate.chain) % (end - start).max(1);
+    }
+
+    /// Merges a peer's copy. A certificate with its key is never given up for one without.
+    pub(crate) fn merge(&mut self, other: Self) {
+        let order = other
+            .certificate
+            .as_ref()
+            .map(Certificate::rank)
+            .cmp(&self.certificate.as_ref().map(Certificate::rank));
+        if order.is_eq() {
+            if let Some((own, others)) = self.certificate.as_mut().zip(other.certificate) {
+                own.regions.extend(others.regions);
+            }
+            self.key = self.key.take().or(other.key);
+            self.progress = other.progress.max(std::mem::take(&mut self.progress));
+        } else if order.is_gt() && (other.key.is_some() || self.key.is_none()) {
+            *self = other;
+        }
+    }
+
+    /// Returns a hash of everything but the key.
+    pub(crate) fn digest(&self) -> u64 {
+        stable_hash(serde_json::to_vec(&(&self.host, &self.certificate, &self.progress)).unwrap_or_default())
+    }
+}
+
+impl Certificate {
+    fn rank(&self) -> (u64, &str) {
+        (self.counter, &self.chain)
+    }
+
+    fn lifetime_s(&self) -> u64 {
+        self.expires.saturating_sub(self.obtained)
+    }
+}
+
+impl ChallengeKind {
+    pub fn other(self) -> Self {
+        match self {
+            Self::TlsAlpn => Self::Http,
+            Self::Http => Self::TlsAlpn,
+        }
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+const DAY_S: u64 = 86_400;
+const BACKOFF_MIN_S: u64 = 120;
+const UNAVAILABLE_PAUSE_S: u64 = 30;

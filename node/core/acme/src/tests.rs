@@ -1,0 +1,197 @@
+//! Tests of copying, and of the queue.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use graticule_gossip_core::{Announcement, Generation, MeshAddress};
+use graticule_node_policy::document::testing::{loaded, tenant, tenant_known_by};
+
+use super::*;
+
+const HOST: &str = "shop.example";
+const ANY: &str = "allow = ['any']";
+const EU: &str = "allow = ['set:EU']\nreceive = 'allowed'";
+const FLEET: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
+const NOW: u64 = 1_000_000;
+const DAY: u64 = 86_400;
+
+fn hosts(rules: &str) -> Hosts {
+    Hosts::of(Arc::new(loaded(&[tenant("shop", rules)]).policy))
+}
+
+fn node(region: &str, rules: &str) -> Inventory {
+    Inventory::new(region.parse().unwrap(), hosts(rules), std::iter::empty())
+}
+
+fn issue(inventory: &mut Inventory, key: &str, days: u64) {
+    let certificate = Certificate {
+        chain: key.to_uppercase(),
+        obtained: NOW,
+        expires: NOW + days * DAY,
+        ..Certificate::default()
+    };
+    inventory.update(HOST, |record| record.handle_issuance(certificate, Secret(key.to_owned())));
+}
+
+/// Returns the records that were sent.
+fn copy(from: &Inventory, to: &mut Inventory) -> Vec<Record> {
+    let of_bucket =
+        |bucket| from.missing(to.region(), bucket, &to.known(from.region(), bucket)).collect::<Vec<_>>();
+    let records: Vec<_> = (0..BUCKETS).flat_map(of_bucket).collect();
+    for record in &records {
+        to.merge(from.region(), record.clone());
+    }
+    records
+}
+
+fn key(inventory: &Inventory) -> Option<&str> {
+    Some(&inventory.get(HOST)?.key.as_ref()?.0)
+}
+
+/// Returns the hosts that the only node orders now. Names resolve as `resolve` says.
+fn orders(
+    queue: &mut Queue,
+    inventory: &mut Inventory,
+    now: u64,
+    resolve: impl Fn(&str) -> Option<IpAddr>,
+) -> Vec<String> {
+    let address = MeshAddress { base: (FLEET, 1).into(), workers: 1 };
+    let mut own = Announcement::new("n".parse().unwrap(), inventory.region().clone(), Generation(1), address);
+    own.orders_certificates = true;
+    let around = Surroundings {
+        node: &own.node,
+        leaders: &regional_leaders([&own].into_iter()),
+        connected: &BTreeSet::new(),
+        addresses: &[FLEET].into(),
+        directories: &[String::new()],
+        documents_agree: true,
+        has_file: &|_| false,
+        now,
+    };
+    let mut ordered = Vec::new();
+    loop {
+        let jobs = queue.poll(inventory, &around);
+        let is_last = jobs.iter().all(|(_, job)| *job != Job::Resolve);
+        for (name, job) in jobs {
+            match job {
+                Job::Resolve => {
+                    queue.handle_lookup(inventory, &name, resolve(&name).into_iter().collect(), now);
+                }
+                Job::Order => ordered.push(name),
+                Job::Check | Job::Revoke => queue.handle_end(&name),
+            }
+        }
+        if is_last {
+            return ordered;
+        }
+    }
+}
+
+fn fail(queue: &mut Queue, inventory: &mut Inventory, name: &str, failure: Failure, now: u64) {
+    queue.handle_order(name, Err(failure), now);
+    inventory.update(name, |record| record.handle_failure(failure, String::new(), now));
+}
+
+#[test]
+fn key_travels_only_if_the_documents_of_both_ends_permit_both_regions() {
+    for (mut from, mut to, is_sent, is_kept) in [
+        (node("de", EU), node("fr", EU), true, true),
+        (node("de", EU), node("us", ANY), false, false),
+        (node("de", ANY), node("us", EU), true, false),
+        (node("us", ANY), node("de", EU), true, false),
+    ] {
+        issue(&mut from, "a", 90);
+        assert_eq!((copy(&from, &mut to)[0].key.is_some(), key(&to).is_some()), (is_sent, is_kept));
+    }
+}
+
+#[test]
+fn sides_of_a_partition_agree_on_one_certificate_and_then_send_nothing() {
+    let [mut de, mut fr, mut us] = ["de", "fr", "us"].map(|region| node(region, EU));
+    issue(&mut de, "a", 90);
+    issue(&mut fr, "b", 90);
+    copy(&de, &mut fr);
+    copy(&fr, &mut de);
+    copy(&de, &mut us);
+    assert_eq!(key(&de).unwrap(), key(&fr).unwrap());
+    assert_eq!([copy(&de, &mut fr), copy(&fr, &mut us), copy(&us, &mut de)].concat(), []);
+}
+
+#[test]
+fn narrowed_rules_delete_the_key_outside_and_replace_it_inside() {
+    let [mut de, mut us] = ["de", "us"].map(|region| node(region, ANY));
+    let mut queue = Queue::default();
+    issue(&mut de, "a", 90);
+    copy(&de, &mut us);
+    assert!(orders(&mut queue, &mut de, NOW, |_| None).is_empty());
+    let restarted = Inventory::new(us.region().clone(), hosts(EU), us.records().cloned());
+    us.set_hosts(hosts(EU));
+    de.set_hosts(hosts(EU));
+    assert_eq!([&de, &us, &restarted].map(key), [Some("a"), None, None]);
+    assert_eq!([NOW, NOW + 5].map(|now| orders(&mut queue, &mut de, now, |_| None).len()), [0, 1]);
+}
+
+#[test]
+fn renewal_follows_the_lifetime_and_a_sane_window() {
+    for (days, window, expected) in [
+        (90, None, 60 * DAY..=60 * DAY),
+        (6, None, 3 * DAY..=3 * DAY),
+        (90, Some([NOW + 10 * DAY, NOW + 12 * DAY]), 10 * DAY..=12 * DAY),
+        (90, Some([0, 1]), 3_600..=3_600),
+        (90, Some([u64::MAX; 2]), 63 * DAY..=63 * DAY),
+    ] {
+        let mut inventory = node("de", ANY);
+        issue(&mut inventory, "a", days);
+        let mut record = inventory.get(HOST).unwrap().clone();
+        if let Some([start, end]) = window {
+            record.handle_renewal_window(start, end);
+        }
+        let renews = record.progress.renews;
+        assert!(expected.contains(&(renews - NOW)), "{days} {window:?}");
+        assert_eq!([NOW, renews, renews + DAY + 1].map(|now| record.is_overdue(now)), [false, false, true]);
+    }
+}
+
+#[test]
+fn backoff_doubles_and_ends_when_the_name_is_corrected() {
+    let mut inventory = node("de", ANY);
+    let mut queue = Queue::default();
+    assert!(orders(&mut queue, &mut inventory, NOW - 10, |_| None).is_empty());
+    let mut times = Vec::new();
+    for now in NOW..NOW + 900 {
+        for name in orders(&mut queue, &mut inventory, now, |_| Some(ELSEWHERE)) {
+            times.push(now - NOW);
+            fail(&mut queue, &mut inventory, &name, Failure::Challenge, now);
+        }
+    }
+    assert_eq!(times, [0, 1, 121, 361, 841]);
+    assert_eq!(orders(&mut queue, &mut inventory, NOW + 1_000, |_| Some(FLEET)), [HOST]);
+}
+
+#[test]
+fn broken_domains_leave_slots_and_most_of_the_rate_limit_to_others() {
+    let names: Vec<_> = (0..300).map(|at| format!("{at}.broken.example")).collect();
+    let tenants = [tenant_known_by("broken", &format!("hosts = {names:?}"), ANY), tenant("shop", ANY)];
+    let mut inventory = node("de", ANY);
+    inventory.set_hosts(Hosts::of(Arc::new(loaded(&tenants[..1]).policy)));
+    let mut queue = Queue::default();
+    let resolve = |name: &str| Some(if name == HOST { FLEET } else { ELSEWHERE });
+    let mut wasted = 0;
+    for _ in 0..40 {
+        let ordered = orders(&mut queue, &mut inventory, NOW, resolve);
+        assert!(ordered.len() <= 4);
+        for name in ordered {
+            wasted += 1;
+            fail(&mut queue, &mut inventory, &name, Failure::Challenge, NOW);
+        }
+    }
+    inventory.set_hosts(Hosts::of(Arc::new(loaded(&tenants).policy)));
+    assert_eq!((wasted, orders(&mut queue, &mut inventory, NOW, resolve)), (100, vec![HOST.to_owned()]));
+
+    fail(&mut queue, &mut inventory, HOST, Failure::RateLimited { retry_after_s: 500 }, NOW);
+    assert!(orders(&mut queue, &mut inventory, NOW + 59, |_| Some(FLEET)).is_empty());
+    let ordered = orders(&mut queue, &mut inventory, NOW + 60, |_| Some(FLEET));
+    assert!(ordered.len() == 8 && !ordered.contains(&HOST.to_owned()));
+}

@@ -1,0 +1,125 @@
+//! Certificates from ACME: requests them, checks them, and keeps them for handshakes.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use x509_parser::extensions::ParsedExtension;
+
+use crate::identity::LeafCertificate;
+
+type Shard = ArcSwap<HashMap<Arc<str>, Arc<CertifiedKey>>>;
+
+/// The certificates in use, by host. A change copies only one of many shards.
+pub struct IssuedCertificates(Box<[Shard]>);
+
+/// A chain that is for the expected host. Times are seconds since 1970.
+#[derive(Debug)]
+pub struct IssuedChain {
+    /// The host's own certificate comes first.
+    pub chain: Vec<CertificateDer<'static>>,
+    pub not_before: u64,
+    pub not_after: u64,
+    pub serial: Vec<u8>,
+    pub authority_key_id: Option<Vec<u8>>,
+}
+
+/// Returns a new P-256 key in PEM, and a certificate signing request for `host` in DER.
+pub fn new_key_and_request(host: &str) -> Result<(String, Vec<u8>), rcgen::Error> {
+    let key = KeyPair::generate()?;
+    let mut params = CertificateParams::new([host.to_owned()])?;
+    params.distinguished_name = DistinguishedName::new();
+    Ok((key.serialize_pem(), params.serialize_request(&key)?.der().to_vec()))
+}
+
+impl IssuedChain {
+    /// Reads a chain in PEM. The error completes "the certificate ...".
+    pub fn parse(host: &str, pem: &str) -> Result<Self, &'static str> {
+        const MALFORMED: &str = "is malformed";
+        if pem.len() > CHAIN_BYTES_MAX {
+            return Err("has a chain of more than 24 KiB");
+        }
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
+            .collect::<Result<_, _>>()
+            .map_err(|_| MALFORMED)?;
+        let der = chain.first().filter(|_| !pem.contains("PRIVATE KEY")).ok_or(MALFORMED)?.clone();
+        if !LeafCertificate::parse(&der).ok_or(MALFORMED)?.dns_names().iter().any(|name| name == host) {
+            return Err("is for another name");
+        }
+        let (_, leaf) = x509_parser::parse_x509_certificate(&der).map_err(|_| MALFORMED)?;
+        let authority_key_id =
+            leaf.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+                ParsedExtension::AuthorityKeyIdentifier(id) => Some(id.key_identifier.as_ref()?.0.to_vec()),
+                _ => None,
+            });
+        let validity = leaf.validity();
+        let [not_before, not_after] =
+            [validity.not_before, validity.not_after].map(|time| time.timestamp().try_into().unwrap_or(0));
+        Ok(Self { chain, not_before, not_after, serial: leaf.raw_serial().to_vec(), authority_key_id })
+    }
+
+    /// Joins the chain with its key in PEM. The error is like that of [`parse`](Self::parse).
+    pub fn with_key(&self, pem: &str) -> Result<CertifiedKey, &'static str> {
+        let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| "has a malformed key")?;
+        CertifiedKey::from_der(self.chain.clone(), key, &aws_lc_rs::default_provider())
+            .map_err(|_| "is for another key")
+    }
+}
+
+impl Default for IssuedCertificates {
+    fn default() -> Self {
+        Self(std::iter::repeat_with(Shard::default).take(SHARDS).collect())
+    }
+}
+
+impl IssuedCertificates {
+    pub(super) fn get(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+        self.shard(host).load().get(host).cloned()
+    }
+
+    /// Replaces or removes the certificate of a host. Only one thread may call this at a time.
+    pub fn set(&self, host: &str, certified: Option<CertifiedKey>) {
+        let shard = self.shard(host);
+        let mut next = HashMap::clone(&shard.load());
+        match certified {
+            Some(certified) => next.insert(host.into(), Arc::new(certified)),
+            None => next.remove(host),
+        };
+        shard.store(Arc::new(next));
+    }
+
+    fn shard(&self, host: &str) -> &Shard {
+        &self.0[BuildHasherDefault::<DefaultHasher>::new().hash_one(host) as usize % SHARDS]
+    }
+}
+
+const SHARDS: usize = 256;
+const CHAIN_BYTES_MAX: usize = 24 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_needs_its_name_and_key_but_no_subject() {
+        let [(key, _), (other_key, _)] = ["a.example"; 2].map(|host| new_key_and_request(host).unwrap());
+        let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
+        params.distinguished_name = DistinguishedName::new();
+        let pem = params.self_signed(&KeyPair::from_pem(&key).unwrap()).unwrap().pem();
+        let chain = IssuedChain::parse("a.example", &pem).unwrap();
+        assert_eq!(
+            [&key, &other_key].map(|key| chain.with_key(key).err()),
+            [None, Some("is for another key")]
+        );
+        assert_eq!(IssuedChain::parse("b.example", &pem).err(), Some("is for another name"));
+        for wrong in ["", "<html>", &pem[..100], &format!("{pem}{key}")] {
+            assert_eq!(IssuedChain::parse("a.example", wrong).err(), Some("is malformed"));
+        }
+    }
+}

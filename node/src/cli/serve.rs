@@ -1,0 +1,229 @@
+//! `graticule serve`: writes the files of a fleet with one node and one tenant, and runs that node.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::path::{Path, PathBuf};
+
+use graticule_node_core::config::NodeConfig;
+use graticule_node_core::document::{Diagnostic, Severity, Source, load};
+use graticule_node_core::policy::HostPattern;
+use graticule_node_runtime::world::{World, sha256};
+use graticule_node_tls::identity::ca::{self, Authority};
+use toml::Value;
+
+use super::invitation::CONFIGURATION_LINK;
+use super::new_files::{CreatedFiles, NewFile};
+use super::output::print_error;
+use super::run::{self, NodeOptions};
+use super::{Failure, display_path, mesh_address};
+
+/// Serve an app with HTTPS from this machine.
+#[derive(Debug, clap::Args)]
+pub(super) struct ServeOptions {
+    /// A domain that leads to this machine; may be repeated
+    #[arg(long, required = true, value_name = "DOMAIN", value_parser = domain)]
+    host: Vec<String>,
+    /// The app, as HOST:PORT or URL; may be repeated
+    #[arg(long, required = true, value_name = "ADDRESS")]
+    backend: Vec<String>,
+    /// Your address for the certificate authority, whose terms you accept with it
+    #[arg(long, value_name = "ADDRESS")]
+    email: String,
+    /// The directory for all files
+    #[arg(long, value_name = "DIR", default_value = "graticule")]
+    dir: PathBuf,
+    /// Override one setting of the node for this run, such as ingress.https=0.0.0.0:8443; may be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+}
+
+pub(super) fn run(options: ServeOptions) -> Result<(), Failure> {
+    let config = options.dir.join("node.toml");
+    let settings = options.settings();
+    let tenant = Source::new("", options.tenant(1));
+    load(&Source::new("", FLEET), &[tenant]).map_err(|found| invalid("--host or --backend", &found))?;
+    let (parsed, found) =
+        NodeConfig::parse(&Source::new("", settings.clone()), &run::overrides(&options.set)?);
+    parsed.ok_or_else(|| invalid("--email, --set or variable", &found))?;
+    if config.exists() {
+        options.update_tenant()?;
+    } else {
+        options.create(&config, settings)?;
+    }
+    print_error(format_args!(
+        "the files are in {}; `graticule domains` shows the state of the certificates",
+        display_path(&options.dir)
+    ));
+    let set = [format!("acme.email={}", options.email)].into_iter().chain(options.set).collect();
+    run::run(NodeOptions { config, set, until_input_closes: false })
+}
+
+impl ServeOptions {
+    fn create(&self, config: &Path, settings: String) -> Result<(), Failure> {
+        let now = World::system().clock.wall();
+        let issue = || -> Result<_, Box<dyn std::error::Error>> {
+            let authority = Authority::create(&"graticule".parse()?, ca::AUTHORITY_DAYS_DEFAULT, now)?;
+            let issued = authority.issue(
+                &"home".parse()?,
+                &"home-1".parse()?,
+                ca::UNTIL_AUTHORITY_EXPIRES_DAYS,
+                now,
+            )?;
+            Ok((authority, issued))
+        };
+        let (authority, issued) =
+            issue().map_err(|error| Failure::with_cause("cannot create the node's identity", error))?;
+        let path = |name| self.dir.join(name);
+        let mut created = CreatedFiles::default();
+        created.write(&[
+            NewFile::public(path("fleet.toml"), FLEET),
+            NewFile::public(path(TENANT), self.tenant(1)),
+            NewFile::secret(path("authority/ca.key"), authority.key()),
+            NewFile::public(path("authority/ca.pem"), authority.certificate()),
+            NewFile::public(path("certificates/ca.pem"), authority.certificate()),
+            NewFile::secret(path("certificates/node.key"), issued.key),
+            NewFile::public(path("certificates/node.pem"), issued.certificate),
+            NewFile::public(config.to_owned(), settings),
+        ])?;
+        created.link(&path("authority").join(CONFIGURATION_LINK), config)?;
+        created.keep()
+    }
+
+    /// Applies changed flags to the tenant's document, unless that would undo the operator's edits.
+    fn update_tenant(&self) -> Result<(), Failure> {
+        let path = self.dir.join(TENANT);
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+            read => read.map_err(|error| {
+                Failure::with_cause(format!("cannot read {}", display_path(&path)), error)
+            })?,
+        };
+        if text.contains(&stamp(&self.rules())) {
+            return Ok(());
+        }
+        let Some(version) = version_if_unedited(&text) else {
+            return Err(Failure::Failed(format!(
+                "{} was edited or removed, so --host and --backend cannot be applied; change them there, and run: graticule node --config {}",
+                display_path(&path),
+                display_path(&self.dir.join("node.toml"))
+            )));
+        };
+        let replaced = World::system().disk.replace(&path, self.tenant(version.saturating_add(1)).as_bytes());
+        replaced.map_err(|error| Failure::with_cause(format!("cannot write {}", display_path(&path)), error))
+    }
+
+    fn tenant(&self, version: u64) -> String {
+        let rules = self.rules();
+        format!("{}\nversion = {version}\n{rules}", stamp(&rules))
+    }
+
+    fn rules(&self) -> String {
+        let [hosts, backends] = [&self.host, &self.backend].map(|texts| Value::from(texts.clone()));
+        format!(
+            "id = \"app\"\nmatch = [{{ hosts = {hosts} }}]\nredirect_http = true\nresidency = {{ allow = [\"any\"] }}\n\n\
+             [pools.home]\nbackends = {backends}\n"
+        )
+    }
+
+    fn settings(&self) -> String {
+        let any = if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok() { "[::]" } else { "0.0.0.0" };
+        let placeholder = mesh_address::PLACEHOLDER;
+        let advertise =
+            mesh_address::towards(placeholder).unwrap_or((Ipv4Addr::LOCALHOST, placeholder.port()).into());
+        let listen = mesh_address::listen(advertise);
+        let email = Value::from(self.email.as_str());
+        format!(
+            r#"name = "home-1"
+data = "data"
+documents = "."
+
+[ingress]
+http = "{any}:80"
+https = "{any}:443"
+
+[acme]
+email = {email}
+
+# Behind a load balancer, give it time to notice that the node stops.
+[drain]
+delay = "0s"
+
+# Only invited nodes can connect here.
+[mesh]
+listen = "{listen}"
+advertise = "{advertise}"
+certificate = "certificates/node.pem"
+key = "certificates/node.key"
+authorities = "certificates/ca.pem"
+"#
+        )
+    }
+}
+
+/// Returns the first line of the tenant's document, which shows whether the flags or the rest have changed.
+fn stamp(rules: &str) -> String {
+    let checksum = sha256(rules.as_bytes()).first_chunk().copied().map_or(0, u64::from_be_bytes);
+    format!("# Written by `graticule serve` ({checksum:016x}), which keeps your edits.")
+}
+
+fn version_if_unedited(text: &str) -> Option<u64> {
+    let (first, rest) = text.split_once("\nversion = ")?;
+    let (version, rules) = rest.split_once('\n')?;
+    version.parse().ok().filter(|_| first == stamp(rules))
+}
+
+fn domain(text: &str) -> Result<String, &'static str> {
+    let name = text.trim_start_matches("https://").trim_end_matches('/');
+    let host = name.parse().ok().filter(HostPattern::is_domain_name);
+    host.map(|host| host.to_string())
+        .ok_or("expected a domain such as app.example.com, without a wildcard, port or path")
+}
+
+fn invalid(what: &str, found: &[Diagnostic]) -> Failure {
+    let errors: Vec<_> = found
+        .iter()
+        .filter(|found| found.severity == Severity::Error)
+        .map(|found| found.message.as_str())
+        .collect();
+    Failure::Failed(format!("invalid {what}: {}", errors.join("; ")))
+}
+
+const TENANT: &str = "tenants/app.toml";
+const FLEET: &str = r#"version = 1
+mesh = "graticule"
+
+# ZZ is an unknown country, which no residency rule names. Correct all three values before you add regions.
+[regions.home]
+country = "ZZ"
+latitude = 0
+longitude = 0
+"#;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_flags_apply_until_the_document_is_edited() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = |backend: &str| ServeOptions {
+            host: vec![domain("https://App.example/").unwrap()],
+            backend: vec![backend.to_owned()],
+            email: "a@b.example".to_owned(),
+            dir: directory.path().to_owned(),
+            set: Vec::new(),
+        };
+        let path = directory.path().join(TENANT);
+        assert!(options("a:1").create(&directory.path().join("node.toml"), String::new()).is_ok());
+        assert!(options("b:2").update_tenant().is_ok());
+        let edited = fs::read_to_string(&path).unwrap() + "protocol = 'http2'\n";
+        assert!(
+            ["version = 2", "b:2", "\"app.example\""].iter().all(|part| edited.contains(part)),
+            "{edited}"
+        );
+        fs::write(&path, &edited).unwrap();
+        assert_eq!(["b:2", "c:3"].map(|backend| options(backend).update_tenant().is_ok()), [true, false]);
+        assert_eq!(fs::read_to_string(&path).unwrap(), edited);
+    }
+}
