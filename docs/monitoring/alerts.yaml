@@ -144,6 +144,38 @@ groups:
         annotations:
           summary: "{{ $value }} certificates for clients of {{ $labels.instance }} cannot be used as they are"
           action: graticule check node.toml on the node names files and faults; older forms stay in use until a restart.
+      - alert: GraticuleRenewalOverdue
+        expr: max(graticule_acme_domains{state="overdue"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} automatic certificates should have been renewed"
+          action: graticule domains shows the error and the expiry of each.
+      - alert: GraticuleOrdersFail
+        expr: max(graticule_acme_domains{state="failed"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} hosts get no certificate"
+          action: graticule domains shows the error of the CA, and the DNS records to set.
+      - alert: GraticuleCannotOrder
+        expr: graticule_acme_can_order == 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot order certificates"
+          action: Its log says why it reaches no CA; check DNS and outbound HTTPS.
+      - alert: GraticuleCertificatesNotSaved
+        expr: graticule_acme_store_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write or delete automatic certificates"
+          action: Free space in its data directory, or correct its owner, before you restart the node.
       - alert: GraticuleDocumentsRefused
         expr: graticule_reload_successful == 0
         for: 1m

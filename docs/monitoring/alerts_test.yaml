@@ -470,3 +470,27 @@ tests:
         eval_time: 71m
         exp_samples:
           - {labels: '{alertname="GraticuleIssuerKeysOld",issuer="down"}', value: 1}
+
+  - name: one node reaches no CA and cannot save certificates, and another is without a CA for half an hour
+    interval: 5m
+    input_series:
+      - series: graticule_acme_can_order{instance="a"}
+        values: 0x14
+      - series: graticule_acme_can_order{instance="b"}
+        values: 1x7 0x6
+      - series: graticule_acme_store_failing{instance="a"}
+        values: 1x14
+      - series: graticule_acme_domains{instance="a",state="overdue"}
+        values: 2x14
+      - series: graticule_acme_domains{instance="b",state="overdue"}
+        values: 2x14
+      - series: graticule_acme_domains{instance="a",state="failed"}
+        values: 1x14
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 66m
+        exp_samples:
+          - {labels: '{alertname="GraticuleRenewalOverdue"}', value: 1}
+          - {labels: '{alertname="GraticuleOrdersFail"}', value: 1}
+          - {labels: '{alertname="GraticuleCannotOrder",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleCertificatesNotSaved",instance="a"}', value: 1}
