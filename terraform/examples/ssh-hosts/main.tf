@@ -36,6 +36,7 @@ module "config" {
   certificates       = { renewal_url = var.certificates.renewal_url }
   drain              = { delay_seconds = var.drain_delay_seconds }
   settings           = var.node_settings
+  tcp_ports          = var.tcp_ports
   admin_tokens       = local.admin_tokens
   metrics_listen     = var.metrics_listen
   access_log         = var.access_log
@@ -63,6 +64,7 @@ module "sample_config" {
   ingress        = { https = local.https, ready_path = local.ready_path }
   drain          = { delay_seconds = var.drain_delay_seconds }
   settings       = var.node_settings
+  tcp_ports      = var.tcp_ports
   admin_tokens   = local.admin_tokens
   metrics_listen = var.metrics_listen
   access_log     = var.access_log

@@ -151,6 +151,13 @@ variable "ingress_certificates" {
   default     = null
 }
 
+variable "tcp_ports" {
+  description = "The ports on which nodes listen for tenants with mode = \"tcp\"."
+  type        = set(number)
+  default     = []
+  nullable    = false
+}
+
 variable "admin_token_file" {
   description = "A file with the token that the rollout uses for the admin API."
   type        = string

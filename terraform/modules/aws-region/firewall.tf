@@ -1,7 +1,7 @@
 # Security groups. No rule opens the admin API.
 
 locals {
-  ports          = merge({ http = 80 }, var.https ? { https = 443 } : {})
+  ports          = merge({ http = 80 }, var.https ? { https = 443 } : {}, { for port in var.tcp_ports : "tcp-${port}" => port })
   balanced_ports = var.load_balancer ? local.ports : {}
 }
 

@@ -36,8 +36,8 @@ resource "aws_lb_target_group" "this" {
   tags               = local.tags
 
   health_check {
-    protocol            = var.https_health_checks ? upper(each.key) : "HTTP"
-    port                = var.https_health_checks ? each.value : local.ports.http
+    protocol            = var.https_health_checks && each.key == "https" ? "HTTPS" : "HTTP"
+    port                = var.https_health_checks && each.key == "https" ? each.value : local.ports.http
     path                = var.ready_path
     matcher             = "200"
     interval            = 5

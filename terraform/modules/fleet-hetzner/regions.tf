@@ -10,6 +10,7 @@ module "hetzner" {
   network       = each.value.network
   load_balancer = each.value.load_balancer
   https         = local.https
+  tcp_ports     = var.tcp_ports
   ready_path    = local.ready_path
   mesh_peers    = local.addresses
   ssh_networks  = var.ssh_networks

@@ -44,6 +44,7 @@ module "config" {
   certificates = { renewal_url = var.certificates.renewal_url }
   drain        = { delay_seconds = var.drain_delay_seconds }
   settings     = var.node_settings
+  tcp_ports    = var.tcp_ports
   ssh_keys     = var.ssh_keys
   cloud_init   = var.cloud_init
 
@@ -73,6 +74,7 @@ module "sample_config" {
   ingress        = { https = local.https ? "0.0.0.0:443" : null, ready_path = local.ready_path }
   drain          = { delay_seconds = var.drain_delay_seconds }
   settings       = var.node_settings
+  tcp_ports      = var.tcp_ports
   access_log     = var.access_log
   admin_tokens   = var.admin_tokens
   metrics_listen = local.metrics_listen

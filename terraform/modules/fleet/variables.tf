@@ -154,6 +154,20 @@ variable "ingress_certificates" {
   default     = null
 }
 
+variable "tcp_ports" {
+  description = "The ports for tenants with mode = \"tcp\". Nodes listen on them, and firewalls and load balancers open them to everyone."
+  type        = set(number)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition = alltrue([
+      for port in var.tcp_ports : port >= 1 && port <= 65535 && port % 1 == 0 && !contains(concat([22, 80, 443, 9901], var.metrics[*].port), port)
+    ])
+    error_message = "Each port must be 1 to 65535, and not that of metrics, SSH, HTTP, HTTPS or the admin API: 22, 80, 443 or 9901."
+  }
+}
+
 variable "ssh_keys" {
   description = "Public SSH keys for the user `deploy`, who may use sudo. A rollout revokes all others."
   type        = list(string)

@@ -1,7 +1,7 @@
 # The firewall of the public interfaces. No rule opens the admin API.
 
 locals {
-  ports = merge({ http = 80 }, var.https ? { https = 443 } : {})
+  ports = merge({ http = 80 }, var.https ? { https = 443 } : {}, { for port in var.tcp_ports : "tcp-${port}" => port })
 }
 
 resource "hcloud_firewall" "this" {

@@ -80,6 +80,20 @@ variable "https" {
   nullable    = false
 }
 
+variable "tcp_ports" {
+  description = "Further TCP ports that are open to clients, as in tcp_ports of node-config."
+  type        = set(number)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition = alltrue([
+      for port in var.tcp_ports : port >= 1 && port <= 65535 && port % 1 == 0 && !contains(concat([22, 80, 443, 9901], var.metrics[*].port), port)
+    ])
+    error_message = "Each port must be 1 to 65535, and not that of metrics, SSH, HTTP, HTTPS or the admin API: 22, 80, 443 or 9901."
+  }
+}
+
 variable "ready_path" {
   description = "The path of health checks, as in ingress.ready_path of the nodes."
   type        = string

@@ -14,6 +14,9 @@ locals {
   admin_listen = try(coalesce(local.settings_object.admin.listen), "127.0.0.1:${var.admin_port}")
   admin        = replace(replace(local.admin_listen, "/^0[.]0[.]0[.]0:/", "127.0.0.1:"), "[::]:", "[::1]:")
 
+  ingress_host = replace(try(coalesce(local.settings_object.ingress.http), var.ingress.http), "/:[0-9]+$/", "")
+  given_https  = try(coalesce(var.ingress.https, try(local.settings_object.ingress.https, null)), null)
+
   unit_seconds = { ms = 0.001, s = 1, m = 60, h = 3600 }
   drain_seconds = {
     for key in ["delay", "deadline"] : key => try(one([
@@ -36,7 +39,10 @@ locals {
     documents = "documents"
     workers   = var.workers
 
-    ingress = merge(var.ingress, { certificates = try(coalesce(var.ingress.https, try(local.settings_object.ingress.https, null)), null) == null ? null : "ingress" })
+    ingress = merge(var.ingress, {
+      certificates = local.given_https == null ? null : "ingress"
+      tcp          = length(var.tcp_ports) == 0 ? null : [for port in var.tcp_ports : "${local.ingress_host}:${port}"]
+    })
     mesh = {
       listen      = "${local.listen_host}:${var.mesh_port}"
       advertise   = local.advertise

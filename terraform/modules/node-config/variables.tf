@@ -89,6 +89,23 @@ variable "ingress" {
   }
 }
 
+variable "tcp_ports" {
+  description = "The ports for tenants with mode = \"tcp\". The node listens on them at the address of ingress.http."
+  type        = set(number)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = length(var.tcp_ports) <= 256 && alltrue([for port in var.tcp_ports : port >= 1 && port <= 65535 && port % 1 == 0])
+    error_message = "There are at most 256 ports, each from 1 to 65535."
+  }
+
+  validation {
+    condition     = length(var.tcp_ports) == 0 || try(var.settings.ingress.tcp, null) == null
+    error_message = "ingress.tcp in the settings would replace tcp_ports. Set only one of them."
+  }
+}
+
 variable "admin_port" {
   description = "The port of the admin API, which listens on loopback only."
   type        = number

@@ -89,3 +89,30 @@ run "with_direct_addresses" {
     error_message = "Clients must reach the nodes."
   }
 }
+
+run "tcp_ports" {
+  command = plan
+
+  variables {
+    tcp_ports           = [5432]
+    https_health_checks = true
+  }
+
+  assert {
+    condition = alltrue([
+      for rules in [aws_vpc_security_group_ingress_rule.clients, aws_vpc_security_group_ingress_rule.from_load_balancer, aws_vpc_security_group_egress_rule.to_nodes] :
+      rules["tcp-5432"].from_port == 5432
+    ])
+    error_message = "Clients must reach the port of the load balancer, and that the port of the nodes."
+  }
+
+  assert {
+    condition     = aws_lb_listener.this["tcp-5432"].port == 5432 && aws_lb_target_group.this["tcp-5432"].proxy_protocol_v2
+    error_message = "The load balancer must forward the port with the client's address."
+  }
+
+  assert {
+    condition     = [for group in aws_lb_target_group.this : "${group.health_check[0].protocol}:${group.health_check[0].port}"] == ["HTTP:80", "HTTPS:443", "HTTP:80"]
+    error_message = "Health checks must not go to a tenant's port."
+  }
+}

@@ -99,3 +99,47 @@ run "options" {
     error_message = "Without a key, Hetzner mails a root password."
   }
 }
+
+run "tcp_ports_behind_a_load_balancer" {
+  variables {
+    tcp_ports = [5432]
+  }
+
+  assert {
+    condition     = hcloud_load_balancer_service.this["tcp-5432"].listen_port == 5432 && !contains(hcloud_firewall.this.rule[*].port, "5432")
+    error_message = "Clients must reach the port only through the load balancer."
+  }
+}
+
+run "tcp_ports_without_a_load_balancer" {
+  variables {
+    tcp_ports     = [5432]
+    load_balancer = false
+  }
+
+  assert {
+    condition     = contains(hcloud_firewall.this.rule[*].port, "5432")
+    error_message = "The firewall must open the port."
+  }
+}
+
+run "tcp_ports_cannot_open_ssh" {
+  command = plan
+
+  variables {
+    tcp_ports = [22]
+  }
+
+  expect_failures = [var.tcp_ports]
+}
+
+run "tcp_ports_cannot_open_metrics" {
+  command = plan
+
+  variables {
+    tcp_ports = [9902]
+    metrics   = { port = 9902, networks = ["10.1.0.0/16"] }
+  }
+
+  expect_failures = [var.tcp_ports]
+}

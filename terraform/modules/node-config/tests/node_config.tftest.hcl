@@ -98,3 +98,37 @@ run "unsafe_settings_are_rejected" {
 
   expect_failures = [var.ingress, var.certificates, var.root_keys, var.ssh_keys]
 }
+
+run "tcp_ports" {
+  variables {
+    ingress   = { http = "[::]:80" }
+    tcp_ports = [10000, 5432]
+  }
+
+  assert {
+    condition     = strcontains(output.files["/etc/graticule/node.toml"], "\ntcp = [\"[::]:5432\",\"[::]:10000\"]\n")
+    error_message = "The node must listen on each port, at the address of ingress.http."
+  }
+}
+
+run "tcp_ports_pass_graticule_check" {
+  module {
+    source = "../../testing/check-node"
+  }
+
+  variables {
+    node_toml = run.tcp_ports.files["/etc/graticule/node.toml"]
+    uri       = run.tcp_ports.certificate_uri
+  }
+}
+
+run "settings_cannot_replace_tcp_ports" {
+  command = plan
+
+  variables {
+    tcp_ports = [5432]
+    settings  = { ingress = { tcp = ["0.0.0.0:1883"] } }
+  }
+
+  expect_failures = [var.tcp_ports]
+}
