@@ -79,7 +79,6 @@ module "rollout" {
   allow_empty_documents = var.allow_empty_documents
   fleet_settings        = var.fleet_settings
   signing               = { key_file = var.signing.key_file, root_keys = local.root_keys }
-  ingress_certificates  = var.ingress_certificates
   files                 = var.files
   admin_token_file      = var.admin_token_file
   ssh_keys              = var.ssh_keys
@@ -107,6 +106,9 @@ module "rollout" {
     for region, balancer in var.load_balancers : region => "${trimsuffix(balancer.url, "/")}${local.ready_path}"
     if balancer.url != null
   }
+
+  ingress_certificates        = var.ingress_certificates
+  ingress_certificate_regions = var.ingress_certificate_regions
 
   nodes = {
     for name, host in var.hosts : name => {

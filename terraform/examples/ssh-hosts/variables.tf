@@ -158,6 +158,16 @@ variable "tcp_ports" {
   nullable    = false
 }
 
+variable "ingress_certificate_regions" {
+  description = <<-TEXT
+    The only regions whose nodes get a pair of ingress_certificates, by the name of the pair, such as
+    { shop = ["eu-central"] }. It is removed from other nodes. Pairs without an entry go to all nodes.
+  TEXT
+  type        = map(set(string))
+  default     = {}
+  nullable    = false
+}
+
 variable "admin_token_file" {
   description = "A file with the token that the rollout uses for the admin API."
   type        = string

@@ -38,4 +38,9 @@ variable "https_health_checks" {
     condition     = !var.https_health_checks || try(length(fileset(var.ingress_certificates, "{default.pem,default/fullchain.pem}")) > 0, false)
     error_message = "Health checks send no server name, so ingress_certificates needs the pair default.pem and default.key. Apply that pair first."
   }
+
+  validation {
+    condition     = !var.https_health_checks || !contains(keys(var.ingress_certificate_regions), "default")
+    error_message = "Health checks need the pair default in every region. Remove it from ingress_certificate_regions."
+  }
 }

@@ -91,7 +91,6 @@ module "rollout" {
   signing               = var.signing
   certificates          = merge(var.certificates, { issuer = local.issuer })
   authority_key         = local.authority_key
-  ingress_certificates  = var.ingress_certificates
   first_regions         = var.first_regions
   health                = var.health
   ssh_arguments         = var.ssh_arguments
@@ -105,6 +104,9 @@ module "rollout" {
 
   load_balancers  = local.readiness_urls
   sample_settings = module.sample_config.files["/etc/graticule/node.toml"]
+
+  ingress_certificates        = var.ingress_certificates
+  ingress_certificate_regions = var.ingress_certificate_regions
 
   nodes = {
     for name, node in local.nodes : name => {

@@ -168,6 +168,16 @@ variable "tcp_ports" {
   }
 }
 
+variable "ingress_certificate_regions" {
+  description = <<-TEXT
+    The only regions whose nodes get a pair of ingress_certificates, by the name of the pair, such as
+    { shop = ["eu-central"] }. It is removed from other nodes. Pairs without an entry go to all nodes.
+  TEXT
+  type        = map(set(string))
+  default     = {}
+  nullable    = false
+}
+
 variable "ssh_keys" {
   description = "Public SSH keys for the user `deploy`, who may use sudo. A rollout revokes all others."
   type        = list(string)

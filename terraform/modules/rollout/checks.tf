@@ -12,8 +12,11 @@ locals {
     admin_token_file = var.admin_token_file
   }
 
+  # The key is left out unless it is used, because any change of the inventory plans a rollout.
+  ingress_regions = { for regions in [var.ingress_certificate_regions] : "ingress_certificate_regions" => regions if length(regions) > 0 }
+
   # Nothing here may refer to var.nodes, which depends on the machines.
-  inputs = merge(local.package_inputs, {
+  inputs = merge(local.package_inputs, local.ingress_regions, {
     mesh                 = var.mesh
     documents            = var.documents
     fleet_document       = local.fleet_document

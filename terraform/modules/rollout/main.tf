@@ -90,13 +90,13 @@ resource "terraform_data" "node" {
 }
 
 resource "terraform_data" "rollout" {
-  triggers_replace = {
+  triggers_replace = merge(local.ingress_regions, {
     inventory            = sha256(local.inventory)
     nodes                = { for name, node in terraform_data.node : name => node.id }
     ingress_certificates = local.ingress_sha256
     files                = { for name, file in local.shipped : name => file.sha256 }
     renewal_period       = local.renewal_period
-  }
+  })
 
   provisioner "local-exec" {
     interpreter = local.program

@@ -151,6 +151,28 @@ variable "ingress_certificates" {
   default     = null
 }
 
+variable "ingress_certificate_regions" {
+  description = <<-TEXT
+    The only regions whose nodes get a pair of ingress_certificates, by the name of the pair, such as
+    { shop = ["eu-central"] }. It is removed from other nodes. Pairs without an entry go to all nodes.
+  TEXT
+  type        = map(set(string))
+  default     = {}
+  nullable    = false
+
+  validation {
+    condition     = length(var.ingress_certificate_regions) == 0 || var.ingress_certificates != null
+    error_message = "This applies only to pairs of ingress_certificates, which is not set."
+  }
+
+  validation {
+    condition = alltrue([
+      for regions in var.ingress_certificate_regions : try(length(regions) > 0 && length(setsubtract(regions, keys(var.regions))) == 0, false)
+    ])
+    error_message = "Each pair needs one or more of the regions ${join(", ", keys(var.regions))}, and no others."
+  }
+}
+
 variable "files" {
   description = "Further files on this machine by NAME, such as geo databases. Settings refer to them as \"files/NAME\"."
   type        = map(string)

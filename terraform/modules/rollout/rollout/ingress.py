@@ -28,6 +28,11 @@ class Pair:
     source: Path
     chain: bytes
     key: bytes
+    # None stands for all regions.
+    regions: list[str] | None = None
+
+    def is_allowed_in(self, region: str) -> bool:
+        return self.regions is None or region in self.regions
 
     def files(self) -> dict[str, bytes]:
         return {f"ingress/{self.name}.key": self.key, f"ingress/{self.name}.pem": self.chain}
@@ -51,10 +56,15 @@ def load(inventory: Inventory) -> list[Pair]:
     digests = inventory["ingress_sha256"]
     for stray in sorted(directory.glob("*/*.key")):
         print(f"warning: {stray} is ignored; in a subdirectory of ingress_certificates, name a pair fullchain.pem and privkey.pem")
+    files = find_pairs(directory, set(digests))
+    regions = inventory.get("ingress_certificate_regions", {})
+    # After a typing error or a renaming, the pair would otherwise go to all regions.
+    if unknown := sorted(regions.keys() - files.keys()):
+        raise RolloutError(f"ingress_certificate_regions names {', '.join(unknown)}, but the pairs are {', '.join(files)}")
     pairs = []
-    for name, (chain, key) in find_pairs(directory, set(digests)).items():
-        contents = [read_planned(directory / file, digests[file]) for file in (chain, key)]
-        pairs.append(Pair(name, directory / chain, *contents))
+    for name, paths in files.items():
+        chain, key = (read_planned(directory / path, digests[path]) for path in paths)
+        pairs.append(Pair(name, directory / paths[0], chain, key, regions.get(name)))
     return pairs
 
 
@@ -135,7 +145,7 @@ def read_leaf(chain: bytes) -> Leaf | None:
 
 
 def verify(node: Node, pairs: list[Pair], seconds: float) -> None:
-    """Waits until a node has loaded all pairs, and presents the first of them in TLS handshakes."""
+    """Waits until a node has loaded the pairs of its region, and presents the first of them in TLS handshakes."""
     node_toml = node.host.read(settings.NODE_TOML)
     listen = settings.value(node_toml, "ingress", "https")
     if not listen:
@@ -145,7 +155,8 @@ def verify(node: Node, pairs: list[Pair], seconds: float) -> None:
     own = ipaddress.ip_address(address.rpartition(":")[0].strip("[]"))
     proxies = settings.value(node_toml, "ingress", "proxy_protocol") or []
     is_proxy = any(own in ipaddress.ip_network(network, strict=False) for network in proxies)
-    leaves = [leaf for pair in pairs[:HANDSHAKES_MAX] if (leaf := read_leaf(pair.chain))]
+    allowed = [pair for pair in pairs if pair.is_allowed_in(node.region)]
+    leaves = [leaf for pair in allowed[:HANDSHAKES_MAX] if (leaf := read_leaf(pair.chain))]
 
     def attempt() -> None:
         for leaf in leaves:

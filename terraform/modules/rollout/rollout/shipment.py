@@ -27,11 +27,17 @@ class Shipment:
         # Without ingress_certificates, the operator may manage that directory in another way.
         self.directories = ["files", "ingress"] if self.pairs else ["files"]
 
+    def files_for(self, node: Node) -> dict[str, bytes]:
+        """Returns the files without the pairs that are restricted to other regions."""
+        withheld = {path for pair in self.pairs if not pair.is_allowed_in(node.region) for path in pair.files()}
+        return {path: contents for path, contents in self.files.items() if path not in withheld}
+
     def stage(self, node: Node, revision: Revision) -> bool:
         """Uploads the settings and the files that differ, beside links to the others. Returns whether any file differs."""
         installed = self.installed(node)
-        changed = {path: contents for path, contents in self.files.items() if installed.get(path) != self.digests[path]}
-        obsolete = installed.keys() - self.files.keys()
+        files = self.files_for(node)
+        changed = {path: contents for path, contents in files.items() if installed.get(path) != self.digests[path]}
+        obsolete = installed.keys() - files.keys()
         live = node.host.path(CONFIGURATION)
         node.host.shell(
             f"""
@@ -41,6 +47,9 @@ class Shipment:
             """,
             "\0".join([*obsolete, *changed, "node.toml"]).encode(),
         )
+        if self.pairs:
+            # The node needs the directory even if its region gets no pair.
+            node.host.shell(f"mkdir -p {node.host.path(STAGE)}/etc/ingress")
         upload(node, f"{STAGE}/etc", {**changed, "node.toml": revision.node_toml().encode()})
         return bool(changed or obsolete)
 
@@ -67,11 +76,12 @@ class Shipment:
             umask 022; live={node.host.path(CONFIGURATION)}; cd {node.host.path(STAGE)}/etc
             for directory in {" ".join(self.directories)}; do
                 [ -d "$directory" ] || continue
+                mkdir -p "$live/$directory"
                 find "$directory" -type f | while IFS= read -r file; do
                     mkdir -p "$live/${{file%/*}}"; new="$live/files.new"
                     install -m 0600 "$file" "$new"; {own} "$new"; sync "$new"; mv -T "$new" "$live/$file"
                 done
-                [ ! -d "$live/$directory" ] || find "$live/$directory" -type f -exec chmod 0600 {{}} + -exec {own} {{}} +
+                find "$live/$directory" -type f -exec chmod 0600 {{}} + -exec {own} {{}} +
             done
         """)
         discard_stage(node)
@@ -83,7 +93,8 @@ class Shipment:
             node.host.remove(f"{CONFIGURATION}/ingress", MANAGES_INGRESS)
 
     def remove_obsolete(self, node: Node, prefix: str) -> None:
-        if paths := [path for path in self.installed(node) if path.startswith(prefix) and path not in self.files]:
+        files = self.files_for(node)
+        if paths := [path for path in self.installed(node) if path.startswith(prefix) and path not in files]:
             node.host.shell(f"cd {node.host.path(CONFIGURATION)}; xargs -0 rm -f --", "\0".join(paths).encode())
 
     def installed(self, node: Node) -> dict[str, str]:

@@ -222,3 +222,35 @@ run "sets_join_an_inline_table" {
     error_message = "An inline table cannot be extended later."
   }
 }
+
+run "pair_in_an_unknown_region_is_rejected" {
+  command = plan
+
+  variables {
+    ingress_certificates        = "."
+    ingress_certificate_regions = { shop = ["eu", "europe"] }
+  }
+
+  expect_failures = [var.ingress_certificate_regions]
+}
+
+run "pair_without_a_region_is_rejected" {
+  command = plan
+
+  variables {
+    ingress_certificates        = "."
+    ingress_certificate_regions = { shop = [] }
+  }
+
+  expect_failures = [var.ingress_certificate_regions]
+}
+
+run "regions_without_pairs_are_rejected" {
+  command = plan
+
+  variables {
+    ingress_certificate_regions = { shop = ["eu"] }
+  }
+
+  expect_failures = [var.ingress_certificate_regions]
+}

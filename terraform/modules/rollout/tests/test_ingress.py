@@ -4,10 +4,12 @@ import tempfile
 import time
 import unittest
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import ingress
 from commands import RolloutError, run
+from inventory import digest
+from shipment import Shipment
 
 
 def find(files):
@@ -31,6 +33,23 @@ class Layouts(unittest.TestCase):
     def test_two_pairs_cannot_have_one_name(self):
         with self.assertRaisesRegex(RolloutError, "both named a"):
             find("a.pem a.key a/fullchain.pem a/privkey.pem")
+
+
+class Regions(unittest.TestCase):
+    def shipment(self, regions):
+        digests = dict.fromkeys(["blog.key", "blog.pem", "shop/fullchain.pem", "shop/privkey.pem"], digest(b""))
+        inventory = {"ingress_certificates": "live", "ingress_sha256": digests, "ingress_certificate_regions": regions}
+        with patch.object(Path, "read_bytes", return_value=b""):
+            return Shipment({**inventory, "shipped": {}})
+
+    def test_other_regions_get_only_unrestricted_pairs(self):
+        shipment = self.shipment({"shop": ["eu"]})
+        self.assertIn("ingress/shop.key", shipment.files_for(Mock(region="eu")))
+        self.assertEqual(sorted(shipment.files_for(Mock(region="us"))), ["ingress/blog.key", "ingress/blog.pem"])
+
+    def test_unknown_pair_is_refused(self):
+        with self.assertRaisesRegex(RolloutError, "names bank, but the pairs are blog, shop"):
+            self.shipment({"bank": ["eu"]})
 
 
 class Validity(unittest.TestCase):

@@ -14,10 +14,17 @@ class Secrets(Scenario):
         request = ["req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=test", *extensions]
         self.command("openssl", *request, "-keyout", key, "-out", chain)
 
-    def handshake(self, chain, host):
+    def handshake(self, chain, host, node="eu-1"):
         context = ssl.create_default_context(cafile=self.work / chain)
-        with socket.create_connection(("127.0.0.1", self.ports["eu-1"] + 8), 5) as connection:
+        with socket.create_connection(("127.0.0.1", self.ports[node] + 8), 5) as connection:
             context.wrap_socket(connection, server_hostname=host).close()
+
+    def presents(self, chain, host, node):
+        try:
+            self.handshake(chain, host, node)
+        except OSError:
+            return False
+        return True
 
     def modes(self, directory):
         root = self.file("eu-1", f"etc/graticule/{directory}")
@@ -56,6 +63,35 @@ class Secrets(Scenario):
         self.rollout["ingress_certificates"] = None
         self.apply()
         self.assertEqual(self.modes("ingress"), {})
+
+    def test_pair_is_only_in_its_regions(self):
+        def holders():
+            key = (self.work / "live/shop.key").read_bytes()
+            return [name for name in self.nodes if any(key in file.read_bytes() for file in self.file(name).rglob("*.key"))]
+
+        self.create("eu-1", "us-1", https=True, ingress_certificates="live", ingress_certificate_regions={"shoq": ["eu"]})
+        documents = self.rollout["documents"]
+        documents["tenants/shop.toml"] = documents["tenants/shop.toml"].replace("[pools", 'residency.receive = "allowed"\n[pools')
+        self.make_pair("live/shop.pem", "live/shop.key", "shop.example")
+        self.apply("names shoq, but the pairs are shop")
+        self.assertEqual(holders(), [])
+
+        self.rollout["ingress_certificate_regions"] = {"shop": ["eu"]}
+        self.apply()
+        self.assertEqual(holders(), ["eu-1"])
+        pid = self.pid("us-1")
+
+        self.make_pair("live/blog.pem", "live/blog.key", "blog.example")
+        self.rollout["ingress_certificate_regions"] = {}
+        self.apply()
+        self.assertEqual(holders(), ["eu-1", "us-1"])
+        self.handshake("live/blog.pem", "blog.example", "us-1")
+
+        self.rollout["ingress_certificate_regions"] = {"shop": ["eu"], "blog": ["eu"]}
+        self.apply()
+        self.assertEqual((holders(), self.pid("us-1")), (["eu-1"], pid))
+        self.eventually(lambda: not self.presents("live/blog.pem", "blog.example", "us-1"))
+        self.handshake("live/shop.pem", "shop.example", "us-1")
 
     def test_files_are_shipped_replaced_and_removed(self):
         self.create("eu-1", files={"large.bin": "large", "shop/client.key": "root.key"})
