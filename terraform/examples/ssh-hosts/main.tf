@@ -13,6 +13,7 @@ locals {
     if index < 8
   ]
 
+  # With only `acme`, node-config enables HTTPS itself, without a directory of certificates.
   https      = var.ingress_certificates == null ? null : "0.0.0.0:443"
   ready_path = "/.graticule/ready"
 
@@ -36,6 +37,7 @@ module "config" {
   certificates       = { renewal_url = var.certificates.renewal_url }
   drain              = { delay_seconds = var.drain_delay_seconds }
   settings           = var.node_settings
+  acme               = var.acme
   tcp_ports          = var.tcp_ports
   admin_tokens       = local.admin_tokens
   metrics_listen     = var.metrics_listen
@@ -64,6 +66,7 @@ module "sample_config" {
   ingress        = { https = local.https, ready_path = local.ready_path }
   drain          = { delay_seconds = var.drain_delay_seconds }
   settings       = var.node_settings
+  acme           = var.acme
   tcp_ports      = var.tcp_ports
   admin_tokens   = local.admin_tokens
   metrics_listen = var.metrics_listen

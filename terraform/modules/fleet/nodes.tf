@@ -22,7 +22,8 @@ locals {
   seed_candidates = flatten([for number in [1, 2, 3] : [for name, node in local.nodes : name if node.number == number]])
   seeds           = [for index, name in local.seed_candidates : "${local.addresses[name]}:7400" if index < 8]
 
-  https          = var.ingress_certificates != null
+  has_pairs      = var.ingress_certificates != null
+  https          = local.has_pairs || var.acme != null
   ready_path     = "/.graticule/ready"
   metrics_listen = one(formatlist("0.0.0.0:%d", var.metrics[*].port))
 
@@ -44,6 +45,7 @@ module "config" {
   certificates = { renewal_url = var.certificates.renewal_url }
   drain        = { delay_seconds = var.drain_delay_seconds }
   settings     = var.node_settings
+  acme         = var.acme
   tcp_ports    = var.tcp_ports
   ssh_keys     = var.ssh_keys
   cloud_init   = var.cloud_init
@@ -57,6 +59,7 @@ module "config" {
 
   ingress = {
     https          = local.https ? "0.0.0.0:443" : null
+    certificates   = local.has_pairs
     ready_path     = local.ready_path
     proxy_protocol = each.value.load_balancer ? local.load_balancer_sources[each.value.region] : []
   }
@@ -71,9 +74,10 @@ module "sample_config" {
   mesh           = var.mesh
   address        = "127.0.0.1"
   root_keys      = var.signing.root_keys
-  ingress        = { https = local.https ? "0.0.0.0:443" : null, ready_path = local.ready_path }
+  ingress        = { https = local.https ? "0.0.0.0:443" : null, certificates = local.has_pairs, ready_path = local.ready_path }
   drain          = { delay_seconds = var.drain_delay_seconds }
   settings       = var.node_settings
+  acme           = var.acme
   tcp_ports      = var.tcp_ports
   access_log     = var.access_log
   admin_tokens   = var.admin_tokens

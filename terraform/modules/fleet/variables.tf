@@ -178,6 +178,24 @@ variable "ingress_certificate_regions" {
   nullable    = false
 }
 
+variable "acme" {
+  description = <<-TEXT
+    Lets nodes obtain certificates for the hosts of tenants, accepts the terms of the CA, and enables HTTPS on port 443.
+    `authorities` are tried in order; the default is Let's Encrypt. `ca` and `eab.key_file` are paths on the node, such as
+    "files/NAME" for one of the rollout's `files`.
+  TEXT
+  type = object({
+    email = string
+    authorities = optional(list(object({
+      directory = string
+      ca        = optional(string)
+      profile   = optional(string)
+      eab       = optional(object({ id = string, key_file = string }))
+    })), [])
+  })
+  default = null
+}
+
 variable "ssh_keys" {
   description = "Public SSH keys for the user `deploy`, who may use sudo. A rollout revokes all others."
   type        = list(string)

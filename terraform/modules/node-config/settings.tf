@@ -40,7 +40,8 @@ locals {
     workers   = var.workers
 
     ingress = merge(var.ingress, {
-      certificates = local.given_https == null ? null : "ingress"
+      https        = var.acme == null ? var.ingress.https : coalesce(var.ingress.https, "${local.ingress_host}:443")
+      certificates = local.given_https != null && var.ingress.certificates ? "ingress" : null
       tcp          = length(var.tcp_ports) == 0 ? null : [for port in var.tcp_ports : "${local.ingress_host}:${port}"]
     })
     mesh = {
@@ -56,6 +57,10 @@ locals {
     drain      = { delay = "${local.delay_seconds}s", deadline = "${local.deadline_seconds}s" }
     metrics    = var.metrics_listen == null || local.text_has_metrics ? null : { listen = var.metrics_listen }
     access_log = var.access_log ? { path = "/var/log/graticule/access.log" } : null
+    acme = var.acme == null ? null : {
+      email       = var.acme.email
+      authorities = length(var.acme.authorities) == 0 ? null : var.acme.authorities
+    }
   }
 
   # A table of `settings` adds keys to the generated one, and replaces those of the same name. Null stands for no value.

@@ -63,10 +63,14 @@ variable "seeds" {
 }
 
 variable "ingress" {
-  description = "The settings of [ingress]. With https, the certificates for clients are in /etc/graticule/ingress."
+  description = <<-TEXT
+    The settings of [ingress]. With https, the certificates for clients are in /etc/graticule/ingress, unless
+    `certificates` is false because all come from `acme`.
+  TEXT
   type = object({
     http           = optional(string, "0.0.0.0:80")
     https          = optional(string)
+    certificates   = optional(bool, true)
     ready_path     = optional(string, "/.graticule/ready")
     proxy_protocol = optional(list(string), [])
     trusted        = optional(list(string), [])
@@ -103,6 +107,39 @@ variable "tcp_ports" {
   validation {
     condition     = length(var.tcp_ports) == 0 || try(var.settings.ingress.tcp, null) == null
     error_message = "ingress.tcp in the settings would replace tcp_ports. Set only one of them."
+  }
+}
+
+variable "acme" {
+  description = <<-TEXT
+    Lets nodes obtain certificates for the hosts of tenants, accepts the terms of the CA, and enables HTTPS on port 443.
+    `authorities` are tried in order; the default is Let's Encrypt. `ca` and `eab.key_file` are paths on the node, such as
+    "files/NAME" for one of the rollout's `files`.
+  TEXT
+  type = object({
+    email = string
+    authorities = optional(list(object({
+      directory = string
+      ca        = optional(string)
+      profile   = optional(string)
+      eab       = optional(object({ id = string, key_file = string }))
+    })), [])
+  })
+  default = null
+
+  validation {
+    condition     = var.acme == null || can(regex("^[^@\\s:]+@[^@\\s]+$", var.acme.email))
+    error_message = "email must be one address, such as ops@example.com."
+  }
+
+  validation {
+    condition     = alltrue([for authority in flatten(var.acme[*].authorities) : can(regex("^https://\\S+$", authority.directory))])
+    error_message = "The directory of an authority is a URL that begins with https://."
+  }
+
+  validation {
+    condition     = var.acme == null || !can(regex("(?m)^[ \\t]*\\[[ \\t]*acme[ \\t]*\\]", var.settings))
+    error_message = "A string of settings cannot repeat [acme]. Remove that table, or give the settings as an object, which is merged."
   }
 }
 

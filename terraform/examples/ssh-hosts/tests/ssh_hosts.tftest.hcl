@@ -163,3 +163,20 @@ run "documents_pass_graticule_check" {
     tenants        = "tenants"
   }
 }
+
+run "acme_and_tcp_ports" {
+  command = plan
+
+  variables {
+    acme      = { email = "ops@example.com", authorities = [{ directory = "https://ca.example/acme" }] }
+    tcp_ports = [5432]
+  }
+
+  assert {
+    condition = alltrue([
+      for config in [module.config["us-east-1"], module.sample_config] :
+      can(regex("(?s)https = .0.0.0.0:443.\nready_path.*tcp = ..0.0.0.0:5432.*https://ca.example/acme", config.files["/etc/graticule/node.toml"]))
+    ])
+    error_message = "Nodes must have the authority and both listeners, and no directory of certificates."
+  }
+}

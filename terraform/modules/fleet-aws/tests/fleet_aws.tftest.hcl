@@ -70,3 +70,25 @@ run "existing_vpc_and_large_settings" {
 
   expect_failures = [check.authority_key_in_state]
 }
+
+run "acme_and_tcp_ports" {
+  variables {
+    acme      = { email = "ops@example.com", authorities = [{ directory = "https://ca.example/acme" }] }
+    tcp_ports = [5432]
+  }
+
+  assert {
+    condition = alltrue([
+      for config in [module.config["eu-1"], module.sample_config] :
+      can(regex("(?s)https = .0.0.0.0:443.\nready_path.*tcp = ..0.0.0.0:5432.*https://ca.example/acme", config.files["/etc/graticule/node.toml"]))
+    ])
+    error_message = "Nodes must have the authority and both listeners, and no directory of certificates."
+  }
+
+  assert {
+    condition     = join(" ", keys(output.load_balancers.eu.target_group_arns)) == "http https tcp-5432"
+    error_message = "The load balancer must forward both ports."
+  }
+
+  expect_failures = [check.authority_key_in_state]
+}

@@ -132,3 +132,84 @@ run "settings_cannot_replace_tcp_ports" {
 
   expect_failures = [var.tcp_ports]
 }
+
+run "acme_defaults" {
+  variables {
+    acme = { email = "ops@example.com" }
+  }
+
+  assert {
+    condition     = strcontains(output.files["/etc/graticule/node.toml"], "https = \"0.0.0.0:443\"\nready_path")
+    error_message = "HTTPS must be on, without a directory of certificates."
+  }
+
+  assert {
+    condition     = endswith(trimspace(output.files["/etc/graticule/node.toml"]), "[acme]\nemail = \"ops@example.com\"")
+    error_message = "The node must choose the default authority."
+  }
+}
+
+run "acme_authorities" {
+  variables {
+    ingress = { https = "0.0.0.0:8443" }
+    acme = {
+      email = "ops@example.com"
+      authorities = [
+        { directory = "https://b.example/acme", ca = "certificates/ca.pem", profile = "shortlived", eab = { id = "k1", key_file = "files/eab.key" } },
+        { directory = "https://a.example/acme" },
+      ]
+    }
+  }
+
+  assert {
+    condition     = strcontains(output.files["/etc/graticule/node.toml"], "https = \"0.0.0.0:8443\"\ncertificates = \"ingress\"")
+    error_message = "A listener with certificates from files must stay as it is."
+  }
+
+  assert {
+    condition     = strcontains(output.files["/etc/graticule/node.toml"], "eab = {id = \"k1\",key_file = \"files/eab.key\"}\nprofile = \"shortlived\"\n\n[[acme.authorities]]\ndirectory = \"https://a.example/acme\"\n\n")
+    error_message = "The authorities must keep their order, and have only the keys that are set."
+  }
+}
+
+run "acme_authorities_pass_graticule_check" {
+  module {
+    source = "../../testing/check-node"
+  }
+
+  variables {
+    node_toml = run.acme_authorities.files["/etc/graticule/node.toml"]
+    uri       = run.acme_authorities.certificate_uri
+  }
+}
+
+run "acme_needs_an_address" {
+  command = plan
+
+  variables {
+    acme = { email = "ops", authorities = [{ directory = "https://ca.example/acme" }] }
+  }
+
+  expect_failures = [var.acme]
+}
+
+run "acme_needs_an_https_directory" {
+  command = plan
+
+  variables {
+    acme = { email = "ops@example.com", authorities = [{ directory = "http://ca.example/acme" }] }
+  }
+
+  expect_failures = [var.acme]
+}
+
+run "text_cannot_repeat_acme" {
+  command = plan
+
+  variables {
+    acme     = { email = "ops@example.com", authorities = [{ directory = "https://ca.example/acme" }] }
+    settings = "[acme]"
+  }
+
+  expect_failures = [var.acme]
+}

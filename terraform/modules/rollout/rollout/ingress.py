@@ -148,7 +148,7 @@ def verify(node: Node, pairs: list[Pair], seconds: float) -> None:
     """Waits until a node has loaded the pairs of its region, and presents the first of them in TLS handshakes."""
     node_toml = node.host.read(settings.NODE_TOML)
     listen = settings.value(node_toml, "ingress", "https")
-    if not listen:
+    if not listen or not settings.value(node_toml, "ingress", "certificates"):
         print(f"warning: {node.name} has no HTTPS listener for ingress_certificates; set ingress.https of node-config")
         return
     address = through_loopback(listen)

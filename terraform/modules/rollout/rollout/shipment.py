@@ -89,7 +89,7 @@ class Shipment:
     def prune(self, node: Node, revision: Revision) -> None:
         """Deletes the files that only earlier revisions need, once `revision` is confirmed."""
         self.remove_obsolete(node, "files/")
-        if not self.pairs and not value(revision.node_toml(), "ingress", "https") and node.host.exists(MANAGES_INGRESS):
+        if not self.pairs and not value(revision.node_toml(), "ingress", "certificates") and node.host.exists(MANAGES_INGRESS):
             node.host.remove(f"{CONFIGURATION}/ingress", MANAGES_INGRESS)
 
     def remove_obsolete(self, node: Node, prefix: str) -> None:

@@ -93,6 +93,29 @@ class Secrets(Scenario):
         self.eventually(lambda: not self.presents("live/blog.pem", "blog.example", "us-1"))
         self.handshake("live/shop.pem", "shop.example", "us-1")
 
+    def test_acme_replaces_pairs(self):
+        self.create("eu-1", https=True, ingress_certificates="live", documents=None)
+        self.make_pair("live/shop.pem", "live/shop.key", "shop.example")
+        port = self.ports["eu-1"]
+        # The backend speaks no TLS, so it stands for a CA that is down.
+        self.config["acme"] = {"email": "ops@example.com", "authorities": [{"directory": f"https://127.0.0.1:{self.backend}/"}]}
+        self.apply()
+        self.handshake("live/shop.pem", "shop.example")
+
+        self.config["ingress"] = {"http": f"127.0.0.1:{port}", "https": f"127.0.0.1:{port + 8}", "certificates": False}
+        self.rollout["ingress_certificates"] = None
+        self.apply()
+        self.assertEqual(self.modes("ingress"), {})
+        socket.create_connection(("127.0.0.1", port + 8), 5).close()
+
+    def test_removed_node_loses_its_acme_keys(self):
+        self.create("eu-1")
+        self.config["data_directory"] = str(self.work / "data")
+        self.apply()
+        self.make_pair("data/acme/certificates/shop.example.pem", "data/acme/certificates/shop.example.pem", "shop.example")
+        self.terraform("destroy", "-auto-approve")
+        self.assertFalse((self.work / "data/acme").exists())
+
     def test_files_are_shipped_replaced_and_removed(self):
         self.create("eu-1", files={"large.bin": "large", "shop/client.key": "root.key"})
         installed = self.file("eu-1", "etc/graticule/files/large.bin")
