@@ -64,6 +64,7 @@ func main() {
 }
 
 func writeCertificates(directory string, count int) {
+	now := time.Now()
 	for index := 0; index < count; index++ {
 		host := hostName(index)
 		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
@@ -71,8 +72,8 @@ func writeCertificates(directory string, count int) {
 			SerialNumber: big.NewInt(int64(index + 1)),
 			Subject:      pkix.Name{CommonName: host},
 			DNSNames:     []string{host},
-			NotBefore:    time.Now().Add(-time.Hour),
-			NotAfter:     time.Now().AddDate(0, 0, 90),
+			NotBefore:    now.Add(-time.Hour),
+			NotAfter:     now.AddDate(0, 0, 90),
 		}
 		for extension, block := range map[string]*pem.Block{
 			".pem": {Type: "CERTIFICATE", Bytes: must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))},

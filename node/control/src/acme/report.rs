@@ -101,13 +101,14 @@ pub(crate) fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Doma
 
 fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
     let domain_state = DomainState::of(state, name, host, now);
-    if domain_state == DomainState::File {
-        return Domain { state: domain_state.label().to_owned(), has_key: true, ..Domain::default() };
-    }
     let blank = Record::default();
-    let Record { certificate, key, progress, .. } = state.inventory.get(name).unwrap_or(&blank);
+    let record @ Record { certificate, key, progress, .. } = state.inventory.get(name).unwrap_or(&blank);
     let certificate = certificate.as_ref();
     let orderer = state.leaders.orderer(host);
+    if domain_state == DomainState::File && !record.has_request() && record.valid(now).is_none() {
+        let orderer = orderer.map(ToString::to_string);
+        return Domain { state: domain_state.label().to_owned(), has_key: true, orderer, ..Domain::default() };
+    }
     let error = if domain_state == DomainState::Unresolved {
         Some("the name does not resolve; point its A or AAAA record at the fleet".to_owned())
     } else if orderer.is_none() && domain_state != DomainState::Valid {

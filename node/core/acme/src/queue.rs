@@ -91,7 +91,9 @@ impl Queue {
         let mut candidates = Vec::new();
         for (name, host) in &hosts.wanted {
             let record = inventory.get(name).unwrap_or(&blank);
-            if around.leaders.orderer(host) != Some(around.node) || (around.has_file)(name) {
+            // An operator can order ahead, so that a file can be removed without a gap.
+            let is_covered = (around.has_file)(name) && !record.has_request();
+            if around.leaders.orderer(host) != Some(around.node) || is_covered {
                 self.waiting.remove(name);
             } else if !self.running.contains_key(name)
                 && let Some((job, priority)) = self.next_job(name, host, record, around)

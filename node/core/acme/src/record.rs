@@ -99,6 +99,11 @@ impl Record {
         self.certificate.as_ref().filter(|certificate| now < certificate.expires)
     }
 
+    /// Returns whether an operator waits for a renewal or a revocation.
+    pub fn has_request(&self) -> bool {
+        self.progress.request.is_some() || self.progress.revoking.is_some()
+    }
+
     /// Returns whether a renewal has been due for a day, or for a quarter of the time until the expiry.
     pub fn is_overdue(&self, now: u64) -> bool {
         let renews = self.progress.renews;
