@@ -25,6 +25,7 @@ struct Files {
     directories: BTreeSet<PathBuf>,
     changes: u64,
     is_full: bool,
+    full_directory: Option<PathBuf>,
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +78,11 @@ impl MemoryDisk {
         self.files().is_full = is_full;
     }
 
+    /// Makes [replacing](Disk::replace) files below a directory fail, as on a full volume.
+    pub fn fill_directory(&self, directory: impl Into<PathBuf>) {
+        self.files().full_directory = Some(directory.into());
+    }
+
     /// Crashes the host: closes all open files, and undoes some of the changes that were not synced.
     pub fn crash(&self, random: &mut impl Rng) {
         for file in self.files().by_path.values_mut() {
@@ -111,6 +117,9 @@ impl Disk for MemoryDisk {
         if files.is_directory(path) {
             return Err(io::Error::new(io::ErrorKind::IsADirectory, path.display().to_string()));
         }
+        if files.full_directory.as_ref().is_some_and(|directory| path.starts_with(directory)) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         files.write(path, contents.to_vec());
         Ok(())
     }
@@ -139,6 +148,12 @@ impl Disk for MemoryDisk {
         let contents = self.files().file(path)?.contents.clone();
         self.replace(new, &contents)?;
         self.remove(path);
+        Ok(())
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.files().file(path)?;
+        Self::remove(self, path);
         Ok(())
     }
 

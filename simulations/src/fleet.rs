@@ -10,11 +10,13 @@ use graticule_gossip::EnvelopeStore;
 use crate::scenario::{BackendFault, GeoFault};
 use crate::{Host, Link, Process, Simulation};
 
+mod acme;
 mod agreement;
 pub(crate) mod backend;
 pub(crate) mod client;
 pub(crate) mod geo;
 pub(crate) mod history;
+pub(crate) mod https;
 pub(crate) mod issuer;
 mod machine;
 mod provision;
@@ -22,7 +24,8 @@ mod requests;
 
 use crate::plan::{self, GEO, HOME, tenant_path};
 pub use crate::plan::{BudgetPlan, FleetPlan, IssuerPlan, RegionPlan, TenantPlan};
-pub(crate) use crate::plan::{HTTP_PORT, MESH, MESH_PORT};
+pub(crate) use crate::plan::{HTTP_PORT, HTTPS_PORT, MESH, MESH_PORT};
+pub use acme::{AcmeCa, AcmeRequest, AcmeStep, CaFault, ChallengeKind};
 use backend::Journal;
 pub use backend::ReceivedRequest;
 pub use client::Answer;
@@ -40,6 +43,7 @@ pub struct Fleet {
     handover: EnvelopeStore,
     journal: Journal,
     issuers: Vec<Issuer>,
+    acme: Option<AcmeCa>,
     _backends: Vec<Process>,
 }
 
@@ -49,6 +53,11 @@ impl Fleet {
     pub async fn start(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Self> {
         let fleet = Self::provision(simulation, plan)?;
         fleet.shape_ways();
+        if plan.acme {
+            for tenant in &plan.tenants {
+                fleet.point_at_nodes(&tenant.host());
+            }
+        }
         fleet.begin_history().await?;
         for machine in fleet.machines().filter(|machine| !machine.is_running()) {
             machine.start().await?;
@@ -91,6 +100,11 @@ impl Fleet {
     /// Returns an issuer of tokens by name.
     pub(crate) fn issuer(&self, name: &str) -> Option<&Issuer> {
         self.issuers.iter().find(|issuer| issuer.name() == name)
+    }
+
+    /// Returns the ACME authority, or an error if the plan has none.
+    pub fn acme(&self) -> io::Result<&AcmeCa> {
+        self.acme.as_ref().ok_or_else(|| absent("ACME authority", plan::ACME_HOST))
     }
 
     /// Returns the plan that the fleet was started from.

@@ -41,7 +41,7 @@ pub struct Outcome {
     /// Violated invariants.
     pub violations: Vec<Violation>,
     /// How many invariant checks were made: one for each response, request at a backend, access log
-    /// line, node that agreed at the end, and reported death.
+    /// line, look at a stored key, node that agreed at the end, and reported death.
     #[serde(default)]
     pub invariant_checks: u64,
     /// The nodes of the fleet.

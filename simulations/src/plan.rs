@@ -26,6 +26,8 @@ pub struct FleetPlan {
     pub history_voters: u8,
     /// The issuers of tokens.
     pub issuers: Vec<IssuerPlan>,
+    /// Whether nodes serve HTTPS with certificates from a simulated ACME authority.
+    pub acme: bool,
 }
 
 /// An OIDC issuer.
@@ -240,6 +242,7 @@ pub(crate) fn address(region: u8, role: Role) -> IpAddr {
 pub(crate) const FIRST_VERSION: u64 = 1;
 pub(crate) const MESH: &str = "simulated";
 pub(crate) const HTTP_PORT: u16 = 80;
+pub(crate) const HTTPS_PORT: u16 = 443;
 pub(crate) const MESH_PORT: u16 = 7_400;
 pub(crate) const ADMIN_PORT: u16 = 9_901;
 pub(crate) const BACKEND_PORT: u16 = 8_080;
@@ -247,6 +250,10 @@ pub(crate) const BACKEND_PORT: u16 = 8_080;
 pub(crate) const HOME: &str = "/etc/graticule";
 /// The directory of a node's persistent state.
 pub(crate) const DATA: &str = "/var/lib/graticule";
+/// The DNS name of the ACME authority.
+pub(crate) const ACME_HOST: &str = "ca.acme.example";
+/// The root certificate with which a node verifies the ACME authority.
+pub(crate) const ACME_ROOT: &str = "/etc/graticule/acme-root.pem";
 /// A node's access log.
 pub(crate) const ACCESS_LOG: &str = "/var/log/graticule/access.log";
 /// A node's geo database.

@@ -46,6 +46,8 @@ pub(crate) enum Purpose {
     Disk = 7,
     /// The keys of token issuers and of their certificates.
     Issuer = 8,
+    /// The keys with which the ACME authority serves its API.
+    Acme = 9,
 }
 
 /// Returns a generator that depends only on the seed, the purpose and `path`.

@@ -134,6 +134,11 @@ async fn rehearse(
         fleet.wait_until_connected(WHOLE_TIME_MAX)
     )?;
     fleet.add_voters().await?;
+    if scenario.fleet.acme {
+        for tenant in &scenario.fleet.tenants {
+            fleet.wait_for_certificate(&tenant.host(), WHOLE_TIME_MAX).await?;
+        }
+    }
     sleep(SETTLING).await;
     prepare(&simulation, &fleet);
     let outcome = perform(scenario, seed, Box::new(Memory::new(simulation, fleet)), recorder).await;

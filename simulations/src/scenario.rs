@@ -67,6 +67,8 @@ pub struct Scenario {
     pub regions_location: Location,
     /// The location of the issuers in the scenario file.
     pub issuers_location: Location,
+    /// The location of `fleet.acme` in the scenario file.
+    pub acme_location: Location,
     /// Every tenant's rules, parsed independently of the node in order to verify it.
     pub rules: BTreeMap<String, Rules>,
     /// The requests to send.

@@ -9,6 +9,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("budget-follows-demand", include_str!("../scenarios/budget-follows-demand.toml")),
     ("clocks-drift", include_str!("../scenarios/clocks-drift.toml")),
     ("continents-parted", include_str!("../scenarios/continents-parted.toml")),
+    ("decryption-narrowed", include_str!("../scenarios/decryption-narrowed.toml")),
     ("document-broken", include_str!("../scenarios/document-broken.toml")),
     ("document-stricter", include_str!("../scenarios/document-stricter.toml")),
     ("flapping-link", include_str!("../scenarios/flapping-link.toml")),

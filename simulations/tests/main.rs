@@ -1,5 +1,6 @@
 //! The program `simulator`: tests that run nodes in simulations. They need an optimised build.
 
+mod acme;
 mod cli;
 mod clients;
 mod console;

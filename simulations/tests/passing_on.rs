@@ -23,6 +23,7 @@ fn plan() -> FleetPlan {
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         history_voters: 0,
+        acme: false,
         issuers: Vec::new(),
         tenants: vec![TenantPlan {
             id: "globe".to_owned(),

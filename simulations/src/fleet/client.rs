@@ -29,6 +29,16 @@ impl Answer {
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
+
+    /// Returns the node that has read the client's request: the last one that has handled the response.
+    pub(crate) fn edge(&self) -> Option<&str> {
+        let last =
+            |name: &str| self.headers.get_all(name).iter().next_back()?.to_str().ok()?.rsplit(", ").next();
+        match last("via") {
+            Some(via) => via.split(' ').nth(1),
+            None => last("proxy-status")?.split(';').next(),
+        }
+    }
 }
 
 /// Connects, sends a request and reads the complete response. Fails if this is impossible within 30 s.

@@ -18,7 +18,7 @@ use crate::random::{Purpose, generator};
 use crate::scenario::IssuerFault;
 use crate::{Host, Process, Simulation};
 
-mod certificate;
+pub(super) mod certificate;
 mod server;
 mod token;
 

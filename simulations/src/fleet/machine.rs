@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use graticule::node::{GossipCodec, Node, Threads};
 use graticule::node_state::{DrainControl, NodeState};
+use graticule::world::Disk;
 use graticule_gossip::EnvelopeStore;
 use graticule_gossip_core::View;
 use graticule_node_core::Snapshot;
@@ -88,6 +89,17 @@ impl Machine {
     /// Returns what the node has written to its access log since the last call.
     pub(crate) fn take_access_log(&self) -> Vec<u8> {
         self.host.disk().take(ACCESS_LOG)
+    }
+
+    /// Returns the host names whose private keys are on the disk.
+    pub fn stored_keys(&self) -> Vec<String> {
+        let disk = self.host.disk();
+        let mut files = disk.list(&Path::new(DATA).join("acme/certificates")).unwrap_or_default();
+        files.retain(|path| {
+            disk.read(path, usize::MAX)
+                .is_ok_and(|text| String::from_utf8_lossy(&text).contains("PRIVATE KEY"))
+        });
+        files.iter().filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())).collect()
     }
 
     /// Returns whether the node is running.
@@ -190,7 +202,7 @@ impl Machine {
     }
 
     /// Removes all files that the node wrote and restores those that an operator created.
-    pub(crate) fn lose_disk(&self) {
+    pub fn lose_disk(&self) {
         self.host.disk().remove_directory("/");
         self.lay_out_disk();
     }

@@ -10,19 +10,21 @@ use graticule_gossip::EnvelopeStore;
 
 use super::backend::{self, Journal, Site};
 use super::issuer::{self, Issuer};
-use super::{Fleet, Machine, geo, history};
-use crate::plan::{self, ACCESS_LOG, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, Role};
+use super::{AcmeCa, Fleet, Machine, geo, history};
+use crate::plan::{self, ACCESS_LOG, ACME_ROOT, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, Role};
 use crate::random::{Purpose, generator};
 use crate::{Host, Process, Simulation};
 
 impl Fleet {
-    /// Creates every host of `plan`, and starts backends and issuers, but no node.
+    /// Creates every host of `plan`, and starts backends, issuers and the ACME authority, but no node.
     pub(super) fn provision(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Self> {
         let RegionHosts { clients, backends, journal } = RegionHosts::start(simulation, plan)?;
         let issuers = issuer::start_all(simulation, plan)?;
+        let acme = plan.acme.then(|| AcmeCa::start(simulation)).transpose()?;
         let handover = EnvelopeStore::default();
         let mut machines = BTreeMap::new();
-        for NodeHost { node, host, image } in ImageBuilder::new(plan, &issuers)?.node_hosts(simulation)? {
+        for NodeHost { node, host, mut image } in ImageBuilder::new(plan, &issuers)?.node_hosts(simulation)? {
+            image.extend(acme.as_ref().map(|acme| (ACME_ROOT.to_owned(), acme.api_root().into())));
             machines.insert(node.name, Machine::new(host, &node.region.name, image, &handover));
         }
         Ok(Self {
@@ -34,6 +36,7 @@ impl Fleet {
             handover,
             journal,
             issuers,
+            acme,
             _backends: backends,
         })
     }
@@ -131,8 +134,7 @@ impl<'p> ImageBuilder<'p> {
 
     /// Returns all files of a node except its identity.
     fn other_files(&self, node: &NodePlan) -> Image {
-        let configuration =
-            node.configuration(&self.seeds, self.plan.requests_in_flight_max) + &self.settings;
+        let configuration = node.configuration(&self.seeds, self.plan) + &self.settings;
         let mut image = vec![
             (format!("{HOME}/node.toml"), configuration.into()),
             (GEO.to_owned(), self.geo_database.clone()),

@@ -49,7 +49,7 @@ impl Fleet {
     }
 }
 
-fn get(host: &str, path: &str) -> io::Result<Request<Full<Bytes>>> {
+pub(super) fn get(host: &str, path: &str) -> io::Result<Request<Full<Bytes>>> {
     Request::get(path).header(header::HOST, host).body(Full::default()).map_err(io::Error::other)
 }
 

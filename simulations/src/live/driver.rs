@@ -53,7 +53,7 @@ impl Driver for Live {
         let node = &self.fleet.node(edge)?.local;
         let region = self.fleet.plan.regions.iter().position(|region| region.name == node.region);
         let forwarded_for = geo::address(country, region.map_or(0, |region| region as u8 + 1));
-        Ok(Client { world: World::system(), to: node.http, forwarded_for: Some(forwarded_for) })
+        Ok(Client { tls: None, world: World::system(), to: node.http, forwarded_for: Some(forwarded_for) })
     }
 
     fn is_unready(&self, node: &str) -> bool {

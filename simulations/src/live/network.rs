@@ -100,6 +100,7 @@ mod tests {
                 requests_in_flight_max: 1,
                 jitter,
                 history_voters: 0,
+                acme: false,
                 issuers: Vec::new(),
             };
             let network = LiveNetwork::new(&plan, 1);

@@ -18,6 +18,10 @@ pub fn unsupported_in_live(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
         let message = "real processes cannot reach simulated issuers: of consumers, only API keys work here";
         page.error_with(scenario.issuers_location, message, HELP);
     }
+    if scenario.fleet.acme {
+        let message = "real processes cannot reach the simulated ACME authority";
+        page.error_with(scenario.acme_location, message, HELP);
+    }
     let nodes = scenario.fleet.node_names().count();
     if nodes > NODES_MAX {
         let message = format!("{nodes} nodes are too many for one machine: there can be {NODES_MAX}");
@@ -73,6 +77,12 @@ mod tests {
         );
         let expected = "s.toml:15:2: error: real processes cannot reach simulated issuers";
         assert!(found.len() == 1 && found[0].starts_with(expected), "{found:?}");
+    }
+
+    #[test]
+    fn acme_is_rejected() {
+        let found = found(2, "kind = \"stall\"\nnodes = [\"any\"]\n[fleet]\nacme = true");
+        assert!(found.len() == 1 && found[0].contains("simulated ACME authority"), "{found:?}");
     }
 
     #[test]

@@ -49,7 +49,7 @@ impl FleetPlan {
     }
 
     /// Returns a tenant document for a fleet in memory.
-    pub(crate) fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> String {
+    pub fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> String {
         tenant.document(version, |region| self.backend_addresses(region))
     }
 

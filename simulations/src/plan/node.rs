@@ -2,7 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::{ACCESS_LOG, ADMIN_PORT, DATA, GEO, HOME, HTTP_PORT, MESH_PORT, RegionPlan, dns_name};
+use super::{
+    ACCESS_LOG, ACME_HOST, ACME_ROOT, ADMIN_PORT, DATA, FleetPlan, GEO, HOME, HTTP_PORT, HTTPS_PORT,
+    MESH_PORT, RegionPlan, dns_name,
+};
 
 /// A node of the fleet.
 #[derive(Debug, Clone)]
@@ -18,8 +21,19 @@ impl NodePlan {
     }
 
     /// Returns the node's `node.toml`, with these names as seeds.
-    pub(crate) fn configuration(&self, seeds: &[String], requests_in_flight_max: u32) -> String {
+    pub(crate) fn configuration(&self, seeds: &[String], fleet: &FleetPlan) -> String {
         let seeds: Vec<_> = seeds.iter().map(|seed| format!("\"{seed}:{MESH_PORT}\"")).collect();
+        let https = fleet.acme.then(|| {
+            format!(
+                r#"https = "0.0.0.0:{HTTPS_PORT}"
+
+[acme]
+email = "ops@nodes.example"
+directory = "https://{ACME_HOST}/directory"
+ca = "{ACME_ROOT}"
+"#
+            )
+        });
         format!(
             r#"name = "{name}"
 data = "{DATA}"
@@ -35,7 +49,7 @@ embedded = false
 
 [ingress]
 http = "0.0.0.0:{HTTP_PORT}"
-
+{https}
 [mesh]
 listen = "{address}:{MESH_PORT}"
 seeds = [{seeds}]
@@ -50,6 +64,8 @@ listen = "127.0.0.1:{ADMIN_PORT}"
 path = "{ACCESS_LOG}"
 "#,
             name = self.name,
+            requests_in_flight_max = fleet.requests_in_flight_max,
+            https = https.unwrap_or_default(),
             address = self.address,
             seeds = seeds.join(", "),
         )

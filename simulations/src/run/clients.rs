@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::RunContext;
 use super::driver::Client;
 use super::invariants;
-use crate::fleet::TenantPlan;
 use crate::fleet::backend::{X_RESPONSE_BYTES, filler};
 use crate::fleet::client::{Answer, ask_over};
+use crate::fleet::{TenantPlan, https};
 use crate::judge::{Fate, Sample};
 use crate::random::{Purpose, generator};
 use crate::scenario::{Load, MARK};
@@ -59,12 +59,14 @@ async fn send_request(context: &RunContext, position: usize, number: u64) {
     let visit = SimulatedRequest { context, load: position, number, who, edges, trying, since };
     let answered = visit.answer().await;
     let took = began.elapsed();
+    // The node that decrypts a forwarded connection becomes its edge.
+    let decrypting = answered.as_ref().ok().filter(|_| context.scenario.fleet.acme).and_then(Answer::edge);
+    let last_edge = decrypting.unwrap_or(visit.edge()).to_owned();
     let (at_edge, fate, why) = match answered {
         Ok(answer) => (answer.took, fate(&answer), String::new()),
         Err(why) => (visit.since.get().elapsed(), Fate::NoAnswer, format!(": {why}")),
     };
     let edge = visit.edges[0].to_owned();
-    let last_edge = visit.edge().to_owned();
     let sample = Sample { load: position, number, edge, last_edge, sent, took, at_edge, fate };
     context.recorder.note("answer", &visit.who, format!("{}{why}", shown(&sample)));
     invariants::answered(context, &sample);
@@ -154,7 +156,12 @@ impl SimulatedRequest<'_> {
         Ok(())
     }
 
-    async fn exchange(&self, stream: Stream, client: &Client) -> io::Result<Answer> {
+    async fn exchange(&self, mut stream: Stream, client: &Client) -> io::Result<Answer> {
+        if let Some(config) = client.tls.clone() {
+            let scenario = &self.context.scenario;
+            let host = scenario.fleet.tenant(&scenario.loads[self.load].tenant).map(TenantPlan::host);
+            stream = Box::new(https::handshake(stream, config, &host.unwrap_or_default()).await?);
+        }
         let count = |status: StatusCode, data: &[u8]| {
             if status.is_success() {
                 self.context.downloaded_bytes.borrow_mut()[self.load] += data.len() as u64;

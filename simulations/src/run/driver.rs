@@ -18,6 +18,7 @@ use graticule_node_core::Policy;
 use graticule_node_core::mesh::Condition;
 use http::Request;
 use http_body_util::Full;
+use rustls::ClientConfig;
 
 use crate::Link;
 use crate::fleet::issuer::Issuer;
@@ -111,6 +112,11 @@ pub(crate) trait Driver {
         None
     }
 
+    /// Returns the host names whose private keys are on a node's disk.
+    fn stored_keys(&self, _node: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns an issuer of tokens, or `None` if the environment has none of this name.
     fn issuer(&self, _name: &str) -> Option<&Issuer> {
         None
@@ -141,6 +147,8 @@ pub(crate) struct Client {
     pub(crate) world: World,
     /// The node's listener address.
     pub(crate) to: SocketAddr,
+    /// The client's TLS configuration, if the listener serves HTTPS.
+    pub(crate) tls: Option<Arc<ClientConfig>>,
     /// The client address to send in a header, where connections do not have it as their source.
     pub(crate) forwarded_for: Option<IpAddr>,
 }

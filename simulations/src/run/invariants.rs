@@ -13,11 +13,13 @@ mod availability;
 mod budgets;
 mod draining;
 mod gossip;
+mod keys;
 mod latency;
 mod residency;
 
 pub(super) use budgets::within_budgets;
 pub(super) use gossip::called_dead;
+pub(super) use keys::KeyObserver;
 use residency::{Decider, Deciders};
 pub(super) use residency::{RecordedRequest, recording_places};
 
@@ -29,6 +31,7 @@ pub(super) fn received(context: &RunContext, receipt: &ReceivedRequest) {
         Err(what) => return context.violation("nothing-invented", None, what),
     };
     delivery.check_residency();
+    delivery.check_decrypted_in_place();
     delivery.check_server_is_not_draining();
     access::received(&delivery);
 }
@@ -43,6 +46,7 @@ pub(super) fn answered(context: &RunContext, sample: &Sample) {
     let request = FinishedRequest { context, sample, load, edge_region };
     request.check_served_in_place();
     request.check_received_in_place();
+    request.check_decrypted_in_place();
     access::answered(&request);
     request.check_answered_if_possible();
     request.check_answered_in_time();

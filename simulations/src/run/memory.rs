@@ -20,7 +20,7 @@ use http_body_util::Full;
 
 use super::driver::{Client, Driver, PeerConditions};
 use crate::fleet::issuer::Issuer;
-use crate::fleet::{Answer, Fleet, HTTP_PORT, Machine, ReceivedRequest, TenantPlan};
+use crate::fleet::{Answer, Fleet, HTTP_PORT, HTTPS_PORT, Machine, ReceivedRequest, TenantPlan};
 use crate::network::link::QueueCounts;
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
@@ -58,7 +58,10 @@ impl Driver for Memory {
         let client = self.fleet.client_in_country(machine.region(), country)?;
         let address = machine.host().addresses().first().copied();
         let address = address.ok_or_else(|| io::Error::other("a node without an address"))?;
-        Ok(Client { world: client.world(), to: SocketAddr::new(address, HTTP_PORT), forwarded_for: None })
+        let world = client.world();
+        let tls = self.fleet.plan().acme.then(|| self.fleet.tls_config(&world)).transpose()?;
+        let port = if tls.is_some() { HTTPS_PORT } else { HTTP_PORT };
+        Ok(Client { world, to: SocketAddr::new(address, port), tls, forwarded_for: None })
     }
 
     fn is_unready(&self, node: &str) -> bool {
@@ -185,6 +188,10 @@ impl Driver for Memory {
 
     fn documents(&self, node: &str) -> Option<Arc<Policy>> {
         Some(Arc::clone(&self.fleet.machine(node).ok()?.snapshot().ok()?.policy))
+    }
+
+    fn stored_keys(&self, node: &str) -> Vec<String> {
+        self.fleet.machine(node).map(Machine::stored_keys).unwrap_or_default()
     }
 
     fn issuer(&self, name: &str) -> Option<&Issuer> {

@@ -155,6 +155,7 @@ pub(super) struct FleetState {
     pub(super) conditions: BTreeMap<&'static str, Rc<PeerConditions>>,
     pub(super) views: BTreeMap<&'static str, Vec<api::Node>>,
     pub(super) documents: BTreeMap<&'static str, Arc<Policy>>,
+    pub(super) keys: BTreeMap<&'static str, Vec<String>>,
     pub(super) growth: Vec<(String, String)>,
     /// How many further attempts to start a node fail.
     pub(super) failing_starts: u32,
@@ -227,6 +228,10 @@ impl Driver for Rc<FakeFleet> {
 
     fn documents(&self, node: &str) -> Option<Arc<Policy>> {
         self.state.borrow().documents.get(node).cloned()
+    }
+
+    fn stored_keys(&self, node: &str) -> Vec<String> {
+        self.state.borrow().keys.get(node).cloned().unwrap_or_default()
     }
 
     fn crash(&self, node: &str) -> io::Result<()> {

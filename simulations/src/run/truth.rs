@@ -12,7 +12,7 @@ mod residency;
 
 use gates::GateHistory;
 use life::{HealthChange, ProcessState};
-pub(super) use residency::{ClientLocation, permitted, permitted_to_anybody};
+pub(super) use residency::{ClientLocation, permitted, permitted_to_anybody, receiving};
 
 /// The state of all components and its history.
 #[derive(Debug, Default)]

@@ -1,5 +1,5 @@
-//! Observes a run: the requests that backends receive, the conditions that nodes assign to peers, and
-//! gossip views.
+//! Observes a run: the requests that backends receive, the conditions that nodes assign to peers,
+//! gossip views, and stored keys.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -11,21 +11,24 @@ use graticule_node_core::mesh::Condition;
 use tokio::time::sleep;
 
 use super::driver::PeerConditions;
+use super::invariants::KeyObserver;
 use super::{RunContext, documents, invariants};
 
 /// Observes the fleet until the task is dropped.
 pub(super) async fn watch(context: Rc<RunContext>) {
     let mut seen = 0;
     let nodes = context.scenario.fleet.node_names();
-    let mut nodes: Vec<_> =
-        nodes.map(|node| (node, ConditionObserver::default(), GossipObserver::default())).collect();
+    let mut nodes: Vec<_> = nodes
+        .map(|node| (node, ConditionObserver::default(), GossipObserver::default(), KeyObserver::default()))
+        .collect();
     loop {
         documents::observe(&context);
         documents::check_withdrawal(&context);
         seen += receive(&context, seen);
-        for (node, mind, ear) in &mut nodes {
+        for (node, mind, ear, keys) in &mut nodes {
             mind.note(&context, node, context.driver.peer_conditions(node));
             ear.note(&context, node, context.driver.gossip_view(node));
+            keys.check(&context, node);
         }
         sleep(context.look_interval(LOOK_INTERVAL)).await;
     }

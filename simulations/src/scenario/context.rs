@@ -39,6 +39,7 @@ impl<'d> Context<'d> {
             requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
             jitter: Duration::ZERO,
             history_voters: 0,
+            acme: false,
             issuers: Vec::new(),
         };
         let broken = BTreeSet::new();

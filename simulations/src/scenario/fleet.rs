@@ -25,6 +25,8 @@ written! {
         pub(super) jitter: Duration = time(Duration::ZERO..=Duration::from_secs(1)).optional(),
         /// The replicated history that the nodes get their documents from; they are files if absent.
         pub(super) history: Option<HistorySettings> = table::<HistorySettings>().optional(),
+        /// Whether clients use HTTPS, with certificates that the nodes order from a simulated ACME authority.
+        pub(super) acme: bool = boolean().optional(),
     }
 }
 
@@ -104,6 +106,7 @@ impl FleetSettings {
     pub(super) fn apply(self, fleet: &mut FleetPlan) {
         fleet.requests_in_flight_max = self.requests_in_flight_max;
         fleet.jitter = self.jitter;
+        fleet.acme = self.acme;
         fleet.history_voters = self.history.map_or(0, |history| history.voters);
     }
 }

@@ -112,6 +112,7 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option
         convergence: convergence?.value,
         regions_location: context.location(&["regions"]),
         issuers_location: context.location(&["issuers"]),
+        acme_location: context.location(&["fleet", "acme"]),
         fleet: context.fleet.clone(),
         rules: take(&mut context.rules),
         loads: take(&mut context.loads),

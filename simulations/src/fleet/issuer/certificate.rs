@@ -12,14 +12,14 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::TlsAcceptor;
 
 /// What an issuer needs to accept TLS connections, and what nodes need to trust it.
-pub(super) struct Identity {
+pub(crate) struct Identity {
     /// The authority's certificate in PEM format.
-    pub(super) authority: String,
-    pub(super) acceptor: TlsAcceptor,
+    pub(crate) authority: String,
+    pub(crate) acceptor: TlsAcceptor,
 }
 
 /// Creates an authority, and a certificate for `host`.
-pub(super) fn create(host: &str, random: &mut SmallRng) -> io::Result<Identity> {
+pub(crate) fn create(host: &str, random: &mut SmallRng) -> io::Result<Identity> {
     try_create(host, random).map_err(io::Error::other)
 }
 

@@ -21,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::token::{self, Signer};
 use super::{Fetch, IssuerState};
-use crate::plan;
+use crate::plan::{self, HTTPS_PORT};
 use crate::scenario::IssuerFault;
 
 /// Listens whenever the issuer is not down.
@@ -121,6 +121,5 @@ impl IssuerState {
     }
 }
 
-const HTTPS_PORT: u16 = 443;
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 const KEYS_PATH: &str = "/keys";

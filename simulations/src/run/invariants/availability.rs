@@ -25,6 +25,8 @@ impl FinishedRequest<'_> {
     /// Returns whether the request has failed in a way that another region could have prevented.
     fn has_failed(&self) -> bool {
         match &self.sample.fate {
+            // A forwarded connection ends with the node that decrypts it, which the client does not know.
+            Fate::NoAnswer if self.context.scenario.fleet.acme => false,
             // A client that gives up early proves nothing, unlike one whose connection breaks.
             Fate::NoAnswer => self.sample.took < self.load.timeout || self.sample.at_edge >= PATIENCE_MIN,
             Fate::Refused { reason, .. } => FAILURES.contains(&&**reason),

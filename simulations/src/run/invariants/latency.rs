@@ -54,8 +54,8 @@ impl FinishedRequest<'_> {
         promised.max(SUSPECTED_WITHIN_MIN) + notice_delay + MOMENT + self.context.driver.delay_max()
     }
 
-    /// Returns whether a fault or a queue can delay the response, or the edge relays bodies so large that other
-    /// requests wait behind them.
+    /// Returns whether a fault, a queue or a forwarded connection can delay the response, or the edge relays
+    /// bodies so large that other requests wait behind them.
     fn may_be_delayed(&self) -> bool {
         let scenario = &self.context.scenario;
         let is_behind_bodies = scenario.loads.iter().any(|load| {
@@ -65,7 +65,11 @@ impl FinishedRequest<'_> {
         });
         let has_queues = scenario.fleet.regions.iter().any(|region| region.backend_concurrency.is_some())
             || scenario.fleet.tenant(&self.load.tenant).is_some_and(|tenant| tenant.shared_weight.is_some());
-        is_behind_bodies || has_queues || scenario.faults.iter().any(|timed| delays(&timed.fault))
+        let may_be_forwarded = scenario.fleet.acme;
+        may_be_forwarded
+            || is_behind_bodies
+            || has_queues
+            || scenario.faults.iter().any(|timed| delays(&timed.fault))
     }
 }
 

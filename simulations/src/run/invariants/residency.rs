@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Delivery, FinishedRequest, forwarding_nodes, sent_of};
 use crate::judge::Fate;
 use crate::run::RunContext;
-use crate::run::truth::{ClientLocation, Component, permitted, permitted_to_anybody};
+use crate::run::truth::{ClientLocation, Component, permitted, permitted_to_anybody, receiving};
 use crate::scenario::{Fault, Load, Receive, Rules};
 
 /// A node that has decided about a request.
@@ -62,6 +62,17 @@ impl Delivery<'_> {
             }
         }
     }
+
+    /// Checks that the first node that has read the request may decrypt it.
+    pub(super) fn check_decrypted_in_place(&self) {
+        let Self { context, receipt, load, .. } = *self;
+        let edge = self.edge.node;
+        let arrival = Arrival { context, load, edge, sent: sent_of(context, &receipt.target) };
+        if arrival.is_decryption_forbidden() {
+            let what = format!("{} of {} at {edge} {DECRYPTED}", receipt.target, load.tenant);
+            context.violation("decrypted-in-place", Some(edge), what);
+        }
+    }
 }
 
 impl FinishedRequest<'_> {
@@ -84,6 +95,15 @@ impl FinishedRequest<'_> {
         if *status != 421 && !SELF_DESCRIBING_REASONS.contains(&fate.label()) && !self.edge_may_receive() {
             let what = format!("got status {status} from {}, outside its regions", self.last_edge());
             self.violation("received-in-place", &what);
+        }
+    }
+
+    /// Checks that the node that has responded may decrypt the request, even if only to refuse it.
+    pub(super) fn check_decrypted_in_place(&self) {
+        let Self { context, sample, load, .. } = *self;
+        let arrival = Arrival { context, load, edge: self.last_edge(), sent: sample.sent };
+        if sample.fate != Fate::NoAnswer && arrival.is_decryption_forbidden() {
+            self.violation("decrypted-in-place", DECRYPTED);
         }
     }
 
@@ -144,6 +164,22 @@ fn longer(context: &RunContext, from: &str, to: &str) -> Duration {
 }
 
 impl Arrival<'_> {
+    /// Returns whether the request is encrypted, and no document of the edge allows it to decrypt it.
+    fn is_decryption_forbidden(&self) -> bool {
+        let Self { context, load, edge, sent } = *self;
+        let fleet = &context.scenario.fleet;
+        if !fleet.acme {
+            return false;
+        }
+        let Some(region) = fleet.region_of(edge) else { return false };
+        let truth = context.truth.borrow();
+        let since = truth.had(edge, DOCUMENT_READ_WITHIN, sent);
+        let is_located = truth.is_sound(&Component::Geo(edge.to_owned()), Some(since));
+        let client = is_located.then(|| load.country.map_or(ClientLocation::Nowhere, ClientLocation::In));
+        let documents = truth.rules_since(edge, &load.tenant, since);
+        !documents.iter().any(|rules| receiving(rules, fleet, client).contains(&region.name))
+    }
+
     /// Returns the regions where the request may be served, for each document that a node may have
     /// applied since the given time. The client's location is determined by the edge, which located it when
     /// the request was sent or later.
@@ -181,6 +217,7 @@ pub(in crate::run) fn recording_places(
     arrivals.flat_map(|arrival| arrival.known_places(Decider { node, since })).collect()
 }
 
+const DECRYPTED: &str = "was decrypted; no document of the node allows that";
 /// Refusal reasons that a node can give before it knows the tenant of a request.
 const SELF_DESCRIBING_REASONS: [&str; 3] = ["draining", "overloaded", "bad-request"];
 /// Maximum time until a changed document is applied. Nodes check for changes every second, and a request
@@ -280,6 +317,16 @@ mod tests {
         assert_eq!(at("us-1", served("eu")), ["received-in-place"]);
         assert_eq!(at("us-1", refused(429, "budget-exceeded")), ["received-in-place"]);
         assert_eq!(at("eu-1", served("eu")), NONE);
+    }
+
+    #[test]
+    fn node_outside_the_allowed_regions_must_not_decrypt_even_to_refuse() {
+        let changes = [EU_RECEIVES, "fleet.acme = true"];
+        let violated = ["decrypted-in-place"];
+        assert_eq!(answered(&changes, &sample("us-1", 0, refused(421, "misdirected"))), violated);
+        assert_eq!(received(&changes, &receipt(&["us-1", "eu-1"], "eu", 0)), violated);
+        assert_eq!(answered(&changes, &sample("us-1", 0, Fate::NoAnswer)), NONE);
+        assert_eq!(answered(&changes, &sample("eu-1", 0, served("eu"))), NONE);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use graticule_geo::Country;
 
 use crate::fleet::{FleetPlan, RegionPlan};
 use crate::places;
-use crate::scenario::{Permission, PlaceSet, Rules, Unknown};
+use crate::scenario::{Permission, PlaceSet, Receive, Rules, Unknown};
 
 /// The location of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +40,20 @@ pub(in crate::run) fn permitted_to_anybody(rules: &Rules, fleet: &FleetPlan) -> 
     let permissions = rules.by_client.iter().map(|(_, permission)| permission).chain([&rules.everybody]);
     let home = rules.home.iter().filter(|_| rules.unknown == Unknown::Home && !rules.by_client.is_empty());
     permissions.flat_map(|permission| in_reach(permission, fleet)).chain(home.cloned()).collect()
+}
+
+/// Returns the regions that may decrypt the connections of a client. Without a client, or for one that must be
+/// refused, these are all regions that may have the key.
+pub(in crate::run) fn receiving(
+    rules: &Rules,
+    fleet: &FleetPlan,
+    client: Option<ClientLocation>,
+) -> BTreeSet<String> {
+    if rules.receive == Receive::Any {
+        return fleet.regions.iter().map(|region| region.name.clone()).collect();
+    }
+    let regions = client.map(|client| permitted(rules, fleet, client)).unwrap_or_default();
+    if regions.is_empty() { permitted_to_anybody(rules, fleet) } else { regions }
 }
 
 fn in_reach(permission: &Permission, fleet: &FleetPlan) -> BTreeSet<String> {

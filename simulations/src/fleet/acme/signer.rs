@@ -1,0 +1,69 @@
+//! Issues the certificates of the simulated ACME authority.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
+    DnType, IsCa, Issuer, KeyPair, PKCS_ED25519, date_time_ymd,
+};
+
+use super::CaFault;
+use super::orders::Order;
+
+#[derive(Debug)]
+pub(super) struct Signer {
+    root: Certificate,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Signer {
+    pub(super) fn new() -> Result<Self, rcgen::Error> {
+        // Unlike those of ECDSA, its signatures have a fixed length.
+        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "simulated ACME root");
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        Ok(Self { root: params.self_signed(&key)?, issuer: Issuer::new(params, key) })
+    }
+
+    pub(super) fn root(&self) -> &Certificate {
+        &self.root
+    }
+
+    /// Returns a chain in PEM format, whose first certificate has no subject. Fails if the CSR is invalid or does
+    /// not have exactly the name of the order.
+    pub(super) fn issue(
+        &self,
+        order: &Order,
+        csr: &[u8],
+        validity: Range<SystemTime>,
+        fault: Option<CaFault>,
+    ) -> Result<String, rcgen::Error> {
+        let csr = CertificateSigningRequestParams::from_der(&csr.into())?;
+        let mut params = CertificateParams::new([order.host.clone()])?;
+        if csr.params.subject_alt_names != params.subject_alt_names {
+            return Err(rcgen::Error::InvalidNameType);
+        }
+        if fault == Some(CaFault::WrongName) {
+            params = CertificateParams::new(["wrong.example".to_owned()])?;
+        }
+        let date = |time: SystemTime| {
+            date_time_ymd(1970, 1, 1) + time.duration_since(UNIX_EPOCH).unwrap_or_default()
+        };
+        let age = if fault == Some(CaFault::Expired) { YEAR } else { Duration::ZERO };
+        params.not_before = date(validity.start - age);
+        params.not_after = date(validity.end - age);
+        params.distinguished_name = DistinguishedName::new();
+        params.serial_number = Some((order.number as u64 + 1).into());
+        params.use_authority_key_identifier_extension = true;
+        let certificate = if fault == Some(CaFault::WrongKey) {
+            params.signed_by(&KeyPair::generate()?, &self.issuer)?
+        } else {
+            params.signed_by(&csr.public_key, &self.issuer)?
+        };
+        Ok(certificate.pem() + &self.root.pem())
+    }
+}
+
+const YEAR: Duration = Duration::from_hours(365 * 24);

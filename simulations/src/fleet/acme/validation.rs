@@ -1,0 +1,125 @@
+//! Validates HTTP-01 (RFC 8555) and TLS-ALPN-01 (RFC 8737) challenges at an address of the host name.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use graticule::world::World;
+use http::StatusCode;
+use rand::seq::IndexedRandom;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{DigitallySignedStruct, SignatureScheme};
+use tokio::time::timeout;
+
+use super::problem::Problem;
+use crate::fleet::{client, https, requests};
+use crate::plan::{HTTP_PORT, HTTPS_PORT};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChallengeKind {
+    Http,
+    TlsAlpn,
+}
+
+impl ChallengeKind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Http => "http-01",
+            Self::TlsAlpn => "tls-alpn-01",
+        }
+    }
+}
+
+pub(super) struct Challenge {
+    pub(super) kind: ChallengeKind,
+    pub(super) host: String,
+    pub(super) token: String,
+    pub(super) key_authorization: String,
+}
+
+impl Challenge {
+    /// Makes one attempt at a random address of the host name.
+    pub(super) async fn validate(&self, world: &World) -> Result<(), Problem> {
+        let addresses = world.names.lookup(&self.host).await.map(|found| found.addresses).unwrap_or_default();
+        let address = addresses.choose(&mut world.random.generator());
+        let address = *address.ok_or_else(|| Problem::new("dns", "the name has no address"))?;
+        let passes = match self.kind {
+            ChallengeKind::Http => timeout(TIME_MAX, self.passes_http(world, address)).await,
+            ChallengeKind::TlsAlpn => timeout(TIME_MAX, self.passes_tls_alpn(world, address)).await,
+        };
+        match passes.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Problem::unauthorized(&format!("{address}: wrong response to the challenge"))),
+            Err(error) => Err(Problem::new("connection", format!("{address}: {error}"))),
+        }
+    }
+
+    async fn passes_http(&self, world: &World, address: IpAddr) -> io::Result<bool> {
+        let request = requests::get(&self.host, &format!("/.well-known/acme-challenge/{}", self.token))?;
+        let answer = client::ask(world, (address, HTTP_PORT).into(), request).await?;
+        Ok(answer.status == StatusCode::OK && answer.text().trim_end() == self.key_authorization)
+    }
+
+    async fn passes_tls_alpn(&self, world: &World, address: IpAddr) -> io::Result<bool> {
+        let builder = https::config_builder(world)?.dangerous();
+        let mut config =
+            builder.with_custom_certificate_verifier(Arc::new(AnyCertificate)).with_no_client_auth();
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        let stream = world.net.connect((address, HTTPS_PORT).into()).await?;
+        let stream = https::handshake(stream, Arc::new(config), &self.host).await?;
+        let (_, connection) = stream.get_ref();
+        let Some([certificate]) = connection.peer_certificates() else { return Ok(false) };
+        let contains = |part: &[u8]| certificate.windows(part.len()).any(|window| window == part);
+        let hash = digest(&SHA256, self.key_authorization.as_bytes());
+        Ok(connection.alpn_protocol() == Some(ALPN)
+            && contains(self.host.as_bytes())
+            && contains(&[ACME_IDENTIFIER_DER, hash.as_ref()].concat()))
+    }
+}
+
+/// Accepts every certificate. Those of challenges are self-signed, and `webpki` rejects their critical extension.
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ECDSA_NISTP256_SHA256, SignatureScheme::ED25519]
+    }
+}
+
+const TIME_MAX: Duration = Duration::from_secs(10);
+const ALPN: &[u8] = b"acme-tls/1";
+/// The extension `acmeIdentifier` up to its hash: OID 1.3.6.1.5.5.7.1.31, critical, and an octet string of 32 bytes.
+const ACME_IDENTIFIER_DER: &[u8] = b"\x06\x08\x2b\x06\x01\x05\x05\x07\x01\x1f\x01\x01\xff\x04\x22\x04\x20";
