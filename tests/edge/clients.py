@@ -1,0 +1,66 @@
+"""HTTPS clients. All verify the certificate and its name against the file `roots`."""
+
+import contextlib
+import functools
+import http.client
+import json
+import re
+import socket
+import ssl
+import tempfile
+from pathlib import Path
+
+from harness import TIMEOUT_S, run
+
+CLIENT = "127.0.0.77"
+
+
+def curl(address, url, roots, *options):
+    """Requests `url` at `address` from CLIENT, and returns the status and the body."""
+    output = run(
+        *("curl", "--silent", "--show-error", "--interface", CLIENT, "--connect-to", f"::{address}:", "--cacert", roots),
+        *("--write-out", "%{http_code}", *options, url),
+    )
+    return int(output[-3:]), output[:-3]
+
+
+def chromium(address, url, roots):
+    """Opens `url` at `address` with a new profile, and returns the backend's description of the request."""
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home:
+        database = Path(home, ".pki/nssdb")
+        database.mkdir(parents=True)
+        run("certutil", "-d", f"sql:{database}", "-N", "--empty-password")
+        run("certutil", "-d", f"sql:{database}", "-A", "-n", "roots", "-t", "CP,,", "-i", roots)
+        page = run(
+            *("chromium", "--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking"),
+            *(f"--host-resolver-rules=MAP *.test {address}, MAP * ~NOTFOUND", "--dump-dom", url),
+            HOME=home,
+            DBUS_SESSION_BUS_ADDRESS="disabled:",
+            DBUS_SYSTEM_BUS_ADDRESS="disabled:",
+        )
+    body = re.search(r'\{"path".*?\}', page)
+    assert body, f"Chromium shows {set(re.findall(r'ERR_[A-Z_0-9]+', page)) or page[:500]}"
+    return json.loads(body[0])
+
+
+@contextlib.contextmanager
+def connect(address, host, roots):
+    """Yields an HTTP/1.1 connection from CLIENT, after a full handshake."""
+    with (
+        socket.create_connection((address, 443), TIMEOUT_S, (CLIENT, 0)) as plain,
+        trusting(roots.read_text()).wrap_socket(plain, server_hostname=host) as stream,
+    ):
+        connection = http.client.HTTPConnection(host)
+        connection.sock = stream
+        yield connection
+
+
+def serial(address, host, roots):
+    """Returns the serial number of the certificate that `address` presents."""
+    with connect(address, host, roots) as connection:
+        return connection.sock.getpeercert()["serialNumber"]
+
+
+@functools.cache
+def trusting(pem):
+    return ssl.create_default_context(cadata=pem)
