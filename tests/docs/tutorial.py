@@ -15,7 +15,9 @@ from pathlib import Path
 # With a network of its own, the tutorial's ports are free. With its own process ids, everything ends with the shell.
 ISOLATION = ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
 LOOPBACK_UP = ["sh", "-c", 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$@"', "sh"]
-READ_ONLY_COMMAND = re.compile(r"(curl|export|graticule status|graticule why)\b")
+READ_ONLY_COMMAND = re.compile(r"(curl|export|graticule domains$|graticule status|graticule why)\b")
+# This section needs a CA, so tests/edge/test_serve.py runs it.
+SERVE_SECTION = re.compile(r"^## HTTPS in one command\n.*?(?=^## )", re.MULTILINE | re.DOTALL)
 STEP_TIMEOUT_S = 120
 RETRY_TIMEOUT_S = 30
 
@@ -41,7 +43,8 @@ class Step:
 
 def check(page):
     """Yields an error for the first step that fails."""
-    text = page.read_text(encoding="utf-8")
+    text = SERVE_SECTION.sub(lambda section: "\n" * section[0].count("\n"), page.read_text(encoding="utf-8"))
+    assert not re.search(r"^graticule serve", text, re.MULTILINE), "`graticule serve` would contact a public CA"
     with tempfile.TemporaryDirectory(prefix="graticule-tutorial-") as name:
         directory = Path(name)
         with contextlib.closing(Shell(directory, shell_command(text))) as shell:

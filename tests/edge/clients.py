@@ -44,10 +44,10 @@ def chromium(address, url, roots):
 
 
 @contextlib.contextmanager
-def connect(address, host, roots):
+def connect(address, host, roots, port=443):
     """Yields an HTTP/1.1 connection from CLIENT, after a full handshake."""
     with (
-        socket.create_connection((address, 443), TIMEOUT_S, (CLIENT, 0)) as plain,
+        socket.create_connection((address, port), TIMEOUT_S, (CLIENT, 0)) as plain,
         trusting(roots.read_text()).wrap_socket(plain, server_hostname=host) as stream,
     ):
         connection = http.client.HTTPConnection(host)
@@ -55,9 +55,9 @@ def connect(address, host, roots):
         yield connection
 
 
-def serial(address, host, roots):
+def serial(address, host, roots, port=443):
     """Returns the serial number of the certificate that `address` presents."""
-    with connect(address, host, roots) as connection:
+    with connect(address, host, roots, port) as connection:
         return connection.sock.getpeercert()["serialNumber"]
 
 
