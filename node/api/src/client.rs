@@ -263,7 +263,10 @@ pub fn halt_change(query: &HaltQuery) -> Call<Committed> {
 fn encode(query: &impl Serialize) -> String {
     let fields = serde_json::to_value(query).unwrap_or_default();
     let fields = fields.as_object().into_iter().flatten();
-    let pairs = fields.filter_map(|(name, value)| Some(format!("{name}={}", escape(value.as_str()?))));
+    let pairs = fields.filter(|(_, value)| !value.is_null()).map(|(name, value)| {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        format!("{name}={}", escape(&text))
+    });
     pairs.collect::<Vec<_>>().join("&")
 }
 
@@ -291,6 +294,12 @@ mod tests {
     #[test]
     fn query_is_escaped_and_omits_missing_fields() {
         assert_eq!(why(&query()).path(), "/v1/why?ip=2001%3Adb8%3A%3A1&path=%2Fa%20b%26c&tenant=acme");
+    }
+
+    #[test]
+    fn query_keeps_values_that_are_no_strings() {
+        let query = RenewQuery { host: "a".into(), revoke: true };
+        assert_eq!(renew_domain(&query).path(), "/v1/domains/renew?host=a&revoke=true");
     }
 
     #[test]

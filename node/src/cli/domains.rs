@@ -6,7 +6,7 @@ use graticule_node_api::{Domain, DomainQuery, Domains, RenewQuery, client};
 use tokio::time::{sleep, timeout};
 
 use super::client::{block_on, call_as};
-use super::output::{print, print_json, table};
+use super::output::{print, print_error, print_json, table};
 use super::{AdminOptions, Failure};
 
 /// Show the hosts of tenants, their DNS records and the state of their certificates.
@@ -73,7 +73,12 @@ async fn renew(admin: &AdminOptions, query: RenewQuery) -> Result<Domain, Failur
                 .ok_or_else(|| failed("it was removed"))?;
             match &domain.error {
                 Some(error) if !domain.busy => return Err(failed(error)),
-                None if !domain.busy && domain.serial != before.serial => return Ok(domain),
+                None if !domain.busy && domain.serial != before.serial => {
+                    if let Some(serial) = before.serial.as_ref().filter(|_| query.revoke) {
+                        print_error(format_args!("revoked the previous certificate, {serial}"));
+                    }
+                    return Ok(domain);
+                }
                 _ => {}
             }
         }

@@ -167,6 +167,14 @@ fn shared_settings(config: &NodeConfig, source: &Source) -> Result<BTreeMap<Stri
             omitted.join(", ")
         ));
     }
+    for authority in
+        config.acme.iter().filter(|_| shared.contains_key("acme")).flat_map(|acme| &acme.authorities)
+    {
+        print_error(format_args!(
+            "the new node will order certificates from {}; if variables select another CA, set them there too",
+            authority.directory
+        ));
+    }
     Ok(shared)
 }
 

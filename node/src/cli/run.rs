@@ -129,7 +129,8 @@ impl Daemon {
     async fn serve(&mut self, node: Node) {
         let name = &self.config.name;
         let addresses = node.addresses();
-        tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, "started");
+        let https = addresses.https.map(tracing::field::display);
+        tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, https, "started");
         let shutdown_reason = tokio::select! {
             shutdown_reason = node.left() => shutdown_reason,
             () = self.signals.handle(&node, &self.supervisor, &mut self.settings) => ShutdownReason::Stopped,

@@ -1,6 +1,6 @@
 //! `graticule serve`: writes the files of a fleet with one node and one tenant, and runs that node.
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -46,6 +46,7 @@ pub(super) fn run(options: ServeOptions) -> Result<(), Failure> {
     let (parsed, found) =
         NodeConfig::parse(&Source::new("", settings.clone()), &run::overrides(&options.set)?);
     parsed.ok_or_else(|| invalid("--email, --set or variable", &found))?;
+    let _lock = lock(&options.dir)?;
     if config.exists() {
         options.update_tenant()?;
     } else {
@@ -161,6 +162,21 @@ authorities = "certificates/ca.pem"
     }
 }
 
+/// Creates the directory, and keeps a second `serve` from changing the files of one that is running.
+fn lock(directory: &Path) -> Result<File, Failure> {
+    let shown = display_path(directory);
+    let file = fs::create_dir_all(directory).and_then(|()| File::open(directory)).map_err(|error| {
+        Failure::Failed(format!("cannot use {shown} as a directory: {error}; name another with --dir"))
+    })?;
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => {
+            Err(Failure::Failed(format!("`graticule serve` is already running in {shown}; stop it first")))
+        }
+        // Some file systems have no locks.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
+    }
+}
+
 /// Returns the first line of the tenant's document, which shows whether the flags or the rest have changed.
 fn stamp(rules: &str) -> String {
     let checksum = sha256(rules.as_bytes()).first_chunk().copied().map_or(0, u64::from_be_bytes);
@@ -203,6 +219,15 @@ longitude = 0
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn directory_is_refused_if_it_is_in_use_or_a_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("graticule");
+        fs::write(&file, "").unwrap();
+        let locks = [directory.path(), directory.path(), &file].map(lock);
+        assert_eq!(locks.map(|lock| lock.is_ok()), [true, false, false]);
+    }
 
     #[test]
     fn changed_flags_apply_until_the_document_is_edited() {

@@ -107,7 +107,12 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
     let orderer = state.leaders.orderer(host);
     if domain_state == DomainState::File && !record.has_request() && record.valid(now).is_none() {
         let orderer = orderer.map(ToString::to_string);
-        return Domain { state: domain_state.label().to_owned(), has_key: true, orderer, ..Domain::default() };
+        return Domain {
+            state: domain_state.label().to_owned(),
+            has_key: true,
+            orderer,
+            ..Domain::default()
+        };
     }
     let error = if domain_state == DomainState::Unresolved {
         Some("the name does not resolve; point its A or AAAA record at the fleet".to_owned())
