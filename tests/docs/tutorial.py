@@ -150,4 +150,4 @@ class Shell:
         # Without job control, the shell's background jobs stay in its process group.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait()
+        self.process.communicate()

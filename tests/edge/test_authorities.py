@@ -6,7 +6,7 @@ import time
 
 from clients import serial
 from fleet import REGIONS, Fleet
-from harness import Case, eventually
+from harness import Case, eventually, self_signed
 from pebble import DAY_S, NameServer, Pebble, acme_settings, certificate_file, domain
 
 HOST = "shop.test"
@@ -31,6 +31,18 @@ class Authorities(Case):
         eventually("the renewal is in the window", lambda: 1.99 < (expires - domain(node, HOST)["renews"]) / DAY_S < 4.01)
         self.renew(node, pebble)
         self.assertEqual(pebble.count("ARI: order .* is a replacement"), 1)
+
+    def test_file_is_replaced_without_a_gap(self):
+        pebble = self.pebble()
+        pair = self_signed(self.directory / "pairs", HOST)
+        node = self.node(pebble.authority(), settings='ingress.certificates = "../pairs"')
+        eventually("the node can order", lambda: domain(node, HOST, "file")["orderer"])
+        node.admin("domains", "renew", HOST)
+        self.assertNotIn(serial(node.address, HOST, pair[0]), pebble.serials())
+        pebble.kill()
+        for file in pair:
+            file.unlink()
+        self.assertEqual({pebble.until_served([node], HOST)}, pebble.serials())
 
     def test_profile_is_requested(self):
         # Pebble picks a random profile for an order without one.
@@ -118,8 +130,8 @@ class Authorities(Case):
     def pebble(self, **settings):
         return self.enterContext(Pebble(self.directory, **settings))
 
-    def node(self, *authorities, hosts=(HOST,)):
-        fleet = self.enterContext(Fleet(self.directory, acme_settings(*authorities), ["eu-central"]))
+    def node(self, *authorities, hosts=(HOST,), settings=""):
+        fleet = self.enterContext(Fleet(self.directory, f"{acme_settings(*authorities)}\n{settings}", ["eu-central"]))
         for host in hosts:
             self.names.add(host, REGIONS["eu-central"][0])
         fleet.add_tenant("shop", match=f"hosts = {list(hosts)}")

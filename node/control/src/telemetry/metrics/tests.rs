@@ -93,7 +93,7 @@ fn tenants_over_the_limit_share_labels_in_every_family() {
         (0..3).for_each(|_| count(&metrics, Some(1), &outcome));
         count(&metrics, Some(0), &outcome);
         let page = metrics.now().text();
-        assert!(!page.contains("acme"), "{page}");
+        assert!(!page.contains("\"acme\""), "{page}");
         let page = samples(&page);
         for (name, value) in [
             (r#"graticule_requests_total{tenant="(other)",role="edge",class="5xx"}"#, 1.0),
