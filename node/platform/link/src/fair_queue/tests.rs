@@ -100,7 +100,8 @@ fn fixed_limit_is_exact_across_workers() {
     };
     std::thread::scope(|scope| {
         for _ in 0..4 {
-            scope.spawn(|| run(join_all(policy.tenants.iter().map(|tenant| client(tenant)))));
+            // Each worker exceeds the limit by itself, in case they run one after another.
+            scope.spawn(|| run(join_all(policy.tenants.iter().cycle().take(4).map(|tenant| client(tenant)))));
         }
     });
     let status = status(&queue);
