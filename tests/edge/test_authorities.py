@@ -38,11 +38,11 @@ class Authorities(Case):
         node = self.node(pebble.authority(), settings='ingress.certificates = "../pairs"')
         eventually("the node can order", lambda: domain(node, HOST, "file")["orderer"])
         node.admin("domains", "renew", HOST)
-        self.assertNotIn(serial(node.address, HOST, pair[0]), pebble.serials())
+        self.assertNotIn(int(serial(node.address, HOST, pair[0]), 16), pebble.serials())
         pebble.kill()
         for file in pair:
             file.unlink()
-        self.assertEqual({pebble.until_served([node], HOST)}, pebble.serials())
+        self.assertEqual({int(pebble.until_served([node], HOST), 16)}, pebble.serials())
 
     def test_profile_is_requested(self):
         # Pebble picks a random profile for an order without one.
