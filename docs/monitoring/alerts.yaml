@@ -88,7 +88,7 @@ groups:
   - name: graticule-nodes
     rules:
       - alert: GraticuleNodeNotReady
-        expr: graticule_ready == 0 and graticule_draining == 0
+        expr: graticule_ready == 0 and graticule_draining == 0 unless graticule_cordoned == 1
         for: 1m
         labels:
           severity: warning

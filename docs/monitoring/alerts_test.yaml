@@ -76,6 +76,12 @@ tests:
         values: 0x10
       - series: graticule_draining{instance="leaving"}
         values: 1x10
+      - series: graticule_ready{instance="cordoned"}
+        values: 0x10
+      - series: graticule_draining{instance="cordoned"}
+        values: 0x10
+      - series: graticule_cordoned{instance="cordoned"}
+        values: 1x10
       - series: graticule_ready{instance="stuck"}
         values: 0x10
       - series: graticule_draining{instance="stuck"}

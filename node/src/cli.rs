@@ -18,6 +18,7 @@ mod ca;
 mod check;
 pub(crate) mod client;
 mod consumer;
+mod cordon;
 mod demo;
 mod descriptors;
 mod domains;
@@ -94,6 +95,10 @@ enum Command {
     Drain(drain::DrainOptions),
     /// Cancel a shutdown while the node is still running
     Undrain(drain::UndrainOptions),
+    /// Take traffic away from a node or a region, which keeps running
+    Cordon(cordon::CordonOptions),
+    /// Give traffic back to a cordoned node or region
+    Uncordon(cordon::UncordonOptions),
     /// Create keys for signing documents
     Signer(signer::SignerOptions),
     /// Begin, show and roll back the history of the fleet's documents
@@ -186,6 +191,8 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Usage(options) => usage::run(options),
         Command::Drain(options) => drain::drain(&options),
         Command::Undrain(options) => drain::undrain(&options),
+        Command::Cordon(options) => cordon::cordon(&options),
+        Command::Uncordon(options) => cordon::uncordon(&options),
         Command::Signer(options) => signer::run(&options),
         Command::History(options) => history::run(&options),
         Command::Voter(options) => voter::run(options),

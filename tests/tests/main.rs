@@ -10,6 +10,7 @@ mod client_certificates;
 mod client_limits;
 mod compression;
 mod connections;
+mod cordon;
 mod cycles;
 mod demo;
 mod destinations;

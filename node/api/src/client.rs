@@ -202,6 +202,16 @@ pub fn undrain(query: &DrainQuery) -> Call<Vec<Drained>> {
     Call::new(format!("/v1/undrain?{}", encode(query))).posting()
 }
 
+/// Takes traffic away from a node, a region, or the called node, until [`uncordon`].
+pub fn cordon(query: &DrainQuery) -> Call<Vec<Drained>> {
+    Call::new(format!("/v1/cordon?{}", encode(query))).posting()
+}
+
+/// Lifts the cordon of a node, a region, or the called node.
+pub fn uncordon(query: &DrainQuery) -> Call<Vec<Drained>> {
+    Call::new(format!("/v1/uncordon?{}", encode(query))).posting()
+}
+
 /// Gets the history of the fleet's documents.
 pub fn history() -> Call<History> {
     Call::new("/v1/history")

@@ -94,7 +94,7 @@ impl fmt::Display for Forecast {
 
 impl Forecast {
     /// Returns the first tenants whose requests will be refused, and the number of the others.
-    fn refused_tenants(&self) -> String {
+    pub fn refused_tenants(&self) -> String {
         let named: Vec<&str> = self.refused.iter().take(TENANTS_NAMED_MAX).map(String::as_str).collect();
         match self.refused_count - named.len() {
             0 => named.join(", "),

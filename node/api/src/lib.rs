@@ -34,7 +34,8 @@ pub use routes::Route;
 pub use sharing::{HeldBackTenant, PoolSharing};
 pub use tls::{client_tls, connection_advice};
 pub use types::{
-    Change, Health, Node, Pool, PoolBackend, Problem, Ready, Region, Reload, Tenant, Tunnel, TunnelTraffic,
+    Change, Health, Node, Pool, PoolBackend, Problem, Ready, ReadyQuery, Region, Reload, Tenant, Tunnel,
+    TunnelTraffic,
 };
 pub use usage::{
     Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageRecord,

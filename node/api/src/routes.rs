@@ -15,7 +15,7 @@ use crate::history::{
     NewHistory, NewRecovery, TextsQuery, UseQuery, VoterQuery,
 };
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
-use crate::types::{Change, Health, Node, Pool, Ready, Region, Reload, Tenant, Tunnel};
+use crate::types::{Change, Health, Node, Pool, Ready, ReadyQuery, Region, Reload, Tenant, Tunnel};
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
@@ -72,7 +72,7 @@ routes! {
     Health: "/v1/health", "The node's name, region and version",
         response: Json<Health>;
     Ready: "/v1/ready", "Whether the node is ready for requests: 200 if so, else 503 with the same type",
-        response: Json<Ready>;
+        query: ReadyQuery, response: Json<Ready>;
     Nodes: "/v1/nodes", "Every node that this one knows by gossip, by name",
         response: Json<Vec<Node>>;
     Regions: "/v1/regions", "Every region of the fleet document, by name",
@@ -115,6 +115,10 @@ routes! {
         query: DrainQuery, response: Json<Vec<Drained>>;
     Undrain: "/v1/undrain", "Cancels the drain of nodes that still accept connections",
         query: DrainQuery, response: Json<Vec<Drained>>;
+    Cordon: "/v1/cordon", "Takes traffic away from a node or a region, which keeps running",
+        query: DrainQuery, response: Json<Vec<Drained>>;
+    Uncordon: "/v1/uncordon", "Lifts the cordon of a node or a region",
+        query: DrainQuery, response: Json<Vec<Drained>>;
     History: "/v1/history", "The history of the fleet's documents: changes, voters and leader",
         query: HistoryQuery, response: Json<History>;
     HistoryDocuments: "/v1/history/documents", "The documents of the history, with their texts",
@@ -151,6 +155,8 @@ impl Route {
             self,
             Self::Drain
                 | Self::Undrain
+                | Self::Cordon
+                | Self::Uncordon
                 | Self::QuotaReset
                 | Self::DomainRenew
                 | Self::UsageAcknowledge

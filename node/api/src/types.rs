@@ -19,6 +19,14 @@ pub struct Health {
     pub software: String,
 }
 
+/// The query of `GET /v1/ready`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReadyQuery {
+    /// A reason that does not count. Rolling restarts exclude `cordoned`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exclude: Option<String>,
+}
+
 /// The response to `GET /v1/ready`: whether load balancers should send requests to the node. The status
 /// is 200 if so, otherwise 503.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -31,6 +39,7 @@ pub struct Ready {
 
 /// An element of `GET /v1/nodes`: a node of the mesh, as seen by the called node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "the fields of a JSON object")]
 pub struct Node {
     /// The name of the node.
     #[schemars(with = "String")]
@@ -48,6 +57,9 @@ pub struct Node {
     pub this: bool,
     /// Whether the node is being drained.
     pub draining: bool,
+    /// Whether the node is cordoned, by its name or with its region.
+    #[serde(default)]
+    pub cordoned: bool,
     /// A number that increases with every start of the node.
     pub generation: u64,
     /// The address for clients over HTTP. Only set for the called node.
@@ -106,6 +118,9 @@ pub struct Region {
     /// regions, at most 500 are counted.
     #[serde(default)]
     pub tenants_down: usize,
+    /// Whether the region is cordoned as a whole.
+    #[serde(default)]
+    pub cordoned: bool,
 }
 
 /// An element of `GET /v1/tenants`.

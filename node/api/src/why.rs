@@ -64,6 +64,9 @@ pub struct Why {
     pub status: Option<u16>,
     /// Whether this edge node may record the request.
     pub record_here: bool,
+    /// Whether the node that would serve the request is cordoned.
+    #[serde(default)]
+    pub cordoned: bool,
     /// All regions, ordered by name.
     pub candidates: Vec<Candidate>,
     /// The budgets that count requests for this path, with their state at the edge. Some may apply only to

@@ -17,6 +17,7 @@ use graticule_node_runtime::world::{Clock, Listener};
 use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
+use crate::cordons::CordonStore;
 use crate::history::HistoryHandle;
 use crate::usage::UsageLog;
 
@@ -24,6 +25,7 @@ mod access;
 mod budget_states;
 mod budgets;
 mod connection_slots;
+mod cordon;
 mod domains;
 mod drain;
 mod event_stream;
@@ -62,6 +64,7 @@ pub struct AdminState {
     pub shared: Arc<NodeState>,
     /// Receives drain and undrain commands.
     pub drain_control: Arc<DrainControl>,
+    pub cordons: Arc<CordonStore>,
     /// The members of the mesh that gossip knows.
     pub view: watch::Receiver<Arc<View>>,
     /// The peers that control tunnels are kept to.
@@ -166,6 +169,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::UsageAcknowledge => post(usage::acknowledge),
         Route::Session => get(handlers::session),
         Route::Drain | Route::Undrain => post(handlers::drain),
+        Route::Cordon | Route::Uncordon => post(cordon::post),
         Route::History => get(history::overview),
         Route::HistoryDocuments => get(history::documents),
         Route::HistoryTexts => get(history::texts),

@@ -78,7 +78,7 @@ impl Driver {
             self.holder.follow(budgets, now);
             self.budgets = Arc::clone(budgets);
         }
-        self.holder.sample(self.mesh.equal_shares(), now);
+        self.holder.sample(self.mesh.rate_shares(), now);
         self.next_sample = Instant::now() + Holder::SAMPLE_INTERVAL;
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod acme;
 pub mod admin;
+pub mod cordons;
 pub mod history;
 pub mod issuers;
 pub mod leases;

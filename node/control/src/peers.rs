@@ -19,9 +19,11 @@ use graticule_node_tls::identity::{Identity, PeerIdentity};
 use quinn::Endpoint;
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use crate::cordons::CordonStore;
 use crate::history::HistoryHandle;
 
 mod certificates;
+mod cordons;
 mod gossip;
 mod history;
 mod leases;
@@ -89,6 +91,7 @@ pub struct Mesh {
     view: watch::Receiver<Arc<View>>,
     gossip_in: mpsc::Sender<Inbound>,
     admin: AdminHandler,
+    cordons: Arc<CordonStore>,
     history: Option<HistoryHandle>,
     port_checks: Semaphore,
     pub(crate) certificates: std::cell::OnceCell<std::rc::Weak<dyn CertificateHandler>>,
@@ -114,6 +117,7 @@ pub struct MeshParts {
     pub gossip_in: mpsc::Sender<Inbound>,
     /// The handler for admin calls of other nodes.
     pub admin: AdminHandler,
+    pub cordons: Arc<CordonStore>,
     /// The history of the fleet's documents, if this node takes part in it.
     pub history: Option<HistoryHandle>,
 }
@@ -121,8 +125,18 @@ pub struct MeshParts {
 impl Mesh {
     /// Creates the mesh without connecting to other nodes.
     pub fn new(parts: MeshParts, settings: MeshSettings) -> Rc<Self> {
-        let MeshParts { world, shared, identity, endpoint, tracking, view, gossip_in, admin, history } =
-            parts;
+        let MeshParts {
+            world,
+            shared,
+            identity,
+            endpoint,
+            tracking,
+            view,
+            gossip_in,
+            admin,
+            cordons,
+            history,
+        } = parts;
         let links = Links::new(shared.snapshot().here.node.clone());
         Rc::new(Self {
             world,
@@ -135,6 +149,7 @@ impl Mesh {
             view,
             gossip_in,
             admin,
+            cordons,
             history,
             port_checks: Semaphore::new(port_check::PORT_CHECKS_MAX),
             certificates: std::cell::OnceCell::new(),

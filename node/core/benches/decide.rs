@@ -91,6 +91,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         pools: Arc::new(pools.states()),
         request_counters: Arc::default(),
         budgets: Arc::default(),
+        cordons: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: region(0) },
     }
 }

@@ -92,7 +92,7 @@ fn run(
 }
 
 /// Prints the results with their warnings. Fails if one of them is an error.
-fn report(results: &[Drained], json: bool) -> Result<(), Failure> {
+pub(super) fn report(results: &[Drained], json: bool) -> Result<(), Failure> {
     for warning in results.iter().filter_map(|result| result.warning.as_ref()) {
         print_error(format_args!("warning: {warning}"));
     }
@@ -121,7 +121,7 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Vec<String> {
 }
 
 /// Finds out whether the target is a node or a region, which the admin API must be given.
-async fn query(caller: Caller<'_>, target: Option<&str>) -> Result<DrainQuery, Failure> {
+pub(super) async fn query(caller: Caller<'_>, target: Option<&str>) -> Result<DrainQuery, Failure> {
     let Some(target) = target else { return Ok(DrainQuery::default()) };
     let node = call_as(caller, &client::nodes()).await?.into_iter().map(|node| node.name);
     let node = node.into_iter().find(|node| node.as_str() == target);

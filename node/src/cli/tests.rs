@@ -164,6 +164,7 @@ fn why() -> Why {
         plan: None,
         shared_pool: None,
         shared_pool_region: None,
+        cordoned: false,
         edge: "edge-1".parse().unwrap(),
         edge_region: "us".parse().unwrap(),
         tenant: "acme".to_owned(),

@@ -26,7 +26,7 @@ pub(super) struct TokenOptions {
 enum Role {
     /// Read
     Viewer,
-    /// Read, drain and undrain nodes, and publish documents
+    /// Read, drain and cordon nodes, and publish documents
     Operator,
     /// Use the tenant API, and nothing else
     Tenants,

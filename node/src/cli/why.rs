@@ -88,6 +88,12 @@ pub(crate) fn explain(why: &Why) -> String {
 
 fn outcome(why: &Why) -> String {
     match (&why.region, &why.reason) {
+        (Some(region), _) if why.cordoned && *region == why.edge_region => {
+            format!("served here, in {region}, although this node is cordoned")
+        }
+        (Some(region), _) if why.cordoned => {
+            format!("relayed to a cordoned node of {region}, because no other may and can serve it")
+        }
         (Some(region), _) if *region == why.edge_region => format!("served here, in {region}"),
         (Some(region), _) => format!("relayed to {region}"),
         (None, Some(reason)) => format!("refused: {reason} (status {})", why.status.unwrap_or_default()),

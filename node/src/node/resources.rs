@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
 use graticule_node_control::acme::{Acme, AcmeSetup};
+use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_core::Policy;
 use graticule_node_core::config::NodeConfig;
@@ -41,6 +42,7 @@ pub(super) struct Resources {
     pub(super) threads: Threads,
     pub(super) identity: Identity,
     pub(super) shared: Arc<NodeState>,
+    pub(super) cordons: Arc<CordonStore>,
     /// Tenants that peers have refused to serve.
     pub(super) refusals: mpsc::Receiver<(PeerId, TenantId)>,
     /// The files that were read, with what is needed to reload them.
@@ -125,6 +127,7 @@ impl Resources {
         };
         let shared = Arc::new(shared);
         Ok(Self {
+            cordons: CordonStore::open(&world, &shared, &config.data, threads),
             world,
             net,
             config,

@@ -83,8 +83,11 @@ fn shutdown_reason(ending: ShutdownOutcome) -> ShutdownReason {
 /// Marks the node as joining, and therefore not ready, until it reaches every other region and is
 /// reached from there, or until a timeout. If it were ready earlier, it would refuse requests that other
 /// regions can serve, and a rolling restart would stop the next node too early.
-pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>, has_seeds: bool) {
+pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>, expects_peers: bool) {
     let joined = async {
+        let lacks_cordons = &shared.readiness.lacks_cordons;
+        let _ = timeout(CORDONS_TIMEOUT, lacks_cordons.subscribe().wait_for(|lacks| !lacks)).await;
+        lacks_cordons.send_replace(false);
         until(&shared, |snapshot| unreached(snapshot).is_empty()).await;
         // A single node that is down delays readiness less than a region.
         let _ = timeout(EVERY_PEER_TIMEOUT, until(&shared, reaches_every_peer)).await;
@@ -96,7 +99,7 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
             shared.quotas.leader_found().await;
         }
     };
-    if has_seeds && timeout(JOINING_TIMEOUT, joined).await.is_err() {
+    if expects_peers && timeout(JOINING_TIMEOUT, joined).await.is_err() {
         let regions = unreached(&shared.snapshot());
         if regions.is_empty() {
             tracing::warn!(
@@ -145,6 +148,8 @@ fn unreached(snapshot: &Snapshot) -> BTreeSet<String> {
     others.filter(|(at, _)| !is_reached(*at)).map(|(_, region)| region.name.to_string()).collect()
 }
 
+/// How long a starting node keeps clients waiting for the cordons of a peer.
+const CORDONS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a starting node waits for regions, which can be down.
 const JOINING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it then waits for single nodes, which can be down.

@@ -37,9 +37,16 @@ pub(super) async fn start(
     let (phase, phases) = watch::channel(Phase::Serving);
     let has_history = resources.history.is_some();
     resources.shared.readiness.outdated.send_replace(has_history);
-    resources.shared.readiness.joining.send_replace(has_history || !resources.config.mesh.seeds.is_empty());
+    let expects_peers = expects_peers(&resources);
+    resources.shared.readiness.joining.send_replace(has_history || expects_peers);
+    resources.shared.readiness.lacks_cordons.send_replace(expects_peers);
     let workers = workers::start(&resources, || recording.recorders(), phases).await?;
     Started { workers, phase, recording, resources }.start_control(codec).await
+}
+
+/// A node without seeds is dialled by its peers, if it has any. Only a fleet of several nodes has cordons.
+fn expects_peers(resources: &Resources) -> bool {
+    !resources.config.mesh.seeds.is_empty() || !resources.shared.snapshot().cordons.is_empty()
 }
 
 /// A node whose workers run, and whose control runtime does not yet.
@@ -61,7 +68,7 @@ impl Started {
         let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
         // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
         bucket_file.clear();
-        let has_seeds = !resources.config.mesh.seeds.is_empty();
+        let expects_peers = expects_peers(&resources);
         let (reload, reloads) = reload_channels();
         let endpoint_guard = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
         let setup = ControlSetup {
@@ -91,7 +98,7 @@ impl Started {
             usage,
             bucket_file,
         };
-        node.start_lifecycle(ending, history, has_seeds);
+        node.start_lifecycle(ending, history, expects_peers);
         Ok(node)
     }
 
@@ -114,12 +121,12 @@ impl Node {
         &mut self,
         ending: watch::Sender<Option<ShutdownReason>>,
         history: Option<HistoryHandle>,
-        has_seeds: bool,
+        expects_peers: bool,
     ) {
         let drain_control = Arc::clone(&self.drain_control);
         let shared = Arc::clone(&self.shared);
         let leaving = shutdown::run(drain_control, Arc::clone(&shared), self.phase.clone(), ending);
-        let joining = shutdown::join(shared, history, has_seeds);
+        let joining = shutdown::join(shared, history, expects_peers);
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
         self.control.extend(self.usage.clone().map(|usage| task::spawn("usage", usage.run())));
     }

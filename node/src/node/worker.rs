@@ -168,6 +168,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let waiting =
         if is_inherited { &shared.readiness.joining } else { &shared.readiness.outdated }.subscribe();
     let serving = ingress::run(listeners, limits, Rc::clone(&gateway), open, phase.clone());
+    let serving = after_cordons(Arc::clone(&shared), serving);
     let endpoint_guard = EndpointGuard::new(endpoint.clone());
     let meter = Rc::clone(&gateway.meter);
     let endpoint =
@@ -194,6 +195,17 @@ fn gauge(gauges: &Arc<InFlightGauges>, worker: usize) -> Result<InFlight, StartE
 async fn after_waiting(mut waiting: watch::Receiver<bool>, serving: impl Future<Output = ()>) {
     // An error means that the node was dropped.
     let _ = waiting.wait_for(|is_waiting| !is_waiting).await;
+    serving.await;
+}
+
+/// Keeps clients waiting until the node knows whether it is cordoned. If so, they also wait for its tunnels, without
+/// which it would be their last resort.
+async fn after_cordons(shared: Arc<NodeState>, serving: impl Future<Output = ()>) {
+    // Cannot fail, because `shared` holds the senders.
+    let _ = shared.readiness.lacks_cordons.subscribe().wait_for(|lacks| !lacks).await;
+    if shared.snapshot().is_cordoned_here() {
+        let _ = shared.readiness.joining.subscribe().wait_for(|joining| !joining).await;
+    }
     serving.await;
 }
 

@@ -102,7 +102,7 @@ fn empty_region_warning(state: &AdminState, leaving: &[NodeName]) -> Option<Stri
 }
 
 /// Returns `node` if gossip knows it, alive or not.
-fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Problem> {
+pub(super) fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Problem> {
     if node == state.node || state.view.borrow().member(&node).is_some() {
         return Ok(node);
     }
@@ -110,7 +110,7 @@ fn known(state: &AdminState, node: NodeName) -> Result<NodeName, Problem> {
     Err(super::problem(404, "unknown-node", "Unknown node", detail))
 }
 
-fn bad_query(what: &str) -> Problem {
+pub(super) fn bad_query(what: &str) -> Problem {
     let detail =
         format!("{what}; expected node=NODE, or region=REGION, or no parameter for the node that responds");
     super::problem(400, "bad-query", "Bad query", detail)

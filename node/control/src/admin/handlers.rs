@@ -19,8 +19,12 @@ pub(super) async fn health(State(state): State<Arc<AdminState>>) -> Json<api::He
     Json(responses::health(&state))
 }
 
-pub(super) async fn ready(State(state): State<Arc<AdminState>>) -> Response {
-    let ready = responses::ready(&state);
+pub(super) async fn ready(State(state): State<Arc<AdminState>>, uri: Uri) -> Response {
+    let mut ready = responses::ready(&state);
+    if let Ok(Query(api::ReadyQuery { exclude: Some(excluded) })) = Query::try_from_uri(&uri) {
+        ready.reasons.retain(|reason| *reason != excluded);
+        ready.ready = ready.reasons.is_empty();
+    }
     let status = if ready.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, Json(ready)).into_response()
 }

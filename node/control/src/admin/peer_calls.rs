@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::problems::for_peer;
 use super::remote::send;
-use super::{AdminState, drain, history_use, lists, problem, tenants, why};
+use super::{AdminState, cordon, drain, history_use, lists, problem, tenants, why};
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
 pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAnswer {
@@ -18,7 +18,8 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         None => (None, call),
     };
     let input = drain::input(call.path.split('?').next().unwrap_or_default());
-    let role = if input.is_some() { AdminRole::Operator } else { AdminRole::Viewer };
+    let order = cordon::remote_order(&call.path);
+    let role = if input.is_some() || order.is_some() { AdminRole::Operator } else { AdminRole::Viewer };
     let is_about_history = tenants::is_remote_call(&call.path) || history_use::is_remote_call(&call.path);
     // Membership in the mesh does not give a node the permissions of an operator.
     if !is_about_history && let Err(problem) = state.access.check(call.token.as_deref(), role) {
@@ -26,6 +27,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if let Some(node) = target.filter(|node| *node != state.node) {
         return forward(state, &node, call).await;
+    }
+    if let Some(order) = order {
+        return success(&cordon::here(state, &order).await);
     }
     if tenants::is_remote_call(&call.path) {
         return tenants::answer_remote(state, &call.path).await;

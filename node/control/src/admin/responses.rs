@@ -48,6 +48,7 @@ fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node
         alive: member.alive,
         this,
         draining: announcement.draining,
+        cordoned: state.cordons.current().covers(&announcement.node, &announcement.region),
         generation: announcement.generation.0,
         http: this.then_some(state.http),
         https: state.https.filter(|_| this),
@@ -78,6 +79,7 @@ pub(super) fn regions(state: &AdminState) -> Vec<api::Region> {
             this: at == snapshot.here.region.position(),
             peers_usable: seen.peers.iter().filter(|peer| peer.condition == mesh::Condition::Usable).count(),
             peers: seen.peers.len(),
+            cordoned: snapshot.cordons.has_region(&region.name),
             tenants_down: if at == snapshot.here.region.position() {
                 snapshot.pools.exhausted().count()
             } else {

@@ -78,6 +78,12 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     let state = AdminState {
         acme: None,
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
+        cordons: crate::cordons::CordonStore::open(
+            &World::system(),
+            &shared,
+            "/nonexistent".as_ref(),
+            Threads::Own,
+        ),
         shared,
         view: watch::channel(Arc::new(View { members })).1,
         tunnels: watch::channel(Arc::new(tunnels)).1,

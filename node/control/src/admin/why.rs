@@ -168,6 +168,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         reason: refusal.map(|row| row.label.to_owned()),
         status: refusal.map(|row| row.status),
         record_here: rationale.record_here,
+        cordoned: is_served_by_cordoned_node(names.snapshot, *decision),
         candidates: rationale.candidates.iter().map(|candidate| names.candidate(*candidate)).collect(),
         budgets: Vec::new(),
         stages: Vec::new(),
@@ -175,6 +176,18 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         plan: None,
         shared_pool: None,
         shared_pool_region: None,
+    }
+}
+
+fn is_served_by_cordoned_node(snapshot: &Snapshot, decision: Decision) -> bool {
+    match decision {
+        Decision::Local { .. } => snapshot.is_cordoned_here(),
+        Decision::Relay { tenant, region } => snapshot
+            .policy
+            .tenant(tenant)
+            .and_then(|tenant| decide::peers::choose(snapshot, region, &tenant.id, &[], |_| 0, 0))
+            .is_some_and(|peer| snapshot.is_cordoned(&peer.node, region)),
+        Decision::Redirect { .. } | Decision::Respond { .. } | Decision::Refuse(_) => false,
     }
 }
 

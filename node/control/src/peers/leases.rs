@@ -19,6 +19,18 @@ impl Mesh {
         self.view.borrow().live().filter(|node| !node.draining).count().max(holders) as u32
     }
 
+    /// Like [`equal_shares`](Self::equal_shares), for rate limits. Without a history, there are no leases that follow
+    /// the clients of a cordoned node, so the other nodes get its share.
+    pub(crate) fn rate_shares(&self) -> u32 {
+        let cordons = self.cordons.current();
+        if self.history.is_some() || cordons.cordoned_count() == 0 {
+            return self.equal_shares();
+        }
+        let view = self.view.borrow();
+        view.live().filter(|node| !node.draining && !cordons.covers(&node.node, &node.region)).count().max(1)
+            as u32
+    }
+
     /// Sends an ask to a node, which may be this one. Returns `None` if there is no answer.
     pub(crate) async fn ask_for_leases(&self, node: &NodeName, ask: Ask) -> Option<Answer> {
         if *node == self.shared.snapshot().here.node {

@@ -59,6 +59,7 @@ impl Mesh {
             let link = Rc::clone(link);
             async move { mesh.serve_probes(&link).await }
         });
+        let _cordons = task::spawn("cordons", Rc::clone(&self).share_cordons(Rc::clone(link)));
         tokio::join!(self.serve_uni(link), self.serve_bi(link));
         drop(probes);
     }
@@ -121,6 +122,9 @@ impl Mesh {
             }
             StreamKind::Certificates => {
                 timeout(CALL_TIMEOUT, self.answer_about_certificates(link, sender, receiver)).await?
+            }
+            StreamKind::Cordons => {
+                timeout(CALL_TIMEOUT, self.answer_about_cordons(link, sender, receiver)).await?
             }
             StreamKind::Quota => {
                 timeout(CALL_TIMEOUT, self.answer_about_quotas(&link.peer.node, sender, receiver)).await?

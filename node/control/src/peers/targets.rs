@@ -26,6 +26,7 @@ impl Mesh {
     pub(super) async fn keep_targets(self: Rc<Self>) {
         let mut view = self.view.clone();
         let mut published = self.shared.published();
+        let mut cordons = self.cordons.subscribe();
         let mut tasks = TargetTasks::new();
         loop {
             let seen = Arc::clone(&view.borrow_and_update());
@@ -42,6 +43,7 @@ impl Mesh {
                 changed = view.changed() => if changed.is_err() { return },
                 () = another_policy(&self.shared, &snapshot.policy, &mut published) => {}
                 () = self.other_voters(&voters) => {}
+                Ok(()) = cordons.changed() => {}
             }
         }
     }
@@ -85,12 +87,14 @@ impl Mesh {
             let announcement = &member.announcement;
             if node != own && !fleet.revoked.contains(node) {
                 let alive = member.alive || self.links.to(node).is_some();
-                by_region.entry((&announcement.region, alive)).or_default().push(announcement);
+                // Cordoned nodes must not take the places of those in service.
+                let is_cordoned = snapshot.cordons.has_node(node);
+                by_region.entry((&announcement.region, alive, is_cordoned)).or_default().push(announcement);
             }
         }
         let leaders = graticule_node_acme::regional_leaders(view.live());
         let mut targets = Vec::new();
-        for ((region, _), members) in by_region {
+        for ((region, ..), members) in by_region {
             let Some(index) = fleet.region_by_name(region) else { continue };
             let expected_rtt = expected_rtt(fleet, snapshot.here.region, index);
             let names = members.iter().map(|member| &member.node);

@@ -169,6 +169,8 @@ impl Metrics {
         page.single("graticule_ready", Kind::Gauge, help, shared.is_ready().into());
         let help = "Whether the node is draining: 1 or 0.";
         page.single("graticule_draining", Kind::Gauge, help, shared.drain.is_draining().into());
+        let help = "Whether the node or its region is cordoned: 1 or 0.";
+        page.single("graticule_cordoned", Kind::Gauge, help, shared.snapshot().is_cordoned_here().into());
         let help = "Requests in flight, including relayed ones.";
         page.single(
             "graticule_requests_in_flight",

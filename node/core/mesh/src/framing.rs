@@ -88,10 +88,12 @@ pub enum StreamKind {
     Connection = 9,
     /// One call about certificates; bidirectional.
     Certificates = 10,
+    /// The table of cordons in each direction, without frames; bidirectional.
+    Cordons = 13,
 }
 
 impl StreamKind {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Request,
         Self::Gossip,
         Self::History,
@@ -102,6 +104,7 @@ impl StreamKind {
         Self::Quota,
         Self::Connection,
         Self::Certificates,
+        Self::Cordons,
     ];
 
     /// Returns the two bytes that the opener of a stream of this kind sends first.
@@ -174,6 +177,11 @@ impl ProtocolVersion {
     #[inline]
     pub fn has_all_upgrades(self) -> bool {
         self >= Self::V3
+    }
+
+    /// Returns whether the peer knows [`StreamKind::Cordons`].
+    pub fn has_cordons(self) -> bool {
+        self >= Self::V4
     }
 
     /// Returns whether whole connections can be forwarded.

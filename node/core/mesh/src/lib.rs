@@ -2,6 +2,7 @@
 
 pub mod backlog;
 pub mod congestion;
+pub mod cordons;
 pub mod fair_queue;
 pub mod framing;
 pub mod mesh;

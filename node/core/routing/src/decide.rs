@@ -10,8 +10,9 @@ use graticule_gossip_core::NodeName;
 use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet};
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path::NormalizedPath;
+use graticule_node_mesh::cordons::Cordons;
 use graticule_node_mesh::framing::ConnectionHead;
-use graticule_node_mesh::mesh::{MeshState, PeerId, PeerState, TenantLookup};
+use graticule_node_mesh::mesh::{Condition, MeshState, PeerId, PeerState, TenantLookup};
 use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
 use graticule_node_policy::policy::{
     AddressMask, Content, Mode, Permission, Policy, PoolIndex, Residency, Tenant, TenantId, TenantIndex,
@@ -273,6 +274,8 @@ pub struct Snapshot {
     pub locator: Arc<Locator>,
     /// The state of the other regions.
     pub mesh: Arc<MeshState>,
+    /// What operators have cordoned; see [`Snapshot::is_cordoned`].
+    pub cordons: Arc<Cordons>,
     /// The state of this region's backends.
     pub pools: Arc<PoolStates>,
     /// Counters of every tenant's requests, in the order of the policy's tenants.
@@ -281,6 +284,30 @@ pub struct Snapshot {
     pub budgets: Arc<Budgets>,
     /// The node that decides.
     pub here: LocalNode,
+}
+
+impl Snapshot {
+    /// Returns whether `node` of `region`, which is this node or a peer, is cordoned by its name or with its region.
+    /// Such a node works, but gets only the traffic that no other one can take.
+    #[inline]
+    pub fn is_cordoned(&self, node: &NodeName, region: RegionIndex) -> bool {
+        self.cordons.cordoned_count() > 0
+            && self.policy.fleet.region(region).is_some_and(|region| self.cordons.covers(node, &region.name))
+    }
+
+    /// Returns whether this node [is cordoned](Self::is_cordoned).
+    #[inline]
+    pub fn is_cordoned_here(&self) -> bool {
+        self.is_cordoned(&self.here.node, self.here.region)
+    }
+
+    /// Returns whether this node and all usable ones of its region are cordoned.
+    pub fn is_own_region_cordoned(&self) -> bool {
+        let region = self.here.region;
+        let mut peers = self.mesh.region(region).into_iter().flat_map(|state| &state.peers);
+        self.is_cordoned_here()
+            && peers.all(|peer| peer.condition != Condition::Usable || self.is_cordoned(&peer.node, region))
+    }
 }
 
 /// The node that decides.

@@ -48,8 +48,8 @@ pub fn decide<'s>(snapshot: &'s Snapshot, server_name: &str, client: Option<IpAd
 
 /// Returns the node in `regions` that gets the connection of `client`, other than those `tried`.
 ///
-/// Nodes that can serve the tenant themselves come first, which spares requests a second tunnel, and suspect ones last.
-/// A client keeps its node, because no other one can resume its sessions.
+/// Nodes that can serve the tenant themselves come first, which spares requests a second tunnel, and cordoned and
+/// suspect ones last. A client keeps its node, because no other one can resume its sessions.
 pub fn receiver<'s>(
     snapshot: &'s Snapshot,
     tenant: &Tenant,
@@ -67,7 +67,7 @@ pub fn receiver<'s>(
         let tier = tenant.residency.permission.tiers.iter().position(|tier| tier.contains(region));
         let rank = |peer: &PeerState| {
             let can_serve = tenant.pool_regions.contains(region) && peer.can_serve(&lookup);
-            (peer.condition, !can_serve, tier.unwrap_or(0))
+            (peer.condition, snapshot.is_cordoned(&peer.node, region), !can_serve, tier.unwrap_or(0))
         };
         let peers = snapshot.mesh.region(region)?.peers.iter().filter(is_candidate);
         let peer = peers.min_by_key(|peer| (rank(peer), hash((client, peer.node.as_str()))))?;

@@ -76,6 +76,8 @@ pub struct Readiness {
     pub outdated: watch::Sender<bool>,
     /// Whether the node has yet to copy the certificates of its peers.
     pub lacks_certificates: watch::Sender<bool>,
+    /// Whether the node has just started, may have been cordoned in its absence, and accepts no clients.
+    pub lacks_cordons: watch::Sender<bool>,
     /// Whether the node's certificate has expired, so that peers refuse it.
     pub is_certificate_expired: AtomicBool,
 }
@@ -179,6 +181,7 @@ impl NodeState {
             (*self.readiness.joining.borrow(), "joining"),
             (self.readiness.is_certificate_expired.load(Ordering::Relaxed), "certificate-expired"),
             (snapshot.policy.fleet.revoked.contains(&snapshot.here.node), "revoked"),
+            (snapshot.is_cordoned_here(), "cordoned"),
         ];
         reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason))
     }

@@ -208,6 +208,7 @@ pub fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[PeerTarge
         pools: Arc::new(pools.states()),
         request_counters: Arc::default(),
         budgets: Arc::default(),
+        cordons: Arc::default(),
         here: LocalNode { node: node.parse().unwrap(), region: here },
     }
 }

@@ -66,9 +66,13 @@ impl<H: Handler> Server<H> {
             // A request may already be on its way. Its response announces that the connection closes.
             sleep(LAST_REQUEST_GRACE).await;
         });
+        let mut cordoned_since = None;
         loop {
             let served = match self.next_request(io, closed.as_mut()).await {
-                Ok(Some(received)) => self.exchange(received, io, monitor, client).await,
+                Ok(Some(mut received)) => {
+                    received.keep_alive &= !self.handler.sheds_connection(&mut cordoned_since);
+                    self.exchange(received, io, monitor, client).await
+                }
                 Ok(None) => return End::Close,
                 Err(error) => return End::Unreadable(error),
             };

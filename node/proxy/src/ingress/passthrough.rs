@@ -5,6 +5,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use graticule_node_base::Moment;
 use graticule_node_base::shared::InFlightGuard;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream};
@@ -22,6 +23,12 @@ pub trait ConnectionHandler: 'static {
     /// Completes when it no longer may.
     fn stops_terminating(&self, _server_name: &str, _client: IpAddr) -> impl Future<Output = ()> {
         std::future::pending()
+    }
+
+    /// Returns whether a connection should end after the request that has just arrived, so that its client moves to
+    /// another node. The connection keeps `cordoned_since` between calls.
+    fn sheds_connection(&self, _cordoned_since: &mut Option<Moment>) -> bool {
+        false
     }
 
     /// Serves a connection to its end without reading it.

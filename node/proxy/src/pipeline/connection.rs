@@ -10,8 +10,9 @@
 use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Duration;
 
-use graticule_node_base::Reason;
+use graticule_node_base::{Moment, Reason};
 use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_policy::policy::Mode;
 use graticule_node_routing::termination::{self, Termination};
@@ -32,6 +33,17 @@ impl ConnectionHandler for Gateway {
 
     async fn stops_terminating(&self, server_name: &str, client: IpAddr) {
         self.snapshots.until(|snapshot| !passthrough::terminates(self, snapshot, server_name, client)).await;
+    }
+
+    #[inline]
+    fn sheds_connection(&self, cordoned_since: &mut Option<Moment>) -> bool {
+        /// Gives load balancers time to react, and spares clients that come back a handshake for every request.
+        const GRACE: Duration = Duration::from_secs(5);
+        if !self.snapshot().is_cordoned_here() {
+            return false;
+        }
+        let now = self.world.clock.now();
+        now.since(*cordoned_since.get_or_insert(now)) >= GRACE
     }
 
     async fn pass_through(&self, connection: OpaqueConnection) {

@@ -86,10 +86,10 @@ impl RelayAttempt<'_> {
     /// Returns a tunnel to a node of `region` that the request was not sent to.
     fn tunnel(&self, snapshot: &Snapshot, tenant: &Tenant, region: RegionIndex) -> Option<Rc<Tunnel>> {
         let tunnels = &self.gateway.tunnels;
-        let state = snapshot.mesh.regions.get(region.position())?;
         let in_flight = |peer| tunnels.in_flight(peer);
         let random = self.gateway.random.next_u32();
-        let peer = peers::choose(state, &tenant.id, self.failover.tried_peers(), in_flight, random)?;
+        let peer =
+            peers::choose(snapshot, region, &tenant.id, self.failover.tried_peers(), in_flight, random)?;
         tunnels.get(peer.id)
     }
 

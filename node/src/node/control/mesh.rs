@@ -92,6 +92,7 @@ pub(super) fn parts(
         view: fleet.view.clone(),
         gossip_in,
         admin: AdminHandler::new(move |call| admin::answer_remote(Arc::clone(&admin), call)),
+        cordons: Arc::clone(&resources.cordons),
         history: fleet.history.clone(),
     }
 }

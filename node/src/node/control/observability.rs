@@ -67,6 +67,7 @@ pub(super) fn admin_state(
     Arc::new(AdminState {
         shared: Arc::clone(shared),
         drain_control: Arc::clone(&setup.drain_control),
+        cordons: Arc::clone(&setup.resources.cordons),
         view: fleet.view.clone(),
         tunnels: fleet.tracking.tunnels(),
         remote: fleet.remote.clone(),

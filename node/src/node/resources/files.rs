@@ -67,6 +67,7 @@ impl Loader {
             pools,
             request_counters: Arc::new(request_counters),
             budgets,
+            cordons: Arc::default(),
             here: LocalNode { node: own.node, region },
         })
     }

@@ -33,9 +33,12 @@ fn mesh() -> Rc<Mesh> {
         report,
         Exceptions::default(),
     );
+    let shared = Arc::new(NodeState::new(snapshot, 1).0);
+    let threads = graticule_node_runtime::task::Threads::Own;
     let parts = MeshParts {
+        cordons: crate::cordons::CordonStore::open(&world, &shared, "/nonexistent".as_ref(), threads),
         world,
-        shared: Arc::new(NodeState::new(snapshot, 1).0),
+        shared,
         endpoint: endpoint(&identity),
         identity,
         tracking: Rc::new(tracking),

@@ -1,35 +1,50 @@
 //! Selects the node of the chosen region to which the edge relays a request.
 
-use graticule_node_mesh::mesh::{PeerId, PeerState, RegionState, TenantLookup};
+use graticule_node_base::RegionIndex;
+use graticule_node_mesh::mesh::{PeerId, PeerState, TenantLookup};
 use graticule_node_policy::policy::TenantId;
 
-use super::two_choices;
+use super::{Snapshot, two_choices};
 
 /// Returns a node of `region` that can serve `tenant`: of two drawn at random, the one with fewer of
-/// this node's requests in flight.
+/// this node's requests in flight. A cordoned node is returned only if no other one is left.
 ///
 /// Excludes the nodes in `tried`, where this request has already failed. `random` is uniform over all
 /// values. Returns `None` if no node is left; the region then counts as tried.
 pub fn choose<'r>(
-    region: &'r RegionState,
+    snapshot: &'r Snapshot,
+    region: RegionIndex,
     tenant: &TenantId,
     tried: &[PeerId],
     in_flight: impl Fn(PeerId) -> u32,
     random: u32,
 ) -> Option<&'r PeerState> {
     let tenant_lookup = TenantLookup::new(tenant);
-    let able = region.peers.iter().filter(|peer| peer.can_serve(&tenant_lookup) && !tried.contains(&peer.id));
+    let peers = &snapshot.mesh.region(region)?.peers;
+    let able = peers.iter().filter(|peer| peer.can_serve(&tenant_lookup) && !tried.contains(&peer.id));
+    if snapshot.cordons.cordoned_count() > 0 {
+        let in_service = able.clone().filter(|peer| !snapshot.is_cordoned(&peer.node, region));
+        if let Some(peer) = two_choices::pick(in_service, |peer| in_flight(peer.id), random) {
+            return Some(peer);
+        }
+    }
     two_choices::pick(able, |peer| in_flight(peer.id), random)
 }
 
 #[cfg(test)]
 mod tests {
     use graticule_node_mesh::mesh::Condition;
-    use graticule_node_mesh::mesh::testing::{exceptions, peer, region_state};
-    use graticule_node_policy::policy::testing::tenant_id;
+    use graticule_node_mesh::mesh::testing::{exceptions, peer};
+    use graticule_node_policy::policy::testing::{policy, region, tenant_id};
     use proptest::prelude::*;
 
     use super::*;
+
+    fn with_peers(peers: Vec<PeerState>) -> Snapshot {
+        let mut snapshot = crate::decide::testing::snapshot(policy(2, Vec::new()), 0);
+        std::sync::Arc::make_mut(&mut snapshot.mesh).regions[1].peers = peers;
+        snapshot
+    }
 
     #[test]
     fn region_without_able_nodes_returns_none() {
@@ -41,17 +56,17 @@ mod tests {
             peer(2, Condition::Unreachable),
             excepted,
         ];
-        let region = region_state(10, 0.0, peers);
-        assert_eq!(choose(&region, &tenant_id("shop"), &[], |_| 0, 0), None);
-        let other = choose(&region, &tenant_id("other"), &[], |_| 0, 0);
+        let snapshot = with_peers(peers);
+        assert_eq!(choose(&snapshot, region(1), &tenant_id("shop"), &[], |_| 0, 0), None);
+        let other = choose(&snapshot, region(1), &tenant_id("other"), &[], |_| 0, 0);
         assert_eq!(other.map(|peer| peer.id), Some(PeerId(3)));
     }
 
     #[test]
     fn node_with_fewer_requests_in_flight_is_chosen() {
-        let region = region_state(10, 0.0, vec![peer(0, Condition::Usable), peer(1, Condition::Usable)]);
+        let snapshot = with_peers(vec![peer(0, Condition::Usable), peer(1, Condition::Usable)]);
         for random in [0, u32::MAX / 3, u32::MAX] {
-            let chosen = choose(&region, &tenant_id("shop"), &[], |peer| 1 - peer.0, random);
+            let chosen = choose(&snapshot, region(1), &tenant_id("shop"), &[], |peer| 1 - peer.0, random);
             assert_eq!(chosen.map(|peer| peer.id), Some(PeerId(1)));
         }
     }
@@ -59,9 +74,9 @@ mod tests {
     proptest! {
         #[test]
         fn failed_node_is_never_chosen_again(tried in proptest::collection::vec(0u32..6, 0..6), random: u32) {
-            let region = region_state(10, 0.0, (0..6).map(|id| peer(id, Condition::Usable)).collect());
+            let snapshot = with_peers((0..6).map(|id| peer(id, Condition::Usable)).collect());
             let tried: Vec<_> = tried.into_iter().map(PeerId).collect();
-            let chosen = choose(&region, &tenant_id("shop"), &tried, |_| 0, random);
+            let chosen = choose(&snapshot, region(1), &tenant_id("shop"), &tried, |_| 0, random);
             prop_assert!(chosen.is_some_and(|peer| !tried.contains(&peer.id)));
         }
     }

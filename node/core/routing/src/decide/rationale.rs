@@ -63,6 +63,8 @@ pub enum Verdict {
     Draining,
     /// There is no tunnel to a node there.
     Unreachable,
+    /// It is able to serve, but only by cordoned nodes, unlike the chosen region.
+    Cordoned,
     /// It is able to serve, but a region of an earlier tier is, too.
     LaterTier,
     /// It is able to serve, but over its hard limit of load, while the chosen region is not.
@@ -73,7 +75,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Chosen,
         Self::Forbidden,
         Self::NoPool,
@@ -82,6 +84,7 @@ impl Verdict {
         Self::Suspect,
         Self::Draining,
         Self::Unreachable,
+        Self::Cordoned,
         Self::LaterTier,
         Self::Overloaded,
         Self::CostsMore,
@@ -99,6 +102,7 @@ impl Verdict {
             Self::Suspect => "suspect",
             Self::Draining => "draining",
             Self::Unreachable => "unreachable",
+            Self::Cordoned => "cordoned",
             Self::LaterTier => "later-tier",
             Self::Overloaded => "overloaded",
             Self::CostsMore => "costs-more",

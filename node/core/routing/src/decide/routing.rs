@@ -18,12 +18,35 @@ pub(super) struct RoutingInput<'a> {
     pub(super) request: &'a Request<'a>,
 }
 
-/// Returns the preferred region of the first tier that has one that is able to serve.
+/// Returns the preferred region of the first tier that has one that is able to serve. Cordoned regions come after
+/// all tiers.
 pub(super) fn choose(input: &RoutingInput<'_>) -> Option<RegionIndex> {
+    if input.snapshot.cordons.cordoned_count() > 0
+        && let Some(region) = choose_among(input, |region| !is_cordoned(input, region))
+    {
+        return Some(region);
+    }
+    choose_among(input, |_| true)
+}
+
+fn choose_among(input: &RoutingInput<'_>, is_eligible: impl Fn(RegionIndex) -> bool) -> Option<RegionIndex> {
     input.permission.tiers.iter().find_map(|tier| {
-        let able = tier.iter().filter(|region| obstacle(input, *region).is_none());
+        let able = tier.iter().filter(|region| obstacle(input, *region).is_none() && is_eligible(*region));
         able.reduce(|a, b| input.snapshot.mesh.prefer(a, b, input.request.random))
     })
+}
+
+/// Returns whether only cordoned nodes of an able region can serve the request.
+fn is_cordoned(input: &RoutingInput<'_>, region: RegionIndex) -> bool {
+    let snapshot = input.snapshot;
+    if region == snapshot.here.region {
+        // Relaying would not relieve this node, so only the state of its region counts.
+        return snapshot.is_own_region_cordoned();
+    }
+    let peers = snapshot.mesh.region(region).into_iter().flat_map(|state| &state.peers);
+    peers
+        .filter(|peer| peer.can_serve(&input.tenant_lookup))
+        .all(|peer| snapshot.is_cordoned(&peer.node, region))
 }
 
 /// Returns every region of the fleet with its verdict, given the chosen one.
@@ -87,6 +110,8 @@ fn final_verdict(input: &RoutingInput<'_>, region: RegionIndex, winner: RegionIn
     let overloaded = |region| input.snapshot.mesh.region(region).is_some_and(RegionState::is_overloaded);
     if region == winner {
         Verdict::Chosen
+    } else if is_cordoned(input, region) && !is_cordoned(input, winner) {
+        Verdict::Cordoned
     } else if tier(region) != tier(winner) {
         Verdict::LaterTier
     } else if overloaded(region) && !overloaded(winner) {

@@ -34,6 +34,7 @@ pub fn snapshot(policy: Policy, here: usize) -> Snapshot {
         mesh: Arc::new(mesh),
         request_counters: Arc::default(),
         budgets: Arc::default(),
+        cordons: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: here },
     }
 }

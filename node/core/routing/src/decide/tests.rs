@@ -15,6 +15,7 @@ use super::*;
 use crate::pool::testing::states;
 
 mod changes;
+mod cordons;
 
 mod paths;
 

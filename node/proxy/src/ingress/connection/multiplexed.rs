@@ -1,7 +1,9 @@
 //! Serves a client connection with HTTP/2.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 
 use graticule_node_base::Reason;
 use graticule_node_base::shared::Rejection;
@@ -47,11 +49,19 @@ impl<H: Handler> Server<H> {
         monitor.await_settings();
         let times = PingTimes::of(&self.limits.http2);
         let keep_alive = KeepAlive::new(&monitor, times, self.ticker.alarm(), connection.ping_pong());
-        let accept = |request, responder| self.handle_http2(request, responder, &monitor, &windows, &client);
+        let mut cordoned_since = None;
+        let is_shed = Cell::new(false);
+        let accept = |request, responder| {
+            is_shed.set(self.handler.sheds_connection(&mut cordoned_since));
+            self.handle_http2(request, responder, &monitor, &windows, &client);
+        };
         let mut requests = http2::Requests::new(connection, keep_alive, &windows, accept);
         let ended = tokio::select! {
             biased;
-            ended = poll_fn(|cx| requests.poll_while_open(cx)) => ended,
+            ended = poll_fn(|cx| match requests.poll_while_open(cx) {
+                Poll::Pending if is_shed.get() => Poll::Ready(None),
+                polled => polled,
+            }) => ended,
             () = monitor.shutdown().started() => timeout(LAST_REQUEST_GRACE, &mut requests).await.ok(),
             phase = monitor.expired() => {
                 if phase == Phase::Settings {

@@ -203,9 +203,8 @@ impl EdgeConnection<'_> {
     ) -> Result<Upstream, Failure> {
         let Self { gateway, facts, failover, .. } = self;
         let in_flight = |peer| gateway.tunnels.in_flight(peer);
-        let peer = snapshot.mesh.region(region).and_then(|state| {
-            peers::choose(state, &tenant.id, failover.tried_peers(), in_flight, gateway.random.next_u32())
-        });
+        let random = gateway.random.next_u32();
+        let peer = peers::choose(snapshot, region, &tenant.id, failover.tried_peers(), in_flight, random);
         let tunnel = peer
             .and_then(|peer| gateway.tunnels.get(peer.id))
             .ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;

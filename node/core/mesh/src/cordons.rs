@@ -1,0 +1,214 @@
+//! The table of cordoned nodes and regions, of which every node has a copy.
+//!
+//! Each target has one order, and the later of two wins. So copies agree once they have been merged, in any sequence.
+//! An order to uncordon stays in the table, where it overrules the copy of a node that was down.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use graticule_gossip_core::{NodeName, RegionName};
+
+/// The latest order for each node and region. Its text is the format of both the file and the stream.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Cordons {
+    nodes: BTreeMap<NodeName, Order>,
+    regions: BTreeMap<RegionName, Order>,
+    cordoned_count: usize,
+}
+
+/// What an operator cordons. The cordon of a region is independent of those of its nodes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CordonTarget {
+    Node(NodeName),
+    Region(RegionName),
+}
+
+/// The greater of two orders wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Order {
+    unix_ms: u64,
+    is_cordoned: bool,
+}
+
+/// A mistake in the text of a table.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "line {0}: expected `{HEADER}`, then at most {ORDERS_MAX} lines `node|region NAME cordoned|uncordoned TIME`"
+)]
+pub struct CordonsError(usize);
+
+impl Cordons {
+    /// The maximum length of the text of a table.
+    pub const BYTES_MAX: usize = 128 * ORDERS_MAX;
+    /// How many targets an operator may cordon. The rest of the table remembers lifted cordons.
+    pub const CORDONED_MAX: usize = ORDERS_MAX / 2;
+
+    /// Returns the number of targets that are cordoned.
+    #[inline]
+    pub fn cordoned_count(&self) -> usize {
+        self.cordoned_count
+    }
+
+    /// Returns whether no order was ever given.
+    pub fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.regions.is_empty()
+    }
+
+    /// Returns whether a node is cordoned, by its name or with its region.
+    pub fn covers(&self, node: &NodeName, region: &RegionName) -> bool {
+        self.has_node(node) || self.has_region(region)
+    }
+
+    /// Returns whether a node is cordoned by its name.
+    pub fn has_node(&self, node: &NodeName) -> bool {
+        self.nodes.get(node).is_some_and(|order| order.is_cordoned)
+    }
+
+    /// Returns whether a region is cordoned as a whole.
+    pub fn has_region(&self, region: &RegionName) -> bool {
+        self.regions.get(region).is_some_and(|order| order.is_cordoned)
+    }
+
+    /// Returns a table with one new order, which wins over this table even if the clock is behind.
+    #[must_use]
+    pub fn order(&self, target: CordonTarget, is_cordoned: bool, now_unix_ms: u64) -> Self {
+        let next = self.orders().map(|(_, order)| order.unix_ms.saturating_add(1)).max().unwrap_or(0);
+        Self::from_orders([(target, Order { unix_ms: next.max(now_unix_ms), is_cordoned })])
+    }
+
+    /// Returns the later orders of both tables. Ignores those of `other` from the far future, after which there
+    /// might be no time left for another one.
+    #[must_use]
+    pub fn merged(&self, other: &Self, now_unix_ms: u64) -> Self {
+        let latest = now_unix_ms.saturating_add(CLOCK_LEAD_MS_MAX);
+        Self::from_orders(self.orders().chain(other.orders().filter(|(_, order)| order.unix_ms <= latest)))
+    }
+
+    /// Returns whether every target of `other` has the same state here.
+    pub fn agrees_with(&self, other: &Self) -> bool {
+        other.nodes.iter().all(|(node, order)| self.has_node(node) == order.is_cordoned)
+            && other.regions.iter().all(|(region, order)| self.has_region(region) == order.is_cordoned)
+    }
+
+    fn orders(&self) -> impl Iterator<Item = (CordonTarget, Order)> {
+        let nodes = self.nodes.iter().map(|(node, order)| (CordonTarget::Node(node.clone()), *order));
+        nodes.chain(self.regions.iter().map(|(region, order)| (CordonTarget::Region(region.clone()), *order)))
+    }
+
+    /// Keeps the latest order of each target. If there are too many, the oldest lifted cordons are forgotten first.
+    fn from_orders(orders: impl IntoIterator<Item = (CordonTarget, Order)>) -> Self {
+        let mut orders: Vec<_> = orders.into_iter().collect();
+        orders.sort_by(|a, b| b.cmp(a));
+        orders.dedup_by(|a, b| a.0 == b.0);
+        orders.sort_by_key(|(_, order)| (order.is_cordoned, order.unix_ms));
+        let mut cordons = Self::default();
+        for (target, order) in orders.into_iter().rev().take(ORDERS_MAX) {
+            cordons.cordoned_count += usize::from(order.is_cordoned);
+            match target {
+                CordonTarget::Node(node) => cordons.nodes.insert(node, order),
+                CordonTarget::Region(region) => cordons.regions.insert(region, order),
+            };
+        }
+        cordons
+    }
+}
+
+impl fmt::Display for CordonTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(node) => write!(f, "node {node}"),
+            Self::Region(region) => write!(f, "region {region}"),
+        }
+    }
+}
+
+impl fmt::Display for Cordons {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{HEADER}")?;
+        for (target, Order { unix_ms, is_cordoned }) in self.orders() {
+            writeln!(f, "{target} {} {unix_ms}", if is_cordoned { "cordoned" } else { "uncordoned" })?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for Cordons {
+    type Err = CordonsError;
+
+    fn from_str(text: &str) -> Result<Self, CordonsError> {
+        let mut lines = text.lines();
+        if lines.next() != Some(HEADER) {
+            return Err(CordonsError(1));
+        }
+        let read = |(at, line)| read_order(line).filter(|_| at < ORDERS_MAX).ok_or(CordonsError(at + 2));
+        lines.enumerate().map(read).collect::<Result<Vec<_>, _>>().map(Self::from_orders)
+    }
+}
+
+/// Ignores further words, which later releases may add.
+fn read_order(line: &str) -> Option<(CordonTarget, Order)> {
+    let mut words = line.split(' ');
+    let target = match words.next()? {
+        "node" => CordonTarget::Node(words.next()?.parse().ok()?),
+        "region" => CordonTarget::Region(words.next()?.parse().ok()?),
+        _ => return None,
+    };
+    let is_cordoned = match words.next()? {
+        "cordoned" => true,
+        "uncordoned" => false,
+        _ => return None,
+    };
+    Some((target, Order { unix_ms: words.next()?.parse().ok()?, is_cordoned }))
+}
+
+const HEADER: &str = "graticule-cordons 1";
+const ORDERS_MAX: usize = 1_024;
+const CLOCK_LEAD_MS_MAX: u64 = 365 * 24 * 3_600 * 1_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table(lines: &str) -> Cordons {
+        format!("graticule-cordons 1\n{lines}").parse().unwrap()
+    }
+
+    #[test]
+    fn later_order_wins_in_both_directions_and_a_cordon_wins_a_tie() {
+        let one = table("node a cordoned 5\nnode b uncordoned 7\nregion a cordoned 9");
+        let other = table("node a uncordoned 6\nnode b cordoned 7 later-word");
+        let expected = "graticule-cordons 1\nnode a uncordoned 6\nnode b cordoned 7\nregion a cordoned 9\n";
+        assert_eq!(one.merged(&other, 10).to_string(), expected);
+        assert_eq!(other.merged(&one, 10).to_string(), expected);
+    }
+
+    #[test]
+    fn node_with_a_slow_clock_can_lift_a_cordon() {
+        let cordons = table("region eu cordoned 90000");
+        let order = cordons.order(CordonTarget::Region("eu".parse().unwrap()), false, 10);
+        assert!(!cordons.agrees_with(&order));
+        assert_eq!(cordons.merged(&order, 10).cordoned_count(), 0);
+    }
+
+    #[test]
+    fn order_from_the_far_future_is_ignored() {
+        assert!(Cordons::default().merged(&table(&format!("node a cordoned {}", u64::MAX)), 10).is_empty());
+    }
+
+    #[test]
+    fn full_table_forgets_the_oldest_lifted_cordon() {
+        let lifted: Vec<_> = (0..ORDERS_MAX).map(|at| format!("node n{at} uncordoned {}", at + 5)).collect();
+        let text = table("node old cordoned 1").merged(&table(&lifted.join("\n")), 10).to_string();
+        assert!(text.contains("node old ") && text.contains("node n1 ") && !text.contains("node n0 "));
+        assert_eq!(format!("{text}node z cordoned 1").parse::<Cordons>(), Err(CordonsError(ORDERS_MAX + 2)));
+    }
+
+    #[test]
+    fn malformed_lines_are_named() {
+        assert_eq!("".parse::<Cordons>(), Err(CordonsError(1)));
+        for line in ["node", "node A cordoned 1", "pool a cordoned 1", "node a yes 1", "node a cordoned -1"] {
+            assert_eq!(format!("{HEADER}\n{line}").parse::<Cordons>(), Err(CordonsError(2)), "{line}");
+        }
+    }
+}

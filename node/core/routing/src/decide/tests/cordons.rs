@@ -1,0 +1,47 @@
+//! Tests of decisions with cordoned nodes and regions.
+
+use super::*;
+
+fn cordon(snapshot: &mut Snapshot, target: &str) {
+    snapshot.cordons = Arc::new(format!("{}{target} cordoned 1", snapshot.cordons).parse().unwrap());
+}
+
+fn cordon_region(snapshot: &mut Snapshot, position: usize) {
+    let target = format!("region {}", snapshot.policy.fleet.regions[position].name);
+    cordon(snapshot, &target);
+}
+
+#[test]
+fn cordoned_region_comes_after_every_tier_and_before_a_refusal() {
+    use Verdict::{Chosen, Cordoned, Forbidden, LaterTier};
+    let mut snapshot = fleet_with(document("shop", &[&[1], &[3]]), 1);
+    cordon_region(&mut snapshot, 1);
+    assert_eq!(verdicts(&ask(&snapshot)), [Forbidden, Cordoned, Forbidden, Chosen, Forbidden]);
+    set_condition(&mut snapshot, 3, Condition::Unreachable);
+    assert_eq!(ask(&snapshot).decision, LOCAL);
+    set_condition(&mut snapshot, 3, Condition::Usable);
+    cordon_region(&mut snapshot, 3);
+    assert_eq!(verdicts(&ask(&snapshot)), [Forbidden, Chosen, Forbidden, LaterTier, Forbidden]);
+}
+
+#[test]
+fn cordoned_edge_uses_its_backends_while_its_region_is_in_service() {
+    let mut snapshot = fleet_with(document("shop", &[&[1, 3]]), 1);
+    cordon(&mut snapshot, "node here");
+    assert_eq!(ask(&snapshot).decision, LOCAL);
+    set_condition(&mut snapshot, 1, Condition::Unreachable);
+    assert_eq!(ask(&snapshot).decision, relay(3));
+}
+
+#[test]
+fn cordoned_peer_is_chosen_only_after_the_others_have_failed() {
+    let mut snapshot = fleet_with(document("shop", &[&[3]]), 1);
+    let cordoned = peer(9, Condition::Usable);
+    cordon(&mut snapshot, &format!("node {}", cordoned.node));
+    change_region(&mut snapshot, 3, |region| region.peers.push(cordoned));
+    let choose = |tried: &[PeerId]| {
+        peers::choose(&snapshot, region(3), &tenant_id("shop"), tried, |peer| 9 - peer.0, 0).unwrap().id
+    };
+    assert_eq!(choose(&[]), PeerId(3));
+    assert_eq!(choose(&[PeerId(3)]), PeerId(9));
+}
