@@ -181,7 +181,9 @@ class Fleet:
         for candidate in [node, *peers]:
             if candidate.is_drained():
                 raise RolloutError(f"{candidate.name} was drained during the rollout; apply again to continue without it")
-        if any(peer.region == node.region for peer in peers):
+        if neighbours := [peer for peer in peers if peer.region == node.region]:
+            if all(peer.is_cordoned() for peer in neighbours) and not node.is_cordoned():
+                print(f"warning: the other nodes of {node.region} are cordoned, so none is ready while {node.name} restarts")
             return True
         absent = [other.name for other in self.unreachable + self.drained if other.region == node.region or not peers]
         if absent:
@@ -212,7 +214,7 @@ class Fleet:
             node.install(self.desired[node])
             node.start()
             checks.soak()
-            if load_balancer:
+            if load_balancer and not node.is_cordoned():
                 health.wait_for_load_balancer(node.region, load_balancer, self.health["timeout_seconds"] * arrival.NEW_FACTOR)
         except RolloutError as error:
             print(f"{node.name}: rolling back: {error}")
@@ -290,7 +292,7 @@ class Fleet:
                 with self.postponing_errors():
                     ingress.verify(node, self.shipment.pairs, seconds)
         for region, url in self.inventory["load_balancers"].items():
-            if any(node.region == region for node in serving):
+            if any(node.region == region and not node.is_cordoned() for node in serving):
                 print(f"{region}: requesting {url}")
                 with self.postponing_errors():
                     health.wait_for_load_balancer(region, url, seconds * (arrival.NEW_FACTOR if region in self.started else 1))

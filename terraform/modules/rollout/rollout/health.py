@@ -70,8 +70,8 @@ class Health:
                 seconds = TOLERATED_SECONDS
 
     def check(self) -> int:
-        """Returns the generation of the node if it is ready and can use all that is expected."""
-        self.node.get("/v1/ready")
+        """Returns the generation of the node if it is ready, apart from a cordon, and can use all that is expected."""
+        self.node.get("/v1/ready?exclude=cordoned")
         if missing := self.expected - usable(self.node):
             raise Unusable(f"{self.node.name} cannot use {', '.join(sorted(missing))}", missing)
         return next(int(member["generation"]) for member in self.node.get("/v1/nodes") if member["this"])

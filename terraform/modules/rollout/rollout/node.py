@@ -106,6 +106,14 @@ class Node:
                 return isinstance(error, AdminError) and '"draining"' in error.body
         return service is Service.STOPPED
 
+    def is_cordoned(self) -> bool:
+        """Returns whether the node reports that an operator has cordoned it or its region."""
+        try:
+            self.get("/v1/ready")
+        except RolloutError as error:
+            return isinstance(error, AdminError) and '"cordoned"' in error.body
+        return False
+
     def upload(self, revision: Revision, package: bytes) -> None:
         if not self.host.exists(f"{PACKAGES}/{revision.package}"):
             self.host.write(f"{PACKAGES}/{revision.package}", package)

@@ -1,7 +1,7 @@
 """The order of steps after an interruption or a failure. Run with ../rollout in PYTHONPATH."""
 
 import unittest
-from unittest.mock import Mock, patch
+from unittest.mock import MagicMock, Mock, patch
 
 from commands import RolloutError
 from fleet import Fleet
@@ -42,3 +42,11 @@ class Recovery(unittest.TestCase):
         fleet = mock_fleet()
         Fleet.find_drained(fleet, members, members + new)
         self.assertEqual(fleet.in_service(members + new), [members[1], new[0]])
+
+    @patch("fleet.health")
+    def test_load_balancer_of_a_cordoned_region_is_not_awaited(self, health):
+        nodes = [Mock(region="eu", is_cordoned=lambda: True), Mock(region="us", is_cordoned=lambda: False)]
+        fleet = MagicMock(inventory={"load_balancers": {"eu": "eu-url", "us": "us-url"}}, shipment=Mock(pairs={}))
+        Fleet.replace_revision(fleet, Mock(node=nodes[0]), "eu-url")
+        Fleet.verify(fleet, nodes)
+        self.assertEqual([call.args[0] for call in health.wait_for_load_balancer.call_args_list], ["us"])

@@ -25,6 +25,17 @@ class Incidents(Scenario):
         self.assertIn("second", self.file("us-1", "graticule").read_text())
         self.assertNotIn("ap-1", self.admin("eu-1", "voter", "list"))
 
+    def test_cordoned_region_is_upgraded_and_stays_cordoned(self):
+        self.create("eu-1", "us-1")
+        self.rollout["load_balancers"] = {"eu": f"http://127.0.0.1:{self.ports['eu-1']}/.graticule/ready"}
+        self.apply()
+        self.admin("us-1", "cordon", "eu")
+        self.rollout["package"] = self.package("second")
+        self.apply()
+        self.assertIn("second", self.file("eu-1", "graticule").read_text())
+        self.assertIn("this node is cordoned", self.admin("eu-1", "why", "--tenant", "shop"))
+        self.assertEqual(self.status("us-1"), 200)
+
     def test_unreachable_machine_does_not_stop_the_others(self):
         self.create("eu-1", "eu-2", "us-1")
         self.apply()
