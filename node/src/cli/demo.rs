@@ -17,9 +17,13 @@ use crate::cli::run::input_closed;
 mod backend;
 mod files;
 mod fleet;
+mod incidents;
 mod plan;
 mod samples;
 mod show;
+mod traffic;
+
+use incidents::{Incident, Incidents};
 
 /// Run a fleet of three regions on this machine, with backends and tenants, until Ctrl-C.
 #[derive(Debug, clap::Args)]
@@ -36,6 +40,12 @@ pub(super) struct DemoOptions {
     /// First of the consecutive ports to use; without it, free ports are chosen
     #[arg(long, value_name = "BASE", value_parser = clap::value_parser!(u16).range(1024..=60_000))]
     pub(super) port: Option<u16>,
+    /// Send steady requests for every tenant to every region
+    #[arg(long)]
+    traffic: bool,
+    /// Stage incidents, to find them with the console; implies --traffic
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    incident: Vec<Incident>,
     /// Print one line of JSON when ready, and nothing else
     #[arg(long)]
     pub(super) json: bool,
@@ -100,11 +110,13 @@ async fn run_fleet(options: &DemoOptions) -> Result<(), Failure> {
         samples::show(&fleet).await?;
         print(show::suggestions(&fleet));
     }
-    match options.for_time {
-        Some(time) => tokio::time::sleep(time).await,
-        None => std::future::pending().await,
+    let incidents = Incidents(&options.incident);
+    let _clients =
+        (options.traffic || !options.incident.is_empty()).then(|| traffic::start(&fleet.nodes, incidents));
+    tokio::select! {
+        Err(error) = incidents.disturb(&fleet.backends) => Err(Failure::with_cause("cannot stage the incident", error)),
+        () = tokio::time::sleep(options.for_time.unwrap_or(Duration::MAX)) => Ok(()),
     }
-    Ok(())
 }
 
 /// Parses a duration such as `30s`, `5m` or `30`, which is in seconds.

@@ -1,9 +1,11 @@
 //! A small HTTP backend that responds with its region and a description of the request, and its process.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,7 +20,8 @@ use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::ChildStdout;
-use tokio::time::timeout;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
 
 use crate::local_fleet::Process;
 
@@ -61,14 +64,28 @@ struct Echo<'a> {
     body_bytes: usize,
 }
 
-/// Serves on `listener` until the process ends.
+/// Serves on `listener` until the process ends. SIGUSR1 makes it slow, or fast again.
 pub(super) async fn run(listener: TcpListener, region: &str) -> io::Result<()> {
     let address = listener.local_addr()?;
+    let is_slow = Rc::new(Cell::new(false));
+    let mut toggles = signal(SignalKind::user_defined1())?;
     loop {
-        let (stream, _) = listener.accept().await?;
+        let (stream, _) = tokio::select! {
+            accepted = listener.accept() => accepted?,
+            _ = toggles.recv() => {
+                is_slow.set(!is_slow.get());
+                continue;
+            }
+        };
+        let is_slow = Rc::clone(&is_slow);
         let region = region.to_owned();
         task::spawn_detached("backend connection", async move {
-            let service = service_fn(|request| answer(&region, address, request));
+            let service = service_fn(|request| async {
+                if is_slow.get() {
+                    sleep(SLOW_DELAY).await;
+                }
+                answer(&region, address, request).await
+            });
             let served = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .serve_connection(TokioIo::new(stream), service)
@@ -117,4 +134,5 @@ fn all(headers: &http::HeaderMap, name: &http::HeaderName) -> String {
     lines.collect::<Vec<_>>().join(", ")
 }
 
+const SLOW_DELAY: Duration = Duration::from_millis(400);
 const START_DEADLINE: Duration = Duration::from_secs(10);

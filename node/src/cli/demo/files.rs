@@ -11,11 +11,16 @@ use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::ca::HostAuthority;
 
 use super::backend::Backend;
+use super::incidents::Incidents;
 use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant};
 use crate::local_fleet::{Node, fleet_document};
 
 /// Writes the fleet document, the plans and the tenant documents to `documents`.
-pub(super) fn write_documents(directory: &Path, backends: &[Backend]) -> io::Result<()> {
+pub(super) fn write_documents(
+    directory: &Path,
+    backends: &[Backend],
+    incidents: Incidents<'_>,
+) -> io::Result<()> {
     let tenants = directory.join("documents/tenants");
     fs::create_dir_all(&tenants)?;
     let pools =
@@ -28,7 +33,10 @@ pub(super) fn write_documents(directory: &Path, backends: &[Backend]) -> io::Res
     fs::create_dir_all(&plans)?;
     PLANS.iter().try_for_each(|(name, text)| fs::write(plans.join(format!("{name}.toml")), text))?;
     TENANTS.iter().try_for_each(|tenant| {
-        fs::write(tenants.join(format!("{}.toml", tenant.id)), tenant_document(tenant, backends))
+        fs::write(
+            tenants.join(format!("{}.toml", tenant.id)),
+            incidents.keys_of(tenant.id) + &tenant_document(tenant, backends),
+        )
     })
 }
 
@@ -56,13 +64,15 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
 }
 
 /// Writes a certificate for each tenant's host to `clients`, and their authority to `clients.pem`.
-pub(super) fn write_certificates(directory: &Path) -> io::Result<()> {
+pub(super) fn write_certificates(directory: &Path, incidents: Incidents<'_>) -> io::Result<()> {
     let authority = HostAuthority::new("graticule demo")?;
     fs::write(directory.join("clients.pem"), authority.certificate())?;
     fs::create_dir_all(directory.join("clients"))?;
-    TENANTS
-        .iter()
-        .try_for_each(|tenant| authority.issue(tenant.host, &directory.join("clients").join(tenant.id)))
+    TENANTS.iter().try_for_each(|tenant| {
+        let expires =
+            incidents.validity_of(tenant.id).map(|validity| World::system().clock.wall() + validity);
+        authority.issue_until(tenant.host, &directory.join("clients").join(tenant.id), expires)
+    })
 }
 
 fn tenant_document(tenant: &Tenant, backends: &[Backend]) -> String {

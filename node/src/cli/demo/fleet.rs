@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use super::DemoOptions;
 use super::backend::{Backend, this_program};
 use super::files::{MESH, SIGNER_KEY, write_certificates, write_documents, write_history};
+use super::incidents::Incidents;
 use super::plan::{self, REGIONS};
 use crate::local_fleet::wan::Relays;
 use crate::local_fleet::{self, Node, Settings, link_between};
@@ -30,15 +31,17 @@ impl Fleet {
         for region in REGIONS.iter().flat_map(|region| [region.name; BACKENDS_PER_REGION]) {
             backends.push(Backend::start(region).await?);
         }
-        write_documents(directory.path(), &backends)?;
-        write_certificates(directory.path())?;
+        let incidents = Incidents(&options.incident);
+        write_documents(directory.path(), &backends, incidents)?;
+        write_certificates(directory.path(), incidents)?;
         let nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
         let history = write_history(directory.path(), &nodes)?;
         let tables = &format!("signing_key = \"../{SIGNER_KEY}\"\n{history}");
         let settings =
             Settings { mesh: MESH, documents: "../documents", certificates: Some("../clients"), tables };
         let link = |from: usize, to: usize| {
-            link_between(&REGIONS, &nodes[from], &nodes[to]).filter(|_| !options.no_wan_delay)
+            let healthy = link_between(&REGIONS, &nodes[from], &nodes[to]).filter(|_| !options.no_wan_delay);
+            incidents.link([&nodes[from], &nodes[to]], healthy)
         };
         let network = local_fleet::prepare(&directory.path().join("ca"), &nodes, &settings, link).await?;
         for node in &nodes {

@@ -139,7 +139,9 @@ fn try_outage(fleet: &Fleet, eu: &Node) -> String {
     let pids = pids.join(" ");
     format!(
         "Stop a region:
-  kill -9 {pids}   # the EU goes dark: berlin is refused, globe is served elsewhere"
+  kill -9 {pids}   # the EU goes dark: berlin is refused, globe is served elsewhere
+
+For incidents to find with the console, start the demo with --incident all."
     )
 }
 

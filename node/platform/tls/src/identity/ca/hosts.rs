@@ -1,6 +1,7 @@
 //! Issues certificates for host names, so that a fleet on one machine can serve HTTPS.
 
 use std::path::Path;
+use std::time::SystemTime;
 use std::{fs, io};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -30,9 +31,15 @@ impl HostAuthority {
 
     /// Writes a certificate for `host` and its key to `file` with the extensions `pem` and `key`.
     pub fn issue(&self, host: &str, file: &Path) -> io::Result<()> {
+        self.issue_until(host, file, None)
+    }
+
+    /// Like [`issue`](Self::issue), for a certificate that may expire.
+    pub fn issue_until(&self, host: &str, file: &Path, expires: Option<SystemTime>) -> io::Result<()> {
         let key = KeyPair::generate().map_err(io::Error::other)?;
-        let certificate = CertificateParams::new([host.to_owned()]);
-        let certificate = certificate.and_then(|certificate| certificate.signed_by(&key, &self.issuer));
+        let mut params = CertificateParams::new([host.to_owned()]).map_err(io::Error::other)?;
+        params.not_after = expires.map_or(params.not_after, Into::into);
+        let certificate = params.signed_by(&key, &self.issuer);
         fs::write(file.with_extension("pem"), certificate.map_err(io::Error::other)?.pem())?;
         fs::write(file.with_extension("key"), key.serialize_pem())
     }
