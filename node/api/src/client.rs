@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
+use crate::findings::Finding;
 use crate::fleet::{Session, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
@@ -15,6 +16,7 @@ use crate::history::{
     SignedDocument, TextsQuery, UseQuery, VoterQuery,
 };
 use crate::reports::Reported;
+use crate::tenant_text::{TenantText, TenantTextQuery};
 use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
@@ -99,6 +101,16 @@ pub fn health() -> Call<Health> {
 /// Gets whether load balancers should send requests to the node.
 pub fn ready() -> Call<Ready> {
     Call::new(READY)
+}
+
+/// Lists what is wrong in the fleet, worst first.
+pub fn problems() -> Call<Vec<Finding>> {
+    Call::new("/v1/problems")
+}
+
+/// Gets the text of a tenant's document.
+pub fn tenant_text(query: &TenantTextQuery) -> Call<TenantText> {
+    Call::new(format!("/v1/document?{}", encode(query)))
 }
 
 /// Lists all nodes of the mesh.

@@ -18,7 +18,7 @@ pub struct ForecastQuery {
     pub regions: Option<String>,
 }
 
-/// The estimated effect of nodes leaving, based on the requests of about the last second.
+/// The estimated effect of nodes leaving, based on the requests of about the last 5 s.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Forecast {
     /// The nodes that would leave.

@@ -6,6 +6,8 @@ use graticule_gossip_core::{NodeName, RegionName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::findings::{RecentTraffic, UsualTraffic};
+use crate::latencies::Latencies;
 use crate::types::Change;
 
 /// An item, with the node that reports it.
@@ -44,7 +46,7 @@ pub struct Status {
     /// The number of client connections.
     #[serde(default)]
     pub connections: u64,
-    /// Requests per second that clients send to the node, over about the last second. None if it is not
+    /// Requests per second that clients send to the node, over about the last 5 s. None if it is not
     /// known yet.
     #[serde(default)]
     pub received_per_s: Option<f64>,
@@ -54,6 +56,12 @@ pub struct Status {
     /// Received requests per second that failed with status 5xx.
     #[serde(default)]
     pub errors_per_s: Option<f64>,
+    /// Received requests per second with status 4xx.
+    #[serde(default)]
+    pub rejected_per_s: Option<f64>,
+    /// The durations of received requests.
+    #[serde(default)]
+    pub latencies: Latencies,
     /// The median duration of received requests in milliseconds. None if there were no requests.
     #[serde(default)]
     pub p50_ms: Option<f64>,
@@ -69,11 +77,11 @@ pub struct Status {
     pub others: BTreeMap<NodeName, String>,
 }
 
-/// The requests of one tenant at one node, over about the last second. Each node lists only its busiest
-/// 200 tenants.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+/// The requests of one tenant at one node, over about the last 5 s. Each node lists its busiest 200 tenants, and up to 100
+/// more that may have a problem.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Traffic {
-    /// The tenant's id.
+    /// The tenant's id; `(other)` for all that are not listed, and `(none)` for requests without a tenant.
     pub tenant: String,
     /// Requests per second that clients send to the node.
     pub received_per_s: f64,
@@ -81,6 +89,30 @@ pub struct Traffic {
     pub errors_per_s: f64,
     /// Requests per second that backends in the node's region serve.
     pub served_per_s: f64,
+    /// Received requests per second with status 4xx.
+    #[serde(default)]
+    pub rejected_per_s: f64,
+    /// The durations of received requests.
+    #[serde(default)]
+    pub latencies: Latencies,
+    /// The requests by which problems are found.
+    #[serde(default)]
+    pub recent: RecentTraffic,
+    /// What they are compared with.
+    #[serde(default)]
+    pub usual: UsualTraffic,
+}
+
+impl Traffic {
+    /// The `tenant` of the sum of all tenants that are not listed.
+    pub const OTHER: &str = "(other)";
+    /// The `tenant` of requests that no tenant claims.
+    pub const NO_TENANT: &str = "(none)";
+
+    /// Returns whether these are the requests of one tenant.
+    pub fn is_of_a_tenant(&self) -> bool {
+        ![Self::OTHER, Self::NO_TENANT].contains(&self.tenant.as_str())
+    }
 }
 
 /// A change that a node has detected.

@@ -8,6 +8,7 @@ use schemars::{JsonSchema, Schema};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
+use crate::findings::{Finding, Refusals};
 use crate::fleet::{Session, Update, WatchEnd, WatchQuery};
 use crate::forecast::{Forecast, ForecastQuery};
 use crate::history::{
@@ -15,6 +16,7 @@ use crate::history::{
     NewHistory, NewRecovery, TextsQuery, UseQuery, VoterQuery,
 };
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
+use crate::tenant_text::{TenantText, TenantTextQuery};
 use crate::types::{Change, Health, Node, Pool, Ready, ReadyQuery, Region, Reload, Tenant, Tunnel};
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
@@ -73,12 +75,16 @@ routes! {
         response: Json<Health>;
     Ready: "/v1/ready", "Whether the node is ready for requests: 200 if so, else 503 with the same type",
         query: ReadyQuery, response: Json<Ready>;
+    Problems: "/v1/problems", "What is wrong in the fleet now, worst first",
+        response: Json<Vec<Finding>>;
     Nodes: "/v1/nodes", "Every node that this one knows by gossip, by name",
         response: Json<Vec<Node>>;
     Regions: "/v1/regions", "Every region of the fleet document, by name",
         response: Json<Vec<Region>>;
     Tenants: "/v1/tenants", "Every tenant, by id",
         response: Json<Vec<Tenant>>;
+    Document: "/v1/document", "The text of a tenant's document and of its plan",
+        query: TenantTextQuery, response: Json<TenantText>;
     Pools: "/v1/pools", "The pools of this node's region",
         response: Json<Vec<Pool>>;
     Tunnels: "/v1/tunnels", "The peers that this node keeps control tunnels to",
@@ -249,6 +255,9 @@ impl Content for Updates {
             schemas.subschema_for::<Update<Reported<Event>>>(),
             schemas.subschema_for::<Update<Reported<LoggedRequest>>>(),
             schemas.subschema_for::<Update<Domain>>(),
+            schemas.subschema_for::<Update<Reported<Refusals>>>(),
+            schemas.subschema_for::<Update<Reported<Finding>>>(),
+            schemas.subschema_for::<Update<Finding>>(),
             schemas.subschema_for::<WatchEnd>(),
         ];
         schemars::json_schema!({ "anyOf": updates })

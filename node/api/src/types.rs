@@ -150,6 +150,9 @@ pub struct Tenant {
     /// The regions in which the tenant has a pool.
     #[schemars(with = "Vec<String>")]
     pub pools: Vec<RegionName>,
+    /// The name of the pool that it shares with other tenants; absent if it has its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_pool: Option<String>,
 }
 
 /// An element of `GET /v1/reloads`: files that the called node reloads while it is running.

@@ -30,6 +30,7 @@ mod domains;
 mod drain;
 mod event_stream;
 mod events;
+mod findings;
 mod forecast;
 mod handlers;
 mod history;
@@ -45,6 +46,7 @@ mod quotas;
 mod remote;
 mod responses;
 mod server;
+mod tenant_text;
 mod tenants;
 mod usage;
 mod why;
@@ -52,9 +54,11 @@ mod why_gate;
 
 pub use access::Access;
 pub use events::Subscribers;
+pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 use server::{LIMITS, Server};
+pub use tenant_text::DocumentDirectory;
 pub use tenants::TenantPublisher;
 
 /// The state that the admin server serves.
@@ -79,6 +83,8 @@ pub struct AdminState {
     pub http: SocketAddr,
     /// The address of the HTTPS listener, if there is one.
     pub https: Option<SocketAddr>,
+    pub certificates: OwnCertificates,
+    pub documents: DocumentDirectory,
     /// Renders the metrics for Prometheus.
     pub metrics: MetricsPage,
     /// Authorizes callers and limits their rate.
@@ -122,7 +128,7 @@ pub fn watchers() -> Arc<Semaphore> {
 /// Serves the admin API until the future is dropped, with TLS if `tls` is set.
 pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, state: Arc<AdminState>) {
     let server = Server::new(router(Arc::clone(&state)), tls, LIMITS);
-    tokio::join!(server.serve(listener), tenants::publish(&state));
+    tokio::join!(server.serve(listener), tenants::publish(&state), lists::sample_rates(&state));
 }
 
 /// Serves only the metrics, to every caller, until the future is dropped.
@@ -149,9 +155,11 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
     match route {
         Route::Health => get(handlers::health),
         Route::Ready => get(handlers::ready),
+        Route::Problems => get(handlers::problems),
         Route::Nodes => get(handlers::nodes),
         Route::Regions => get(handlers::regions),
         Route::Tenants => get(handlers::tenants),
+        Route::Document => get(tenant_text::get),
         Route::Pools => get(handlers::pools),
         Route::Tunnels => get(handlers::tunnels),
         Route::Reloads => get(handlers::reloads),

@@ -180,6 +180,7 @@ mod tests {
     fn tenant(id: &str, tiers: &[&[&str]], pools: &[&str]) -> Tenant {
         let regions = |names: &[&str]| names.iter().map(|name| name.parse().unwrap()).collect();
         Tenant {
+            shared_pool: None,
             id: id.to_owned(),
             version: 1,
             kept: false,

@@ -1,8 +1,8 @@
-//! `graticule status`: shows the fleet in tables.
+//! `graticule status`: lists the problems of the fleet, and shows it in tables.
 
 use graticule_node_api::client;
 use graticule_node_api::history::History;
-use graticule_node_api::{Node, Pool, Region, Reload, Tunnel};
+use graticule_node_api::{Finding, Node, Pool, Region, Reload, Tunnel};
 use serde::Serialize;
 
 use super::client::{Caller, block_on, call_as};
@@ -11,10 +11,11 @@ use super::{AdminOptions, Failure};
 
 mod history;
 mod pools;
+mod problems;
 
 pub(super) use history::{history_notes, voter_warning};
 
-/// Show the fleet as one node sees it.
+/// List what is wrong in the fleet, and show it as one node sees it.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusOptions {
     #[command(flatten)]
@@ -23,6 +24,8 @@ pub(super) struct StatusOptions {
 
 #[derive(Debug, Serialize)]
 struct Status {
+    /// `None` if the node cannot tell.
+    problems: Option<Vec<Finding>>,
     nodes: Vec<Node>,
     regions: Vec<Region>,
     tunnels: Vec<Tunnel>,
@@ -37,6 +40,10 @@ pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
     let status = block_on(ask(options.at()))??;
     if options.json {
         return print_json(&status);
+    }
+    match &status.problems {
+        Some(found) => print(format_args!("{}\n", problems::list(found))),
+        None => print("problems are unknown: the node is too busy to list them, or has an older release\n"),
     }
     print(regions(&status.regions));
     print("");
@@ -61,6 +68,7 @@ async fn ask(admin: Caller<'_>) -> Result<Status, Failure> {
         // Nodes of older versions do not support this call.
         reloads: call_as(admin, &client::reloads()).await.unwrap_or_default(),
         pools: call_as(admin, &client::pools()).await?,
+        problems: call_as(admin, &client::problems()).await.ok(),
         history: call_as(admin, &client::history()).await.ok().and_then(history::unfinished),
     })
 }
@@ -169,6 +177,7 @@ mod tests {
     /// Returns the cells of each row of the table of nodes, separated by `|`.
     fn rows(nodes: Vec<Node>, tunnels: Vec<Tunnel>) -> Vec<String> {
         let status = Status {
+            problems: None,
             nodes,
             tunnels,
             regions: Vec::new(),

@@ -217,5 +217,5 @@ fn start_history(
     Some(task::spawn("history", running))
 }
 
-/// Maximum number of queued admin calls to other nodes.
-const REMOTE_CALLS_MAX: usize = 64;
+/// Maximum number of queued admin calls to other nodes. Each list that is watched makes 16 at once.
+const REMOTE_CALLS_MAX: usize = 256;

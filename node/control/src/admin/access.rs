@@ -10,7 +10,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use graticule_node_api::{Problem, Route, Session};
+use graticule_node_api::{List, Problem, Route, Session};
 use graticule_node_base::Moment;
 use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_http::headers::gateway_mark;
@@ -178,7 +178,11 @@ impl Access {
     pub(super) fn session(&self, token: Option<&str>) -> Session {
         let known = token.and_then(|token| self.known(token));
         let role = known.map_or(AdminRole::Operator, |known| known.role);
-        Session { name: known.map(|known| known.name.clone()), role: role.label().to_owned() }
+        Session {
+            name: known.map(|known| known.name.clone()),
+            role: role.label().to_owned(),
+            lists: List::ALL.map(|list| list.name().to_owned()).into(),
+        }
     }
 
     fn known(&self, token: &str) -> Option<&AdminToken> {
@@ -373,9 +377,9 @@ mod tests {
 
     #[test]
     fn session_has_the_name_and_role_of_the_token() {
-        let Session { name, role } = access().session(Some("see"));
+        let Session { name, role, .. } = access().session(Some("see"));
         assert_eq!((name.as_deref(), role.as_str()), (Some("eve"), "viewer"));
-        let Session { name, role } = access_without_tokens("127.0.0.1").session(Some("see"));
+        let Session { name, role, .. } = access_without_tokens("127.0.0.1").session(Some("see"));
         assert_eq!((name, role.as_str()), (None, "operator"));
     }
 }

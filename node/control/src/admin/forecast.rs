@@ -13,10 +13,9 @@ use graticule_node_mesh::mesh::{LOAD_SOFT_LIMIT, TenantLookup};
 use graticule_node_policy::policy::{Region, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::forecast::{self, RegionNodes, ServedRate};
-use graticule_node_telemetry::access_log::EntryFilter;
 use tokio::time::timeout;
 
-use super::lists::{Audience, FleetList, ListKey};
+use super::lists::{FleetList, ListKey};
 use super::{AdminState, problem};
 
 /// Estimates what happens if the nodes of `query` leave.
@@ -26,10 +25,7 @@ pub(super) async fn answer(
     token: Option<&str>,
 ) -> Result<Forecast, Problem> {
     let leaving = leaving(state, query)?;
-    let open = |list| {
-        let key = ListKey { list, filter: EntryFilter::default(), audience: Audience::Own };
-        state.fleet_lists.open(state, key, token)
-    };
+    let open = |list| state.fleet_lists.open(state, ListKey::whole(list), token);
     let status = open(List::Status);
     let traffic = open(List::Traffic);
     // Rates that are unknown by then are left out of the forecast.

@@ -81,6 +81,18 @@ pub(super) async fn forecast(
     forecast.await.map_or_else(problem, |forecast| Json(forecast).into_response())
 }
 
+pub(super) async fn problems(State(state): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
+    let list =
+        state.fleet_lists.open(&state, lists::ListKey::whole(api::List::Problems), access::bearer(&headers));
+    let _ = list.rounds().wait_for(|rounds| *rounds > 0).await;
+    in_background(state, move |_| {
+        let mut findings: Vec<api::Finding> = list.items();
+        findings.sort_by_key(|finding| finding.rank);
+        Json(findings).into_response()
+    })
+    .await
+}
+
 pub(super) async fn budgets(
     State(state): State<Arc<AdminState>>,
     headers: HeaderMap,
@@ -89,7 +101,10 @@ pub(super) async fn budgets(
     let collected =
         async { super::budgets::collect(&state, parameters(query)?, access::bearer(&headers)).await };
     match collected.await {
-        Ok(list) => in_background(state, move |_| Json(list.items::<api::Budget>()).into_response()).await,
+        Ok(list) => {
+            in_background(state, move |_| Json(list.items::<api::Reported<api::Budget>>()).into_response())
+                .await
+        }
         Err(error) => problem(error),
     }
 }

@@ -46,7 +46,7 @@ pub(super) async fn overview(
     describing.await.unwrap_or_else(problem)
 }
 
-fn describe(history: &HistoryState, mesh: String) -> api::History {
+pub(super) fn describe(history: &HistoryState, mesh: String) -> api::History {
     let rejected = history.rejected.iter().map(|rejected| api::RejectedDocument {
         path: rejected.path.to_string(),
         version: rejected.version,

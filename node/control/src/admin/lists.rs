@@ -2,6 +2,7 @@
 //! whole fleet only while a client reads them.
 
 mod collector;
+mod diagnosis;
 mod fleet;
 mod own;
 mod part;
@@ -13,6 +14,7 @@ mod subscription;
 pub(super) use fleet::FleetList;
 pub use own::OwnLists;
 pub(super) use own::{Audience, ListKey};
+pub(super) use rates::sample_rates;
 pub use registry::FleetLists;
 pub(super) use report::answer_remote;
 pub(super) use subscription::{WATCHERS_MAX, watch};

@@ -93,6 +93,8 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         clock: World::system().clock,
         http: "127.0.0.1:8080".parse().unwrap(),
         https: Some("127.0.0.1:8443".parse().unwrap()),
+        documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
+        certificates: OwnCertificates::default(),
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
         access: Arc::new(Access::new(Vec::new(), LOOPBACK.ip())),
         subscribers: Arc::default(),
@@ -130,7 +132,10 @@ fn start_secured(
     let listener = World::system().net.listen(LOOPBACK, false).unwrap();
     let address = listener.local_address().unwrap();
     let server = server::Server::new(router(Arc::clone(&state)), tls, limits);
-    let task = task::spawn("admin", server.serve(listener));
+    let sampled = Arc::clone(&state);
+    let task = task::spawn("admin", async move {
+        tokio::join!(server.serve(listener), lists::sample_rates(&sampled));
+    });
     Server { address, state, calls, _task: task }
 }
 

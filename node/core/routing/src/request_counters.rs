@@ -8,6 +8,10 @@ use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Outcome, Role};
 use graticule_node_policy::policy::{Policy, TenantIndex};
 
+mod latency;
+
+use latency::LatencyHistogram;
+
 /// The counters of all tenants under one policy, and those of requests without a known tenant.
 ///
 /// Each worker only writes its own counters, so that there is no contention for cache lines. A reader
@@ -32,6 +36,10 @@ pub struct TenantCounters {
 struct Counters {
     edge: Block,
     serving: Block,
+    /// The durations of requests from clients.
+    received: LatencyHistogram,
+    /// The durations of requests that backends of this region have served, in either role.
+    served: LatencyHistogram,
 }
 
 /// The counters of one role.
@@ -92,25 +100,26 @@ impl RequestCounters {
         Self { tenants, unknown_tenant: self.unknown_tenant.clone(), workers: self.workers }
     }
 
+    /// Returns the counters of a tenant, or of requests without a known tenant.
+    #[inline]
+    pub fn of(&self, tenant: Option<TenantIndex>) -> Option<&TenantCounters> {
+        match tenant {
+            Some(TenantIndex(at)) => self.tenants.get(at as usize).map(Arc::as_ref),
+            None => self.unknown_tenant.as_deref(),
+        }
+    }
+
     /// Counts a request at a worker. `tenant` is `None` if the tenant is unknown.
     #[inline]
     pub fn count(&self, tenant: Option<TenantIndex>, worker: usize, outcome: &Outcome) {
-        let counters = match tenant {
-            Some(TenantIndex(at)) => self.tenants.get(at as usize),
-            None => self.unknown_tenant.as_ref(),
-        };
-        if let Some(counters) = counters {
+        if let Some(counters) = self.of(tenant) {
             counters.count(worker, outcome);
         }
     }
 
     /// Returns the totals of a tenant, or of requests without a known tenant.
     pub fn totals(&self, tenant: Option<TenantIndex>, role: Role) -> Totals {
-        let counters = match tenant {
-            Some(TenantIndex(at)) => self.tenants.get(at as usize),
-            None => self.unknown_tenant.as_ref(),
-        };
-        counters.map_or_else(Totals::default, |counters| counters.totals(role))
+        self.of(tenant).map_or_else(Totals::default, |counters| counters.totals(role))
     }
 }
 
@@ -122,15 +131,43 @@ impl TenantCounters {
     fn count(&self, worker: usize, outcome: &Outcome) {
         let Some(counters) = self.workers.get(worker) else { return };
         let counters = counters.get_or_init(Box::default);
+        let micros = outcome.total.as_micros() as u64;
+        if outcome.served_here {
+            add(counters.served.counter(micros), 1);
+        }
         match outcome.role {
-            Role::Edge => counters.edge.count(outcome),
+            Role::Edge => {
+                counters.edge.count(outcome);
+                add(counters.received.counter(micros), 1);
+            }
             Role::Serving => counters.serving.count(outcome),
         }
     }
 
-    fn totals(&self, role: Role) -> Totals {
+    /// Returns the number of requests in both roles, at a fraction of the cost of the totals.
+    pub fn requests(&self) -> u64 {
+        let classes =
+            self.used().flat_map(|counters| counters.edge.classes.iter().chain(&counters.serving.classes));
+        classes.map(|counter| counter.load(Ordering::Relaxed)).sum()
+    }
+
+    /// Returns the durations of requests from clients in microseconds, with their counts. Durations may repeat.
+    pub fn received_latencies(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.used().flat_map(|counters| counters.received.counts())
+    }
+
+    /// Returns the same for the requests that backends of this region have served.
+    pub fn served_latencies(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.used().flat_map(|counters| counters.served.counts())
+    }
+
+    fn used(&self) -> impl Iterator<Item = &Counters> {
+        self.workers.iter().filter_map(OnceLock::get).map(Box::as_ref)
+    }
+
+    pub fn totals(&self, role: Role) -> Totals {
         let mut totals = Totals::default();
-        for counters in self.workers.iter().filter_map(OnceLock::get) {
+        for counters in self.used() {
             match role {
                 Role::Edge => counters.edge.add_to(&mut totals),
                 Role::Serving => counters.serving.add_to(&mut totals),

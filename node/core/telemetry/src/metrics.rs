@@ -5,7 +5,6 @@ mod exposition;
 mod mesh;
 mod monotonic_sums;
 mod pools;
-mod rates;
 mod requests;
 mod tenants;
 
@@ -14,6 +13,5 @@ pub use exposition::{Exposition, Family, Kind, Label, Sample, Value};
 pub use mesh::write_mesh;
 use monotonic_sums::MonotonicSums;
 pub use pools::{PoolCounters, write_pools};
-pub use rates::{Rates, quantile_ms};
 pub use requests::write_requests;
 pub use tenants::{ByRole, TenantSeries};

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use graticule_node_control::admin::{self, Access, AdminState, MetricsPage, TenantPublisher};
+use graticule_node_control::admin::{
+    self, Access, AdminState, MetricsPage, OwnCertificates, TenantPublisher,
+};
 use graticule_node_control::telemetry::{self, Export, Metrics, MetricsSources, Resource};
 use graticule_node_runtime::task::{self, Background, Polls, Task, Threads};
 use graticule_node_runtime::world::World;
@@ -76,6 +78,12 @@ pub(super) fn admin_state(
         clock: Arc::clone(&world.clock),
         http: setup.addresses.http,
         https: setup.addresses.https,
+        documents: admin::DocumentDirectory { path: config.documents.clone(), disk: Arc::clone(&world.disk) },
+        certificates: OwnCertificates {
+            mesh: Some(identity.clone()),
+            ingress: setup.resources.certificates.clone(),
+            admin: setup.resources.admin_certificates.clone(),
+        },
         metrics: MetricsPage::new(move || metrics.now().text()),
         access: Arc::new(Access::new(config.admin.tokens.clone(), config.admin.listen.ip())),
         subscribers: Arc::default(),

@@ -72,7 +72,8 @@ impl Collector {
         } else {
             self.read_remote(reporter, position.clone()).await
         };
-        (reporter.node.clone(), read.or(position))
+        // A failure may have changed the part, so it is read again as a whole.
+        (reporter.node.clone(), read.or(position.filter(|_| is_record(self.key.list.list))))
     }
 
     async fn read_own(&self, reporter: &Reporter, position: Option<&str>) -> Option<String> {
@@ -153,7 +154,7 @@ fn pause(list: List, nodes: usize, round: u64) -> Duration {
     match list {
         // These lists need no calls to other nodes.
         list if is_own(list) => OWN_INTERVAL,
-        // Rates need two samples.
+        // Requests and events are recorded from the first round on.
         _ if round == 0 => OWN_INTERVAL,
         _ => INTERVAL.max(CALL_PAUSE * nodes as u32),
     }

@@ -3,7 +3,6 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 
-use graticule_node_api::Reported;
 use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -57,7 +56,7 @@ impl FleetList {
     }
 
     /// Returns all items. Call this on the background thread.
-    pub(in crate::admin) fn items<T: DeserializeOwned>(&self) -> Vec<Reported<T>> {
+    pub(in crate::admin) fn items<T: DeserializeOwned>(&self) -> Vec<T> {
         self.update(|log| log.entries().filter_map(|(_, item)| serde_json::from_str(item).ok()).collect())
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use graticule_gossip_core::MemberState;
 use graticule_node_api as api;
 use graticule_node_api::List;
-use graticule_node_base::Moment;
+use graticule_node_base::{Moment, Reason};
 use graticule_node_link::node_state::TailReader;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_telemetry::access_log::EntryFilter;
@@ -15,17 +15,19 @@ use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
 use serde::Serialize;
 
 use super::super::events::ObservedState;
-use super::super::{AdminState, budget_states, history, responses};
-use super::rates::{NodeRates, RateSampler};
+use super::super::{AdminState, budget_states, findings, history, responses};
+use super::rates::Rates;
 
 /// All lists that were requested recently. Only the background thread takes the lock.
 #[derive(Debug, Default)]
-pub struct OwnLists(Mutex<Lists>);
+pub struct OwnLists {
+    lists: Mutex<Lists>,
+    pub(super) rates: Rates,
+}
 
 #[derive(Debug, Default)]
 struct Lists {
     lists: BTreeMap<ListKey, OwnList>,
-    rates: RateSampler,
 }
 
 /// Identifies a list.
@@ -35,6 +37,13 @@ pub(in crate::admin) struct ListKey {
     /// Selects requests, or budgets by their tenant; unused for other lists.
     pub(in crate::admin) filter: EntryFilter,
     pub(in crate::admin) audience: Audience,
+}
+
+impl ListKey {
+    /// Returns the key of an unfiltered list for the clients of this node.
+    pub(in crate::admin) fn whole(list: List) -> Self {
+        Self { list, filter: EntryFilter::default(), audience: Audience::Own }
+    }
 }
 
 /// The readers of a list.
@@ -80,14 +89,13 @@ impl OwnLists {
         bytes_max: usize,
     ) -> Delta {
         // A panic leaves lists that the next sample corrects.
-        let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let now = state.clock.now();
         lists.evict_for(key, now);
-        let Lists { lists, rates } = &mut *lists;
-        let list = lists.entry(key.clone()).or_insert_with(|| OwnList::new(state, key, now));
+        let list = lists.lists.entry(key.clone()).or_insert_with(|| OwnList::new(state, key, now));
         list.requested_at = now;
         if list.sampled.is_none() || now >= list.due {
-            list.sample(state, key, rates);
+            list.sample(state, key);
             list.schedule(now, state.clock.now().since(now));
         }
         list.log.since(after, bytes_max)
@@ -119,9 +127,9 @@ impl OwnList {
         Self { log: ChangeLog::new(id), source, requested_at: now, sampled: None, due: now }
     }
 
-    fn sample(&mut self, state: &AdminState, key: &ListKey, rates: &mut RateSampler) {
+    fn sample(&mut self, state: &AdminState, key: &ListKey) {
         let (records, number) = match &mut self.source {
-            Source::Whole => return self.log.replace("", &items(state, key, rates)),
+            Source::Whole => return self.log.replace("", &items(state, key)),
             Source::Events(before, number) => (new_events(state, before, key.audience), number),
             Source::Requests(reader, number) => (new_requests(state, reader, key.audience), number),
         };
@@ -135,7 +143,7 @@ impl OwnList {
     /// Sets the time of the next sample, after one that began at `now` and took `cost`.
     fn schedule(&mut self, now: Moment, cost: Duration) {
         self.sampled = Some(now);
-        self.due = now + PAUSE_MIN.max(cost * PAUSE_BY_COST);
+        self.due = now + (cost * PAUSE_BY_COST).min(PAUSE_LONG.max(cost * LONG_PAUSE_BY_COST)).max(PAUSE_MIN);
     }
 }
 
@@ -165,7 +173,7 @@ fn new_requests(state: &AdminState, reader: &mut TailReader, audience: Audience)
 }
 
 /// Returns all items of a list, by key.
-fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap<String, String> {
+fn items(state: &AdminState, key: &ListKey) -> BTreeMap<String, String> {
     let now = state.clock.now();
     match key.list {
         List::Nodes => by_key(responses::nodes(state), |node| node.name.to_string()),
@@ -180,7 +188,7 @@ fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap
             by_key(domains, |domain| format!("{}/{}", domain.tenant, domain.host))
         }
         List::Status => {
-            let status = status(state, rates.sample(&state.shared.snapshot(), now));
+            let status = status(state, state.own_lists.rates.report().total.as_ref());
             by_key([status], |_| STATUS_KEY.to_owned())
         }
         List::Tunnels => by_key(responses::tunnels(state), |tunnel| tunnel.node.to_string()),
@@ -188,13 +196,41 @@ fn items(state: &AdminState, key: &ListKey, rates: &mut RateSampler) -> BTreeMap
             format!("{}/{}", pool.tenant, pool.name.as_deref().unwrap_or_default())
         }),
         List::Reloads => by_key(responses::reloads(state), |reload| reload.what.clone()),
-        List::Traffic => {
-            let rates = rates.sample(&state.shared.snapshot(), now);
-            by_key(&rates.tenants, |traffic| traffic.tenant.clone())
-        }
+        List::Traffic => by_key(traffic(state), |traffic| traffic.tenant.clone()),
+        List::Refusals => by_key(&state.own_lists.rates.report().refusals, |refusals| {
+            format!("{}/{}", refusals.tenant, refusals.reason)
+        }),
+        List::Findings => by_key(findings::list(state, &budgets_in_use(state)), api::Finding::key),
         List::Budgets => by_key(budgets(state, key), api::Budget::key),
-        List::Events | List::Requests => BTreeMap::new(),
+        List::Events | List::Requests | List::Problems => BTreeMap::new(),
     }
+}
+
+/// Returns the traffic by tenant, with the budgets that throttle it.
+fn traffic(state: &AdminState) -> Vec<api::Traffic> {
+    let mut tenants = state.own_lists.rates.report().tenants.clone();
+    let throttled = tenants
+        .iter_mut()
+        .filter(|traffic| traffic.recent.refusals.contains_key(Reason::BudgetExceeded.row().label));
+    let mut throttled: BTreeMap<_, _> =
+        throttled.map(|traffic| (&traffic.tenant, &mut traffic.recent.exceeded_budgets)).collect();
+    if !throttled.is_empty() {
+        let mut budgets = budgets_in_use(state);
+        budgets.retain(|budget| budget.exceeded > 0 && !budget.shadow);
+        budgets.sort_by(|one, other| {
+            (other.demand_per_s - other.used_per_s).total_cmp(&(one.demand_per_s - one.used_per_s))
+        });
+        for budget in budgets {
+            if let Some(names) = throttled.get_mut(&budget.tenant) {
+                names.push(format!("`{}` allows {}", budget.name, budget.limit));
+            }
+        }
+    }
+    tenants
+}
+
+fn budgets_in_use(state: &AdminState) -> Vec<api::Budget> {
+    budgets(state, &ListKey { audience: Audience::Mesh, ..ListKey::whole(List::Budgets) })
 }
 
 /// Returns the budgets of one tenant, or of all. Other nodes know all budgets, so they get only those in use.
@@ -216,7 +252,7 @@ fn budgets(state: &AdminState, key: &ListKey) -> Vec<api::Budget> {
     listed.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect()
 }
 
-fn by_key<T: Serialize>(
+pub(super) fn by_key<T: Serialize>(
     items: impl IntoIterator<Item = T>,
     key: impl Fn(&T) -> String,
 ) -> BTreeMap<String, String> {
@@ -228,11 +264,10 @@ fn json(item: &impl Serialize) -> String {
     serde_json::to_string(item).unwrap_or_default()
 }
 
-fn status(state: &AdminState, rates: &NodeRates) -> api::Status {
+fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
     let shared = &state.shared;
     let view = state.view.borrow();
     let others = view.members.iter().filter(|(_, member)| member.state() != MemberState::Alive);
-    let total = rates.total;
     api::Status {
         error: None,
         stage: state.drain_control.stage().label().to_owned(),
@@ -241,11 +276,13 @@ fn status(state: &AdminState, rates: &NodeRates) -> api::Status {
         load: (shared.capacity.load() * 100.0).round() / 100.0,
         in_flight: shared.capacity.in_flight.total(),
         connections: shared.capacity.connections.total(),
-        received_per_s: total.map(|total| total.received.requests),
-        served_per_s: total.map(|total| total.served),
-        errors_per_s: total.map(|total| total.received.errors),
-        p50_ms: total.and_then(|total| total.p50_ms),
-        p99_ms: total.and_then(|total| total.p99_ms),
+        received_per_s: total.map(|total| total.received_per_s),
+        served_per_s: total.map(|total| total.served_per_s),
+        errors_per_s: total.map(|total| total.errors_per_s),
+        rejected_per_s: total.map(|total| total.rejected_per_s),
+        latencies: total.map(|total| total.latencies.clone()).unwrap_or_default(),
+        p50_ms: total.and_then(|total| total.latencies.quantile_ms(0.5)),
+        p99_ms: total.and_then(|total| total.latencies.quantile_ms(0.99)),
         alive: view.members.values().filter(|member| member.alive).count(),
         others: others
             .take(OTHERS_MAX)
@@ -266,6 +303,10 @@ pub(super) const RECORDS_MAX: usize = 500;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// Sampling a list takes at most 1 % of a core.
 const PAUSE_BY_COST: u32 = 100;
+/// Beyond this pause it may take 10 %. On a busy machine, most of the time of a sample is spent waiting for a core, and the
+/// list must not stand still just then.
+const PAUSE_LONG: Duration = Duration::from_secs(2);
+const LONG_PAUSE_BY_COST: u32 = 10;
 /// The maximum length of [`api::Status::others`].
 const OTHERS_MAX: usize = 100;
 

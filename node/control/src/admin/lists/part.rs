@@ -87,8 +87,11 @@ impl Part {
         }
     }
 
-    /// Records in the list of states that the node does not respond, and why.
+    /// Records in the list of states that the node does not respond, and why. Its last measurements would look current.
     fn note_error(&self, log: &mut ChangeLog, error: String) {
+        if matches!(self.list, List::Traffic | List::Refusals | List::Tunnels) {
+            self.merge_items(log, std::iter::empty(), true);
+        }
         if self.list != List::Status {
             return;
         }

@@ -1,142 +1,91 @@
-//! Computes this node's request rates by tenant from two samples of its counters.
+//! Samples this node's request counters all the time, so that the past of a tenant is known before anybody asks.
 
-use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use graticule_node_api as api;
-use graticule_node_base::Moment;
-use graticule_node_base::outcome::Role;
-use graticule_node_policy::policy::{TenantId, TenantIndex};
+use graticule_node_api::Traffic;
+use graticule_node_base::outcome::{Class, Role};
+use graticule_node_base::{Moment, Reason};
+use graticule_node_diagnosis::traffic::{Counter, Counts, Cumulative, TrafficMonitor, TrafficReport};
+use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::request_counters::Totals;
-use graticule_node_telemetry::metrics::{Rates, quantile_ms};
+use graticule_node_routing::request_counters::TenantCounters;
+use tokio::time::sleep;
 
-/// Computes rates from the differences between the current and the previous counters.
+use super::super::AdminState;
+
+/// The rates of this node. Only the background thread takes the lock.
 #[derive(Debug, Default)]
-pub(super) struct RateSampler {
-    before: Option<Counted>,
-    rates: NodeRates,
+pub(super) struct Rates(Mutex<Sampled>);
+
+#[derive(Debug, Default)]
+struct Sampled {
+    monitor: TrafficMonitor,
+    /// The report of the last sample, if it has been requested.
+    report: Option<Arc<TrafficReport>>,
 }
 
-/// Counters at one moment.
-#[derive(Debug)]
-struct Counted {
-    at: Moment,
-    all: [Totals; Role::ALL.len()],
-    /// Only tenants with requests.
-    tenants: BTreeMap<TenantId, [Totals; Role::ALL.len()]>,
-}
-
-/// Rates over about the last second.
-#[derive(Debug, Clone, Default)]
-pub(super) struct NodeRates {
-    /// All requests. `None` until there are two samples.
-    pub(super) total: Option<TotalRates>,
-    /// The busiest tenants.
-    pub(super) tenants: Vec<api::Traffic>,
-}
-
-/// Rates of all requests together.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct TotalRates {
-    /// Requests that were received from clients.
-    pub(super) received: Rates,
-    /// Requests per second that backends of this region have served, for any edge.
-    pub(super) served: f64,
-    /// Quantiles of the duration of requests from clients.
-    pub(super) p50_ms: Option<f64>,
-    pub(super) p99_ms: Option<f64>,
-}
-
-impl RateSampler {
-    /// Returns the rates at `now`.
-    pub(super) fn sample(&mut self, snapshot: &Snapshot, now: Moment) -> &NodeRates {
-        let age = self.before.as_ref().map(|before| now.since(before.at));
-        if age.is_some_and(|age| age < AGE_MIN) {
-            return &self.rates;
-        }
-        let counted = Counted::now(snapshot, now);
-        let before = self.before.replace(counted).filter(|_| age.is_some_and(|age| age < AGE_MAX));
-        self.rates =
-            before.zip(self.before.as_ref()).map(|(before, now)| now.since(&before)).unwrap_or_default();
-        &self.rates
+/// Takes samples until the future is dropped.
+pub(in crate::admin) async fn sample_rates(state: &Arc<AdminState>) {
+    loop {
+        let sampled = Arc::clone(state);
+        let sample = move || sampled.own_lists.rates.sample(&sampled.shared.snapshot(), sampled.clock.now());
+        state.background.run(sample).await;
+        let tenants = state.shared.snapshot().policy.tenants.len() as u32;
+        sleep(INTERVAL_MIN.max(INTERVAL_PER_TENANT * tenants)).await;
     }
 }
 
-impl Counted {
-    fn now(snapshot: &Snapshot, at: Moment) -> Self {
-        let counters = |tenant| Role::ALL.map(|role| snapshot.request_counters.totals(tenant, role));
-        let mut all = counters(None);
-        let mut tenants = BTreeMap::new();
-        for (index, tenant) in snapshot.policy.tenants.iter().enumerate() {
-            let counted = counters(Some(TenantIndex(index as u32)));
-            if counted.iter().any(|totals| totals.requests() > 0) {
-                let nothing = Totals::default();
-                all.iter_mut().zip(&counted).for_each(|(all, counted)| counted.accumulate(&nothing, all));
-                tenants.insert(tenant.id.clone(), counted);
-            }
-        }
-        Self { at, all, tenants }
+impl Rates {
+    pub(super) fn report(&self) -> Arc<TrafficReport> {
+        let Sampled { monitor, report } = &mut *self.lock();
+        Arc::clone(report.get_or_insert_with(|| Arc::new(monitor.report())))
     }
 
-    fn since(&self, before: &Self) -> NodeRates {
-        let elapsed = self.at.since(before.at);
-        let nothing = <[Totals; 2]>::default();
-        let tenants = self.tenants.iter().map(|(tenant, counted)| {
-            traffic(tenant, &difference(counted, before.tenants.get(tenant).unwrap_or(&nothing)), elapsed)
-        });
-        let total = TotalRates::of(&difference(&self.all, &before.all), elapsed);
-        NodeRates { total: Some(total), tenants: busiest(tenants) }
+    fn sample(&self, snapshot: &Snapshot, now: Moment) {
+        let tenants = (0..)
+            .zip(&snapshot.policy.tenants)
+            .map(|(at, tenant)| (tenant.id.as_str(), Some(TenantIndex(at))));
+        let counters = tenants
+            .chain([(Traffic::NO_TENANT, None)])
+            .filter_map(|(id, index)| Some((id, Reader(snapshot.request_counters.of(index)?))));
+        let mut sampled = self.lock();
+        sampled.monitor.sample(counters, now);
+        sampled.report = None;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Sampled> {
+        // A panic leaves rates that the next samples correct.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl TotalRates {
-    fn of([edge, serving]: &[Totals; 2], elapsed: Duration) -> Self {
-        let received = Rates::of(edge, elapsed);
-        Self {
-            received,
-            served: received.served + Rates::of(serving, elapsed).served,
-            p50_ms: quantile_ms(edge, 0.5),
-            p99_ms: quantile_ms(edge, 0.99),
-        }
+struct Reader<'c>(&'c TenantCounters);
+
+impl Cumulative for Reader<'_> {
+    fn requests(&self) -> u64 {
+        self.0.requests()
+    }
+
+    fn counts(&self) -> Counts {
+        let [edge, serving] = Role::ALL.map(|role| self.0.totals(role));
+        let totals = [
+            (Counter::Received, edge.requests()),
+            (Counter::Errors, edge.classes[Class::ServerError as usize]),
+            (Counter::Rejected, edge.classes[Class::ClientError as usize]),
+            (Counter::Served, edge.served + serving.served),
+        ];
+        let refusals = Reason::ALL.into_iter().map(Counter::Refused).zip(edge.reasons);
+        let received =
+            self.0.received_latencies().map(|(micros, count)| (Counter::AnsweredIn(micros), count));
+        let served = self.0.served_latencies().map(|(micros, count)| (Counter::ServedIn(micros), count));
+        totals.into_iter().chain(refusals).chain(received).chain(served).collect()
     }
 }
 
-fn traffic(tenant: &TenantId, [edge, serving]: &[Totals; 2], elapsed: Duration) -> api::Traffic {
-    let received = Rates::of(edge, elapsed);
-    api::Traffic {
-        tenant: tenant.to_string(),
-        received_per_s: received.requests,
-        errors_per_s: received.errors,
-        served_per_s: received.served + Rates::of(serving, elapsed).served,
-    }
-}
-
-/// Returns the tenants with the most requests, in no particular order, and none without requests.
-fn busiest(tenants: impl Iterator<Item = api::Traffic>) -> Vec<api::Traffic> {
-    let requests = |traffic: &api::Traffic| traffic.received_per_s + traffic.served_per_s;
-    let mut tenants: Vec<_> = tenants.filter(|traffic| requests(traffic) > 0.0).collect();
-    if tenants.len() > TENANTS_MAX {
-        tenants.select_nth_unstable_by(TENANTS_MAX, |a, b| requests(b).total_cmp(&requests(a)));
-        tenants.truncate(TENANTS_MAX);
-    }
-    tenants
-}
-
-fn difference(now: &[Totals; 2], before: &[Totals; 2]) -> [Totals; 2] {
-    let mut difference = <[Totals; 2]>::default();
-    for ((now, before), into) in now.iter().zip(before).zip(&mut difference) {
-        now.accumulate(before, into);
-    }
-    difference
-}
-
-/// Rates over a shorter time would mostly be noise.
-const AGE_MIN: Duration = Duration::from_millis(200);
-/// Older counters do not describe the current rates.
-const AGE_MAX: Duration = Duration::from_secs(10);
-/// The maximum number of tenants that are listed. They are the busiest ones.
-const TENANTS_MAX: usize = 200;
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Limits the cost of sampling, however many tenants there are.
+const INTERVAL_PER_TENANT: Duration = Duration::from_micros(200);
 
 #[cfg(test)]
 mod tests {
@@ -147,55 +96,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_those_since_the_last_sample() {
+    fn rates_cover_all_workers_and_the_last_5_seconds() {
         let documents =
             ["acme", "beta"].map(|id| tenant(id, &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())]));
         let mut snapshot = snapshot(policy(&documents), ("node-1", "eu"), &[]);
-        snapshot.request_counters = RequestCounters::new(&snapshot.policy, 1).into();
+        snapshot.request_counters = RequestCounters::new(&snapshot.policy, 2).into();
+        let refusal = Outcome::refused(Role::Edge, Reason::BackendFailed);
         let success = Outcome {
             status: Some(200),
             reason: None,
-            total: Duration::from_millis(3),
+            total: Duration::from_millis(107),
             served_here: true,
-            ..Outcome::refused(Role::Edge, graticule_node_base::Reason::Draining)
+            ..refusal
         };
-        let mut sampler = RateSampler::default();
-        let at = Moment::from_millis;
-        let count = |index, count: u32, outcome: &Outcome| {
-            (0..count).for_each(|_| snapshot.request_counters.count(Some(TenantIndex(index)), 0, outcome));
+        let rates = Rates::default();
+        let report_at = |ms| {
+            rates.sample(&snapshot, Moment::from_millis(ms));
+            rates.report()
         };
-        count(0, 50, &success);
-        assert!(sampler.sample(&snapshot, at(10_000)).total.is_none());
-        count(0, 20, &success);
-        count(0, 10, &Outcome { status: Some(502), served_here: false, ..success });
-        count(0, 10, &Outcome { role: Role::Serving, ..success });
-        let rates = sampler.sample(&snapshot, at(12_000)).clone();
-        let total = rates.total.unwrap();
-        assert_eq!((total.received.requests, total.received.errors, total.served), (15.0, 5.0, 15.0));
-        assert_eq!(total.p50_ms, Some(3.5), "between 2 and 5 ms");
-        let [acme] = &rates.tenants[..] else { panic!("{rates:?}") };
-        assert_eq!((acme.tenant.as_str(), acme.received_per_s, acme.served_per_s), ("acme", 15.0, 15.0));
+        let count = |count: usize, outcome: &Outcome| {
+            (0..count).for_each(|number| {
+                snapshot.request_counters.count(Some(TenantIndex(0)), number % 2, outcome);
+            });
+        };
+        count(50, &success);
+        assert!(report_at(10_000).total.is_none());
+        count(20, &success);
+        count(10, &refusal);
+        count(10, &Outcome { role: Role::Serving, ..success });
+        let report = report_at(12_000);
+        let [acme] = &report.tenants[..] else { panic!("{report:?}") };
+        assert_eq!(
+            (acme.tenant.as_str(), acme.received_per_s, acme.errors_per_s, acme.served_per_s),
+            ("acme", 15.0, 5.0, 15.0)
+        );
+        assert!((acme.latencies.quantile_ms(0.5).unwrap() - 107.0).abs() < 7.0);
 
-        assert_eq!(sampler.sample(&snapshot, at(12_100)).tenants.len(), 1, "too early for another sample");
-        assert!(sampler.sample(&snapshot, at(13_000)).tenants.is_empty());
-        assert!(sampler.sample(&snapshot, at(60_000)).total.is_none(), "the last sample is too old");
-    }
-
-    #[test]
-    fn the_busiest_200_tenants_are_listed() {
-        let traffic = |number: u32| api::Traffic {
-            tenant: number.to_string(),
-            received_per_s: f64::from(number % 2 * number),
-            errors_per_s: 0.0,
-            served_per_s: f64::from((1 - number % 2) * number),
-        };
-        let listed = |count| {
-            let tenants = busiest((0..count).map(traffic)).into_iter();
-            let mut numbers: Vec<u32> = tenants.map(|traffic| traffic.tenant.parse().unwrap()).collect();
-            numbers.sort_unstable();
-            numbers
-        };
-        assert_eq!(listed(3), [1, 2], "a tenant without requests is left out");
-        assert_eq!(listed(202), (2..202).collect::<Vec<_>>());
+        let received = |ms| report_at(ms).total.as_ref().map(|total| total.received_per_s);
+        assert_eq!([received(15_000), received(17_000)], [Some(6.0), Some(0.0)]);
+        assert!(report_at(60_000).tenants.is_empty());
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use graticule_node_api::List;
 use graticule_node_runtime::task;
 
 use super::super::AdminState;
 use super::fleet::{FleetKey, FleetList, Token};
-use super::{ListKey, collector};
+use super::{ListKey, collector, diagnosis};
 
 /// All lists that are watched, or were until recently.
 #[derive(Debug, Default)]
@@ -30,7 +31,11 @@ impl FleetLists {
         }
         let list = Arc::new(FleetList::new(state));
         lists.insert(key.clone(), Arc::downgrade(&list));
-        task::spawn_detached("fleet list", collector::run(Arc::clone(state), key, Arc::clone(&list)));
+        if key.list.list == List::Problems {
+            task::spawn_detached("problems", diagnosis::run(Arc::clone(state), key, Arc::clone(&list)));
+        } else {
+            task::spawn_detached("fleet list", collector::run(Arc::clone(state), key, Arc::clone(&list)));
+        }
         list
     }
 }

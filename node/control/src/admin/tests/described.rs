@@ -44,7 +44,8 @@ pub(super) fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<S
 #[test]
 fn every_response_matches_api_description() {
     run(async {
-        let server = start();
+        let mut server = start();
+        server.calls.close();
         let (status, document) = server.get("/openapi.json").await;
         assert_eq!((status, &document["openapi"]), (200, &"3.1.0".into()));
         let mut checked = 0;
@@ -69,6 +70,11 @@ fn every_response_matches_api_description() {
             if path.starts_with("/v1/usage") {
                 let (status, problem) = server.ask(&method.to_uppercase(), path).await;
                 assert_eq!((status, &problem["title"]), (409, &"No usage records".into()), "{path}");
+                continue;
+            }
+            if path == "/v1/document" {
+                let (status, problem) = server.get("/v1/document?tenant=acme").await;
+                assert_eq!((status, &problem["title"]), (409, &"Unreadable document".into()));
                 continue;
             }
             if path == "/v1/quotas/reset" {

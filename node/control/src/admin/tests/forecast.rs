@@ -7,6 +7,8 @@ fn forecast_lists_leaving_nodes_and_refused_tenants() {
     run(async {
         let mut server = start();
         let there = Arc::new(state().0);
+        let sampled = Arc::clone(&there);
+        let _sampling = task::spawn("rates", async move { lists::sample_rates(&sampled).await });
         let answering = async {
             while let Some(RemoteCall { call, answer, .. }) = server.calls.recv().await {
                 let _ = answer.send(Ok(answer_remote(Arc::clone(&there), call).await));
@@ -28,7 +30,7 @@ fn forecast_lists_leaving_nodes_and_refused_tenants() {
             assert_eq!(
                 forecast["unknown"],
                 serde_json::json!([]),
-                "rates are known from the second report on"
+                "rates are known from the second sample on"
             );
             assert_eq!(get("").await.1["nodes"], serde_json::json!(["node-1"]));
             for (query, expected) in

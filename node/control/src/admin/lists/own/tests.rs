@@ -20,7 +20,7 @@ fn lists(state: &AdminState, count: usize) -> Lists {
         let list = OwnList::new(state, &key, Moment::from_millis(at as u64));
         (key, list)
     };
-    Lists { lists: (0..count).map(list).collect(), ..Lists::default() }
+    Lists { lists: (0..count).map(list).collect() }
 }
 
 fn set_view(state: &mut AdminState, members: impl Iterator<Item = graticule_gossip_core::Member>) {
@@ -47,11 +47,13 @@ fn list_expires_when_it_is_not_requested() {
 }
 
 #[test]
-fn sampling_takes_at_most_one_percent_of_the_time() {
+fn sampling_takes_one_percent_of_the_time_and_never_more_than_ten() {
     let now = Moment::from_millis(1_000);
     let mut list = OwnList::new(&state().0, &key(List::Pools, 0), now);
-    list.schedule(now, Duration::from_millis(50));
-    assert_eq!(list.due.since(now), Duration::from_secs(5));
+    for (cost_ms, pause_s) in [(10, 1), (50, 2), (500, 5)] {
+        list.schedule(now, Duration::from_millis(cost_ms));
+        assert_eq!(list.due.since(now), Duration::from_secs(pause_s));
+    }
     list.schedule(now, Duration::ZERO);
     assert_eq!(list.due.since(now), PAUSE_MIN);
 }
@@ -73,7 +75,7 @@ fn events_about_membership_are_not_reported_to_other_nodes() {
 
 #[test]
 fn status_counts_live_nodes_and_names_the_others() {
-    let status = status(&state().0, &NodeRates::default());
+    let status = status(&state().0, None);
     let others: Vec<_> = status.others.iter().map(|(node, state)| (node.as_str(), state.as_str())).collect();
     assert_eq!((status.alive, others), (2, vec![("left-1", "left"), ("old-1", "dead")]));
     assert_eq!((status.received_per_s, status.p99_ms), (None, None), "rates are unknown, not zero");
@@ -83,5 +85,5 @@ fn status_counts_live_nodes_and_names_the_others() {
 fn status_names_a_limited_number_of_dead_nodes() {
     let (mut state, _calls) = state();
     set_view(&mut state, (0..=OTHERS_MAX).map(|at| member(&format!("us-{at}"), "us", false)));
-    assert_eq!(status(&state, &NodeRates::default()).others.len(), OTHERS_MAX);
+    assert_eq!(status(&state, None).others.len(), OTHERS_MAX);
 }

@@ -122,12 +122,13 @@ fn node_of_a_release_without_lists_is_not_an_error() {
 }
 
 #[test]
-fn failed_call_keeps_the_items_of_other_lists() {
-    let mut log = ChangeLog::new(1);
-    let part = part(List::Traffic, "us-1");
-    part.merge_answer(&mut log, Ok(report(true, &["a"], &[])));
-    assert_eq!(part.merge_answer(&mut log, Err("no tunnel".to_owned())), None);
-    assert_eq!(keys(&log), ["us-1/a"]);
+fn failed_call_removes_measurements_and_keeps_other_items() {
+    for (list, remaining) in [(List::Traffic, 0), (List::Reloads, 1)] {
+        let mut log = ChangeLog::new(1);
+        log.set("us-1/a", "{}");
+        assert_eq!(part(list, "us-1").merge_answer(&mut log, Err("no tunnel".to_owned())), None);
+        assert_eq!(keys(&log).len(), remaining);
+    }
 }
 
 #[test]

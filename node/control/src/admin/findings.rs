@@ -1,0 +1,66 @@
+//! Gathers this node's findings about itself and its backends.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use graticule_node_api::{Budget, Finding};
+use graticule_node_diagnosis::local::{self, Certificate};
+use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::identity::Identity;
+
+use super::{AdminState, pools, responses};
+
+/// The certificates that this node reads from files.
+#[derive(Debug, Default)]
+pub struct OwnCertificates {
+    pub mesh: Option<Identity>,
+    pub ingress: Option<Certificates>,
+    pub admin: Option<Certificates>,
+}
+
+/// Takes a while with many tenants: call this on the background thread.
+pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
+    let snapshot = state.shared.snapshot();
+    let now_s = seconds(state.clock.wall());
+    let pools = pools::list(&state.shared, state.clock.now());
+    let tenants_down = snapshot
+        .pools
+        .exhausted()
+        .filter_map(|index| snapshot.policy.tenant(index))
+        .filter(|tenant| tenant.served_in().contains(snapshot.here.region))
+        .map(|tenant| tenant.id.to_string());
+    let mut findings = local::backends(state.region.as_str(), &pools, tenants_down.collect());
+    findings.extend(local::certificates(certificates(state), now_s));
+    findings.extend(
+        state
+            .acme
+            .as_ref()
+            .and_then(|acme| local::domains(&crate::acme::report(acme, |_| true).domains, now_s)),
+    );
+    let directory = state.documents.path.join("").display().to_string();
+    findings.extend(
+        responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
+    );
+    findings.extend(local::budgets(budgets));
+    findings
+}
+
+fn certificates(state: &AdminState) -> Vec<Certificate> {
+    let OwnCertificates { mesh, ingress, admin } = &state.certificates;
+    let mut all = Vec::from_iter(mesh.as_ref().map(|identity| Certificate {
+        name: format!("certificate of node {}", state.node),
+        verifiers: "peers",
+        expires_s: seconds(identity.not_after()),
+    }));
+    for (what, certificates) in [("certificate", ingress), ("admin certificate", admin)] {
+        all.extend(certificates.iter().flat_map(Certificates::expiries).map(|(name, expires)| Certificate {
+            name: format!("{what} {name}"),
+            verifiers: "clients",
+            expires_s: seconds(expires),
+        }));
+    }
+    all
+}
+
+fn seconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}

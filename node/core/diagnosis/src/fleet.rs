@@ -1,0 +1,109 @@
+//! Combines all findings into one list, worst first.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use graticule_node_api::history::History;
+use graticule_node_api::{Finding, Reported};
+
+use crate::kind::{Kind, NAMES_MAX, Severity};
+use crate::reports::Reports;
+use crate::words::{listed, printable};
+use crate::{links, nodes, slow_regions, tenants};
+
+/// Returns the worst 200 problems of the fleet, with their ranks.
+pub fn diagnose(reports: &Reports) -> Vec<Finding> {
+    let mut findings = merged(&reports.findings);
+    findings.extend(unreported_backends(reports, &findings));
+    findings.extend(nodes::findings(reports));
+    findings.extend(links::findings(reports));
+    findings.extend(slow_regions::findings(&reports.traffic));
+    findings.extend(tenants::findings(reports, &findings));
+    findings.extend(reports.history.iter().flat_map(history));
+    findings.sort_by_cached_key(|finding| {
+        (Severity::of(finding), Kind::position(finding), Reverse(finding.tenants.len()), finding.key())
+    });
+    (1..=PROBLEMS_MAX).zip(findings).map(|(rank, finding)| Finding { rank, ..sanitised(finding) }).collect()
+}
+
+/// Returns what several nodes have found only once, in its worst form.
+fn merged(reported: &[Reported<Finding>]) -> Vec<Finding> {
+    let mut by_key = BTreeMap::<_, Vec<_>>::new();
+    for finding in reported {
+        by_key.entry(finding.item.key()).or_default().push(finding);
+    }
+    let merge = |same: Vec<&Reported<Finding>>| {
+        let worst = same
+            .iter()
+            .min_by_key(|finding| (Severity::of(&finding.item), Reverse(finding.item.tenants.len())))?;
+        let nodes: Vec<_> = same.iter().map(|finding| finding.reporter.to_string()).collect();
+        let place = if let [node] = &nodes[..] { node.clone() } else { format!("{} nodes", nodes.len()) };
+        Some(Finding { cause: format!("{} (at {place})", worst.item.cause), nodes, ..worst.item.clone() })
+    };
+    by_key.into_values().filter_map(merge).collect()
+}
+
+/// Probes show tenants without backends also in regions whose nodes report no findings.
+fn unreported_backends(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for region in reports.regions.iter().filter(|region| region.tenants_down > 0) {
+        let name = region.name.as_str();
+        if !known.iter().any(|finding| Kind::BackendsDown.is_of(finding) && finding.subject == name) {
+            let summary = format!("backends are down in {name}");
+            let cause = format!("tenants without a usable backend there: {}", region.tenants_down);
+            let finding = Kind::BackendsDown.finding(Severity::Critical, name, summary, cause);
+            findings.push(Finding { region: Some(name.to_owned()), ..finding });
+        }
+    }
+    findings
+}
+
+fn history(history: &History) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut impaired = |subject, summary: &str, cause| {
+        findings.push(Kind::HistoryImpaired.finding(Severity::Warning, subject, summary.to_owned(), cause));
+    };
+    if history.leader.is_none() {
+        let cause = format!("their history has no leader; its voters are {}", listed(&history.voters));
+        impaired("leader", "documents cannot be changed", cause);
+    }
+    if !history.failing_disks.is_empty() {
+        impaired(
+            "disks",
+            "the history is not saved",
+            format!("writes fail at {}", listed(&history.failing_disks)),
+        );
+    }
+    if let Some(conflict) = history.conflicts.first() {
+        impaired("conflict", "nodes have conflicting histories", conflict.detail.clone());
+    }
+    for change in history.changes.iter().filter(|change| change.state == "halted" && !change.nodes.is_empty())
+    {
+        let summary = format!("change {} is halted on some nodes", change.index);
+        let cause = change.reason.clone().unwrap_or_default();
+        let finding =
+            Kind::RolloutHalted.finding(Severity::Warning, &change.index.to_string(), summary, cause);
+        findings.push(Finding { nodes: change.nodes.clone(), ..finding });
+    }
+    findings
+}
+
+/// Limits the texts of a finding, which may come from a peer, to one short line each.
+fn sanitised(mut finding: Finding) -> Finding {
+    let Finding { rank: _, severity, kind, subject, summary, cause, action, runbook, tenants, region, nodes } =
+        &mut finding;
+    tenants.truncate(NAMES_MAX);
+    nodes.truncate(NAMES_MAX);
+    for text in
+        [severity, kind, subject, summary, cause, action, runbook].into_iter().chain(tenants).chain(region)
+    {
+        *text = printable(&text[..text.floor_char_boundary(TEXT_BYTES_MAX)]);
+    }
+    finding
+}
+
+const PROBLEMS_MAX: u32 = 200;
+const TEXT_BYTES_MAX: usize = 600;
+
+#[cfg(test)]
+mod tests;

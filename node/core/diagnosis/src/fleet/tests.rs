@@ -1,0 +1,297 @@
+//! Incidents, from the counters of nodes to the list of problems.
+
+use graticule_node_api::{Pool, Status, Traffic};
+use graticule_node_base::{Moment, Reason};
+use serde_json::{from_value, json};
+
+use super::*;
+use crate::local::{self, Certificate};
+use crate::traffic::{Counter, Counts, Cumulative, TrafficMonitor};
+
+/// Requests that one node receives each second.
+#[derive(Clone)]
+struct Load {
+    node: &'static str,
+    tenant: String,
+    per_s: u64,
+    counters: Vec<Counter>,
+}
+
+fn served(node: &'static str, tenant: &str, per_s: u64, ms: u32) -> Load {
+    let counters = vec![
+        Counter::Received,
+        Counter::Served,
+        Counter::AnsweredIn(ms * 1_000),
+        Counter::ServedIn(ms * 1_000),
+    ];
+    Load { node, tenant: tenant.to_owned(), per_s, counters }
+}
+
+fn refused(node: &'static str, tenant: &str, per_s: u64, reason: Reason) -> Load {
+    let class = if reason.row().status >= 500 { Counter::Errors } else { Counter::Rejected };
+    let counters = vec![Counter::Received, class, Counter::Refused(reason), Counter::AnsweredIn(50)];
+    Load { node, tenant: tenant.to_owned(), per_s, counters }
+}
+
+fn with(mut load: Load, counter: Counter) -> Load {
+    load.counters.push(counter);
+    load
+}
+
+type Counters = BTreeMap<Counter, u64>;
+
+impl Cumulative for &Counters {
+    fn requests(&self) -> u64 {
+        self[&Counter::Received]
+    }
+
+    fn counts(&self) -> Counts {
+        (*self).clone().into_iter().collect()
+    }
+}
+
+#[derive(Default)]
+struct Fleet {
+    seconds: u64,
+    nodes: BTreeMap<&'static str, (TrafficMonitor, BTreeMap<String, Counters>)>,
+}
+
+impl Fleet {
+    /// Returns the problems after that time.
+    fn run(&mut self, seconds: u64, loads: &[Load]) -> Vec<Finding> {
+        for _ in 0..seconds {
+            self.seconds += 1;
+            for load in loads {
+                let counters =
+                    self.nodes.entry(load.node).or_default().1.entry(load.tenant.clone()).or_default();
+                for counter in &load.counters {
+                    *counters.entry(*counter).or_default() += load.per_s;
+                }
+            }
+            for (monitor, tenants) in self.nodes.values_mut() {
+                let tenants = tenants.iter().map(|(id, counters)| (id.as_str(), counters));
+                monitor.sample(tenants, Moment::from_millis(self.seconds * 1_000));
+            }
+        }
+        let traffic = self
+            .nodes
+            .iter()
+            .flat_map(|(node, (monitor, _))| monitor.report().tenants.into_iter().map(|item| by(node, item)));
+        diagnose(&Reports { traffic: traffic.collect(), ..healthy() })
+    }
+}
+
+fn by<T>(node: &str, item: T) -> Reported<T> {
+    Reported { reporter: node.parse().unwrap(), reporter_region: node[..2].parse().unwrap(), item }
+}
+
+/// Returns three regions on the equator, each 13,300 km and 150 ms from the others.
+fn healthy() -> Reports {
+    let names = ["ap-1", "eu-1", "eu-2", "us-1"];
+    let mut reports = Reports::default();
+    for name in names {
+        let node = json!({
+            "name": name, "region": name[..2], "state": "alive", "alive": true, "this": false, "draining": false, "generation": 1,
+            "mesh": "192.0.2.1:1", "workers": 1, "software": "", "fleet_version": 1, "policy_digest": "",
+        });
+        reports.nodes.push(from_value(node).unwrap());
+        reports.status.push(by(name, Status::default()));
+        for peer in names.iter().filter(|peer| **peer != name) {
+            let tunnel = json!({
+                "node": peer, "region": peer[..2], "address": "192.0.2.1:1", "condition": "usable", "rtt_ms": 150, "loss": 0, "load": 0,
+            });
+            reports.tunnels.push(by(name, from_value(tunnel).unwrap()));
+        }
+    }
+    for (name, longitude) in [("ap", 120), ("eu", 0), ("us", -120)] {
+        let region = json!({
+            "name": name, "country": "", "labels": [], "latitude": 0, "longitude": longitude, "distance_km": 0, "cost_ms": 0,
+            "load": 0, "this": false, "peers_usable": 1, "peers": 1,
+        });
+        reports.regions.push(from_value(region).unwrap());
+    }
+    reports
+}
+
+fn lose(reports: &mut Reports, name: &str) {
+    reports.nodes.iter_mut().find(|node| node.name.as_str() == name).unwrap().alive = false;
+    for tunnel in reports.tunnels.iter_mut().filter(|tunnel| tunnel.item.node.as_str() == name) {
+        tunnel.item.condition = "unreachable".to_owned();
+        tunnel.item.loss = Some(1.0);
+    }
+}
+
+fn keys(findings: &[Finding]) -> Vec<String> {
+    findings.iter().map(Finding::key).collect()
+}
+
+#[test]
+fn tenants_are_named_by_how_their_requests_fail_worst_first() {
+    let loads = [
+        served("eu-1", "fine", 50, 9),
+        refused("eu-1", "fine", 2, Reason::ConsumerUnknown),
+        served("eu-1", "greedy", 10, 9),
+        refused("us-1", "greedy", 30, Reason::BudgetExceeded),
+        refused("eu-1", "locked", 1, Reason::ConsumerExpired),
+        refused("eu-1", "unpaid", 9, Reason::TenantSuspended),
+        refused("eu-1", Traffic::NO_TENANT, 90, Reason::UnknownTenant),
+        with(served("eu-1", "broken", 5, 9), Counter::Errors),
+        with(served("eu-1", "own-login", 5, 9), Counter::Rejected),
+    ];
+    let problems = Fleet::default().run(8, &loads);
+    let expected = [
+        "failing/broken",
+        "locked-out/locked",
+        "throttled/greedy",
+        "rejected/own-login",
+        "locked-out/unpaid",
+    ];
+    assert_eq!(keys(&problems), expected.map(|key| format!("tenant-{key}")));
+    let causes = ["100 % get 5xx from its backends", "100 % get 401 consumer-expired", "75 % get 429"];
+    for (problem, cause) in problems.iter().zip(causes) {
+        assert!(problem.cause.starts_with(cause), "{problem:?}");
+    }
+}
+
+#[test]
+fn recovery_from_a_lockout_leaves_no_problem() {
+    let mut fleet = Fleet::default();
+    assert_eq!(fleet.run(60, &[refused("eu-1", "acme", 20, Reason::ConsumerUnknown)]).len(), 1);
+    assert_eq!(fleet.run(6, &[served("eu-1", "acme", 20, 200)]), []);
+}
+
+#[test]
+fn small_tenant_is_found_among_many_and_rates_add_up() {
+    let mut loads: Vec<_> = (0..400).map(|number| served("eu-1", &format!("t{number}"), 10, 5)).collect();
+    loads.push(refused("eu-1", "small", 1, Reason::ConsumerUnknown));
+    let mut fleet = Fleet::default();
+    assert_eq!(keys(&fleet.run(7, &loads)), ["tenant-locked-out/small"]);
+    let report = fleet.nodes["eu-1"].0.report();
+    let sum: f64 = report.tenants.iter().map(|traffic| traffic.received_per_s).sum();
+    assert_eq!((report.tenants.len(), sum, report.total.unwrap().received_per_s), (202, 4_001.0, 4_001.0));
+    assert_eq!((report.refusals[0].per_s, report.refusals[0].total), (1.0, 7));
+}
+
+#[test]
+fn many_tenants_with_one_problem_take_one_entry() {
+    let loads: Vec<_> =
+        (0..150).map(|number| refused("us-1", &format!("t{number}"), 2, Reason::NoCompliantRegion)).collect();
+    let [problem] = &Fleet::default().run(6, &loads)[..] else { panic!() };
+    assert_eq!((problem.summary.as_str(), problem.tenants.len()), ("150 tenants are failing", 100));
+}
+
+#[test]
+fn slowness_is_flagged_each_time_until_it_has_lasted_15_minutes() {
+    let mut fleet = Fleet::default();
+    let loads = |ms| [served("eu-1", "acme", 10, ms), served("eu-1", "reports", 10, 900)];
+    for _ in 0..2 {
+        assert_eq!(fleet.run(30, &loads(20)), []);
+        assert_eq!(keys(&fleet.run(5, &loads(200))), ["tenant-slow/acme"]);
+        assert_eq!(keys(&fleet.run(600, &loads(200))), ["tenant-slow/acme"]);
+    }
+    assert_eq!(fleet.run(330, &loads(200)), []);
+}
+
+#[test]
+fn slow_region_stands_for_its_tenants() {
+    let loads =
+        |ms| [served("us-1", "acme", 10, ms), served("us-1", "beta", 10, ms), served("eu-1", "acme", 10, 5)];
+    let mut fleet = Fleet::default();
+    fleet.run(30, &loads(5));
+    let became_slow = fleet.run(6, &loads(400));
+    let always_slow =
+        Fleet::default().run(40, &[served("us-1", "acme", 10, 400), served("eu-1", "acme", 10, 5)]);
+    for (problems, severity) in [(became_slow, "warning"), (always_slow, "notice")] {
+        assert_eq!(keys(&problems), ["region-slow/us"]);
+        assert_eq!(problems[0].severity, severity);
+    }
+}
+
+#[test]
+fn rates_and_errors_are_compared_with_the_past_of_the_whole_fleet() {
+    let after = |loads: &[Load]| {
+        let mut fleet = Fleet::default();
+        fleet.run(60, &[served("eu-1", "acme", 100, 5), served("eu-2", "acme", 2, 5)]);
+        keys(&fleet.run(120, loads)).concat()
+    };
+    assert_eq!(after(&[]), "traffic-dropped/acme");
+    assert_eq!(after(&[served("eu-1", "acme", 600, 5)]), "traffic-surged/acme");
+    assert_eq!(after(&[served("eu-2", "acme", 102, 5)]), "", "its clients have only moved");
+    assert_eq!(
+        after(&[served("eu-1", "acme", 98, 5), with(served("eu-1", "acme", 2, 5), Counter::Errors)]),
+        "tenant-failing/acme"
+    );
+}
+
+#[test]
+fn regular_bursts_are_usual() {
+    let mut fleet = Fleet::default();
+    for minute in 0..8 {
+        let problems = [
+            fleet.run(40, &[served("eu-1", "cron", 3, 5)]),
+            fleet.run(20, &[served("eu-1", "cron", 200, 5)]),
+        ];
+        assert_eq!(problems.concat().len(), usize::from(minute == 0), "minute {minute}");
+    }
+}
+
+#[test]
+fn lost_node_does_not_hide_dead_backends_and_is_no_link_fault() {
+    let mut reports = healthy();
+    lose(&mut reports, "eu-1");
+    lose(&mut reports, "us-1");
+    reports.regions[1].tenants_down = 1;
+    let expected = ["region-down/region us", "backends-down/eu", "node-down/eu-1"];
+    assert_eq!(keys(&diagnose(&reports)), expected, "probes alone show it");
+
+    let pool: Pool = from_value(json!({
+        "tenant": "acme", "panic": true, "requests": 0, "requests_max": 1, "connecting": 0, "connecting_max": 1,
+        "backends": [{"address": "10.0.0.1:80", "weight": 1, "healthy": true, "condition": "ejected", "failures": 5,
+            "last_failure": "connection\u{1b}refused"}],
+    })).unwrap();
+    reports.findings =
+        local::backends("eu", &[pool], Vec::new()).into_iter().map(|item| by("eu-2", item)).collect();
+    let problems = diagnose(&reports);
+    assert_eq!(keys(&problems), expected);
+    assert!(problems[1].cause.starts_with("connection refused: 10.0.0.1:80"), "{problems:?}");
+}
+
+#[test]
+fn links_are_judged_by_loss_and_distance() {
+    let after = |regions: &[&str], loss, rtt_ms, condition: &str| {
+        let mut reports = healthy();
+        for Reported { reporter_region, item, .. } in &mut reports.tunnels {
+            if regions.iter().all(|region| [reporter_region.as_str(), item.region.as_str()].contains(region))
+            {
+                item.loss = Some(loss);
+                item.rtt_ms = Some(rtt_ms);
+                item.condition = condition.to_owned();
+            }
+        }
+        keys(&diagnose(&reports)).concat()
+    };
+    assert_eq!(after(&["ap", "us"], 0.02, 300.0, "usable"), "", "one packet in each direction, and a detour");
+    assert_eq!(after(&["ap", "us"], 0.06, 150.0, "usable"), "link-lossy/ap - us");
+    assert_eq!(after(&["ap", "us"], 0.0, 500.0, "usable"), "link-slow/ap - us");
+    assert_eq!(after(&["ap", "us"], 0.0, 150.0, "unreachable"), "link-down/ap - us");
+    assert_eq!(after(&["us"], 0.0, 500.0, "usable"), "region-slow/network of us");
+}
+
+#[test]
+fn certificate_on_several_nodes_is_listed_once_by_urgency() {
+    let certificate =
+        |day: u64| Certificate { name: day.to_string(), verifiers: "clients", expires_s: day * 86_400 };
+    let found = local::certificates([160, 120, 105, 99].map(certificate).into(), 100 * 86_400);
+    let findings = found.into_iter().flat_map(|item| [by("eu-1", item.clone()), by("us-1", item)]).collect();
+    let problems = diagnose(&Reports { findings, ..healthy() });
+    let shown: Vec<_> =
+        problems.iter().map(|problem| (&*problem.severity, &*problem.summary, problem.nodes.len())).collect();
+    assert_eq!(
+        shown,
+        [
+            ("critical", "99 has expired", 2),
+            ("warning", "105 expires in 5 d", 2),
+            ("notice", "120 expires in 20 d", 2)
+        ]
+    );
+}

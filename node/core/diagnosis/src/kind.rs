@@ -1,0 +1,155 @@
+//! The kinds of problems, each with its runbook and the first thing to do.
+
+use graticule_node_api::Finding;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Severity {
+    /// Requests fail, or a region cannot serve them.
+    Critical,
+    /// Requests are slow or limited, or will fail unless somebody acts.
+    Warning,
+    /// It may be intended.
+    Notice,
+}
+
+impl Severity {
+    /// Treats the severities of later releases as warnings.
+    pub(crate) fn of(finding: &Finding) -> Self {
+        let known =
+            [Self::Critical, Self::Notice].into_iter().find(|known| known.label() == finding.severity);
+        known.unwrap_or(Self::Warning)
+    }
+
+    pub(crate) fn critical_if(condition: bool) -> Self {
+        if condition { Self::Critical } else { Self::Warning }
+    }
+
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Notice => "notice",
+        }
+    }
+}
+
+/// Declares [`Kind`]: for each its label, the anchor of its runbook, and the action.
+macro_rules! kinds {
+    ($($name:ident: $label:literal, $anchor:literal, $action:literal;)*) => {
+        /// Within one severity, problems are listed in this order: causes before their effects.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Kind {
+            $($name,)*
+        }
+
+        const ROWS: &[[&str; 3]] = &[$([$label, $anchor, $action]),*];
+    };
+}
+
+kinds! {
+    RegionDown: "region-down", "region-lost",
+        "Ask a node of a third region whether it reaches this one, and remove its edges from DNS.";
+    BackendsDown: "backends-down", "backends-down",
+        "Start the backends, or correct their addresses or their health check.";
+    TenantFailing: "tenant-failing", "tenant-failing",
+        "Look at the tenant's pools and at its requests with status 5xx.";
+    TenantLockedOut: "tenant-locked-out", "tenant-locked-out",
+        "Check the last change of the tenant's keys, issuer and access rules.";
+    BudgetWithoutLease: "budget-without-lease", "budget-without-a-lease",
+        "Run `graticule voter list`, and restore a majority of the voters.";
+    LinkDown: "link-down", "udp-blocked",
+        "Allow UDP in both directions, for the mesh port and one more for each worker.";
+    NodeDown: "node-down", "node-down",
+        "Read the node's log, and start it again.";
+    NodeNotReady: "node-not-ready", "node-not-ready",
+        "Read the node's log; load balancers avoid it meanwhile.";
+    NodeOverloaded: "node-overloaded", "node-overloaded",
+        "Add nodes to the region, or limit the busiest tenant.";
+    RegionSlow: "region-slow", "region-slow",
+        "Check the backends and the network of the region; `graticule cordon` moves its requests elsewhere.";
+    TenantThrottled: "tenant-throttled", "tenant-throttled",
+        "Run `graticule budget TENANT`; raise the limit, or tell the tenant.";
+    TenantRejected: "tenant-rejected", "tenant-rejected",
+        "Look at the tenant's requests with status 4xx.";
+    TenantHeldBack: "tenant-held-back", "tenant-held-back",
+        "Add backends to the pool, or raise the tenant's weight.";
+    LinkLossy: "link-lossy", "link-lossy-or-slow",
+        "Measure the route with `mtr --udp`, and tell the provider.";
+    LinkSlow: "link-slow", "link-lossy-or-slow",
+        "Measure the route with `mtr --udp`, and check the coordinates of both regions.";
+    TenantSlow: "tenant-slow", "unusual-traffic",
+        "Check where its requests are served, and its backends there.";
+    BackendsFailing: "backends-failing", "backends-down",
+        "Start or replace these backends; the others have their requests.";
+    CertificateExpires: "certificate-expires", "certificate-expires",
+        "Replace the certificate and its key; no restart is needed.";
+    CertificateOrderFails: "certificate-order-fails", "certificate-expires",
+        "Run `graticule domains` for the error of each host.";
+    FilesRefused: "files-refused", "invalid-document",
+        "Run `graticule check`, and correct the file before the node restarts.";
+    HistoryImpaired: "history-impaired", "documents-cannot-be-changed",
+        "Run `graticule voter list`, and read the logs of these nodes.";
+    RolloutHalted: "rollout-halted", "rollout-halted",
+        "Correct the change or roll it back.";
+    TrafficDropped: "traffic-dropped", "unusual-traffic",
+        "Check the tenant's DNS records and certificate, and the load balancers.";
+    TrafficSurged: "traffic-surged", "unusual-traffic",
+        "Look at its requests, and give it a budget if it has none.";
+    DocumentsDiffer: "documents-differ", "invalid-document",
+        "If this lasts, copy the documents to these nodes again.";
+    Cordoned: "cordoned", "cordoned-or-draining",
+        "Run `graticule uncordon` when the work is done.";
+    Draining: "draining", "cordoned-or-draining",
+        "Start the node again after it has ended; `graticule undrain` cancels a drain that has just begun.";
+    ReportMissing: "report-missing", "node-down",
+        "Run `graticule status --admin` with the address of this node.";
+}
+
+impl Kind {
+    pub(crate) fn finding(
+        self,
+        severity: Severity,
+        subject: &str,
+        summary: String,
+        cause: String,
+    ) -> Finding {
+        let [label, anchor, action] = ROWS[self as usize];
+        Finding {
+            severity: severity.label().to_owned(),
+            kind: label.to_owned(),
+            subject: subject.to_owned(),
+            summary,
+            cause,
+            action: action.to_owned(),
+            runbook: format!("docs/guides/runbooks.md#{anchor}"),
+            ..Finding::default()
+        }
+    }
+
+    pub(crate) fn is_of(self, finding: &Finding) -> bool {
+        Self::position(finding) == self as usize
+    }
+
+    /// Returns the position of a finding's kind. Those of later releases come last.
+    pub(crate) fn position(finding: &Finding) -> usize {
+        ROWS.iter().position(|[label, ..]| *label == finding.kind).unwrap_or(ROWS.len())
+    }
+}
+
+/// The maximum number of tenants, and of nodes, in a finding.
+pub(crate) const NAMES_MAX: usize = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_is_documented_and_has_a_runbook() {
+        let runbooks = include_str!("../../../../docs/guides/runbooks.md").to_lowercase();
+        let reference = include_str!("../../../../docs/reference/problems.md");
+        for [label, anchor, _] in ROWS {
+            assert!(runbooks.contains(&format!("\n## {}\n", anchor.replace('-', " "))), "{anchor}");
+            assert!(reference.contains(&format!("`{label}`")), "{label}");
+        }
+    }
+}

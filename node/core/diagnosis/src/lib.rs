@@ -1,0 +1,18 @@
+//! Finds what is wrong in a fleet. Each node follows its own [`traffic`] and makes [`local`] findings; the node that an
+//! operator calls combines the reports of all with [`diagnose`].
+
+mod departure;
+mod fleet;
+mod kind;
+pub mod links;
+pub mod local;
+mod nodes;
+mod reports;
+mod slow_regions;
+mod tenants;
+pub mod traffic;
+mod words;
+
+pub use fleet::diagnose;
+pub use reports::Reports;
+pub use words::{format_duration, printable};

@@ -1,0 +1,152 @@
+//! What only a node itself can find: problems of its backends, files, certificates and budgets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use graticule_node_api::{Budget, Domain, Finding, Pool, PoolBackend, Reload};
+
+use crate::kind::{Kind, NAMES_MAX, Severity};
+use crate::words::{format_duration, listed};
+
+/// A certificate that a node presents.
+#[derive(Debug, Clone)]
+pub struct Certificate {
+    /// Such as `certificate shop`.
+    pub name: String,
+    /// Who will refuse it: `clients` or `peers`.
+    pub verifiers: &'static str,
+    /// In seconds since 1970.
+    pub expires_s: u64,
+}
+
+/// Returns the problems of all pools of a region. `tenants_down` have no usable backend there.
+pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> Vec<Finding> {
+    let has_failed = |backend: &PoolBackend| !matches!(backend.condition.as_str(), "usable" | "unchecked");
+    let failures = |pools: &[&Pool]| {
+        let failed = pools.iter().flat_map(|pool| &pool.backends).filter(|backend| has_failed(backend));
+        let failed: BTreeMap<_, _> = failed.map(|backend| (backend.address, backend)).collect();
+        let Some((address, first)) = failed.first_key_value() else {
+            return "their names do not resolve".to_owned();
+        };
+        let more = if failed.len() > 1 { format!(" and {} more", failed.len() - 1) } else { String::new() };
+        format!("{}: {address}{more}", first.last_failure.as_ref().unwrap_or(&first.condition))
+    };
+    let (down, mut partly): (Vec<_>, Vec<_>) =
+        pools.iter().partition(|pool| pool.backends.iter().all(has_failed));
+    partly.retain(|pool| pool.backends.iter().any(has_failed));
+    let mut findings = Vec::new();
+    if !down.is_empty() {
+        let summary = if down.len() == pools.len() {
+            format!("all backends in {region} are down")
+        } else {
+            format!("backends of {} in {region} are down", pool_names(&down))
+        };
+        tenants_down.extend(owners(&down));
+        let tenants = BTreeSet::from_iter(tenants_down).into_iter().take(NAMES_MAX).collect();
+        findings.push(Finding {
+            tenants,
+            ..Kind::BackendsDown.finding(Severity::Critical, region, summary, failures(&down))
+        });
+    }
+    if !partly.is_empty() {
+        let summary = format!("some backends in {region} are down");
+        let finding = Kind::BackendsFailing.finding(Severity::Warning, region, summary, failures(&partly));
+        findings.push(Finding { tenants: owners(&partly), ..finding });
+    }
+    for sharing in
+        pools.iter().filter_map(|pool| pool.sharing.as_ref()).filter(|sharing| !sharing.held_back.is_empty())
+    {
+        let tenants: Vec<_> = sharing.held_back.iter().map(|held| held.tenant.clone()).collect();
+        let pool = format!("{} in {region}", sharing.pool);
+        let summary = format!("pool {pool} holds back {}", listed(&tenants));
+        let cause = format!(
+            "its backends are busy with {} requests, and {} wait",
+            sharing.in_flight, sharing.waiting
+        );
+        findings.push(Finding {
+            tenants,
+            ..Kind::TenantHeldBack.finding(Severity::Warning, &pool, summary, cause)
+        });
+    }
+    findings.into_iter().map(|finding| Finding { region: Some(region.to_owned()), ..finding }).collect()
+}
+
+fn pool_names(pools: &[&Pool]) -> String {
+    let name = |pool: &&Pool| match (&pool.sharing, &pool.name) {
+        (Some(sharing), _) => format!("pool {}", sharing.pool),
+        (None, Some(name)) => format!("{}/{name}", pool.tenant),
+        (None, None) => pool.tenant.clone(),
+    };
+    listed(&pools.iter().map(name).collect::<Vec<_>>())
+}
+
+fn owners(pools: &[&Pool]) -> Vec<String> {
+    let owners: BTreeSet<_> =
+        pools.iter().filter(|pool| pool.sharing.is_none()).map(|pool| &pool.tenant).collect();
+    owners.into_iter().take(NAMES_MAX).cloned().collect()
+}
+
+/// Returns the certificates that expire first, if that is within 30 days of `now_s`.
+pub fn certificates(mut certificates: Vec<Certificate>, now_s: u64) -> Vec<Finding> {
+    certificates.sort_by_key(|certificate| certificate.expires_s);
+    let finding = |Certificate { name, verifiers, expires_s }| {
+        let left = Duration::from_secs(expires_s.saturating_sub(now_s));
+        let severity = match left.as_secs() / 86_400 {
+            0..2 => Severity::Critical,
+            2..14 => Severity::Warning,
+            14..30 => Severity::Notice,
+            _ => return None,
+        };
+        let state = if left.is_zero() {
+            "has expired".to_owned()
+        } else {
+            format!("expires in {}", format_duration(left))
+        };
+        let cause =
+            format!("not renewed; {verifiers} refuse it from {} UTC", Domain::shown_time(Some(expires_s)));
+        Some(Kind::CertificateExpires.finding(severity, &name, format!("{name} {state}"), cause))
+    };
+    certificates.into_iter().take(CERTIFICATES_MAX).filter_map(finding).collect()
+}
+
+/// Returns the automatic certificates that should have been issued or renewed.
+pub fn domains(domains: &[Domain], now_s: u64) -> Option<Finding> {
+    let mut failing: Vec<_> =
+        domains.iter().filter(|domain| matches!(domain.state.as_str(), "failed" | "overdue")).collect();
+    failing.sort_by_key(|domain| domain.expires.unwrap_or(u64::MAX));
+    let first = failing.first()?;
+    let hosts: Vec<_> = failing.iter().map(|domain| &domain.host).collect();
+    let summary = format!("no new certificate for {}", listed(&hosts));
+    let cause = first.error.clone().unwrap_or_else(|| "its renewal is overdue".to_owned());
+    let severity = Severity::critical_if(first.expires.is_some_and(|expires| expires <= now_s + 2 * 86_400));
+    let tenants = failing.iter().take(NAMES_MAX).map(|domain| domain.tenant.clone()).collect();
+    Some(Finding { tenants, ..Kind::CertificateOrderFails.finding(severity, "domains", summary, cause) })
+}
+
+/// Paths are shown without `directory`, which would leave no room for the error.
+pub fn refused_files(reload: &Reload, directory: &str) -> Option<Finding> {
+    (!reload.successful).then(|| {
+        let summary = format!("a change of the {} is refused", reload.what);
+        let error = reload.errors.first().and_then(|error| error.lines().next()).unwrap_or_default();
+        let cause = error.strip_prefix(directory).unwrap_or(error).to_owned();
+        let severity = Severity::critical_if(!reload.absent.is_empty());
+        let tenants = reload.absent.iter().chain(&reload.kept).take(NAMES_MAX).cloned().collect();
+        Finding { tenants, ..Kind::FilesRefused.finding(severity, &reload.what, summary, cause) }
+    })
+}
+
+/// Returns the budgets that are not enforced as written.
+pub fn budgets(budgets: &[Budget]) -> Option<Finding> {
+    let impaired: Vec<_> = budgets.iter().filter(|budget| budget.warning().is_some()).collect();
+    let cause = impaired.first()?.warning()?.to_owned();
+    let keys: Vec<_> = impaired.iter().map(|budget| budget.key()).collect();
+    let summary = format!("budget {} cannot be enforced exactly", listed(&keys));
+    let tenants = impaired.iter().take(NAMES_MAX).map(|budget| budget.tenant.clone()).collect();
+    Some(Finding {
+        tenants,
+        ..Kind::BudgetWithoutLease.finding(Severity::Warning, "budgets", summary, cause)
+    })
+}
+
+/// More would hide other problems.
+const CERTIFICATES_MAX: usize = 10;

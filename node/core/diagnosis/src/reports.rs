@@ -1,0 +1,27 @@
+//! What one node knows about the whole fleet.
+
+use graticule_node_api::history::History;
+use graticule_node_api::{Finding, Node, Region, Reported, Status, Traffic, Tunnel};
+
+/// The lists of the admin API from which problems are derived.
+#[derive(Debug, Clone, Default)]
+pub struct Reports {
+    pub nodes: Vec<Node>,
+    pub regions: Vec<Region>,
+    pub status: Vec<Reported<Status>>,
+    pub tunnels: Vec<Reported<Tunnel>>,
+    pub traffic: Vec<Reported<Traffic>>,
+    pub findings: Vec<Reported<Finding>>,
+    /// The history of documents, if the fleet has begun one.
+    pub history: Option<History>,
+}
+
+impl Reports {
+    pub(crate) fn status_of(&self, node: &Node) -> Option<&Status> {
+        self.status.iter().find(|status| status.reporter == node.name).map(|status| &status.item)
+    }
+
+    pub(crate) fn nodes_of(&self, region: &Region) -> Vec<&Node> {
+        self.nodes.iter().filter(|node| node.region == region.name).collect()
+    }
+}

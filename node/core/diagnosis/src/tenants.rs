@@ -1,0 +1,250 @@
+//! Finds tenants whose requests fail, or depart from their own past. Figures are summed over the fleet, so that clients
+//! that move between nodes mean nothing.
+
+use std::collections::BTreeMap;
+
+use graticule_node_api::{Finding, RecentTraffic, Reported, Traffic, UsualTraffic};
+use graticule_node_base::Reason;
+
+use crate::departure::{has_dropped, has_more_errors, has_more_rejections, has_surged, is_slower};
+use crate::kind::{Kind, Severity};
+use crate::reports::Reports;
+use crate::traffic::BUSIEST_MAX;
+use crate::words::{figure, listed, percent};
+
+/// What all nodes report about one tenant.
+#[derive(Debug, Default)]
+struct TenantReports<'r>(Vec<&'r Reported<Traffic>>);
+
+struct Symptom {
+    kind: Kind,
+    severity: Severity,
+    /// Follows `is` or `are`.
+    state: &'static str,
+    cause: String,
+}
+
+/// Returns the problems of tenants, without the slowness that `known` problems explain.
+pub(crate) fn findings(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
+    let mut tenants = BTreeMap::<_, TenantReports<'_>>::new();
+    for traffic in reports.traffic.iter().filter(|traffic| traffic.item.is_of_a_tenant()) {
+        tenants.entry(&traffic.item.tenant).or_default().0.push(traffic);
+    }
+    let unlisted = unlisted_rates_max(&reports.traffic);
+    // The past of lost nodes is lost with them, while their clients come to the others.
+    let lost_factor = reports.nodes.len().max(1) as f64
+        / reports.nodes.iter().filter(|node| node.alive).count().max(1) as f64;
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (id, tenant) in tenants {
+        let explains_slowness = |finding: &Finding| {
+            [Kind::RegionSlow, Kind::BackendsDown, Kind::TenantHeldBack]
+                .iter()
+                .any(|kind| kind.is_of(finding))
+                && Severity::of(finding) < Severity::Notice
+                && finding.tenants.contains(id)
+        };
+        let listed_rates = tenant.0.iter().filter_map(|traffic| unlisted.get(traffic.reporter.as_str()));
+        let unlisted_per_s = unlisted.values().sum::<f64>() - listed_rates.sum::<f64>();
+        let symptoms = [
+            tenant.failing(),
+            tenant.locked_out().or_else(|| tenant.throttled()).or_else(|| tenant.rejected()),
+            tenant.slow().filter(|_| !known.iter().any(explains_slowness)),
+            tenant.changed_rate(unlisted_per_s, lost_factor),
+        ];
+        for symptom in symptoms.into_iter().flatten() {
+            groups.entry((symptom.kind, symptom.severity, symptom.state)).or_default().push((id, symptom));
+        }
+    }
+    groups.into_values().flat_map(describe).collect()
+}
+
+/// Returns a finding for each tenant, or one for all if they are many.
+fn describe(group: Vec<(&String, Symptom)>) -> Vec<Finding> {
+    if let Some((id, first)) = group.first().filter(|_| group.len() > SEPARATE_MAX) {
+        let Symptom { kind, severity, state, cause } = first;
+        let summary = format!("{} tenants are {state}", group.len());
+        let finding = kind.finding(*severity, "", summary, format!("{id}, for example: {cause}"));
+        let tenants = group.iter().map(|(id, _)| (*id).clone()).collect();
+        return vec![Finding {
+            subject: format!("many ({}, {state})", finding.severity),
+            tenants,
+            ..finding
+        }];
+    }
+    let one = |(id, Symptom { kind, severity, state, cause }): (&String, _)| Finding {
+        tenants: vec![id.clone()],
+        ..kind.finding(severity, id, format!("tenant {id} is {state}"), cause)
+    };
+    group.into_iter().map(one).collect()
+}
+
+/// Returns, for each node that does not list all its tenants, the highest rate that one of the others can have.
+fn unlisted_rates_max(traffic: &[Reported<Traffic>]) -> BTreeMap<&str, f64> {
+    let mut rates = BTreeMap::<_, Vec<_>>::new();
+    for Reported { reporter, item, .. } in traffic.iter().filter(|traffic| traffic.item.is_of_a_tenant()) {
+        rates.entry(reporter.as_str()).or_default().push(item.received_per_s + item.served_per_s);
+    }
+    let bound = |(node, mut rates): (_, Vec<f64>)| {
+        rates.sort_by(|one, other| other.total_cmp(one));
+        Some((node, *rates.get(BUSIEST_MAX - 1)?))
+    };
+    rates.into_iter().filter_map(bound).collect()
+}
+
+impl TenantReports<'_> {
+    fn failing(&self) -> Option<Symptom> {
+        let share = self.share(|recent| recent.errors.into())?;
+        let has_risen =
+            self.usual(|usual| usual.error_share).is_some_and(|usual| has_more_errors(share, usual));
+        (share >= 0.05 || has_risen).then(|| Symptom {
+            kind: Kind::TenantFailing,
+            severity: Severity::critical_if(share >= 0.5),
+            state: "failing",
+            cause: self.cause(share, 5, "its backends"),
+        })
+    }
+
+    fn locked_out(&self) -> Option<Symptom> {
+        let (share, reason) = self.refused(|status| matches!(status, 401 | 403))?;
+        let (severity, state) = match share {
+            ..0.5 => return None,
+            _ if reason == Reason::TenantSuspended => (Severity::Notice, "suspended"),
+            ..0.9 => (Severity::Warning, "partly locked out"),
+            _ => (Severity::Critical, "locked out"),
+        };
+        Some(Symptom { kind: Kind::TenantLockedOut, severity, state, cause: refusal(share, reason) })
+    }
+
+    fn throttled(&self) -> Option<Symptom> {
+        let (share, reason) = self.refused(|status| status == 429).filter(|(share, _)| *share >= 0.05)?;
+        let budgets = self
+            .items()
+            .map(|traffic| &traffic.recent.exceeded_budgets)
+            .max_by_key(|budgets| budgets.len())?;
+        let cause = if reason == Reason::BudgetExceeded && !budgets.is_empty() {
+            format!("{} get 429 {reason}: {}", percent(share), listed(budgets))
+        } else {
+            refusal(share, reason)
+        };
+        Some(Symptom {
+            kind: Kind::TenantThrottled,
+            severity: Severity::critical_if(share >= 0.99),
+            state: "throttled",
+            cause,
+        })
+    }
+
+    fn rejected(&self) -> Option<Symptom> {
+        let share = self.share(|recent| recent.rejected.into())?;
+        let has_risen =
+            self.usual(|usual| usual.rejected_share).is_some_and(|usual| has_more_rejections(share, usual));
+        (share >= 0.9 || has_risen).then(|| Symptom {
+            kind: Kind::TenantRejected,
+            severity: Severity::Warning,
+            state: "rejecting requests",
+            cause: self.cause(share, 4, "its backends, authorizer or fixed responses"),
+        })
+    }
+
+    fn slow(&self) -> Option<Symptom> {
+        let both = |traffic: &Traffic| traffic.recent.p50_ms.zip(traffic.usual.p50_ms);
+        let p50_ms = self.mean(|traffic| Some(both(traffic)?.0))?;
+        let usual_ms = self.mean(|traffic| Some(both(traffic)?.1))?;
+        let slow_backends = self.0.iter().find(|Reported { item, .. }| {
+            item.recent
+                .served_p50_ms
+                .zip(item.usual.served_p50_ms)
+                .is_some_and(|(ms, usual_ms)| is_slower(ms, usual_ms))
+        });
+        is_slower(p50_ms, usual_ms).then(|| {
+            let place = slow_backends.map_or_else(
+                || "the way to its backends is longer".to_owned(),
+                |traffic| format!("its backends in {} are slow", traffic.reporter_region),
+            );
+            let cause = format!("median {} ms, usually {} ms; {place}", figure(p50_ms), figure(usual_ms));
+            Symptom { kind: Kind::TenantSlow, severity: Severity::Warning, state: "slower than usual", cause }
+        })
+    }
+
+    /// `unlisted_per_s` may arrive at nodes that do not list the tenant.
+    fn changed_rate(&self, unlisted_per_s: f64, lost_factor: f64) -> Option<Symptom> {
+        let ranges = self.items().filter_map(|traffic| traffic.usual.received_per_s);
+        let [low, high] =
+            ranges.reduce(|[low, high], [more_low, more_high]| [low + more_low, high + more_high])?;
+        let rate: f64 = self.items().map(|traffic| traffic.received_per_s).sum();
+        // A node that has just started cannot say whether its requests are new.
+        let comparable = self.items().filter(|traffic| traffic.usual.received_per_s.is_some());
+        let comparable: f64 = comparable.map(|traffic| traffic.received_per_s).sum();
+        let (kind, severity, state, usual) = if has_dropped(rate + unlisted_per_s, low + unlisted_per_s) {
+            (Kind::TrafficDropped, Severity::Warning, "much quieter than usual", low)
+        } else if has_surged(comparable + unlisted_per_s, high * lost_factor + unlisted_per_s) {
+            (Kind::TrafficSurged, Severity::Notice, "much busier than usual", high)
+        } else {
+            return None;
+        };
+        Some(Symptom {
+            kind,
+            severity,
+            state,
+            cause: format!("clients send {} requests/s, usually {}", figure(rate), figure(usual)),
+        })
+    }
+
+    /// Explains the `share` of responses whose status begins with `digit`: by a refusal, or else as coming from `origin`.
+    fn cause(&self, share: f64, digit: u16, origin: &str) -> String {
+        match self.refused(|status| status / 100 == digit) {
+            Some((refused, reason)) if refused * 2.0 >= share => refusal(refused, reason),
+            _ => format!("{} get {digit}xx from {origin}", percent(share)),
+        }
+    }
+
+    /// Returns the share of requests that are refused with such a status, and the most frequent reason.
+    fn refused(&self, has_status: impl Fn(u16) -> bool) -> Option<(f64, Reason)> {
+        let count = |recent: &RecentTraffic, reason: Reason| {
+            u64::from(recent.refusals.get(reason.row().label).copied().unwrap_or(0))
+        };
+        let reasons = || Reason::ALL.into_iter().filter(|reason| has_status(reason.row().status));
+        let share = self.share(|recent| reasons().map(|reason| count(recent, reason)).sum())?;
+        let reason = reasons()
+            .max_by_key(|reason| self.items().map(|traffic| count(&traffic.recent, *reason)).sum::<u64>())?;
+        Some((share, reason))
+    }
+
+    /// Returns the share of the counted requests, unless they are too few to mean anything.
+    fn share(&self, count: impl Fn(&RecentTraffic) -> u64) -> Option<f64> {
+        if self.items().map(|traffic| count(&traffic.recent)).sum::<u64>() < REQUESTS_MIN {
+            return None;
+        }
+        self.mean(|traffic| Some(count(&traffic.recent) as f64 / f64::from(traffic.recent.received.max(1))))
+    }
+
+    fn usual(&self, value: impl Fn(&UsualTraffic) -> Option<f64>) -> Option<f64> {
+        self.mean(|traffic| value(&traffic.usual))
+    }
+
+    /// Returns the mean of the nodes that have a value, weighted by their request rates.
+    fn mean(&self, value: impl Fn(&Traffic) -> Option<f64>) -> Option<f64> {
+        let mut sum = 0.0;
+        let mut weights = 0.0;
+        for traffic in self.items() {
+            if let Some(value) = value(traffic) {
+                let weight = f64::from(traffic.recent.received) / traffic.recent.seconds.max(1.0);
+                sum += value * weight;
+                weights += weight;
+            }
+        }
+        (weights > 0.0).then(|| sum / weights)
+    }
+
+    fn items(&self) -> impl Iterator<Item = &Traffic> {
+        self.0.iter().map(|traffic| &traffic.item)
+    }
+}
+
+fn refusal(share: f64, reason: Reason) -> String {
+    format!("{} get {} {reason}: {}", percent(share), reason.row().status, reason.row().title)
+}
+
+const REQUESTS_MIN: u64 = 3;
+/// More tenants with the same problem probably have a common cause.
+const SEPARATE_MAX: usize = 5;
