@@ -5,7 +5,9 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_api::{Call, ClientError, DrainQuery, Method, client, client_tls};
+use graticule_node_api::{
+    Call, ClientError, DrainQuery, Method, Session, TenantTextQuery, client, client_tls,
+};
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
@@ -100,18 +102,18 @@ impl Node<'_> {
     /// Sends requests until the node fails or the receiver of events is dropped. Resets `pause` if the
     /// node answers.
     async fn follow(&self, channels: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), BoxError> {
-        let first = self.first_events().await?;
+        let (session, first) = self.first_events().await?;
         *pause = PAUSE_MIN;
         for event in first {
             if channels.events.send(event).await.is_err() {
                 return Ok(());
             }
         }
-        self.serve(channels).await
+        self.serve(&session, channels).await
     }
 
-    /// Checks that the node can serve this console, and returns the events that describe it.
-    async fn first_events(&self) -> Result<[Event; 3], BoxError> {
+    /// Checks that the node can serve this console, and returns its session and the events that describe it.
+    async fn first_events(&self) -> Result<(Session, [Event; 3]), BoxError> {
         let health = self.call(&client::health()).await?;
         let session = match self.call(&client::session()).await {
             Err(error) if error.is::<ClientError>() && !is_unauthorized(&*error) => {
@@ -120,17 +122,18 @@ impl Node<'_> {
             session => session?,
         };
         let link = Event::Link(Link::Connected(self.address.to_owned()));
-        Ok([link, Answer::Health(health).into(), Answer::Session(session).into()])
+        Ok((session.clone(), [link, Answer::Health(health).into(), Answer::Session(session).into()]))
     }
 
     /// Serves the subscriptions and commands of the console.
     async fn serve(
         &self,
+        session: &Session,
         ConnectionChannels { subscriptions, commands, events }: &mut ConnectionChannels,
     ) -> Result<(), BoxError> {
         let orders = DrainRequests::default();
         let ended = tokio::select! {
-            ended = ListWatcher::new(self, subscriptions.clone(), events).run() => ended,
+            ended = ListWatcher::new(self, session, subscriptions.clone(), events).run() => ended,
             () = self.explain(subscriptions.clone(), events) => Ok(()),
             () = self.run_commands(commands, &orders, events) => Ok(()),
         };
@@ -143,15 +146,22 @@ impl Node<'_> {
         ended
     }
 
-    /// Requests the wanted routing decision periodically, and whenever the query changes.
+    /// Requests the wanted routing decision or document periodically, and whenever the query changes.
     async fn explain(&self, mut subscriptions: watch::Receiver<Subscriptions>, events: &mpsc::Sender<Event>) {
         loop {
-            let query = subscriptions.borrow_and_update().why.clone();
-            if let Some(query) = query {
-                let why = self.call_api(&client::why(&query)).await;
-                if events.send(Answer::Why(why).into()).await.is_err() {
-                    return;
+            let Subscriptions { why, document, .. } = subscriptions.borrow_and_update().clone();
+            let answer = match (why, document) {
+                (Some(query), _) => Some(Answer::Why(self.call_api(&client::why(&query)).await)),
+                (None, Some(tenant)) => {
+                    let call = client::tenant_text(&TenantTextQuery { tenant: tenant.clone() });
+                    Some(Answer::Document(tenant, self.call_api(&call).await))
                 }
+                (None, None) => None,
+            };
+            if let Some(answer) = answer
+                && events.send(answer.into()).await.is_err()
+            {
+                return;
             }
             if matches!(timeout(WHY_INTERVAL, subscriptions.changed()).await, Ok(Err(_))) {
                 return;
@@ -182,7 +192,7 @@ impl Node<'_> {
         }
     }
 
-    /// Drains or undrains the targets one after the other.
+    /// Sends the action for the targets one after the other.
     async fn send_drain_action(
         &self,
         action: DrainAction,
@@ -194,6 +204,8 @@ impl Node<'_> {
             let call = match action {
                 DrainAction::Drain => client::drain(query),
                 DrainAction::Undrain => client::undrain(query),
+                DrainAction::Cordon => client::cordon(query),
+                DrainAction::Uncordon => client::uncordon(query),
             };
             orders.answered(self.call_api(&call).await);
         }

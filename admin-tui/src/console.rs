@@ -42,6 +42,7 @@ async fn run_replay(mut state: State, mut player: Player, options: &Options) -> 
         return playback::replay(state, player).await.map_err(unusable);
     }
     player.jump(Duration::MAX, &mut state);
+    state.replay = Some("recording".to_owned());
     snapshot::print(&state, options)
 }
 
@@ -55,6 +56,7 @@ async fn run_connected(mut state: State, options: &Options) -> Result<(), String
         return snapshot::print(&state, options);
     }
     let recorder = options.record.as_deref().map(create_recording).transpose()?;
+    state.is_recording = recorder.is_some();
     Box::pin(interaction::interact(state, access, recorder)).await
 }
 

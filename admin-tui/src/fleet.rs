@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use graticule_node_api::history::HistoryChange;
 use graticule_node_api::{
-    Budget, Domain, Drained, Event, Forecast, ForecastQuery, Health, List, ListUpdate, LoggedRequest, Node,
-    Pool, Region, Reload, Reported, Session, Status, Tenant, Traffic, Tunnel, Update, Why,
+    Budget, Domain, Drained, Event, Finding, Forecast, ForecastQuery, Health, List, ListUpdate,
+    LoggedRequest, Node, Pool, Refusals, Region, Reload, Reported, Session, Status, Tenant, TenantText,
+    Traffic, Tunnel, Update, Why,
 };
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,8 @@ pub enum Answer {
     List(ListUpdate),
     /// The wanted routing decision, or an error message.
     Why(Result<Why, String>),
+    /// The id of a tenant, with its document or an error message.
+    Document(String, Result<TenantText, String>),
     /// The query for a forecast, with its result or an error message.
     Forecast(ForecastQuery, Result<Forecast, String>),
     /// The results of a drain or undrain command.
@@ -85,6 +88,12 @@ pub struct Fleet {
     pub reloads: KeyedList<Reported<Reload>>,
     /// The request rates of each node, by tenant.
     pub traffic: KeyedList<Reported<Traffic>>,
+    /// The refusals of each node, by tenant and reason.
+    pub refusals: KeyedList<Reported<Refusals>>,
+    /// What is wrong in the fleet.
+    pub problems: KeyedList<Finding>,
+    /// The id of the tenant whose document was requested last, with its text or an error message.
+    pub document: Option<(String, Result<TenantText, String>)>,
     /// The demand and use of budgets at each node.
     pub budgets: KeyedList<Reported<Budget>>,
     /// The latest changes that nodes have detected.
@@ -143,6 +152,7 @@ impl Fleet {
             Answer::Health(health) => self.health = Some(health),
             Answer::Session(session) => self.session = Some(session),
             Answer::Why(why) => self.why = Some(why),
+            Answer::Document(tenant, text) => self.document = Some((tenant, text)),
             Answer::Forecast(query, forecast) => self.forecast = Some((query, forecast)),
             Answer::List(update) => self.update(update, now),
             // `State` shows these results as a notice.
@@ -161,6 +171,10 @@ impl Fleet {
             ListUpdate::Pools(update) => self.pools.apply(update, now),
             ListUpdate::Reloads(update) => self.reloads.apply(update, now),
             ListUpdate::Traffic(update) => self.traffic.apply(update, now),
+            ListUpdate::Refusals(update) => self.refusals.apply(update, now),
+            ListUpdate::Problems(update) => self.problems.apply(update, now),
+            // The problems include them.
+            ListUpdate::Findings(_) => {}
             ListUpdate::Budgets(update) => self.budgets.apply(update, now),
             ListUpdate::Events(update) => self.events.apply(update, now, |event| event.item.time_ms),
             ListUpdate::Requests(update) => {
@@ -186,16 +200,45 @@ impl Fleet {
             List::Pools => self.pools.updated,
             List::Reloads => self.reloads.updated,
             List::Traffic => self.traffic.updated,
+            List::Refusals => self.refusals.updated,
+            List::Problems => self.problems.updated,
+            List::Findings => None,
             List::Budgets => self.budgets.updated,
             List::Events => self.events.updated,
             List::Requests => self.requests.updated,
         }
     }
 
+    /// Returns whether the connected node has a list, as far as that is known.
+    pub(crate) fn has_list(&self, list: List) -> bool {
+        self.session.as_ref().is_none_or(|session| session.has_list(list))
+    }
+
+    /// Returns the problems that `is_wanted` accepts, worst first.
+    pub(crate) fn problems_where(&self, is_wanted: impl Fn(&Finding) -> bool) -> Vec<&Finding> {
+        let mut problems: Vec<_> =
+            self.problems.items.values().filter(|finding| is_wanted(finding)).collect();
+        problems.sort_by_key(|finding| finding.rank);
+        problems
+    }
+
+    /// Returns the worst problem of each tenant that has one.
+    pub(crate) fn problems_by_tenant(&self) -> BTreeMap<&str, &Finding> {
+        let mut problems = self.problems_where(|_| true);
+        // A tenant's own problem says more about it than that of a region, which it may have left.
+        problems.sort_by_key(|finding| finding.region.is_some() || finding.severity == "notice");
+        problems
+            .into_iter()
+            .rev()
+            .flat_map(|finding| finding.tenants.iter().map(move |id| (id.as_str(), finding)))
+            .collect()
+    }
+
     /// Returns the status of a node, or `None` if it is unknown.
     pub(crate) fn status_of(&self, node: &str) -> Option<&Status> {
         let reported = self.status.items.get(&format!("{node}/status"))?;
-        Some(&reported.item).filter(|status| status.error.is_none() && status.stage != "unknown")
+        let is_alive = self.nodes.items.get(node).is_none_or(|node| node.alive);
+        Some(&reported.item).filter(|status| status.error.is_none() && is_alive && status.stage != "unknown")
     }
 }
 
@@ -242,7 +285,7 @@ mod tests {
 
     #[test]
     fn update_marks_only_its_own_list_as_updated() {
-        for list in List::ALL {
+        for list in List::ALL.into_iter().filter(|list| *list != List::Findings) {
             let mut fleet = Fleet::default();
             let update = ListUpdate::read(list, br#"{"complete":true,"items":{},"removed":[]}"#).unwrap();
             fleet.apply_response(Answer::List(update), NOW);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use graticule_node_api::Status;
+use graticule_node_api::{Latencies, Status, Traffic};
 
 /// One sample for each second, the newest last.
 #[derive(Debug, Clone, Default)]
@@ -12,38 +12,66 @@ pub struct History {
     observed: Duration,
 }
 
-/// Aggregated metrics of all nodes.
+/// Aggregated metrics of several nodes or tenants.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Sample {
     /// Requests per second.
     pub received: f64,
     /// Failed requests per second.
     pub errors: f64,
-    /// The mean of the nodes' medians, weighted by their request rates.
-    pub p50_ms: f64,
-    /// The highest of all nodes.
-    pub p99_ms: f64,
+    /// Requests per second with status 4xx.
+    pub rejected: f64,
+    /// Requests per second that backends serve.
+    pub served: f64,
+    /// `None` without requests.
+    pub p50_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
 }
 
 impl Sample {
     /// Aggregates the reports of nodes. Returns `None` if no node reports its rates yet.
-    fn of<'s>(status: impl Iterator<Item = &'s Status>) -> Option<Self> {
-        let mut all: Option<Self> = None;
-        for (status, received) in status.filter_map(|status| Some((status, status.received_per_s?))) {
-            let sample = all.get_or_insert_default();
-            sample.received += received;
-            sample.errors += status.errors_per_s.unwrap_or_default();
-            sample.p50_ms += status.p50_ms.unwrap_or_default() * received;
-            sample.p99_ms = sample.p99_ms.max(status.p99_ms.unwrap_or_default());
+    pub(crate) fn of_nodes<'s>(status: impl Iterator<Item = &'s Status>) -> Option<Self> {
+        let as_traffic = |status: &Status| {
+            let received_per_s = status.received_per_s?;
+            let mut latencies = status.latencies.clone();
+            if let Some((p50_ms, p99_ms)) =
+                status.p50_ms.zip(status.p99_ms).filter(|_| latencies.0.is_empty())
+            {
+                // Release 0.2.0 reports only these two.
+                latencies.0 = vec![[p50_ms, received_per_s * 0.95], [p99_ms, received_per_s * 0.05]];
+            }
+            Some(Traffic {
+                received_per_s,
+                errors_per_s: status.errors_per_s.unwrap_or_default(),
+                rejected_per_s: status.rejected_per_s.unwrap_or_default(),
+                served_per_s: status.served_per_s.unwrap_or_default(),
+                latencies,
+                ..Traffic::default()
+            })
+        };
+        let all: Vec<_> = status.filter_map(as_traffic).collect();
+        (!all.is_empty()).then(|| Self::of(&all))
+    }
+
+    /// Adds up rates. The percentiles are those of all requests together.
+    pub(crate) fn of<'t>(all: impl IntoIterator<Item = &'t Traffic>) -> Self {
+        let mut sample = Self::default();
+        let mut latencies = Latencies::default();
+        for traffic in all {
+            sample.received += traffic.received_per_s;
+            sample.errors += traffic.errors_per_s;
+            sample.rejected += traffic.rejected_per_s;
+            sample.served += traffic.served_per_s;
+            latencies.merge(&traffic.latencies);
         }
-        all.map(|sample| Self { p50_ms: sample.p50_ms / sample.received.max(f64::MIN_POSITIVE), ..sample })
+        Self { p50_ms: latencies.quantile_ms(0.5), p99_ms: latencies.quantile_ms(0.99), ..sample }
     }
 }
 
 impl History {
     /// Adds a sample of all nodes at `now`. Of several samples within one second, the last one is kept.
     pub fn observe<'s>(&mut self, status: impl Iterator<Item = &'s Status>, now: Duration) {
-        let Some(sample) = Sample::of(status) else { return };
+        let Some(sample) = Sample::of_nodes(status) else { return };
         if now.saturating_sub(self.observed) < INTERVAL && !self.samples.is_empty() {
             self.samples.pop_back();
         } else {
@@ -94,7 +122,16 @@ mod tests {
         history.observe([status(10.0, 5.0, 7.0)].iter(), at(1_000));
         history
             .observe([status(10.0, 5.0, 7.0), status(30.0, 1.0, 9.0), Status::default()].iter(), at(1_900));
-        assert_eq!(history.last(), Some(Sample { received: 40.0, errors: 2.0, p50_ms: 2.0, p99_ms: 9.0 }));
+        assert_eq!(
+            history.last(),
+            Some(Sample {
+                received: 40.0,
+                errors: 2.0,
+                p50_ms: Some(1.0),
+                p99_ms: Some(9.0),
+                ..Sample::default()
+            })
+        );
         history.observe([status(1.0, 1.0, 1.0)].iter(), at(2_000));
         assert_eq!(history.values(9, |sample| sample.received), [40.0, 1.0]);
         assert_eq!(history.values(1, |sample| sample.received), [1.0]);

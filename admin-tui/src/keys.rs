@@ -41,6 +41,18 @@ pub enum Action {
     Drain,
     /// Asks whether to cancel the drain of the marked rows, or of the selected one.
     Undrain,
+    /// Asks whether to cordon the marked rows, or the selected one.
+    Cordon,
+    /// Asks whether to lift their cordon.
+    Uncordon,
+    /// Opens this screen for the tenant or the region of the selected row.
+    DrillDown(&'static str),
+    /// Switches to the other side of the screen.
+    Switch,
+    /// Shows the columns further left.
+    Left,
+    /// Shows the columns further right.
+    Right,
     /// Goes to the next event of a recording.
     StepForward,
     /// Goes to the previous event of a recording.
@@ -58,6 +70,8 @@ pub enum Scope {
     Always,
     /// On screens whose rows can be drained.
     Drainable,
+    /// If the screen or the selected row leads somewhere with it.
+    Offered,
     /// While a recording is replayed.
     Replay,
 }
@@ -78,10 +92,11 @@ pub struct Binding {
 }
 
 /// Every binding, in the order in which help shows them.
-pub(crate) const BINDINGS: [Binding; 22] = [
+pub(crate) const BINDINGS: &[Binding] = &[
     binding(Action::Go, &[KeyCode::Char(':')], ":", "go to a screen; Tab completes its name"),
+    binding(Action::Switch, &[KeyCode::Tab], "Tab", "switch to the other view").within(Scope::Offered),
     binding(Action::Filter, &[KeyCode::Char('/')], "/", "show matching rows only; ! inverts"),
-    binding(Action::Open, &[KeyCode::Enter], "Enter", "open the row"),
+    binding(Action::Open, &[KeyCode::Enter], "Enter", "describe the row"),
     binding(Action::Back, &[KeyCode::Esc], "Esc", "go back, or remove filter or marks"),
     binding(Action::Up, &[KeyCode::Up, KeyCode::Char('k')], "Up Down", "select another row; also k j"),
     binding(Action::Down, &[KeyCode::Down, KeyCode::Char('j')], "", ""),
@@ -94,13 +109,29 @@ pub(crate) const BINDINGS: [Binding; 22] = [
         "go to the first or last row; also g G",
     ),
     binding(Action::Last, &[KeyCode::End, KeyCode::Char('G')], "", ""),
+    binding(Action::Left, &[KeyCode::Left], "Left Right", "show columns that do not fit"),
+    binding(Action::Right, &[KeyCode::Right], "", ""),
     binding(Action::SortNext, &[KeyCode::Char('s')], "s", "sort by the next column, or click on its title"),
     binding(Action::Reverse, &[KeyCode::Char('r')], "r", "reverse the order"),
     binding(Action::Mark, &[KeyCode::Char(' ')], "Space", "mark the row"),
     binding(Action::Pause, &[KeyCode::Char('p')], "p", "pause, or go on"),
-    binding(Action::Drain, &[KeyCode::Char('d')], "d", "drain the marked rows, or the selected one")
+    binding(Action::DrillDown("nodes"), &[KeyCode::Char('n')], "n", "nodes").within(Scope::Offered),
+    binding(Action::DrillDown("pools"), &[KeyCode::Char('b')], "b", "pools").within(Scope::Offered),
+    binding(Action::DrillDown("budgets"), &[KeyCode::Char('m')], "m", "limits").within(Scope::Offered),
+    binding(Action::DrillDown("requests"), &[KeyCode::Char('l')], "l", "requests").within(Scope::Offered),
+    binding(Action::DrillDown("toml"), &[KeyCode::Char('y')], "y", "document").within(Scope::Offered),
+    binding(Action::DrillDown("refusals"), &[KeyCode::Char('f')], "f", "refusals").within(Scope::Offered),
+    binding(Action::Cordon, &[KeyCode::Char('c')], "c C", "cordon: take traffic away until C uncordons")
         .within(Scope::Drainable),
-    binding(Action::Undrain, &[KeyCode::Char('u')], "u", "let them stay after all").within(Scope::Drainable),
+    binding(Action::Uncordon, &[KeyCode::Char('C')], "", "").within(Scope::Drainable),
+    binding(
+        Action::Drain,
+        &[KeyCode::Char('d')],
+        "d u",
+        "drain: end the process; u cancels while it still accepts",
+    )
+    .within(Scope::Drainable),
+    binding(Action::Undrain, &[KeyCode::Char('u')], "", "").within(Scope::Drainable),
     binding(Action::StepForward, &[KeyCode::Char('.')], ". ,", "go to the next or previous event")
         .within(Scope::Replay),
     binding(Action::StepBack, &[KeyCode::Char(',')], "", "").within(Scope::Replay),
@@ -108,7 +139,7 @@ pub(crate) const BINDINGS: [Binding; 22] = [
         .within(Scope::Replay),
     binding(Action::JumpBack, &[KeyCode::Char('<')], "", "").within(Scope::Replay),
     binding(Action::Help, &[KeyCode::Char('?')], "?", "show this help"),
-    binding(Action::Quit, &[KeyCode::Char('q')], "q", "quit; also Ctrl-C"),
+    binding(Action::Quit, &[KeyCode::Char('q')], "q", "quit; also :q and Ctrl-C"),
 ];
 
 const fn binding(

@@ -5,11 +5,11 @@
 pub mod connection;
 pub mod console;
 pub mod contexts;
+pub mod description;
 pub mod filter;
 pub mod fleet;
 pub mod history;
 pub mod keys;
-pub mod links;
 pub mod options;
 pub mod recording;
 pub mod screens;

@@ -26,11 +26,11 @@ pub struct Options {
     /// says)
     #[arg(long, value_name = "NAME", conflicts_with = "admin")]
     pub context: Option<String>,
-    /// Disable draining and undraining
+    /// Disable draining and cordoning
     #[arg(long)]
     pub read_only: bool,
     /// The first screen with its arguments, such as `why TENANT ADDRESS`
-    #[arg(long, value_name = "NAME", default_value = "fleet")]
+    #[arg(long, value_name = "NAME", default_value = "problems")]
     pub screen: String,
     /// Print one screen and exit
     #[arg(long, value_name = "SCREEN", conflicts_with = "screen")]
@@ -41,7 +41,7 @@ pub struct Options {
     /// The width and height of a snapshot in characters
     #[arg(long, value_name = "WIDTHxHEIGHT", default_value = "100x30", value_parser = size)]
     pub size: (u16, u16),
-    /// Record data from the admin API to a file, without clients' addresses, hosts and paths
+    /// Record the data of all screens to a file, without clients' addresses, hosts and paths
     #[arg(long, value_name = "FILE", conflicts_with_all = ["replay", "snapshot"])]
     pub record: Option<PathBuf>,
     /// Replay a recording

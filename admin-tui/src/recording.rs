@@ -70,9 +70,9 @@ impl<W: Write> Recorder<W> {
 /// Checks that the first line of a file is the header of a recording that this release can read.
 fn check_format(head: &str) -> Result<(), String> {
     match serde_json::from_str(head) {
-        Ok(Head { graticule_recording: FORMAT }) => Ok(()),
+        Ok(Head { graticule_recording: 1..=FORMAT }) => Ok(()),
         Ok(Head { graticule_recording }) => Err(format!(
-            "it has format {graticule_recording}, but this release reads format {FORMAT}; use a newer release"
+            "it has format {graticule_recording}, but this release reads formats up to {FORMAT}; use a newer release"
         )),
         Err(_) => Err("no recording; create one with --record".to_owned()),
     }
@@ -87,9 +87,9 @@ fn without_personal_data(answer: &Answer) -> Option<Answer> {
             }
             Some(Answer::List(ListUpdate::Requests(update)))
         }
-        Answer::Health(_) | Answer::List(_) => Some(answer.clone()),
-        // Responses to the operator's own requests.
-        Answer::Session(_) | Answer::Why(_) | Answer::Forecast(..) | Answer::DrainResults(_) => None,
+        Answer::Health(_) | Answer::List(_) | Answer::Why(_) => Some(answer.clone()),
+        // Documents can contain secrets for backends.
+        Answer::Session(_) | Answer::Document(..) | Answer::Forecast(..) | Answer::DrainResults(_) => None,
     }
 }
 
@@ -179,7 +179,7 @@ impl Player {
 }
 
 /// The version of the format. Later releases can read older versions.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 #[cfg(test)]
 mod tests {

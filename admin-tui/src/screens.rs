@@ -3,13 +3,13 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::time::Duration;
 
-use graticule_node_api::{DrainQuery, List};
-use serde::Serialize;
-use serde_json::Value;
+use graticule_node_api::{DrainQuery, Finding, List};
 
+use crate::description::Description;
 use crate::fleet::Fleet;
+use crate::history::Sample;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 mod budgets;
@@ -19,18 +19,23 @@ mod events;
 mod nodes;
 mod partitions;
 mod pools;
+mod problems;
+mod refusals;
 mod regions;
 mod requests;
 mod rollouts;
 mod tenants;
+mod toml;
 mod traffic;
 mod tunnels;
 mod why;
 
-pub(crate) use regions::state as region_state;
+pub(crate) use problems::SCREEN as PROBLEMS;
+pub(crate) use regions::{SCREEN as REGIONS, link_level, state as region_state};
 
 /// All screens, in the order in which help shows them.
-pub const SCREENS: [Screen; 14] = [
+pub const SCREENS: [Screen; 18] = [
+    problems::SCREEN,
     regions::SCREEN,
     nodes::SCREEN,
     tunnels::SCREEN,
@@ -38,9 +43,12 @@ pub const SCREENS: [Screen; 14] = [
     pools::SCREEN,
     tenants::SCREEN,
     traffic::SCREEN,
+    traffic::ARRIVALS,
     budgets::SCREEN,
     requests::SCREEN,
+    refusals::SCREEN,
     documents::SCREEN,
+    toml::SCREEN,
     rollouts::SCREEN,
     certificates::SCREEN,
     events::SCREEN,
@@ -51,21 +59,33 @@ pub const SCREENS: [Screen; 14] = [
 pub struct Screen {
     /// The name that the operator types after `:`.
     pub name: &'static str,
+    /// Other names. Every unique beginning of the name works, too.
+    pub aliases: &'static [&'static str],
     /// A short description for help.
     pub summary: &'static str,
     /// Returns the titles of its columns.
     pub columns: fn(&Fleet) -> Vec<Cow<'static, str>>,
+    /// The titles of the columns whose texts may be cut.
+    pub prose: &'static [&'static str],
+    /// The titles of the columns that a narrow terminal leaves out, the least important first.
+    pub optional: &'static [&'static str],
+    /// By which of `tenant`, `region` and `outcome` its rows can be limited.
+    pub scope_keys: &'static [&'static str],
+    /// The screen that Tab switches to.
+    pub other_side: Option<&'static str>,
+    /// Further lists for the description of a row.
+    pub detail_lists: &'static [List],
     /// The lists that it needs. It is loading until the first one has arrived.
     pub lists: &'static [List],
-    /// Whether a world map is above its rows.
-    pub has_map: bool,
-    /// Whether the history of requests is above its rows.
-    pub has_history: bool,
+    /// Whether it shows problems, the map and the regions together.
+    pub is_overview: bool,
+    /// Returns the figures above its rows, from the same list as these.
+    pub total: Option<fn(&Fleet) -> Option<Sample>>,
     /// Returns the title of its rows, which otherwise is their number.
     pub note: Option<fn(&Fleet) -> String>,
-    pub rows: fn(&Fleet, Duration) -> Vec<Row>,
+    pub rows: fn(&Fleet, &RequestFilter) -> Vec<Row>,
     /// Returns the details of the row with this key.
-    pub detail: fn(&Fleet, &str) -> Option<Value>,
+    pub detail: fn(&Fleet, &str) -> Option<Description>,
     /// Returns the query that drains the row with this key. `None` if rows cannot be drained.
     pub target: Option<fn(&str) -> Option<DrainQuery>>,
 }
@@ -77,8 +97,14 @@ impl Screen {
         summary: "",
         columns: |_| Vec::new(),
         lists: &[],
-        has_map: false,
-        has_history: false,
+        aliases: &[],
+        prose: &[],
+        optional: &[],
+        scope_keys: &[],
+        other_side: None,
+        detail_lists: &[],
+        is_overview: false,
+        total: None,
         note: None,
         rows: |_, _| Vec::new(),
         detail: |_, _| None,
@@ -97,6 +123,24 @@ pub struct Row {
     pub key: String,
     /// One for each column.
     pub cells: Vec<Cell>,
+    /// The tenant and the region that it leads to.
+    pub tenant: Option<String>,
+    pub region: Option<String>,
+}
+
+impl Row {
+    pub(crate) fn new(key: impl Into<String>, cells: Vec<Cell>) -> Self {
+        Self { key: key.into(), cells, tenant: None, region: None }
+    }
+
+    /// Sets the tenant, unless `id` stands for several or none, like `(shared)`.
+    fn of_tenant(self, id: &str) -> Self {
+        Self { tenant: (!id.starts_with('(')).then(|| id.to_owned()), ..self }
+    }
+
+    fn in_region(self, name: &str) -> Self {
+        Self { region: Some(name.to_owned()), ..self }
+    }
 }
 
 /// One value of a row.
@@ -114,10 +158,10 @@ pub struct Cell {
 
 impl Screen {
     /// Returns the position of the screen whose name begins with `typed`, if there is only one, or of
-    /// the one with that name.
+    /// the one with that name or alias.
     pub fn find(typed: &str) -> Option<usize> {
         let mut found = SCREENS.iter().enumerate().filter(|(_, screen)| screen.name.starts_with(typed));
-        let exact = SCREENS.iter().position(|screen| screen.name == typed);
+        let exact = SCREENS.iter().position(|screen| screen.name == typed || screen.aliases.contains(&typed));
         let first = found.next().filter(|_| found.next().is_none() && !typed.is_empty());
         exact.or_else(|| first.map(|(at, _)| at))
     }
@@ -158,29 +202,52 @@ impl Cell {
     }
 }
 
-/// Converts an item to JSON, for [`Screen::detail`].
-fn value<T: Serialize>(item: Option<&T>) -> Option<Value> {
-    serde_json::to_value(item?).ok()
+/// Returns whether a tenant or region is the `wanted` one, or none is wanted.
+fn is_within(wanted: Option<&String>, name: &str) -> bool {
+    wanted.is_none_or(|wanted| wanted == name)
 }
 
-/// Returns a cell with a rate or a duration: small values have one decimal place.
+/// Returns the figures of all nodes that respond.
+fn total_of_nodes(fleet: &Fleet) -> Option<Sample> {
+    Sample::of_nodes(fleet.nodes.items.keys().filter_map(|node| fleet.status_of(node)))
+}
+
+/// Returns the cells of requests, errors, served requests, the median and the 99th percentile.
+fn figures(sample: Option<Sample>) -> [Cell; 5] {
+    [
+        Cell::optional(sample, |sample| rate(sample.received)),
+        Cell::optional(sample, |sample| errors(sample.errors)),
+        Cell::optional(sample, |sample| rate(sample.served)),
+        Cell::optional(sample.and_then(|sample| sample.p50_ms), rate),
+        Cell::optional(sample.and_then(|sample| sample.p99_ms), rate),
+    ]
+}
+
+/// Describes requests in words.
+fn summary(sample: Sample) -> String {
+    let [received, rejected, errors, served] =
+        [sample.received, sample.rejected, sample.errors, sample.served].map(|value| rate(value).text);
+    let durations = sample.p50_ms.zip(sample.p99_ms).map_or_else(String::new, |(p50_ms, p99_ms)| {
+        format!("; median {} ms, p99 {} ms", rate(p50_ms).text, rate(p99_ms).text)
+    });
+    format!("{received}/s arrive ({rejected} get 4xx, {errors} get 5xx), {served}/s are served{durations}")
+}
+
+/// Names the problem of a tenant in a few words.
+fn flag(finding: Option<&Finding>) -> Cell {
+    finding.map_or_else(Cell::default, |finding| {
+        Cell::text(finding.kind.trim_start_matches("tenant-").replace('-', " ")).at(Level::of(finding))
+    })
+}
+
+/// Returns a cell with a rate or a duration: small values have decimal places.
 fn rate(rate: f64) -> Cell {
-    Cell::number(rate, usize::from(rate < 10.0))
+    Cell::number(rate, usize::from(rate < 10.0) + usize::from(rate > 0.0 && rate < 1.0))
 }
 
 /// Returns a cell with errors per second, marked as a warning unless it is 0.
 fn errors(rate: f64) -> Cell {
     self::rate(rate).at_if(Level::Warning, rate > 0.0)
-}
-
-/// Formats a duration with a suitable unit: `12 s`, `3 min`, `5 h`, `2 d`.
-pub(crate) fn format_duration(duration: Duration) -> String {
-    match duration.as_secs() {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} d", seconds / 86_400),
-    }
 }
 
 #[cfg(test)]
@@ -199,8 +266,23 @@ mod tests {
     fn every_row_has_a_cell_for_each_column() {
         let fleet = crate::view::testing::fleet();
         for screen in SCREENS {
-            let rows = (screen.rows)(&fleet, Duration::from_mins(1));
+            let rows = (screen.rows)(
+                &fleet,
+                &RequestFilter {
+                    tenant: (screen.name == "toml").then(|| "acme".to_owned()),
+                    ..RequestFilter::default()
+                },
+            );
             assert!(!rows.is_empty(), "{}", screen.name);
+            let titles = (screen.columns)(&fleet);
+            assert!(
+                screen.prose.iter().chain(screen.optional).all(|title| titles.contains(&Cow::from(*title))),
+                "{}",
+                screen.name
+            );
+            assert!(
+                screen.aliases.iter().all(|alias| SCREENS[Screen::find(alias).unwrap()].name == screen.name)
+            );
             for row in rows {
                 assert_eq!(row.cells.len(), (screen.columns)(&fleet).len(), "{}", screen.name);
                 assert!((screen.detail)(&fleet, &row.key).is_some(), "{} {}", screen.name, row.key);

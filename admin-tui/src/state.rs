@@ -6,6 +6,7 @@ use std::time::Duration;
 use graticule_node_api::{List, WhyQuery};
 use ratatui::crossterm::event::KeyEvent;
 
+use crate::description::Description;
 use crate::fleet::{Answer, Fleet};
 use crate::keys;
 use crate::screens::{Row, SCREENS, Screen};
@@ -69,7 +70,7 @@ pub enum Link {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mode {
     Rows,
-    /// The details of the row with this key, from this line on.
+    /// The details of the row with this key, from this entry on.
     Detail(String, u16),
     Help,
     /// The rows, and a prompt with the text typed so far.
@@ -103,20 +104,23 @@ pub struct State {
     pub mode: Mode,
     /// The colours.
     pub theme: Theme,
-    /// Why draining is disabled, if it is.
+    /// Why changes are disabled, if they are.
     pub read_only: Option<&'static str>,
     /// The playback progress, if a recording is replayed.
     pub replay: Option<String>,
+    /// Whether a recording is made, which needs the data of all screens.
+    pub is_recording: bool,
     /// The result of the last command.
     pub notice: Option<(String, Level)>,
     /// Commands that are not yet sent to the admin API.
     commands: Vec<Command>,
     /// The request whose routing decision is shown.
     why: Option<WhyQuery>,
-    requests: RequestFilter,
+    /// The tenant, region and outcome to which the screen is limited.
+    scope: RequestFilter,
     screen: usize,
     /// The screens to go back to.
-    history: Vec<usize>,
+    history: Vec<(usize, RequestFilter)>,
     tables: [Table; SCREENS.len()],
     lines: u16,
 }
@@ -134,10 +138,11 @@ impl State {
             theme,
             read_only: None,
             replay: None,
+            is_recording: false,
             notice: None,
             commands: Vec::new(),
             why: None,
-            requests: RequestFilter::default(),
+            scope: RequestFilter::default(),
             screen: 0,
             history: Vec::new(),
             tables: Default::default(),
@@ -174,21 +179,36 @@ impl State {
         &mut self.tables[self.screen]
     }
 
-    /// Returns the filter for requests.
-    pub(crate) fn request_filter(&self) -> &RequestFilter {
-        &self.requests
+    /// Returns what the screen is limited to.
+    pub(crate) fn scope(&self) -> &RequestFilter {
+        &self.scope
     }
 
     /// Returns the data that the current screen needs.
     pub fn subscriptions(&self) -> Subscriptions {
         let mut lists: Vec<_> = ALWAYS.into_iter().chain(self.screen().lists.iter().copied()).collect();
+        if self.is_recording {
+            lists.extend(SCREENS.iter().flat_map(|screen| screen.lists));
+        }
+        if matches!(self.mode, Mode::Detail(..)) {
+            lists.extend(self.screen().detail_lists);
+        }
+        if self.screen().name == "pools" && self.scope.tenant.is_some() {
+            // They say which shared pool the tenant uses.
+            lists.push(List::Tenants);
+        }
         lists.sort_unstable();
         lists.dedup();
         let is_shown = |name| self.screen().name == name;
         Subscriptions {
             lists,
-            requests: if is_shown("requests") { self.requests.clone() } else { RequestFilter::default() },
+            requests: if is_shown("requests") && !self.is_recording {
+                self.scope.clone()
+            } else {
+                RequestFilter::default()
+            },
             why: self.why.clone().filter(|_| is_shown("why")),
+            document: self.scope.tenant.clone().filter(|_| is_shown("toml")),
         }
     }
 
@@ -199,7 +219,22 @@ impl State {
 
     /// Returns the filtered and sorted rows.
     pub fn rows(&self) -> Vec<Row> {
-        self.table().arrange((self.screen().rows)(self.shown(), self.now))
+        self.table().arrange((self.screen().rows)(self.shown(), &self.scope))
+    }
+
+    /// Returns the row that is described, or else the selected one.
+    pub(crate) fn current_row(&self) -> Option<Row> {
+        let rows = self.rows();
+        let position = match &self.mode {
+            Mode::Detail(key, _) => rows.iter().position(|row| row.key == *key)?,
+            _ => self.table().selected(&rows),
+        };
+        rows.into_iter().nth(position)
+    }
+
+    /// Returns the description of a row, unless that has disappeared.
+    pub(crate) fn description(&self, key: &str) -> Option<Description> {
+        (self.screen().detail)(self.shown(), key)
     }
 
     /// Handles an event at `now`. Returns `Break` if the operator quits.
@@ -217,7 +252,7 @@ impl State {
             Event::KeepAlive => self.last_message_at = now,
             Event::Unselected(reason) => {
                 self.notice = Some((reason, Level::Warning));
-                self.requests = RequestFilter::default();
+                self.scope = RequestFilter::default();
             }
             Event::Link(link) => self.link = link,
             Event::Tick => {}
@@ -235,7 +270,7 @@ impl State {
 }
 
 /// Lists that every screen needs.
-const ALWAYS: [List; 4] = [List::Nodes, List::Regions, List::Status, List::Events];
+const ALWAYS: [List; 5] = [List::Problems, List::Nodes, List::Regions, List::Status, List::Events];
 const WHEEL_LINES: usize = 3;
 
 #[cfg(test)]

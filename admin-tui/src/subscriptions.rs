@@ -13,9 +13,11 @@ pub struct Subscriptions {
     pub requests: RequestFilter,
     /// The request whose routing decision is wanted.
     pub why: Option<WhyQuery>,
+    /// The tenant whose document is wanted.
+    pub document: Option<String>,
 }
 
-/// A filter for requests. Fields that are `None` match all requests.
+/// A filter for requests, and for the rows of other screens. Fields that are `None` match all.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RequestFilter {
     /// The id of a tenant.
@@ -31,7 +33,7 @@ pub struct RequestFilter {
 pub enum Command {
     /// Requests a forecast for draining nodes.
     Forecast(ForecastQuery),
-    /// Drains or undrains nodes.
+    /// Drains or cordons nodes, or reverts that.
     Drain(DrainAction, Vec<DrainQuery>),
 }
 
@@ -41,6 +43,9 @@ pub enum DrainAction {
     Drain,
     /// Cancel a drain.
     Undrain,
+    /// Take traffic away from nodes that keep running.
+    Cordon,
+    Uncordon,
 }
 
 #[doc(hidden)]
@@ -61,7 +66,14 @@ impl DrainAction {
         match self {
             Self::Drain => "drain",
             Self::Undrain => "undrain",
+            Self::Cordon => "cordon",
+            Self::Uncordon => "uncordon",
         }
+    }
+
+    /// Returns whether the operator must see where traffic goes before confirming it.
+    pub(crate) fn needs_forecast(self) -> bool {
+        matches!(self, Self::Drain | Self::Cordon)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Colour themes. Colours only repeat what the text says.
 
 use clap::ValueEnum;
+use graticule_node_api::Finding;
 use ratatui::style::{Color, Modifier, Style};
 
 /// A set of colours.
@@ -24,6 +25,16 @@ pub enum Level {
     Warning,
     /// The operator should look at it immediately.
     Error,
+}
+
+impl Level {
+    pub(crate) fn of(finding: &Finding) -> Self {
+        match finding.severity.as_str() {
+            "critical" => Self::Error,
+            "notice" => Self::Normal,
+            _ => Self::Warning,
+        }
+    }
 }
 
 impl Theme {
@@ -54,20 +65,14 @@ impl Theme {
         }
     }
 
-    /// Returns the background of a heat map cell with an intensity from 0 to 4.
+    /// Returns both colours of a heat map cell with an intensity from 0 to 4. They do not depend on the terminal's palette.
     pub(crate) fn heat(self, heat: u8) -> Style {
-        let green = match heat {
-            0 => return Style::new(),
-            1 => 22,
-            2 => 28,
-            3 => 34,
-            _ => 40,
+        let (text, greens) = match self {
+            Self::Dark if heat > 0 => (if heat <= 2 { WHITE } else { BLACK }, [22, 28, 71, 114]),
+            Self::Light if heat > 0 => (BLACK, [194, 157, 114, 71]),
+            _ => return Style::new(),
         };
-        match self {
-            Self::None => Style::new(),
-            Self::Dark => Style::new().bg(Color::Indexed(green)),
-            Self::Light => Style::new().fg(Color::White).bg(Color::Indexed(green)),
-        }
+        Style::new().fg(text).bg(Color::Indexed(greens[usize::from(heat.min(4) - 1)]))
     }
 
     /// Returns the style of titles and column names.
@@ -82,8 +87,46 @@ impl Theme {
     /// Returns the style of less important text.
     pub(crate) fn faint(self) -> Style {
         match self {
-            Self::Dark | Self::Light => Style::new().fg(Color::DarkGray),
+            // Some palettes make their own dark grey the colour of the background.
+            Self::Dark => Style::new().fg(Color::Indexed(247)),
+            Self::Light => Style::new().fg(Color::Indexed(241)),
             Self::None => Style::new(),
+        }
+    }
+}
+
+/// Returns red, green and blue of a colour from 16 on, which are the same in all terminals.
+pub(crate) fn rgb(index: u8) -> [u8; 3] {
+    if let Some(grey) = index.checked_sub(232) {
+        return [8 + 10 * grey; 3];
+    }
+    [36, 6, 1].map(|place| [0, 95, 135, 175, 215, 255][usize::from(index.saturating_sub(16) / place % 6)])
+}
+
+const BLACK: Color = Color::Indexed(16);
+const WHITE: Color = Color::Indexed(231);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the contrast ratio of WCAG 2.
+    fn contrast(colours: [Color; 2]) -> f64 {
+        let [one, other] = colours.map(|colour| {
+            let Color::Indexed(index) = colour else { panic!("{colour} depends on the palette") };
+            let [red, green, blue] =
+                rgb(index).map(|value| ((f64::from(value) / 255.0 + 0.055) / 1.055).powf(2.4));
+            0.2126 * red + 0.7152 * green + 0.0722 * blue + 0.05
+        });
+        (one / other).max(other / one)
+    }
+
+    #[test]
+    fn text_is_readable_on_every_background() {
+        for (theme, background) in [(Theme::Dark, BLACK), (Theme::Light, WHITE)] {
+            for style in (1..=4).map(|heat| theme.heat(heat)).chain([theme.faint()]) {
+                assert!(contrast([style.fg.unwrap(), style.bg.unwrap_or(background)]) >= 4.5, "{style:?}");
+            }
         }
     }
 }

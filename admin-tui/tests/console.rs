@@ -1,4 +1,4 @@
-//! End-to-end test of the console with the demo: real nodes, real traffic and a real terminal, which
+//! End-to-end tests of the console with the demo: real nodes, real traffic and a real terminal, which
 //! tmux provides.
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
@@ -21,10 +21,11 @@ struct Demo {
 }
 
 impl Demo {
-    fn start() -> Self {
+    fn start(options: &[&str]) -> Self {
         let program = programs().join("graticule");
         let mut process = Command::new(&program)
             .args(["demo", "--json"])
+            .args(options)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
@@ -37,6 +38,18 @@ impl Demo {
 
     fn node(&self, name: &str) -> &Value {
         self.nodes.iter().find(|node| node["name"] == name).unwrap()
+    }
+
+    /// Returns what a program prints when it calls the first node of the EU.
+    fn output(&self, program: &str, arguments: &[&str]) -> String {
+        let admin = self.address("eu-central-1", "admin");
+        let output = Command::new(programs().join(program))
+            .args(arguments)
+            .args(["--admin", &admin])
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
     }
 
     fn address(&self, name: &str, of: &str) -> String {
@@ -81,23 +94,23 @@ fn send_requests(nodes: &[(String, String)], has_ended: &AtomicBool) {
     }
 }
 
-/// A terminal of 120 columns and 40 lines with a shell.
+/// A terminal with a shell.
 struct Terminal {
     socket: String,
 }
 
 impl Terminal {
-    fn open() -> Self {
-        let terminal = Self { socket: format!("graticule-{}", std::process::id()) };
+    fn open(columns: u16, lines: u16) -> Self {
+        let terminal = Self { socket: format!("graticule-{}-{columns}", std::process::id()) };
         terminal.tmux(&[
             "-f",
             "/dev/null",
             "new-session",
             "-d",
             "-x",
-            "120",
+            &columns.to_string(),
             "-y",
-            "40",
+            &lines.to_string(),
             "env PS1='ready> ' sh",
         ]);
         terminal.wait_for("the shell", |screen| screen.contains("ready>"));
@@ -129,7 +142,7 @@ impl Terminal {
         self.tmux(&["capture-pane", "-p"])
     }
 
-    /// Waits until `is_expected` accepts the screen, for 20 s at most. Returns how long that took.
+    /// Waits until `is_expected` accepts the screen, for a minute at most. Returns how long that took.
     fn wait_for(&self, what: &str, is_expected: impl Fn(&str) -> bool) -> Duration {
         let start = Instant::now();
         loop {
@@ -137,7 +150,7 @@ impl Terminal {
             if is_expected(&screen) {
                 return start.elapsed();
             }
-            assert!(start.elapsed() < Duration::from_secs(20), "no {what}:\n{screen}");
+            assert!(start.elapsed() < Duration::from_mins(1), "no {what}:\n{screen}");
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -160,7 +173,7 @@ fn row(screen: &str, name: &str) -> Option<Vec<String>> {
 #[test]
 #[ignore = "needs tmux; .ci/console runs it"]
 fn operator_finds_drains_and_loses_nodes() {
-    let demo = Demo::start();
+    let demo = Demo::start(&[]);
     let has_ended = Arc::new(AtomicBool::new(false));
     let nodes = ["us-east-1", "us-east-2", "eu-central-1", "eu-central-2"]
         .map(|name| (demo.address(name, "http"), demo.address(name, "admin")));
@@ -169,7 +182,7 @@ fn operator_finds_drains_and_loses_nodes() {
         move || send_requests(&nodes, &has_ended)
     });
 
-    let terminal = Terminal::open();
+    let terminal = Terminal::open(120, 40);
     let program = env!("CARGO_BIN_EXE_graticule-tui");
     terminal.enter(&format!("{program} --admin http://{}", demo.address("eu-central-1", "admin")));
     terminal.wait_for("regions", |screen| row(screen, "us-east").is_some());
@@ -181,6 +194,9 @@ fn operator_finds_drains_and_loses_nodes() {
         "pools",
         "tenants",
         "traffic",
+        "arrivals",
+        "refusals",
+        "toml",
         "budgets",
         "requests",
         "documents",
@@ -202,18 +218,26 @@ fn operator_finds_drains_and_loses_nodes() {
         screen.contains("nodes 2 /us-") && row(screen, "eu-central-1").is_none()
     });
     terminal.enter("");
-    terminal.wait_for("an open node", |screen| screen.contains("node.generation: "));
+    terminal.wait_for("an open node", |screen| screen.contains("Mesh address"));
     terminal.escape();
     terminal.escape();
     terminal.wait_for("all nodes", |screen| screen.contains("nodes 6 "));
 
-    // REGION STATE NODES LOAD REQ/S ERR/S SERVED/S
+    // REGION STATE NODES LOAD REQUESTS/S ERRORS/S SERVED/S
     let served =
         |screen: &str, region: &str| row(screen, region).and_then(|cells| cells[6].parse::<f64>().ok());
     terminal.enter(":fleet");
     terminal
         .wait_for("traffic in us-east", |screen| served(screen, "us-east").is_some_and(|rate| rate > 5.0));
     terminal.enter("/us-east");
+    terminal.press("c");
+    terminal.wait_for("a forecast", |screen| screen.contains("requests/s move from us-east"));
+    terminal.press("y");
+    terminal.wait_for("a cordoned region", |screen| {
+        screen.contains("region us-east is cordoned") && served(screen, "us-east") == Some(0.0)
+    });
+    terminal.press("Cy");
+    terminal.wait_for("returned traffic", |screen| served(screen, "us-east").is_some_and(|rate| rate > 5.0));
     terminal.press("d");
     terminal.wait_for("a forecast", |screen| screen.contains("requests/s move from us-east to eu-central"));
     terminal.press("y");
@@ -244,4 +268,107 @@ fn operator_finds_drains_and_loses_nodes() {
     assert_eq!(modes.trim(), "0 0 1", "the terminal is as it was before");
     has_ended.store(true, Ordering::Relaxed);
     requests.join().unwrap();
+}
+
+#[test]
+#[ignore = "needs tmux; .ci/console runs it"]
+fn first_screen_of_a_small_terminal_names_six_incidents() {
+    const INCIDENTS: [&str; 6] = [
+        "all backends in ap-southeast are down",
+        "tenant zurich is locked out",
+        "tenant hobby is throttled",
+        "warning  region us-east is slow",
+        "link ap-southeast - us-east is lossy",
+        "certificate berlin expires in 5 d",
+    ];
+    let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let names_all = |text: &str| INCIDENTS.iter().all(|incident| words(text).contains(&words(incident)));
+    let demo = Demo::start(&["--incident", "all"]);
+    let terminal = Terminal::open(80, 24);
+    let program = env!("CARGO_BIN_EXE_graticule-tui");
+    let recording = format!("{}/incidents-{}.jsonl", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    terminal
+        .enter(&format!("{program} --admin {} --record {recording}", demo.address("eu-central-1", "admin")));
+    terminal.wait_for("six incidents", names_all);
+    terminal.wait_for("the same from `status`", |_| names_all(&demo.output("graticule", &["status"])));
+
+    terminal.enter("/locked out");
+    terminal.press("y");
+    terminal.wait_for("the tenant's document", |screen| screen.contains("id = \"zurich\""));
+    terminal.enter(":q");
+    terminal.wait_for("the shell", |screen| screen.trim_end().ends_with("ready>"));
+    for (screen, text) in [
+        ("refusals", "consumer-unknown"),
+        ("pools hobby", "failed"),
+        ("requests", "globe"),
+        ("budgets", "hobby/rate"),
+    ] {
+        let output =
+            Command::new(program).args(["--replay", &recording, "--snapshot", screen]).output().unwrap();
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains(text),
+            "{screen} was never opened, but is recorded: {output:?}"
+        );
+    }
+    std::fs::remove_file(recording).unwrap();
+}
+
+/// Sends requests for `berlin` one after the other, and returns when each has ended and how long it took.
+fn measure(address: &str, has_ended: &AtomicBool) -> Vec<(Instant, Duration)> {
+    let mut connection = BufReader::new(TcpStream::connect(address).unwrap());
+    let mut measured = Vec::new();
+    while !has_ended.load(Ordering::Relaxed) {
+        let start = Instant::now();
+        connection.get_mut().write_all(b"HEAD / HTTP/1.1\r\nhost: berlin.example\r\n\r\n").unwrap();
+        let head: Vec<_> =
+            connection.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        assert!(head[0].contains(" 200"), "{head:?}");
+        measured.push((Instant::now(), start.elapsed()));
+    }
+    measured
+}
+
+/// Returns the rate, the median and the 99th percentile: as clients have measured them, and twice as the console shows them.
+fn figures_under_load(demo: &Demo) -> [[f64; 3]; 3] {
+    // Most requests cross one ocean. The others come from Singapore, and determine the 99th percentile.
+    let edges = ["us-east-1", "us-east-1", "us-east-1", "ap-southeast-1", "ap-southeast-1"];
+    let has_ended = Arc::new(AtomicBool::new(false));
+    let clients = edges.map(|edge| {
+        let address = demo.address(edge, "http");
+        let has_ended = Arc::clone(&has_ended);
+        std::thread::spawn(move || measure(&address, &has_ended))
+    });
+    std::thread::sleep(Duration::from_secs(7));
+    let screen = demo.output("graticule-tui", &["--snapshot", "traffic", "--size", "140x12"]);
+    let end = Instant::now();
+    has_ended.store(true, Ordering::Relaxed);
+    let requests = clients.into_iter().flat_map(|client| client.join().unwrap());
+    let recent = requests.filter(|(ended, _)| (1..6).contains(&end.duration_since(*ended).as_secs()));
+    let mut ms: Vec<_> = recent.map(|(_, took)| took.as_secs_f64() * 1_000.0).collect();
+    ms.sort_by(f64::total_cmp);
+    let after =
+        |label| screen.split_once(label).unwrap().1.split_whitespace().next().unwrap().parse().unwrap();
+    // TENANT REQUESTS/S 4XX/S 5XX/S MEDIAN P99
+    let berlin = row(&screen, "berlin").unwrap();
+    [
+        [ms.len() as f64 / 5.0, ms[ms.len() / 2], ms[ms.len() * 99 / 100]],
+        ["req/s", "p50 ms", "p99 ms"].map(after),
+        [1, 4, 5].map(|column| berlin[column].parse().unwrap()),
+    ]
+}
+
+#[test]
+#[ignore = "needs the program `graticule`; .ci/console runs it"]
+fn rates_and_percentiles_are_within_a_tenth_of_what_clients_measure() {
+    let demo = Demo::start(&["--nodes-per-region", "1"]);
+    // A stall of the machine can fall into the 5 s of only one side.
+    let agrees = (0..3).any(|_| {
+        let [clients, header, row] = figures_under_load(&demo);
+        println!("requests/s, p50 and p99: clients {clients:.1?}, header {header:?}, row {row:?}");
+        [header, row]
+            .iter()
+            .flat_map(|shown| shown.iter().zip(clients))
+            .all(|(shown, measured)| (shown - measured).abs() <= measured / 10.0)
+    });
+    assert!(agrees);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use graticule_node_api::{ClientError, List, WatchQuery, client};
+use graticule_node_api::{ClientError, List, Session, WatchQuery, client};
 use hyper::body::Incoming;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
@@ -17,6 +17,7 @@ use crate::subscriptions::{RequestFilter, Subscriptions};
 /// The subscription to the lists of one node. Its steps return `Break` when the console has ended.
 pub(super) struct ListWatcher<'w> {
     node: &'w Node<'w>,
+    session: &'w Session,
     subscriptions: watch::Receiver<Subscriptions>,
     events: &'w mpsc::Sender<Event>,
     cursor: Cursor,
@@ -32,10 +33,11 @@ struct Cursor {
 impl<'w> ListWatcher<'w> {
     pub(super) fn new(
         node: &'w Node<'w>,
+        session: &'w Session,
         subscriptions: watch::Receiver<Subscriptions>,
         events: &'w mpsc::Sender<Event>,
     ) -> Self {
-        Self { node, subscriptions, events, cursor: Cursor::default() }
+        Self { node, session, subscriptions, events, cursor: Cursor::default() }
     }
 
     /// Opens one stream after the other, until the node fails or the console ends.
@@ -45,7 +47,8 @@ impl<'w> ListWatcher<'w> {
     }
 
     async fn stream(&mut self) -> Result<ControlFlow<()>, BoxError> {
-        let query = self.cursor.resume(self.subscriptions.borrow_and_update().clone());
+        let subscriptions = self.supported();
+        let query = self.cursor.resume(subscriptions);
         let has_filter = self.cursor.subscribed.requests != RequestFilter::default();
         match self.node.open(&client::watch_path(&query)).await {
             Err(error) if has_filter && error.is::<ClientError>() => {
@@ -53,6 +56,13 @@ impl<'w> ListWatcher<'w> {
             }
             response => self.forward(Messages::new(response?.into_body())).await,
         }
+    }
+
+    /// Returns the subscriptions without the lists that the node lacks.
+    fn supported(&mut self) -> Subscriptions {
+        let mut subscriptions = self.subscriptions.borrow_and_update().clone();
+        subscriptions.lists.retain(|list| self.session.has_list(*list));
+        subscriptions
     }
 
     /// Reports that the operator's filter is invalid, and waits for another one.
@@ -69,7 +79,7 @@ impl<'w> ListWatcher<'w> {
                 message = timeout(SILENCE_MAX, messages.next()) => message.map_err(|_| "the event stream has stalled")??,
                 changed = self.subscriptions.changed() => match changed {
                     Err(_) => return Ok(Break(())),
-                    Ok(()) if self.cursor.serves(&self.subscriptions.borrow()) => continue,
+                    Ok(()) if let wanted = self.supported() && self.cursor.serves(&wanted) => continue,
                     Ok(()) => return Ok(Continue(())),
                 },
             };

@@ -51,7 +51,7 @@ impl Loader<'_> {
                 return;
             }
         }
-        // Rates are known after two samples of each node.
+        // Distant nodes report later than the first ones.
         let _ = timeout(SETTLING_TIME, self.apply_all()).await;
     }
 
@@ -64,10 +64,11 @@ impl Loader<'_> {
 
 /// Returns whether all data that the current screen needs has arrived.
 fn is_complete(state: &State) -> bool {
-    let Subscriptions { lists, why, .. } = state.subscriptions();
+    let Subscriptions { lists, why, document, .. } = state.subscriptions();
     state.fleet.health.is_some()
-        && lists.iter().all(|list| state.fleet.updated(*list).is_some())
+        && lists.iter().all(|list| state.fleet.updated(*list).is_some() || !state.fleet.has_list(*list))
         && (why.is_none() || state.fleet.why.is_some())
+        && (document.is_none() || state.fleet.document.is_some())
 }
 
 /// Prints the current screen as text or as an image.

@@ -1,27 +1,46 @@
 //! The budgets of tenants, summed up over all nodes.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use graticule_node_api::{Budget, List};
-use serde_json::Value;
 
-use super::{Cell, Row, Screen, rate, titles, value};
+use super::{Cell, Row, Screen, is_within, rate, titles};
+use crate::description::Description;
 use crate::fleet::Fleet;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "budgets",
     summary: "demand and use of each budget; a row shows the nodes that use it",
-    columns: |_| titles(&["BUDGET", "DEMAND/S", "USED/S", "ENFORCEMENT", "LIMIT", "STEWARD"]),
+    columns: |_| titles(&["BUDGET", "DEMAND/S", "USED/S", "ENFORCEMENT", "LIMIT", "LEASES FROM"]),
+    aliases: &["limits"],
+    prose: &["LIMIT"],
+    optional: &["LEASES FROM"],
+    scope_keys: &["tenant"],
     lists: &[List::Budgets],
     rows,
     detail,
     ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    Budget::totals(fleet.budgets.items.values().map(|state| &state.item)).iter().map(row).collect()
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let states = || fleet.budgets.items.values().filter(|state| state.item.key() == key);
+    let total = Budget::totals(states().map(|state| &state.item)).pop()?;
+    Some(
+        Description::default()
+            .field("Tenant", &total.tenant)
+            .field("Limit", total.limit_shown())
+            .field("Exceeded", format!("{} times since the nodes started", total.exceeded))
+            .optional("Leases from", total.steward)
+            .section("Nodes", states().map(|state| (&state.reporter, summary(&state.item)))),
+    )
+}
+
+fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
+    let states = fleet.budgets.items.values().map(|state| &state.item);
+    Budget::totals(states.filter(|budget| is_within(scope.tenant.as_ref(), &budget.tenant)))
+        .iter()
+        .map(row)
+        .collect()
 }
 
 fn row(budget: &Budget) -> Row {
@@ -35,14 +54,7 @@ fn row(budget: &Budget) -> Row {
         Cell::text(budget.limit_shown()),
         Cell::optional(budget.steward.as_ref(), |steward| Cell::text(steward.as_str())),
     ];
-    Row { key: budget.key(), cells }
-}
-
-fn detail(fleet: &Fleet, key: &str) -> Option<Value> {
-    let states = fleet.budgets.items.values().filter(|state| state.item.key() == key);
-    let by_node: BTreeMap<_, _> =
-        states.map(|state| (state.reporter.as_str(), summary(&state.item))).collect();
-    value(Some(&by_node).filter(|by_node| !by_node.is_empty()))
+    Row::new(budget.key(), cells).of_tenant(&budget.tenant)
 }
 
 fn summary(state: &Budget) -> String {

@@ -1,29 +1,52 @@
 //! The hosts of tenants, and the state of their automatic certificates.
 
-use std::time::Duration;
-
 use graticule_node_api::{Domain, List};
 
-use super::{Cell, Row, Screen, titles, value};
+use super::{Cell, Row, Screen, titles};
+use crate::description::{Description, joined};
 use crate::fleet::Fleet;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "certificates",
     summary: "domains of tenants, and the state of their automatic certificates",
     columns: |_| titles(&["HOST", "STATE", "EXPIRES UTC", "TENANT", "KEY IN", "PROBLEM"]),
+    aliases: &["certs", "domains"],
+    prose: &["PROBLEM"],
+    optional: &["KEY IN", "TENANT"],
     lists: &[List::Domains],
     rows,
-    detail: |fleet, key| value(fleet.domains.items.get(key)),
+    detail,
     ..Screen::PLAIN
 };
 
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let domain = fleet.domains.items.get(key)?;
+    let time = |time: Option<u64>| time.map(|_| format!("{} UTC", Domain::shown_time(time)));
+    Some(
+        Description::default()
+            .field("Host", &domain.host)
+            .field("Tenant", &domain.tenant)
+            .marked("State", &domain.state, level(domain))
+            .optional("Problem", domain.error.as_ref())
+            .optional("Expires", time(domain.expires))
+            .optional("Renewal", time(domain.renews))
+            .optional("Next attempt", time(domain.next_attempt))
+            .optional("Serial number", domain.serial.as_ref())
+            .field("Key in", joined(&domain.regions))
+            .optional("Ordered by", domain.orderer.as_ref()),
+    )
+}
+
 /// Returns the domains, those with problems first.
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
+fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     let mut domains: Vec<_> = fleet.domains.items.iter().collect();
     domains.sort_by_key(|(_, domain)| (level(domain) != Level::Error, level(domain) != Level::Warning));
     let row = |(key, domain): (&String, &Domain)| Row {
         key: key.clone(),
+        tenant: Some(domain.tenant.clone()),
+        region: None,
         cells: vec![
             Cell::text(&domain.host),
             Cell::text(&domain.state).at(level(domain)),

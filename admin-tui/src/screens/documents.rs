@@ -4,31 +4,43 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_node_api::{List, Node, Reload, Reported};
-use serde_json::json;
+use graticule_node_diagnosis::format_duration;
 
-use super::{Cell, Row, Screen, format_duration, titles};
+use super::{Cell, Row, Screen, titles};
+use crate::description::{Description, joined};
 use crate::fleet::Fleet;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "documents",
     summary: "documents of every node, and the files that it refuses",
-    columns: |_| titles(&["NODE", "DOCUMENTS", "FLEET VERSION", "STATE", "SINCE", "FIRST ERROR"]),
+    columns: |_| titles(&["NODE", "DIGEST", "FLEET VERSION", "STATE", "SINCE", "FIRST ERROR"]),
+    aliases: &["docs"],
+    prose: &["FIRST ERROR"],
+    optional: &["FLEET VERSION"],
     lists: &[List::Reloads],
     rows: |fleet, _| {
         let usual = usual(fleet);
         fleet.nodes.items.values().map(|node| row(fleet, node, usual)).collect()
     },
-    detail: |fleet, key| {
-        let node = fleet.nodes.items.get(key)?;
-        let files: Vec<_> = reloads(fleet, key).map(|reload| &reload.item).collect();
-        Some(json!({
-            "node": key, "documents": node.policy_digest, "fleet_version": node.fleet_version, "refused": node.refused,
-            "files": files,
-        }))
-    },
+    detail,
     ..Screen::PLAIN
 };
+
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let node = fleet.nodes.items.get(key)?;
+    let mut description = Description::default()
+        .field("Digest", &node.policy_digest)
+        .field("Fleet version", node.fleet_version)
+        .field("Refused files", joined(&node.refused));
+    for reload in reloads(fleet, key).map(|reload| &reload.item).filter(|reload| !reload.successful) {
+        description = description
+            .section("Refused", reload.errors.iter().map(|error| (&reload.what, error)))
+            .field("Stay as before", joined(&reload.kept))
+            .marked("Not served", joined(&reload.absent), Level::Error);
+    }
+    Some(description)
+}
 
 fn reloads<'f>(fleet: &'f Fleet, node: &'f str) -> impl Iterator<Item = &'f Reported<Reload>> {
     fleet.reloads.items.values().filter(move |reload| reload.reporter.as_str() == node)
@@ -62,7 +74,7 @@ fn row(fleet: &Fleet, node: &Node, usual: Option<&str>) -> Row {
         }),
         Cell::text(error.unwrap_or_default()),
     ];
-    Row { key: name.to_owned(), cells }
+    Row::new(name, cells)
 }
 
 /// Describes the state of a node's documents, and returns its severity.

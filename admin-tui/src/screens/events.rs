@@ -1,26 +1,38 @@
 //! Changes in the fleet since the console was started.
 
-use std::time::Duration;
-
 use graticule_node_api::{Event, List, Reported};
 
-use super::{Cell, Row, Screen, titles, value};
+use super::{Cell, Row, Screen, titles};
+use crate::description::Description;
 use crate::fleet::Fleet;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "events",
     summary: "changes in the fleet, and which node has noticed them",
     columns: |_| titles(&["TIME", "NOTICED BY", "TOPIC", "SUBJECT", "WAS", "IS"]),
+    optional: &["WAS", "TOPIC", "NOTICED BY"],
     lists: &[List::Events],
     rows,
-    detail: |fleet, key| {
-        value(fleet.events.items.iter().find(|(known, _)| known == key).map(|(_, event)| event))
-    },
+    detail,
     ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let (_, Reported { reporter, item: Event { time_ms, change }, .. }) =
+        fleet.events.items.iter().find(|(known, _)| known == key)?;
+    Some(
+        Description::default()
+            .field("Time", format!("{} UTC", time_of_day(*time_ms)))
+            .field("Subject", format!("{} {}", change.topic, change.subject))
+            .field("Was", change.was.as_deref().unwrap_or("unknown"))
+            .field("Is", change.is.as_deref().unwrap_or("removed"))
+            .field("Noticed by", reporter),
+    )
+}
+
+fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     fleet.events.items.iter().map(|(key, event)| row(key, event)).collect()
 }
 
@@ -36,16 +48,16 @@ fn row(key: &str, Reported { reporter, item: Event { time_ms, change }, .. }: &R
         Cell::text(short(change.was.as_deref())),
         Cell::text(short(is)).at_if(Level::Warning, is_bad),
     ];
-    Row { key: key.to_owned(), cells }
+    Row::new(key, cells)
 }
 
-/// Returns an event about a node as a sentence.
+/// Returns an event about a node as its time and a sentence.
 pub(super) fn sentence(
     Reported { reporter, item: Event { time_ms, change }, .. }: &Reported<Event>,
-) -> String {
+) -> (String, String) {
     let time = time_of_day(*time_ms);
     let is = short(change.is.as_deref());
-    format!("{time} {} {is}, reported by {reporter}", change.topic)
+    (time, format!("{} {is}, reported by {reporter}", change.topic))
 }
 
 /// Truncates digests to 8 digits.

@@ -1,58 +1,92 @@
 //! Every node of the mesh.
 
-use std::time::Duration;
-
 use graticule_node_api::{DrainQuery, List, Node, Status};
-use serde_json::json;
 
-use super::{Cell, Row, Screen, errors, events, rate, regions, titles};
+use super::{Cell, Row, Screen, events, figures, is_within, regions, summary, titles};
+use crate::description::{Description, joined};
 use crate::fleet::Fleet;
+use crate::history::Sample;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "nodes",
     summary: "state, load and requests of every node",
     columns: |_| {
-        titles(&["NODE", "REGION", "STATE", "LOAD", "REQ/S", "ERR/S", "SERVED/S", "P50 MS", "P99 MS"])
+        titles(&[
+            "NODE",
+            "REGION",
+            "STATE",
+            "LOAD",
+            "REQUESTS/S",
+            "ERRORS/S",
+            "SERVED/S",
+            "MEDIAN MS",
+            "P99 MS",
+        ])
     },
+    optional: &["SERVED/S", "MEDIAN MS", "LOAD"],
+    scope_keys: &["region"],
     lists: &[List::Nodes],
-    has_history: true,
+    total: Some(super::total_of_nodes),
     rows,
-    detail: |fleet, key| {
-        let node = fleet.nodes.items.get(key)?;
-        let status = fleet.status.items.get(&format!("{key}/status")).map(|status| &status.item);
-        let events = fleet.events.items.iter().map(|(_, event)| event);
-        let events = events.filter(|event| event.item.change.subject == key).take(EVENTS_MAX);
-        let events: Vec<_> = events.map(events::sentence).collect();
-        Some(json!({ "status": status, "events": events, "node": node }))
-    },
+    detail,
     target: Some(|key| Some(DrainQuery { node: Some(key.parse().ok()?), region: None })),
     ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    fleet.nodes.items.values().map(|node| row(fleet, node)).collect()
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let node = fleet.nodes.items.get(key)?;
+    let status = fleet.status_of(key);
+    let error =
+        fleet.status.items.get(&format!("{key}/status")).and_then(|status| status.item.error.as_ref());
+    let (state, level) = state(fleet, node);
+    let events =
+        fleet.events.items.iter().map(|(_, event)| event).filter(|event| event.item.change.subject == key);
+    let load = |Status { load, in_flight, connections, .. }: &Status| {
+        format!("{load:.2}, with {in_flight} requests on {connections} connections")
+    };
+    Some(
+        Description::default()
+            .marked("State", state, level)
+            .optional("No report", error)
+            .optional("Not ready", status.map(|status| joined(&status.unready)))
+            .problems(fleet.problems_where(|finding| finding.nodes.iter().any(|node| node == key)))
+            .field("Region", &node.region)
+            .optional("Requests", Sample::of_nodes(status.into_iter()).map(summary))
+            .optional("Load", status.map(load))
+            .field("Release", &node.software)
+            .field("Workers", node.workers)
+            .field("Generation", node.generation)
+            .field("Mesh address", node.mesh)
+            .field("Listeners", joined(node.http.iter().chain(&node.https)))
+            .field("Documents", &node.policy_digest)
+            .section("Events", events.take(EVENTS_MAX).map(events::sentence)),
+    )
+}
+
+fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
+    fleet
+        .nodes
+        .items
+        .values()
+        .filter(|node| is_within(scope.region.as_ref(), node.region.as_str()))
+        .map(|node| row(fleet, node))
+        .collect()
 }
 
 fn row(fleet: &Fleet, node: &Node) -> Row {
     let name = node.name.as_str();
     let status = fleet.status_of(name).filter(|_| node.alive);
     let (state, level) = state(fleet, node);
-    let number = |value: fn(&Status) -> Option<f64>, cell: fn(f64) -> Cell| {
-        Cell::optional(status.and_then(value), cell)
-    };
-    let cells = vec![
+    let mut cells = vec![
         Cell::text(name),
         Cell::text(node.region.as_str()),
         Cell::text(state).at(level),
         Cell::optional(status, |status| regions::load(status.load)),
-        number(|status| status.received_per_s, rate),
-        number(|status| status.errors_per_s, errors),
-        number(|status| status.served_per_s, rate),
-        number(|status| status.p50_ms, rate),
-        number(|status| status.p99_ms, rate),
     ];
-    Row { key: name.to_owned(), cells }
+    cells.extend(figures(Sample::of_nodes(status.into_iter())));
+    Row::new(name, cells).in_region(node.region.as_str())
 }
 
 /// Returns the state of a node according to gossip, or `silent` if the node does not respond.
@@ -62,6 +96,7 @@ fn state(fleet: &Fleet, node: &Node) -> (String, Level) {
         "alive" if reported.is_some_and(|status| status.item.error.is_some()) => {
             ("silent".to_owned(), Level::Error)
         }
+        "alive" if node.cordoned => ("cordoned".to_owned(), Level::Warning),
         "alive" => ("alive".to_owned(), Level::Normal),
         "draining" => {
             let stage = reported.map(|status| status.item.stage.as_str()).filter(|stage| *stage == "closing");

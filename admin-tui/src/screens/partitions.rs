@@ -1,32 +1,43 @@
 //! Which node considers which other one alive, and where they disagree.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use graticule_node_api::{List, Status};
-use serde_json::json;
 
 use super::{Cell, Row, Screen, titles};
+use crate::description::{Description, joined};
 use crate::fleet::Fleet;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "partitions",
     summary: "which node considers which other one alive, and where they disagree",
-    columns: |_| titles(&["NODE", "REGION", "ALIVE FOR", "NOT FOR", "SEES ALIVE", "BUT NOT"]),
+    columns: |_| titles(&["NODE", "REGION", "SEEN BY", "NOT SEEN BY", "SEES", "DOES NOT SEE"]),
+    prose: &["NOT SEEN BY", "DOES NOT SEE"],
+    optional: &["REGION"],
     lists: &[List::Status],
     note: Some(note),
     rows,
-    detail: |fleet, key| {
-        let views = views(fleet);
-        let view = views.get(key)?;
-        let others = fleet.status_of(key).map(|status| &status.others);
-        Some(json!({
-            "node": key, "alive_for": view.alive_for, "not_for": view.not_for, "considers_not_alive": others,
-        }))
-    },
+    detail,
     ..Screen::PLAIN
 };
+
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let view = views(fleet).remove(key)?;
+    Some(
+        Description::default()
+            .field(
+                "Seen alive by",
+                format!("{} of {} nodes that respond", view.alive_for, view.alive_for + view.not_for.len()),
+            )
+            .field("Not seen by", joined(view.not_for))
+            .section(
+                "What it thinks of others",
+                fleet.status_of(key).into_iter().flat_map(|status| &status.others),
+            ),
+    )
+}
 
 /// The state of a node according to the others.
 #[derive(Debug, Default)]
@@ -65,7 +76,7 @@ impl<'f> View<'f> {
     }
 }
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
+fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     let all = fleet.nodes.items.len();
     let row = |(name, view): (&str, View<'_>)| {
         let status = fleet.status_of(name);
@@ -84,7 +95,7 @@ fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
             }),
             Cell::text(dead.unwrap_or_default()),
         ];
-        Row { key: name.to_owned(), cells }
+        Row::new(name, cells)
     };
     views(fleet).into_iter().map(row).collect()
 }

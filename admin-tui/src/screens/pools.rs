@@ -3,42 +3,69 @@
 use std::time::Duration;
 
 use graticule_node_api::{List, Pool, PoolBackend, Reported};
-use serde_json::json;
+use graticule_node_diagnosis::format_duration;
 
-use super::{Cell, Row, Screen, titles};
+use super::{Cell, Row, Screen, is_within, titles};
+use crate::description::Description;
 use crate::fleet::Fleet;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "pools",
     summary: "backends of all regions, each as reported by one node of its region",
     columns: |_| titles(&["REGION", "TENANT", "POOL", "BACKEND", "CONDITION", "FAILURES", "LAST FAILURE"]),
+    aliases: &["backends"],
+    prose: &["LAST FAILURE"],
+    optional: &["FAILURES", "POOL"],
+    scope_keys: &["tenant", "region"],
     lists: &[List::Pools],
-    rows: |fleet, _| backends(fleet).map(|(pool, backend)| row(pool, backend)).collect(),
-    detail: |fleet, selected_key| {
-        let (reported, backend) =
-            backends(fleet).find(|(pool, backend)| key(pool, backend) == selected_key)?;
-        let Pool { tenant, requests, requests_max, connecting, connecting_max, panic, .. } = &reported.item;
-        let name = name(&reported.item);
-        let limits = format!("{requests} of {requests_max}");
-        let waiting = format!("{connecting} of {connecting_max}");
-        let mut detail = json!({
-            "region": reported.reporter_region, "seen_by": reported.reporter, "tenant": tenant, "pool": name,
-            "requests": limits, "connecting": waiting, "panic": panic, "backend": backend,
-        });
-        if let Some(sharing) = &reported.item.sharing {
-            detail["sharing"] = json!(sharing);
-        }
-        Some(detail)
-    },
+    rows,
+    detail,
     ..Screen::PLAIN
 };
+
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let (reported, backend) = backends(fleet).find(|(pool, backend)| self::key(pool, backend) == key)?;
+    let pool = &reported.item;
+    Some(
+        Description::default()
+            .field("Backend", format!("{}, weight {}", backend.address, backend.weight))
+            .field("Condition", &backend.condition)
+            .optional("Last failure", backend.last_failure.as_ref())
+            .field("Failures", format!("{} in a row", backend.failures))
+            .field("Pool", format!("{} of {} in {}", name(pool), pool.tenant, reported.reporter_region))
+            .field("Seen by", &reported.reporter)
+            .field("Requests", format!("{} of at most {}", pool.requests, pool.requests_max))
+            .field("Connecting", format!("{} of at most {}", pool.connecting, pool.connecting_max))
+            .optional(
+                "Panic mode",
+                pool.panic.then_some("too few backends are left, so ejections are ignored"),
+            )
+            .optional("Sharing", pool.sharing.as_ref()),
+    )
+}
+
+fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
+    let shown = backends(fleet).filter(|(pool, _)| {
+        is_within(scope.region.as_ref(), pool.reporter_region.as_str())
+            && scope.tenant.as_ref().is_none_or(|id| serves(fleet, &pool.item, id))
+    });
+    shown.map(|(pool, backend)| row(pool, backend)).collect()
+}
+
+/// Returns whether a pool is a tenant's own, or the one that it shares.
+pub(super) fn serves(fleet: &Fleet, pool: &Pool, id: &str) -> bool {
+    pool.tenant == id
+        || pool.tenant == "(shared)"
+            && fleet.tenants.items.get(id).is_some_and(|tenant| tenant.shared_pool == pool.name)
+}
 
 fn backends(fleet: &Fleet) -> impl Iterator<Item = (&Reported<Pool>, &PoolBackend)> {
     fleet.pools.items.values().flat_map(|pool| pool.item.backends.iter().map(move |backend| (pool, backend)))
 }
 
-fn name(pool: &Pool) -> &str {
+pub(super) fn name(pool: &Pool) -> &str {
     pool.name.as_deref().unwrap_or("default")
 }
 
@@ -54,7 +81,7 @@ fn row(pool: &Reported<Pool>, backend: &PoolBackend) -> Row {
     };
     let condition = backend.ejected_for_ms.map_or_else(
         || backend.condition.clone(),
-        |left| format!("{} {}", backend.condition, super::format_duration(Duration::from_millis(left))),
+        |left| format!("{} {}", backend.condition, format_duration(Duration::from_millis(left))),
     );
     let sharing = pool.item.sharing.iter();
     let held_back: Vec<_> =
@@ -73,5 +100,5 @@ fn row(pool: &Reported<Pool>, backend: &PoolBackend) -> Row {
         Cell::number(backend.failures.into(), 0).at_if(Level::Warning, backend.failures > 0),
         Cell::text(backend.last_failure.as_deref().unwrap_or_default()),
     ];
-    Row { key: key(pool, backend), cells }
+    Row::new(key(pool, backend), cells).of_tenant(&pool.item.tenant).in_region(pool.reporter_region.as_str())
 }

@@ -1,66 +1,102 @@
 //! The regions of the fleet, aggregated from the reports of their nodes.
 
-use graticule_node_api::{DrainQuery, List, Region, Status};
-use serde_json::json;
+use std::collections::BTreeMap;
 
-use super::{Cell, Row, Screen, errors, rate, titles};
+use graticule_node_api::{DrainQuery, List, Region, Status};
+use graticule_node_diagnosis::links::{LinkFault, RegionLink, region_links};
+
+use super::{Cell, Row, Screen, figures, summary, titles};
+use crate::description::{Description, joined};
 use crate::fleet::Fleet;
-use crate::links::{distance_km, region_links};
+use crate::history::Sample;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
-pub(super) const SCREEN: Screen = Screen {
+pub(crate) const SCREEN: Screen = Screen {
     name: "fleet",
     summary: "regions with their load and their connections, on a map",
     columns: |_| {
-        titles(&["REGION", "STATE", "NODES", "LOAD", "REQ/S", "ERR/S", "SERVED/S", "P99 MS", "LINKS"])
+        titles(&[
+            "REGION",
+            "STATE",
+            "NODES",
+            "LOAD",
+            "REQUESTS/S",
+            "ERRORS/S",
+            "SERVED/S",
+            "MEDIAN MS",
+            "P99 MS",
+            "LINKS",
+        ])
     },
+    aliases: &["regions", "reg", "map"],
+    prose: &["LINKS"],
+    optional: &["MEDIAN MS", "SERVED/S", "LOAD"],
+    other_side: Some("problems"),
     lists: &[List::Regions, List::Tunnels],
-    has_map: true,
-    has_history: true,
-    rows: |fleet, _| fleet.regions.items.values().map(|region| row(fleet, region)).collect(),
-    detail: |fleet, key| {
-        let region = fleet.regions.items.get(key)?;
-        let nodes: Vec<_> = nodes(fleet, region).map(|node| (&node.name, &node.state)).collect();
-        Some(json!({ "region": region, "nodes": nodes, "links": links(fleet, region).0 }))
-    },
+    is_overview: true,
+    total: Some(super::total_of_nodes),
+    rows,
+    detail,
     target: Some(|key| Some(DrainQuery { node: None, region: Some(key.parse().ok()?) })),
     ..Screen::PLAIN
 };
+
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let region = fleet.regions.items.get(key)?;
+    let (state, level) = state(fleet, region);
+    let status = nodes(fleet, region).filter_map(|node| fleet.status_of(node.name.as_str()));
+    let links = region_links(fleet.tunnels.items.values());
+    let links = links_of(fleet, &links, region).map(|(other, link)| {
+        let round_trip = link.rtt_ms.map(|rtt_ms| format!("round trip {rtt_ms:.0} ms"));
+        (&other.name, joined(link.fault(region, other).map(fault_text).into_iter().chain(round_trip)))
+    });
+    Some(
+        Description::default()
+            .marked("State", state, level)
+            .problems(fleet.problems_where(|finding| finding.region.as_deref() == Some(key)))
+            .field("Country", &region.country)
+            .field("Labels", joined(&region.labels))
+            .optional("Requests", Sample::of_nodes(status).map(summary))
+            .section("Nodes", nodes(fleet, region).map(|node| (&node.name, &node.state)))
+            .section("Links", links),
+    )
+}
+
+type Links<'f> = BTreeMap<(&'f str, &'f str), RegionLink>;
+
+fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
+    let links = region_links(fleet.tunnels.items.values());
+    fleet.regions.items.values().map(|region| row(fleet, &links, region)).collect()
+}
 
 fn nodes<'f>(fleet: &'f Fleet, region: &'f Region) -> impl Iterator<Item = &'f graticule_node_api::Node> {
     fleet.nodes.items.values().filter(|node| node.region == region.name)
 }
 
-fn row(fleet: &Fleet, region: &Region) -> Row {
+fn row(fleet: &Fleet, links: &Links<'_>, region: &Region) -> Row {
     let (state, level) = state(fleet, region);
     let alive = nodes(fleet, region).filter(|node| node.alive).count();
     let all = nodes(fleet, region).count();
     let status: Vec<&Status> =
         nodes(fleet, region).filter_map(|node| fleet.status_of(node.name.as_str())).collect();
-    let sum = |value: fn(&Status) -> Option<f64>| {
-        status.iter().filter_map(|status| value(status)).reduce(|a, b| a + b)
-    };
-    let highest = status.iter().filter_map(|status| status.p99_ms).reduce(f64::max);
-    let (links, links_level) = links(fleet, region);
-    let cells = vec![
+    let (links, links_level) = link_faults(fleet, links, region);
+    let mut cells = vec![
         Cell::text(region.name.as_str()),
         Cell::text(state).at(level),
         Cell::text(format!("{alive}/{all}")),
         Cell::optional(mean_load(&status), load),
-        Cell::optional(sum(|status| status.received_per_s), rate),
-        Cell::optional(sum(|status| status.errors_per_s), errors),
-        Cell::optional(sum(|status| status.served_per_s), rate),
-        Cell::optional(highest, rate),
-        Cell::text(links).at(links_level),
     ];
-    Row { key: region.name.as_str().to_owned(), cells }
+    cells.extend(figures(Sample::of_nodes(status.into_iter())));
+    cells.push(Cell::text(links).at(links_level));
+    Row::new(region.name.as_str(), cells).in_region(region.name.as_str())
 }
 
 fn mean_load(status: &[&Status]) -> Option<f32> {
     (!status.is_empty()).then(|| status.iter().map(|status| status.load).sum::<f32>() / status.len() as f32)
 }
 
-/// Returns the state of a region in a word, and its severity.
+/// Returns the state of a region in a few words, and its severity.
 pub(crate) fn state(fleet: &Fleet, region: &Region) -> (&'static str, Level) {
     let serving = |node: &&graticule_node_api::Node| node.alive && !node.draining;
     let answers = |node: &&graticule_node_api::Node| {
@@ -74,32 +110,59 @@ pub(crate) fn state(fleet: &Fleet, region: &Region) -> (&'static str, Level) {
     let serving = nodes(fleet, region).filter(serving).collect::<Vec<_>>();
     let answering = serving.iter().filter(|node| answers(node)).count();
     let serving = serving.len();
+    let is_slow = fleet.problems.items.values().any(|finding| {
+        finding.kind == "region-slow" && finding.region.as_deref() == Some(region.name.as_str())
+    });
     match (all, serving, answering) {
         (0, ..) => ("no nodes", Level::Error),
         (_, 0, _) if nodes(fleet, region).any(|node| node.alive) => ("draining", Level::Warning),
         (_, 0, _) if nodes(fleet, region).all(|node| node.state == "left") => ("left", Level::Warning),
         (_, 0, _) => ("down", Level::Error),
         (_, _, 0) => ("silent", Level::Error),
+        _ if region.tenants_down > 0 => ("backends down", Level::Error),
+        _ if nodes(fleet, region).all(|node| node.cordoned) => ("cordoned", Level::Warning),
         _ if answering < all => ("partial", Level::Warning),
-        _ if region.tenants_down > 0 => ("backends", Level::Warning),
+        _ if is_slow => ("slow", Level::Warning),
         _ => ("ok", Level::Normal),
     }
 }
 
 /// Returns the problems of a region's links, and the highest severity.
-fn links(fleet: &Fleet, region: &Region) -> (String, Level) {
-    let name = region.name.as_str();
+fn link_faults(fleet: &Fleet, links: &Links<'_>, region: &Region) -> (String, Level) {
     let mut problems = Vec::new();
     let mut worst = Level::Normal;
-    for ((a, b), link) in region_links(fleet).into_iter().filter(|((a, b), _)| *a == name || *b == name) {
-        let other = if a == name { b } else { a };
-        let distance = fleet.regions.items.get(other).map_or(0.0, |other| distance_km(region, other));
-        if let Some((problem, level)) = link.problem(distance) {
-            problems.push(format!("{other} {problem}"));
-            worst = worst.max(level);
-        }
+    for (other, link) in links_of(fleet, links, region) {
+        let fault = link.fault(region, other);
+        problems.extend(fault.map(|fault| format!("{} {}", other.name, fault_text(fault))));
+        worst = worst.max(link_level(fault));
     }
     if problems.is_empty() { ("ok".to_owned(), worst) } else { (problems.join(", "), worst) }
+}
+
+/// Returns the links of a region, each with the region at its other end.
+fn links_of<'l>(
+    fleet: &'l Fleet,
+    links: &'l Links<'l>,
+    region: &'l Region,
+) -> impl Iterator<Item = (&'l Region, &'l RegionLink)> {
+    let name = region.name.as_str();
+    fleet
+        .regions
+        .items
+        .iter()
+        .filter_map(move |(key, other)| Some((other, links.get(&(name.min(key), name.max(key)))?)))
+}
+
+fn fault_text(fault: LinkFault) -> String {
+    match fault {
+        LinkFault::Down => "down".to_owned(),
+        LinkFault::Lossy(loss) => format!("loses {:.0} %", loss * 100.0),
+        LinkFault::Slow { .. } => "slow".to_owned(),
+    }
+}
+
+pub(crate) fn link_level(fault: Option<LinkFault>) -> Level {
+    fault.map_or(Level::Normal, |fault| if fault == LinkFault::Down { Level::Error } else { Level::Warning })
 }
 
 /// Returns a cell with a load, which is 1 at the limit.
@@ -127,6 +190,14 @@ mod tests {
         assert_eq!(state_of(&fleet, "eu-central"), "partial");
         fleet.nodes.items.get_mut("eu-central-1").unwrap().draining = true;
         assert_eq!(state_of(&fleet, "eu-central"), "draining");
+    }
+
+    #[test]
+    fn lost_node_does_not_hide_dead_backends() {
+        let mut fleet = testing::fleet();
+        fleet.nodes.items.get_mut("eu-central-2").unwrap().alive = false;
+        fleet.regions.items.get_mut("eu-central").unwrap().tenants_down = 2;
+        assert_eq!(state_of(&fleet, "eu-central"), "backends down");
     }
 
     #[test]

@@ -1,29 +1,67 @@
 //! Completed requests.
 
-use std::time::Duration;
-
 use graticule_node_api::{List, LoggedRequest, Reported};
 
-use super::{Cell, Row, Screen, rate, titles, value};
+use super::{Cell, Row, Screen, rate, titles};
+use crate::description::Description;
 use crate::fleet::Fleet;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "requests",
     summary: "requests as they end: requests [tenant=ID] [region=NAME] [outcome=5xx]",
     columns: |_| {
-        titles(&["TIME", "NODE", "TENANT", "SERVED IN", "STATUS", "OUTCOME", "MS", "CLIENT", "PATH"])
+        titles(&["TIME", "NODE", "TENANT", "SERVED IN", "STATUS", "OUTCOME", "TOOK MS", "CLIENT", "PATH"])
     },
+    aliases: &["re", "logs"],
+    prose: &["PATH"],
+    optional: &["CLIENT", "PATH", "SERVED IN"],
+    scope_keys: &["tenant", "region", "outcome"],
     lists: &[List::Requests],
     rows,
-    detail: |fleet, key| {
-        value(fleet.requests.items.iter().find(|(known, _)| known == key).map(|(_, request)| request))
-    },
+    detail,
     ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
-    fleet.requests.items.iter().map(|(key, request)| row(key, request)).collect()
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let (_, Reported { item: request, .. }) = fleet.requests.items.iter().find(|(known, _)| known == key)?;
+    let status = request
+        .status
+        .map_or_else(|| "none: the client has disconnected".to_owned(), |status| status.to_string());
+    Some(
+        Description::default()
+            .field("Time", &request.time)
+            .optional("Tenant", request.tenant.as_ref())
+            .optional("Method", request.method.as_ref())
+            .optional("Host", request.host.as_ref())
+            .optional("Path", request.path.as_ref())
+            .optional("Client", request.client.as_ref())
+            .optional("Consumer", request.consumer.as_ref())
+            .optional("Credentials", request.consumer_fault.as_ref())
+            .marked("Status", status, severity(request.status))
+            .optional("Refused as", request.reason.as_ref())
+            .optional("Response", (!request.complete).then_some("ended early"))
+            .optional("Duration", request.duration_ms.map(|ms| format!("{} ms", rate(ms).text)))
+            .field("Node", format!("{} ({}, {})", request.node, request.role, request.protocol))
+            .field("Regions", request.regions.join(" to "))
+            .optional("Pool", request.pool.as_ref())
+            .optional("Backend", request.backend.as_ref())
+            .field("Attempts", request.attempts)
+            .field("Bytes", format!("{} up, {} down", request.bytes_up, request.bytes_down))
+            .optional("Request id", request.request_id.as_ref())
+            .optional("Trace id", request.trace_id.as_ref()),
+    )
+}
+
+fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
+    fleet
+        .requests
+        .items
+        .iter()
+        .filter(|(_, request)| scope.admits(&request.item))
+        .map(|(key, request)| row(key, request))
+        .collect()
 }
 
 fn row(key: &str, Reported { item: request, .. }: &Reported<LoggedRequest>) -> Row {
@@ -45,7 +83,7 @@ fn row(key: &str, Reported { item: request, .. }: &Reported<LoggedRequest>) -> R
         Cell::text(request.client.as_deref().unwrap_or_default()),
         Cell::text(request.path.as_deref().unwrap_or_default()),
     ];
-    Row { key: key.to_owned(), cells }
+    Row { tenant: request.tenant.clone(), ..Row::new(key, cells) }
 }
 
 /// Returns the severity of a status, which is absent if the client has disconnected.

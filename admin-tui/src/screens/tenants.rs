@@ -1,60 +1,137 @@
 //! Every tenant with its rules.
 
-use std::time::Duration;
+use graticule_node_api::{Budget, Finding, List, Tenant};
 
-use graticule_node_api::{List, Tenant};
-
-use super::{Cell, Row, Screen, titles, value};
+use super::{Cell, Row, Screen, flag, pools, summary, titles};
+use crate::description::{Description, joined};
 use crate::fleet::Fleet;
+use crate::history::Sample;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "tenants",
     summary: "rules of each tenant, and the regions that serve it",
     columns: |fleet| {
-        let mut columns = titles(&["TENANT", "VERSION", "STATE", "REGIONS", "POOLS", "CLAIMS"]);
+        let mut columns = titles(&["TENANT", "VERSION", "STATE", "PROBLEM", "REGIONS", "POOLS IN", "HOSTS"]);
         if has_plans(fleet) {
             columns.insert(PLAN_COLUMN, "PLAN".into());
         }
         columns
     },
+    prose: &["REGIONS", "POOLS IN", "HOSTS"],
+    optional: &["POOLS IN", "VERSION"],
+    detail_lists: DETAIL_LISTS,
     lists: &[List::Tenants],
     rows,
-    detail: |fleet, key| value(fleet.tenants.items.get(key)),
+    detail,
     ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
+pub(super) fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let tenant = fleet.tenants.items.get(key);
+    let traffic: Vec<_> = fleet.traffic.items.values().filter(|traffic| traffic.item.tenant == key).collect();
+    if tenant.is_none() && traffic.is_empty() {
+        return None;
+    }
+    let regions = fleet.regions.items.keys().filter_map(|region| {
+        let sample = Sample::of(
+            traffic
+                .iter()
+                .filter(|traffic| traffic.reporter_region.as_str() == region)
+                .map(|traffic| &traffic.item),
+        );
+        (sample.received + sample.served > 0.0).then(|| (region, summary(sample)))
+    });
+    let pools = fleet.pools.items.values().filter(|pool| pools::serves(fleet, &pool.item, key)).map(|pool| {
+        let backends = &pool.item.backends;
+        let usable = backends.iter().filter(|backend| backend.condition == "usable").count();
+        (
+            &pool.reporter_region,
+            format!("{}: {usable} of {} backends are usable", pools::name(&pool.item), backends.len()),
+        )
+    });
+    let budgets = Budget::totals(
+        fleet.budgets.items.values().map(|state| &state.item).filter(|budget| budget.tenant == key),
+    );
+    let budgets = budgets.iter().map(|budget| {
+        (
+            &budget.name,
+            format!(
+                "{}; {:.1} of {:.1} requests/s pass",
+                budget.limit_shown(),
+                budget.used_per_s,
+                budget.demand_per_s
+            ),
+        )
+    });
+    let problems = Description::default()
+        .problems(fleet.problems_where(|finding| finding.tenants.iter().any(|id| id == key)));
+    Some(
+        tenant
+            .into_iter()
+            .fold(problems, rules)
+            .field("Requests", summary(Sample::of(traffic.iter().map(|traffic| &traffic.item))))
+            .section("Pools", pools)
+            .section("Limits", budgets)
+            .section("Requests by region", regions),
+    )
+}
+
+fn rules(description: Description, tenant: &Tenant) -> Description {
+    let tiers: Vec<_> = tenant.tiers.iter().filter(|tier| !tier.is_empty()).map(joined).collect();
+    description
+        .field("Hosts", joined(&tenant.claims))
+        .optional("Plan", tenant.plan.as_ref())
+        .field("Document", format!("version {}, {}", tenant.version, state(tenant)))
+        .field("Served in", tiers.join("; else "))
+        .field("Received in", if tenant.receive == "any" { "any region" } else { "its own regions only" })
+}
+
+fn state(tenant: &Tenant) -> &'static str {
+    match (tenant.kept, tenant.suspended) {
+        (true, _) => "newer refused",
+        (false, true) => "suspended",
+        (false, false) => "in force",
+    }
+}
+
+fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     let has_plans = has_plans(fleet);
-    fleet.tenants.items.values().map(|tenant| row(tenant, has_plans)).collect()
+    let problems = fleet.problems_by_tenant();
+    fleet
+        .tenants
+        .items
+        .values()
+        .map(|tenant| row(tenant, problems.get(tenant.id.as_str()).copied(), has_plans))
+        .collect()
 }
 
 fn has_plans(fleet: &Fleet) -> bool {
     fleet.tenants.items.values().any(|tenant| tenant.plan.is_some())
 }
 
-fn row(tenant: &Tenant, has_plans: bool) -> Row {
-    let state = match (tenant.kept, tenant.suspended) {
-        (true, _) => "newer refused",
-        (false, true) => "suspended",
-        (false, false) => "current",
-    };
+fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool) -> Row {
     let regions: Vec<_> = tenant.tiers.iter().flatten().map(ToString::to_string).collect();
     let pools: Vec<_> = tenant.pools.iter().map(ToString::to_string).collect();
     let mut cells = vec![
         Cell::text(&tenant.id),
         Cell::number(tenant.version as f64, 0),
-        Cell::text(state).at_if(Level::Warning, tenant.kept),
+        Cell::text(state(tenant)).at_if(Level::Warning, tenant.kept),
+        flag(problem),
         Cell::text(regions.join(" ")),
         Cell::text(pools.join(" ")),
-        Cell::text(tenant.claims.join(", ")),
+        Cell::text(joined(
+            tenant.claims.iter().map(|claim| claim.trim_start_matches("host ").replace('`', "")),
+        )),
     ];
     if has_plans {
         cells.insert(PLAN_COLUMN, Cell::optional(tenant.plan.as_deref(), Cell::text));
     }
-    Row { key: tenant.id.clone(), cells }
+    Row::new(&tenant.id, cells).of_tenant(&tenant.id)
 }
 
+pub(super) const DETAIL_LISTS: &[List] = &[List::Tenants, List::Traffic, List::Pools, List::Budgets];
 const PLAN_COLUMN: usize = 1;
 
 #[cfg(test)]
@@ -73,7 +150,7 @@ mod tests {
         });
         fleet.tenants.items.insert("acme".to_owned(), serde_json::from_value(tenant).unwrap());
         assert_eq!((SCREEN.columns)(&fleet)[1], "PLAN");
-        let cells = rows(&fleet, Duration::ZERO).remove(0).cells;
+        let cells = rows(&fleet, &RequestFilter::default()).remove(0).cells;
         assert_eq!((cells[1].text.as_str(), cells[3].text.as_str()), ("pro", "suspended"));
     }
 }

@@ -1,25 +1,50 @@
 //! Connections between nodes.
 
-use std::time::Duration;
-
 use graticule_node_api::{List, Reported, Tunnel};
+use graticule_node_diagnosis::links::LOSS_WARNING;
 
-use super::{Cell, Row, Screen, regions, titles, value};
+use super::{Cell, Row, Screen, regions, titles};
+use crate::description::{Description, joined};
 use crate::fleet::Fleet;
-use crate::links::LOSS_WARNING;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "tunnels",
     summary: "connections of every node to its peers",
-    columns: |_| titles(&["FROM", "TO", "CONDITION", "RTT MS", "LOSS %", "MB/S", "LOAD", "LIMIT OR REASON"]),
+    columns: |_| {
+        titles(&["FROM", "TO", "CONDITION", "ROUND TRIP MS", "LOSS %", "MB/S", "LOAD", "LIMIT OR REASON"])
+    },
+    aliases: &["links"],
+    prose: &["LIMIT OR REASON"],
+    optional: &["LOAD", "MB/S"],
     lists: &[List::Tunnels],
     rows,
-    detail: |fleet, key| value(fleet.tunnels.items.get(key)),
+    detail,
     ..Screen::PLAIN
 };
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let Reported { reporter, reporter_region, item: tunnel } = fleet.tunnels.items.get(key)?;
+    let traffic = tunnel.traffic.as_ref().map(|traffic| {
+        let megabytes = traffic.bytes_per_second / 1e6;
+        format!("{megabytes:.2} MB/s, {:.1} % lost, limited by {}", traffic.loss * 100.0, traffic.limit)
+    });
+    Some(
+        Description::default()
+            .field("From", format!("{reporter} in {reporter_region}"))
+            .field("To", format!("{} in {}, at {}", tunnel.node, tunnel.region, tunnel.address))
+            .field("Condition", &tunnel.condition)
+            .optional("Reason", tunnel.reason.as_ref())
+            .marked("Blocked ports", joined(&tunnel.unreachable_ports), Level::Error)
+            .optional("Round trip", tunnel.rtt_ms.map(|rtt_ms| format!("{rtt_ms:.1} ms")))
+            .optional("Probes lost", tunnel.loss.map(|loss| format!("{:.0} %", loss * 100.0)))
+            .optional("Requests", traffic)
+            .field("Load of peer", format!("{:.2}", tunnel.load)),
+    )
+}
+
+fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     fleet.tunnels.items.iter().map(|(key, tunnel)| row(key, tunnel)).collect()
 }
 
@@ -48,5 +73,5 @@ fn row(key: &str, Reported { reporter, item: tunnel, .. }: &Reported<Tunnel>) ->
         regions::load(tunnel.load),
         Cell::text(cause.unwrap_or_default()).at_if(Level::Warning, cause == Some("loss")),
     ];
-    Row { key: key.to_owned(), cells }
+    Row::new(key, cells)
 }

@@ -1,30 +1,40 @@
 //! The routing decision for a hypothetical request: `:why TENANT [ADDRESS] [PATH] [NODE]`.
 
-use std::time::Duration;
-
 use graticule_node_api::{Budget, Candidate, Why};
 
-use super::{Cell, Row, Screen, titles, value};
+use super::{Cell, Row, Screen, titles};
+use crate::description::Description;
 use crate::fleet::Fleet;
+use crate::subscriptions::RequestFilter;
 use crate::theme::Level;
 
 pub(super) const SCREEN: Screen = Screen {
     name: "why",
     summary: "where a request would go: why TENANT [ADDRESS] [PATH] [NODE]",
     columns: |_| titles(&["REGION", "CHOICE", "COST MS", "VERDICT"]),
+
     note: Some(decision),
     rows,
-    detail: |fleet, key| {
-        value(why(fleet)?.candidates.iter().find(|candidate| candidate.region.as_str() == key))
-    },
+    detail,
     ..Screen::PLAIN
 };
+
+fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let candidate = why(fleet)?.candidates.iter().find(|candidate| candidate.region.as_str() == key)?;
+    Some(
+        Description::default()
+            .field("Verdict", &candidate.verdict)
+            .optional("Choice", candidate.tier.map(|tier| f64::from(tier) + 1.0))
+            .field("Cost", format!("{:.1} ms", candidate.cost_ms))
+            .field("Decision", decision(fleet)),
+    )
+}
 
 fn why(fleet: &Fleet) -> Option<&Why> {
     fleet.why.as_ref()?.as_ref().ok()
 }
 
-fn rows(fleet: &Fleet, _: Duration) -> Vec<Row> {
+fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     why(fleet).iter().flat_map(|why| &why.candidates).map(row).collect()
 }
 
@@ -39,7 +49,7 @@ fn row(candidate: &Candidate) -> Row {
         Cell::number(candidate.cost_ms, 1),
         Cell::text(&candidate.verdict).at(level),
     ];
-    Row { key: candidate.region.as_str().to_owned(), cells }
+    Row::new(candidate.region.as_str(), cells).in_region(candidate.region.as_str())
 }
 
 /// Returns a summary of the decision in one line, or the error.

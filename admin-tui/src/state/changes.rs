@@ -1,4 +1,4 @@
-//! Draining and undraining of nodes, which the operator must confirm.
+//! Draining and cordoning of nodes, which the operator must confirm.
 
 use graticule_node_api::{DrainQuery, Drained, Forecast, ForecastQuery};
 use ratatui::crossterm::event::KeyCode;
@@ -8,7 +8,7 @@ use crate::fleet::DrainResult;
 use crate::subscriptions::{Command, DrainAction, target};
 use crate::theme::Level;
 
-/// A drain or undrain command that the operator has to confirm.
+/// A command that the operator has to confirm.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// The command.
@@ -51,7 +51,8 @@ impl State {
             return;
         }
         let change = Change { action, targets };
-        if action == DrainAction::Drain {
+        if action.needs_forecast() {
+            self.fleet.forecast = None;
             self.commands.push(Command::Forecast(change.forecast()));
         }
         self.mode = Mode::Confirm(change);
@@ -82,9 +83,9 @@ impl State {
     pub(super) fn handle_confirmation_key(&mut self, key: KeyCode) {
         let Mode::Confirm(change) = &self.mode else { return };
         match key {
-            // A drain can only be confirmed when its forecast is shown.
-            KeyCode::Char('y' | 'Y')
-                if change.action == DrainAction::Drain && self.forecast(change).is_none() => {}
+            // Traffic is only taken away when the forecast is shown.
+            KeyCode::Char('y' | 'Y') if change.action.needs_forecast() && self.forecast(change).is_none() => {
+            }
             KeyCode::Char('y' | 'Y') => self.confirm(),
             KeyCode::Esc | KeyCode::Char('n' | 'N' | 'q') => self.mode = Mode::Rows,
             _ => {}
@@ -107,6 +108,7 @@ impl State {
 /// Formats the results of a drain or undrain command, with the highest severity.
 pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
     let mut texts = Vec::new();
+    let mut warnings = Vec::new();
     let mut level = Level::Normal;
     for DrainResult { target, result } in replies {
         let replies = match result {
@@ -117,7 +119,8 @@ pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
                 continue;
             }
         };
-        for Drained { node, stage, error, .. } in replies {
+        for Drained { node, stage, error, warning } in replies {
+            warnings.extend(warning);
             if let Some(error) = error {
                 level = Level::Error;
                 texts.push(format!("{node}: {error}"));
@@ -126,6 +129,11 @@ pub(super) fn result(replies: &[DrainResult]) -> (String, Level) {
             }
         }
     }
+    warnings.dedup();
+    if !warnings.is_empty() {
+        level = level.max(Level::Warning);
+    }
+    texts.extend(warnings.into_iter().cloned());
     (texts.join(", "), level)
 }
 

@@ -15,7 +15,7 @@ impl State {
     pub(super) fn handle_key(&mut self, key: KeyEvent) -> ControlFlow<()> {
         self.notice = None;
         match (&self.mode, keys::action(key)) {
-            (Mode::Prompt(..), _) => self.handle_prompt_key(key),
+            (Mode::Prompt(..), _) => return self.handle_prompt_key(key),
             (Mode::Confirm(_), _) => self.handle_confirmation_key(key.code),
             (_, Some(action)) => return self.perform(action),
             (_, None) => {}
@@ -43,6 +43,15 @@ impl State {
             Action::Last => self.step(Step::To(usize::MAX)),
             Action::Drain => self.open_confirmation(DrainAction::Drain),
             Action::Undrain => self.open_confirmation(DrainAction::Undrain),
+            Action::Cordon => self.open_confirmation(DrainAction::Cordon),
+            Action::Uncordon => self.open_confirmation(DrainAction::Uncordon),
+            Action::DrillDown(screen) => self.drill_down(screen),
+            Action::Switch => self.switch(),
+            Action::Left => self.table_mut().scrolled = self.table().scrolled.saturating_sub(1),
+            Action::Right => {
+                let last = (self.screen().columns)(self.shown()).len().saturating_sub(2);
+                self.table_mut().scrolled = (self.table().scrolled + 1).min(last);
+            }
             // During a replay, the event loop has already handled these keys.
             Action::StepForward | Action::StepBack | Action::JumpForward | Action::JumpBack => {}
         }
@@ -67,15 +76,23 @@ impl State {
             self.table_mut().filter = Filter::default();
         } else if !self.table().marked.is_empty() {
             self.table_mut().marked.clear();
-        } else if let Some(screen) = self.history.pop() {
+        } else if let Some((screen, scope)) = self.history.pop() {
+            self.scope = scope;
             self.screen = screen;
         }
     }
 
+    /// Describes the selected row; in its description, goes on to the first screen that it leads to.
     fn open(&mut self) {
-        let rows = self.rows();
-        if let Some(row) = rows.get(self.table().selected(&rows)).filter(|_| self.mode == Mode::Rows) {
-            self.mode = Mode::Detail(row.key.clone(), 0);
+        match self.mode {
+            Mode::Rows if let Some(row) = self.current_row() => self.mode = Mode::Detail(row.key, 0),
+            Mode::Detail(..)
+                if let Some(Action::DrillDown(screen)) =
+                    self.drill_downs().first().map(|binding| binding.action) =>
+            {
+                self.drill_down(screen);
+            }
+            _ => {}
         }
     }
 
@@ -86,8 +103,12 @@ impl State {
 
     /// Scrolls the details if they are open; otherwise moves the selection.
     pub(super) fn step(&mut self, step: Step) {
-        if let Mode::Detail(_, first) = &mut self.mode {
-            *first = step.from(usize::from(*first)).min(DETAIL_LINES_MAX) as u16;
+        if let Mode::Detail(key, first) = &self.mode {
+            let last = self.description(key).map_or(0, |description| description.0.len().saturating_sub(1));
+            self.mode = Mode::Detail(
+                key.clone(),
+                step.from(usize::from(*first)).min(last).min(DETAIL_ENTRIES_MAX) as u16,
+            );
             return;
         }
         let rows = self.rows();
@@ -102,7 +123,7 @@ impl State {
 
 /// The header, the footer, the frame of the rows and their titles.
 const LINES_AROUND_ROWS: u16 = 6;
-const DETAIL_LINES_MAX: usize = 10_000;
+const DETAIL_ENTRIES_MAX: usize = 10_000;
 
 #[cfg(test)]
 mod tests {

@@ -1,36 +1,82 @@
-//! Switches between screens by the commands that the operator types.
+//! Switches between screens by the commands that the operator types, and from a row to what belongs to it.
 
 use graticule_node_api::WhyQuery;
 
-use super::State;
-use crate::screens::{SCREENS, Screen};
+use super::{Mode, State, Table};
+use crate::keys::{Action, BINDINGS, Binding};
+use crate::screens::{Row, SCREENS, Screen};
 use crate::subscriptions::RequestFilter;
 
 impl State {
-    /// Switches to the screen that `command` names. The arguments of `why` describe a request, and those
-    /// of `requests` filter requests. Returns an error message if the screen or an argument is invalid.
+    /// Switches to the screen that `command` names. The arguments of `why` describe a request, and those of other screens
+    /// limit their rows. Returns an error message if the screen or an argument is invalid.
     pub fn go(&mut self, command: &str) -> Result<(), String> {
-        let mut words = command.split_whitespace();
-        let screen = find_screen(words.next().unwrap_or_default())?;
+        let mut words = command.split_whitespace().peekable();
+        let mut screen = find_screen(words.next().unwrap_or_default())?;
         match SCREENS[screen].name {
-            "requests" => self.filter_requests(RequestFilter::parse(words)?),
+            "documents" if words.peek().is_some() => screen = find_screen("toml")?,
             "why" if let Some(tenant) = words.next() => {
-                self.why = Some(why(tenant, words)?);
+                self.why = Some(why(tenant, &mut words)?);
                 self.fleet.why = None;
             }
             _ => {}
         }
-        if screen != self.screen {
-            self.history.push(std::mem::replace(&mut self.screen, screen));
-        }
+        self.enter(screen, scope(&SCREENS[screen], words)?);
         Ok(())
     }
 
-    /// Applies a filter to the known requests and to future ones.
-    fn filter_requests(&mut self, filter: RequestFilter) {
-        self.fleet.requests.items.retain(|(_, request)| filter.admits(&request.item));
-        self.requests = filter;
+    /// Returns the keys that lead from the current row to other screens.
+    pub(crate) fn drill_downs(&self) -> Vec<&'static Binding> {
+        let Some(row) = self.current_row() else { return Vec::new() };
+        let leads_on = |binding: &&Binding| matches!(binding.action, Action::DrillDown(name) if self.below(&row, name).is_some());
+        BINDINGS.iter().filter(leads_on).collect()
     }
+
+    pub(super) fn drill_down(&mut self, name: &str) {
+        if let Some((screen, scope)) = self.current_row().and_then(|row| self.below(&row, name)) {
+            // An earlier filter would hide what the operator has asked for.
+            self.tables[screen] = Table::default();
+            self.enter(screen, scope);
+        }
+    }
+
+    pub(super) fn switch(&mut self) {
+        if let Some(screen) = self.screen().other_side.and_then(Screen::find) {
+            self.screen = screen;
+            self.mode = Mode::Rows;
+        }
+    }
+
+    /// Returns a screen with the scope of a row, if it can be limited to that.
+    fn below(&self, row: &Row, name: &str) -> Option<(usize, RequestFilter)> {
+        let screen = Screen::find(name).filter(|screen| *screen != self.screen)?;
+        let keys = SCREENS[screen].scope_keys;
+        let tenant =
+            row.tenant.clone().or_else(|| self.scope.tenant.clone()).filter(|_| keys.contains(&"tenant"));
+        let region = row.region.clone().filter(|_| tenant.is_none() && keys.contains(&"region"));
+        (tenant.is_some() || region.is_some())
+            .then_some((screen, RequestFilter { tenant, region, outcome: None }))
+    }
+
+    fn enter(&mut self, screen: usize, scope: RequestFilter) {
+        if screen != self.screen {
+            self.history.push((self.screen, self.scope.clone()));
+        }
+        self.screen = screen;
+        self.scope = scope;
+        self.mode = Mode::Rows;
+    }
+}
+
+/// Parses arguments such as `tenant=acme`. One without a key has the screen's first.
+fn scope<'w>(screen: &Screen, words: impl Iterator<Item = &'w str>) -> Result<RequestFilter, String> {
+    let Some(first) = screen.scope_keys.first() else { return Ok(RequestFilter::default()) };
+    let with_key = |word: &str| match word.split_once('=') {
+        None => Ok(format!("{first}={word}")),
+        Some((key, _)) if screen.scope_keys.contains(&key) => Ok(word.to_owned()),
+        Some(_) => Err(format!("invalid filter `{word}`; expected {}=", screen.scope_keys.join("=, "))),
+    };
+    RequestFilter::parse(words.map(with_key).collect::<Result<Vec<_>, _>>()?.iter().map(String::as_str))
 }
 
 /// Returns the position of a screen, or an error message that lists all screens.
@@ -98,6 +144,56 @@ mod tests {
         let mut state = testing::state("fleet");
         let _ = press(&mut state, ":nodes\n:nodes\n\u{1b}");
         assert_eq!(state.screen().name, "fleet");
+    }
+
+    #[test]
+    fn tenant_leads_to_its_pools_limits_requests_and_document_and_back() {
+        for (key, screen, rows) in [
+            ("b", "pools", 2),
+            ("m", "budgets", 1),
+            ("l", "requests", 3),
+            ("y", "toml", 2),
+            ("\n\n", "pools", 2),
+        ] {
+            let mut state = testing::state("tenants");
+            let _ = press(&mut state, key);
+            assert_eq!((state.screen().name, keys(&state).len()), (screen, rows));
+            let _ = press(&mut state, &format!("\u{1b}j{key}"));
+            assert_eq!(state.scope().tenant.as_deref(), Some("globex"));
+            assert!(keys(&state).iter().all(|key| key.contains("globex")), "{screen}");
+        }
+    }
+
+    #[test]
+    fn tenant_leads_to_the_pool_that_it_shares() {
+        let mut state = testing::state("pools globex");
+        let pool = &mut state.fleet.pools.items.values_mut().next().unwrap().item;
+        pool.tenant = "(shared)".to_owned();
+        pool.name = Some("app".to_owned());
+        assert!(keys(&state).is_empty());
+        state.fleet.tenants.items.get_mut("globex").unwrap().shared_pool = Some("app".to_owned());
+        assert_eq!(keys(&state).len(), 2);
+    }
+
+    #[test]
+    fn region_leads_to_its_nodes() {
+        let mut state = testing::state("problems");
+        let _ = press(&mut state, ":no\n/us-\n:prob\n\tjn");
+        assert_eq!(keys(&state), ["eu-central-1", "eu-central-2"]);
+        let _ = press(&mut state, ":no\n");
+        assert_eq!(keys(&state).len(), 4);
+        assert!(press(&mut state, ":q\n").is_break());
+    }
+
+    #[test]
+    fn recording_subscribes_to_every_screen_without_a_filter() {
+        let mut state = testing::state("requests globex");
+        state.is_recording = true;
+        let subscriptions = state.subscriptions();
+        let missing: Vec<_> =
+            List::ALL.into_iter().filter(|list| !subscriptions.lists.contains(list)).collect();
+        assert_eq!((missing, subscriptions.requests.tenant), (vec![List::Findings], None));
+        assert!(keys(&state).is_empty(), "the console filters by itself");
     }
 
     #[test]

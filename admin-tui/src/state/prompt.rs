@@ -1,5 +1,7 @@
 //! Edits the text of a prompt, and applies it.
 
+use std::ops::ControlFlow;
+
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use super::{Mode, Prompt, State};
@@ -9,11 +11,13 @@ use crate::theme::Level;
 
 impl State {
     /// Handles a key in a prompt. A filter takes effect while it is typed.
-    pub(super) fn handle_prompt_key(&mut self, key: KeyEvent) {
-        let Mode::Prompt(prompt, mut typed) = std::mem::replace(&mut self.mode, Mode::Rows) else { return };
+    pub(super) fn handle_prompt_key(&mut self, key: KeyEvent) -> ControlFlow<()> {
+        let Mode::Prompt(prompt, mut typed) = std::mem::replace(&mut self.mode, Mode::Rows) else {
+            return ControlFlow::Continue(());
+        };
         match (key.code, prompt) {
             (KeyCode::Enter, Prompt::Screen) => return self.submit(&typed),
-            (KeyCode::Enter | KeyCode::Esc, _) => return,
+            (KeyCode::Enter | KeyCode::Esc, _) => return ControlFlow::Continue(()),
             (KeyCode::Tab, Prompt::Screen) => typed = completed(typed),
             _ => edit(&mut typed, key),
         }
@@ -21,14 +25,19 @@ impl State {
             self.table_mut().filter = Filter::new(&typed);
         }
         self.mode = Mode::Prompt(prompt, typed);
+        ControlFlow::Continue(())
     }
 
-    fn submit(&mut self, command: &str) {
+    fn submit(&mut self, command: &str) -> ControlFlow<()> {
+        if matches!(command.trim(), "q" | "q!" | "qa" | "quit" | "exit") {
+            return ControlFlow::Break(());
+        }
         if !command.trim().is_empty()
             && let Err(error) = self.go(command)
         {
             self.notice = Some((error, Level::Warning));
         }
+        ControlFlow::Continue(())
     }
 }
 

@@ -16,6 +16,8 @@ pub struct Table {
     pub sorted_by: Option<usize>,
     /// Whether the order is reversed.
     pub is_reversed: bool,
+    /// The number of columns after the first that are scrolled out of view.
+    pub scrolled: usize,
     /// The keys of the marked rows.
     pub marked: BTreeSet<String>,
 }
@@ -99,7 +101,7 @@ mod tests {
     use crate::screens::Cell;
 
     fn row(key: &str, cell: Cell) -> Row {
-        Row { key: key.to_owned(), cells: vec![cell] }
+        Row::new(key.to_owned(), vec![cell])
     }
 
     fn rows(keys: &[&str]) -> Vec<Row> {
@@ -112,7 +114,7 @@ mod tests {
 
     #[test]
     fn numbers_are_sorted_by_value_before_texts_and_missing_cells() {
-        let missing = Row { key: "missing".to_owned(), cells: Vec::new() };
+        let missing = Row::new("missing".to_owned(), Vec::new());
         let rows = vec![
             missing,
             row("text", Cell::text("-")),

@@ -57,7 +57,7 @@ fn requests_are_selected_by_the_server_and_among_those_that_are_known() {
     let subscriptions = state.subscriptions();
     assert!(subscriptions.lists.contains(&List::Requests));
     assert_eq!(subscriptions.query(None).outcome.as_deref(), Some("5xx"));
-    let _ = press(&mut state, ":requests acme\n");
+    let _ = press(&mut state, ":requests user=acme\n");
     assert!(state.notice.as_ref().unwrap().0.contains("expected tenant="));
     assert_eq!(state.subscriptions(), subscriptions);
     let _ = state.handle(Event::Unselected("no such outcome".into()), Duration::ZERO);

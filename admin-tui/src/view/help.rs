@@ -3,6 +3,7 @@
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Wrap};
 
+use crate::description::joined;
 use crate::keys::{BINDINGS, Scope};
 use crate::screens::SCREENS;
 use crate::state::State;
@@ -16,13 +17,22 @@ pub(super) fn draw(state: &State) -> Paragraph<'static> {
     };
     let applies = |scope| match scope {
         Scope::Always => true,
+        Scope::Offered => false,
         Scope::Drainable => screen.target.is_some(),
         Scope::Replay => state.is_replay(),
     };
     let shown = BINDINGS.iter().filter(|binding| !binding.label.is_empty() && applies(binding.scope));
     let keys = shown.map(|binding| line(binding.label, binding.summary));
     let names: Vec<_> = SCREENS.iter().map(|screen| screen.name).collect();
-    let others = [Line::default(), line("Screens", &names.join(" "))];
-    let title = [line(screen.name, screen.summary), Line::default()];
+    let drill_downs =
+        joined(state.drill_downs().iter().map(|binding| format!("{} {}", binding.label, binding.summary)));
+    let others = [
+        screen.other_side.map(|name| line("Tab", &format!("switch to {name}"))),
+        (!drill_downs.is_empty()).then(|| line("This row", &drill_downs)),
+        Some(line("Screens", &names.join(" "))),
+    ]
+    .into_iter()
+    .flatten();
+    let title = [line(screen.name, screen.summary)];
     Paragraph::new(title.into_iter().chain(keys).chain(others).collect::<Vec<_>>()).wrap(Wrap { trim: false })
 }

@@ -1,9 +1,10 @@
-//! The dialog in which the operator confirms a drain or undrain command.
+//! The dialog in which the operator confirms a change.
 
+use graticule_node_api::Forecast;
 use ratatui::layout::Rect;
-use ratatui::widgets::Paragraph;
+use ratatui::widgets::{Block, Paragraph};
 
-use super::framed;
+use super::text::wrapped;
 use crate::state::{Change, State};
 use crate::subscriptions::DrainAction;
 
@@ -11,56 +12,43 @@ use crate::subscriptions::DrainAction;
 pub(super) fn draw(state: &State, change: &Change, body: Rect) -> (Paragraph<'static>, Rect) {
     let names = change.names();
     let text = match change.action {
-        DrainAction::Undrain => format!("Undrain {names}?"),
-        DrainAction::Drain => format!("Drain {names}?\n\n{}", consequences(state, change)),
+        DrainAction::Undrain => {
+            format!("Undrain {names}?\n\nThis works only until a node stops accepting connections.")
+        }
+        DrainAction::Uncordon => format!("Uncordon {names}?\n\nTraffic returns at once."),
+        DrainAction::Drain => format!("Drain {names}?\n\n{DRAIN}\n\n{}", consequences(state, change)),
+        DrainAction::Cordon => format!("Cordon {names}?\n\n{CORDON}\n\n{}", consequences(state, change)),
     };
     let width = body.width.min(WIDTH_MAX);
-    let text = wrapped(&text, usize::from(width.saturating_sub(2)).max(1));
-    let height = (text.lines().count() as u16 + 2).min(body.height);
+    let lines = wrapped(&text, width.saturating_sub(2).into());
+    let height = (lines.len() + 2).min(body.height.into()) as u16;
     let x = body.x + (body.width - width) / 2;
     let y = body.y + (body.height - height) / 2;
-    (framed(text, format!(" {} ", change.action.label())), Rect { x, y, width, height })
+    let block = Block::bordered().title(format!(" {} ", change.action.label()));
+    (Paragraph::new(lines.join("\n")).block(block), Rect { x, y, width, height })
 }
 
 fn consequences(state: &State, change: &Change) -> String {
-    match state.forecast(change) {
+    let text = match state.forecast(change) {
         None => "The consequences are being estimated. Wait a moment.".to_owned(),
         Some(Err(error)) => format!("The consequences cannot be estimated: {error}"),
-        Some(Ok(forecast)) => {
-            let text = forecast.to_string();
-            if text.is_empty() { "Nothing else changes.".to_owned() } else { text.trim_end().to_owned() }
+        Some(Ok(forecast)) if change.action == DrainAction::Cordon => {
+            let moves = Forecast { refused_count: 0, emptied: Vec::new(), ..forecast.clone() };
+            match forecast.refused_count {
+                0 => moves.to_string(),
+                _ => format!(
+                    "{moves}requests of {} stay: no other node may and can serve them",
+                    forecast.refused_tenants()
+                ),
+            }
         }
-    }
+        Some(Ok(forecast)) => forecast.to_string(),
+    };
+    if text.is_empty() { "No request moves to another region.".to_owned() } else { text }
 }
 
-/// Breaks lines between words, so that their number is known.
-fn wrapped(text: &str, width: usize) -> String {
-    let mut lines = Vec::new();
-    for line in text.lines() {
-        let mut current = String::new();
-        for word in line.split(' ') {
-            if !current.is_empty() && current.chars().count() + 1 + word.chars().count() > width {
-                lines.push(std::mem::take(&mut current));
-            }
-            if !current.is_empty() {
-                current.push(' ');
-            }
-            current.push_str(word);
-        }
-        lines.push(current);
-    }
-    lines.join("\n")
-}
-
+const DRAIN: &str = "This ENDS THE PROCESS once its requests have finished, and the console cannot start it again. \
+                     To take traffic away for a while, cordon with c.";
+const CORDON: &str =
+    "The process keeps running. Traffic avoids it, also after a restart, until you uncordon with C.";
 const WIDTH_MAX: u16 = 76;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_are_broken_between_words() {
-        assert_eq!(wrapped("one two three\n\nfour", 8), "one two\nthree\n\nfour");
-        assert_eq!(wrapped("abcdefghij k", 5), "abcdefghij\nk");
-    }
-}

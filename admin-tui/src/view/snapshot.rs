@@ -10,6 +10,7 @@ use ratatui::style::{Color, Modifier};
 
 use super::draw;
 use crate::state::State;
+use crate::theme::rgb;
 
 /// Returns what a terminal of this width and height would show, as lines.
 pub fn as_text(state: &State, size: (u16, u16)) -> String {
@@ -71,7 +72,7 @@ struct Run<'r> {
 
 impl Run<'_> {
     /// Returns the colours of the text and of the background.
-    fn colours(&self) -> (&'static str, &'static str) {
+    fn colours(&self) -> (String, String) {
         let style = &self.cells[0];
         let front = hex(style.fg, FOREGROUND);
         let back = hex(style.bg, BACKGROUND);
@@ -113,21 +114,21 @@ impl Run<'_> {
     }
 }
 
-fn hex(color: Color, default: &'static str) -> &'static str {
-    match color {
+fn hex(color: Color, default: &str) -> String {
+    let named = match color {
         Color::Green | Color::LightGreen => "#7ec699",
         Color::Yellow | Color::LightYellow => "#e6c069",
         Color::Red | Color::LightRed => "#f0777a",
         Color::Cyan | Color::LightCyan => "#6fc3d6",
         Color::Blue | Color::LightBlue => "#6f9fe0",
         Color::Magenta | Color::LightMagenta => "#c792ea",
-        Color::DarkGray => "#8a93a3",
-        Color::Indexed(22) => "#12372a",
-        Color::Indexed(28) => "#1b5a3f",
-        Color::Indexed(34) => "#257d55",
-        Color::Indexed(40) => "#2fa36d",
+        Color::Indexed(index) => {
+            let [red, green, blue] = rgb(index);
+            return format!("#{red:02x}{green:02x}{blue:02x}");
+        }
         _ => default,
-    }
+    };
+    named.to_owned()
 }
 
 /// The width of most monospace fonts of [`FONT_SIZE`].

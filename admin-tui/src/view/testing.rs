@@ -78,7 +78,9 @@ pub(crate) fn events() -> Vec<Event> {
     vec![
         connected(),
         health(),
-        answer(Answer::Session(read(json!({"name": "olga", "role": "operator"})))),
+        answer(Answer::Session(read(
+            json!({"name": "olga", "role": "operator", "lists": List::ALL.map(List::name)}),
+        ))),
         list(
             List::Nodes,
             by_name([
@@ -113,7 +115,7 @@ pub(crate) fn events() -> Vec<Event> {
             List::Tunnels,
             [
                 tunnel("eu-central-1", "eu-central", "us-east-1", "us-east", "usable", Some(88.4), 0.0),
-                tunnel("us-east-1", "us-east", "eu-central-1", "eu-central", "usable", Some(88.6), 0.02),
+                tunnel("us-east-1", "us-east", "eu-central-1", "eu-central", "usable", Some(88.6), 0.06),
                 tunnel("eu-central-1", "eu-central", "ap-south-1", "ap-south", "unreachable", None, 0.0),
             ],
         ),
@@ -152,6 +154,12 @@ pub(crate) fn events() -> Vec<Event> {
             ],
         ),
         budgets(),
+        problems(),
+        refusals(),
+        answer(Answer::Document(
+            "acme".to_owned(),
+            Ok(read(json!({"text": "version = 7\nid = \"acme\"", "refused": false}))),
+        )),
         list(List::Requests, (1..=3).map(request)),
         list(
             List::Events,
@@ -236,6 +244,8 @@ pub(crate) fn large() -> Vec<Event> {
         ),
         list(List::Requests, (1..=900).map(request)),
         list(List::Events, []),
+        problems(),
+        refusals(),
     ]
 }
 
@@ -383,5 +393,34 @@ fn domains() -> Event {
             domain("acme.example", "valid", Some(1_800_000_000), None),
             domain("www.acme.example", "failed", None, Some("connection refused")),
         ],
+    )
+}
+
+fn problems() -> Event {
+    let region = json!({
+        "rank": 1, "severity": "critical", "kind": "region-down", "subject": "ap-south", "region": "ap-south",
+        "summary": "region ap-south is down", "cause": "no answer from ap-south-1", "nodes": ["ap-south-1"],
+        "runbook": "docs/guides/runbooks.md#region-lost",
+    });
+    let tenant = json!({
+        "rank": 2, "severity": "warning", "kind": "tenant-failing", "subject": "globex", "tenants": ["globex"],
+        "summary": "tenant globex is failing", "cause": "12 % get 5xx from its backends",
+        "runbook": "docs/guides/runbooks.md#tenant-failing",
+    });
+    list(
+        List::Problems,
+        [("region-down/ap-south".to_owned(), region), ("tenant-failing/globex".to_owned(), tenant)],
+    )
+}
+
+fn refusals() -> Event {
+    let item = json!({
+        "tenant": "acme", "reason": "budget-exceeded", "status": 429, "per_s": 12.0, "total": 700,
+        "meaning": "The request exceeds a budget of the tenant.",
+    });
+    list(
+        List::Refusals,
+        ["eu-central-1", "eu-central-2"]
+            .map(|node| reported(node, "eu-central", "acme/budget-exceeded", &item)),
     )
 }

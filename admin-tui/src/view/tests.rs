@@ -47,6 +47,55 @@ fn row_shows_everything_that_is_known_of_it() {
 }
 
 #[test]
+fn every_screen_describes_its_rows_and_survives_any_size() {
+    let mut descriptions = String::new();
+    for screen in SCREENS {
+        let mut state = testing::state(if screen.name == "toml" { "toml acme" } else { screen.name });
+        for key in [KeyCode::Right, KeyCode::Enter] {
+            press(&mut state, &[key]);
+            for size in [(1, 1), (3, 4), (5, 40), (20, 5), (40, 9)] {
+                assert_eq!(as_text(&state, size).lines().count(), usize::from(size.1));
+            }
+        }
+        let text = as_text(&state, (80, 30));
+        descriptions
+            .extend(text.split_inclusive('\n').skip(1).filter(|line| line.contains(char::is_alphanumeric)));
+    }
+    assert_snapshot!(descriptions);
+}
+
+#[test]
+fn map_takes_at_most_half_and_never_the_place_of_a_problem() {
+    for lines in 10..100 {
+        for screen in ["problems", "fleet"] {
+            assert!(Areas::of(&testing::state(screen), Rect::new(0, 0, 80, lines)).map.height <= lines / 2);
+        }
+        assert!(as_text(&testing::state("problems"), (80, lines)).contains("12 % get 5xx"));
+    }
+}
+
+#[test]
+fn older_node_is_not_taken_for_a_fleet_without_problems() {
+    let mut state = testing::state_after("problems", testing::empty());
+    assert!(as_text(&state, (80, 24)).contains("no problems"));
+    state.fleet.session = serde_json::from_str(r#"{"role": "viewer"}"#).unwrap();
+    assert!(as_text(&state, (80, 24)).contains("older release"));
+}
+
+#[test]
+fn only_a_drain_ends_the_process_and_refuses_tenants() {
+    for (key, is_drain) in [('d', true), ('c', false)] {
+        let mut state = testing::state("nodes");
+        press(&mut state, &[KeyCode::Char('G'), KeyCode::Char(key)]);
+        let _ = state.handle(testing::forecast("us-east-1"), Duration::ZERO);
+        let text = as_text(&state, (80, 24));
+        let claims =
+            ["ENDS THE PROCESS", "globex will be refused", "globex stay"].map(|claim| text.contains(claim));
+        assert_eq!(claims, [is_drain, is_drain, !is_drain], "{text}");
+    }
+}
+
+#[test]
 fn help_is_about_the_current_screen() {
     let mut state = testing::state("fleet");
     press(&mut state, &[KeyCode::Char('?')]);
@@ -82,7 +131,7 @@ fn clicks_hit_what_is_drawn_there() {
     };
     assert_eq!(hit(&state, size, place("globex ").into()), Some(Hit::Row(1)));
     assert_eq!(hit(&state, size, place("TENANT").into()), Some(Hit::Title(0)));
-    assert_eq!(hit(&state, size, place("POOLS").into()), Some(Hit::Title(4)));
+    assert_eq!(hit(&state, size, place("REGIONS").into()), Some(Hit::Title(4)));
     assert_eq!(hit(&state, size, (0, 0).into()), None);
     assert_eq!(hit(&state, size, (5, 20).into()), None, "below the last row");
 }
@@ -93,7 +142,7 @@ fn image_has_every_text_and_is_well_formed() {
     state.theme = crate::theme::Theme::Dark;
     let image = as_svg(&state, (80, 24));
     assert!(image.starts_with("<svg ") && image.ends_with("</svg>\n"));
-    for text in ["acme", "globex", "!1.5"] {
+    for text in ["acme", "globex", "1.5"] {
         assert!(image.contains(text), "{text}");
     }
     assert_eq!(image.matches("<text").count(), image.matches("</text>").count());

@@ -1,0 +1,62 @@
+//! What the console shows about one row: labelled values and sentences, in sections.
+
+use std::fmt::Display;
+
+use graticule_node_api::Finding;
+
+use crate::theme::Level;
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Description(pub Vec<Entry>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Entry {
+    Heading(&'static str),
+    Field { label: String, text: String, level: Level },
+}
+
+impl Description {
+    /// Adds a value, unless its text is empty.
+    pub(crate) fn field(self, label: impl Display, value: impl Display) -> Self {
+        self.marked(label, value, Level::Normal)
+    }
+
+    pub(crate) fn optional(self, label: &str, value: Option<impl Display>) -> Self {
+        value.into_iter().fold(self, |description, value| description.field(label, value))
+    }
+
+    /// Adds a value with a severity.
+    pub(crate) fn marked(mut self, label: impl Display, value: impl Display, level: Level) -> Self {
+        let text = value.to_string();
+        if !text.is_empty() {
+            self.0.push(Entry::Field { label: label.to_string(), text, level });
+        }
+        self
+    }
+
+    /// Adds labels with their values under a heading, unless there are none.
+    pub(crate) fn section(
+        mut self,
+        heading: &'static str,
+        fields: impl IntoIterator<Item = (impl Display, impl Display)>,
+    ) -> Self {
+        let mut fields = fields.into_iter().peekable();
+        self.0.extend(fields.peek().map(|_| Entry::Heading(heading)));
+        fields.fold(self, |description, (label, value)| description.field(label, value))
+    }
+
+    pub(crate) fn problems<'f>(self, findings: impl IntoIterator<Item = &'f Finding>) -> Self {
+        findings.into_iter().fold(self, |description, finding| {
+            description.marked(
+                "Problem",
+                format!("{}: {}", finding.summary, finding.cause),
+                Level::of(finding),
+            )
+        })
+    }
+}
+
+/// Joins items with commas.
+pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
