@@ -41,9 +41,9 @@ fn cordoned_region_serves_only_tenants_that_have_no_other() {
             until_closed(Connection::open_http2(eu.http).await.unwrap())
         );
 
-        assert!(command(us, "cordon").await.ended_with(1).stderr.contains("no live node would be left"));
+        assert!(command(us, "cordon").await.ended_with(2).stderr.contains("no live node would be left"));
         assert!(command(eu, "uncordon").await.ended_with(1).stdout.contains("uncordon eu-central`"));
-        assert!(command(us, "uncordon mars").await.ended_with(1).stderr.contains("no node or region `mars`"));
+        assert!(command(us, "uncordon mars").await.ended_with(2).stderr.contains("no node or region `mars`"));
         command(eu, "uncordon eu-central").await.succeeded();
         assert!(eu.is_ready().await && us.is_ready().await);
         until_served_in(eu, "globe.test", "eu-central").await;
@@ -62,7 +62,7 @@ fn cordoned_node_is_the_last_resort_of_its_peers() {
         assert!(command(us, "uncordon eu-central").await.succeeded().stderr.contains("a cordon of its own"));
         fleet.node("eu-central-2").kill();
         until_served_in(us, "berlin.test", "eu-central").await;
-        assert!(eu.metric(SERVED).await > Some(0));
+        assert!(served(eu).await > 0);
     });
 }
 
@@ -186,13 +186,19 @@ async fn until_served_in(edge: &Node, host: &str, region: &str) {
 /// Waits until none of 30 consecutive requests is relayed to `cordoned`.
 async fn until_avoided(edge: &Node, cordoned: &Node) {
     eventually("the node is avoided", LIMIT, async || {
-        let before = cordoned.metric(SERVED).await;
+        let before = served(cordoned).await;
         for _ in 0..30 {
             assert_eq!(ask(edge.http, &TestRequest::get("berlin.test", "/")).await.status, 200);
         }
-        if cordoned.metric(SERVED).await == before { Ok(()) } else { Err("it serves") }
+        if served(cordoned).await == before { Ok(()) } else { Err("it serves") }
     })
     .await;
+}
+
+/// Returns the number of relayed requests that a node has served. Its metrics are cached for a second.
+async fn served(node: &Node) -> u64 {
+    tokio::time::sleep(Duration::from_millis(1_100)).await;
+    node.metric(SERVED).await.unwrap_or(0)
 }
 
 async fn until_closed(mut connection: Connection) {

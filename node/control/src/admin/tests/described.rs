@@ -45,6 +45,7 @@ pub(super) fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<S
 fn every_response_matches_api_description() {
     run(async {
         let mut server = start();
+        // No other node answers.
         server.calls.close();
         let (status, document) = server.get("/openapi.json").await;
         assert_eq!((status, &document["openapi"]), (200, &"3.1.0".into()));
