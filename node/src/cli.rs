@@ -39,6 +39,7 @@ pub mod output;
 mod plan;
 mod publication;
 mod published;
+pub mod remote;
 pub(crate) mod run;
 mod serve;
 mod signer;

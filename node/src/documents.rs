@@ -14,6 +14,7 @@ use graticule_node_core::document::{
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::{inspection, read_roots};
 
+mod export;
 mod file_reader;
 
 /// A directory of documents.

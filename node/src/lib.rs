@@ -7,7 +7,7 @@ pub use graticule_node_link::{node_state, tunnel};
 pub use graticule_node_proxy::{
     body, gateway, http1, informational, ingress, message, relay, response_body, upstream,
 };
-pub use graticule_node_runtime::{buffers, task, ticker, world};
+pub use graticule_node_runtime::{buffers, executor, task, ticker, world};
 pub use graticule_node_tls::certificates;
 
 pub mod cli;

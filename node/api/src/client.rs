@@ -16,6 +16,7 @@ use crate::history::{
     SignedDocument, TextsQuery, UseQuery, VoterQuery,
 };
 use crate::reports::Reported;
+use crate::survey::{SourceFile, Survey};
 use crate::tenant_text::{TenantText, TenantTextQuery};
 use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, Tunnel};
 use crate::usage::{
@@ -191,6 +192,16 @@ pub fn usage_records(query: &UsagePageQuery) -> Call<UsagePage> {
 /// Removes usage records from the called node. Call it only when they are durable elsewhere.
 pub fn acknowledge_usage(query: &UsageAcknowledgeQuery) -> Call<UsageAcknowledged> {
     Call::new(format!("/v1/usage/acknowledge?{}", encode(query))).posting()
+}
+
+/// Gets the status, tunnels and traffic of all nodes, once.
+pub fn survey() -> Call<Survey> {
+    Call::new("/v1/survey")
+}
+
+/// Gets the documents that the called node uses, with the files that they name.
+pub fn sources() -> Call<Vec<SourceFile>> {
+    Call::new("/v1/sources")
 }
 
 /// Estimates what would happen if nodes left.

@@ -18,6 +18,7 @@ mod openapi;
 mod reports;
 mod routes;
 mod sharing;
+mod survey;
 mod tenant_text;
 pub mod tenants;
 mod tls;
@@ -37,6 +38,7 @@ pub use openapi::openapi;
 pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
 pub use routes::Route;
 pub use sharing::{HeldBackTenant, PoolSharing};
+pub use survey::{SourceFile, Survey};
 pub use tenant_text::{TenantText, TenantTextQuery};
 pub use tls::{client_tls, connection_advice};
 pub use types::{

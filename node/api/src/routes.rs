@@ -16,6 +16,7 @@ use crate::history::{
     NewHistory, NewRecovery, TextsQuery, UseQuery, VoterQuery,
 };
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
+use crate::survey::{SourceFile, Survey};
 use crate::tenant_text::{TenantText, TenantTextQuery};
 use crate::types::{Change, Health, Node, Pool, Ready, ReadyQuery, Region, Reload, Tenant, Tunnel};
 use crate::usage::{
@@ -99,6 +100,10 @@ routes! {
         query: WatchQuery, response: Updates;
     Forecast: "/v1/forecast", "The estimated effect of nodes leaving",
         query: ForecastQuery, response: Json<Forecast>;
+    Survey: "/v1/survey", "The status, tunnels and traffic of all nodes at one moment",
+        response: Json<Survey>;
+    Sources: "/v1/sources", "The documents that this node uses, with the files that they name",
+        response: Json<Vec<SourceFile>>;
     Budgets: "/v1/budgets", "The budgets of tenants at every node",
         query: BudgetQuery, response: Json<Vec<Reported<Budget>>>;
     Quotas: "/v1/quotas", "What a tenant has used of its quotas in the whole fleet, and when they begin again",

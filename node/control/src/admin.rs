@@ -46,6 +46,7 @@ mod quotas;
 mod remote;
 mod responses;
 mod server;
+mod survey;
 mod tenant_text;
 mod tenants;
 mod usage;
@@ -58,6 +59,7 @@ pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 use server::{LIMITS, Server};
+pub use survey::SourceReader;
 pub use tenant_text::DocumentDirectory;
 pub use tenants::TenantPublisher;
 
@@ -87,6 +89,7 @@ pub struct AdminState {
     pub documents: DocumentDirectory,
     /// Renders the metrics for Prometheus.
     pub metrics: MetricsPage,
+    pub source_reader: SourceReader,
     /// Authorizes callers and limits their rate.
     pub access: Arc<Access>,
     pub subscribers: Arc<Subscribers>,
@@ -167,6 +170,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Events => get(handlers::events),
         Route::Watch => get(handlers::watch),
         Route::Forecast => get(handlers::forecast),
+        Route::Survey => get(survey::get),
+        Route::Sources => get(survey::sources),
         Route::Budgets => get(handlers::budgets),
         Route::Quotas => get(quotas::get),
         Route::QuotaReset => post(quotas::post_reset),

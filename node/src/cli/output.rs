@@ -81,7 +81,7 @@ pub(super) fn udp_ports(ports: &[u16]) -> String {
 
 /// Returns a table of rows under headings, in columns as wide as their widest cell. Control characters are
 /// replaced, because cells can contain texts of other people.
-pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
+pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let printable = |cell: &String| cell.replace(char::is_control, " ");
     let rows: Vec<Vec<_>> = rows.iter().map(|row| row.iter().map(printable).collect()).collect();
     let width = |column: usize| {

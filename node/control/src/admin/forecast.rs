@@ -39,7 +39,7 @@ pub(super) async fn answer(
 }
 
 /// Waits until every reachable node has reported its rates, for which it needs two samples.
-async fn rates_are_known(state: &AdminState, status: &Arc<FleetList>, traffic: &Arc<FleetList>) {
+pub(super) async fn rates_are_known(state: &AdminState, status: &Arc<FleetList>, traffic: &Arc<FleetList>) {
     let mut rounds = status.rounds();
     loop {
         let _ = rounds.wait_for(|rounds| *rounds > 0).await;

@@ -96,6 +96,9 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
         certificates: OwnCertificates::default(),
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
+        source_reader: super::SourceReader(Box::new(|| {
+            Ok(vec![("fleet.toml".into(), "version = 1".into())])
+        })),
         access: Arc::new(Access::new(Vec::new(), LOOPBACK.ip())),
         subscribers: Arc::default(),
         own_lists: Arc::default(),

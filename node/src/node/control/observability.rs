@@ -66,6 +66,8 @@ pub(super) fn admin_state(
 ) -> Arc<AdminState> {
     let Resources { world, config, shared, identity, .. } = &setup.resources;
     let own = identity.own();
+    let directory = crate::documents::Documents::new(config.documents.clone(), Arc::clone(&world.disk));
+    let node_state = Arc::clone(shared);
     Arc::new(AdminState {
         shared: Arc::clone(shared),
         drain_control: Arc::clone(&setup.drain_control),
@@ -85,6 +87,9 @@ pub(super) fn admin_state(
             admin: setup.resources.admin_certificates.clone(),
         },
         metrics: MetricsPage::new(move || metrics.now().text()),
+        source_reader: admin::SourceReader(Box::new(move || {
+            directory.export(node_state.snapshot().policy.digest)
+        })),
         access: Arc::new(Access::new(config.admin.tokens.clone(), config.admin.listen.ip())),
         subscribers: Arc::default(),
         own_lists: Arc::default(),
