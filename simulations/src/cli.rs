@@ -10,6 +10,7 @@ mod copy;
 mod fuzz;
 mod list;
 mod live;
+mod rehearse;
 mod run;
 mod scale;
 mod seeds;
@@ -28,6 +29,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Lose and cut off each region of your own fleet; exit 1 if a tenant has no failover
+    Rehearse(rehearse::RehearseOptions),
     /// Run a scenario in memory; exit 1 if an objective was missed or an invariant violated
     Run(run::RunOptions),
     /// Run a scenario with real processes on this machine; exit 1 as `run` does
@@ -57,11 +60,15 @@ enum Command {
 
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
-    output::result("graticule-sim", dispatch(Arguments::parse().command))
+    let mut status = ExitCode::SUCCESS;
+    let failure = output::result("graticule-sim", dispatch(Arguments::parse().command, &mut status));
+    if failure == ExitCode::SUCCESS { status } else { failure }
 }
 
-fn dispatch(command: Command) -> Result<(), Failure> {
+/// Runs a command. One that has more exit statuses than [`Failure`] sets `status`.
+fn dispatch(command: Command, status: &mut ExitCode) -> Result<(), Failure> {
     match command {
+        Command::Rehearse(options) => rehearse::run(&options).map(|code| *status = code.into()),
         Command::Run(options) => run::run(&options),
         Command::Live(options) => live::run(&options),
         Command::Child(options) => live::become_child(&options),

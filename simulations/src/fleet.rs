@@ -13,6 +13,7 @@ use crate::{Host, Link, Process, Simulation};
 mod acme;
 mod agreement;
 pub(crate) mod backend;
+pub(crate) mod calls;
 pub(crate) mod client;
 pub(crate) mod geo;
 pub(crate) mod history;
@@ -23,7 +24,7 @@ mod provision;
 mod requests;
 
 use crate::plan::{self, GEO, HOME, tenant_path};
-pub use crate::plan::{BudgetPlan, FleetPlan, IssuerPlan, RegionPlan, TenantPlan};
+pub use crate::plan::{BudgetPlan, FleetPlan, IssuerPlan, RegionPlan, StandIns, TenantPlan};
 pub(crate) use crate::plan::{HTTP_PORT, HTTPS_PORT, MESH, MESH_PORT};
 pub use acme::{AcmeCa, AcmeRequest, AcmeStep, CaFault, ChallengeKind};
 use backend::Journal;
@@ -51,8 +52,17 @@ impl Fleet {
     /// Creates every host of `plan` and starts backends and nodes. Returns when all nodes listen; they
     /// may not be connected to each other yet. Fails if the plan results in an invalid configuration.
     pub async fn start(simulation: &Simulation, plan: &FleetPlan) -> io::Result<Self> {
+        Self::start_shaped(simulation, plan, Self::shape_ways).await
+    }
+
+    /// Like [`Fleet::start`], with links that `shape` sets before any node starts.
+    pub(crate) async fn start_shaped(
+        simulation: &Simulation,
+        plan: &FleetPlan,
+        shape: impl FnOnce(&Self),
+    ) -> io::Result<Self> {
         let fleet = Self::provision(simulation, plan)?;
-        fleet.shape_ways();
+        shape(&fleet);
         if plan.acme {
             for tenant in &plan.tenants {
                 fleet.point_at_nodes(&tenant.host());

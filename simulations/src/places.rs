@@ -12,6 +12,7 @@ use crate::plan::RegionPlan;
 pub(crate) fn includes(place: &str, region: &RegionPlan) -> bool {
     match place.split_once(':') {
         None => place == ANY,
+        Some(("region", name)) => name == region.name,
         Some(("label", label)) => region.labels.iter().any(|own| own == label),
         Some(_) => includes_country(place, region.country),
     }

@@ -1,6 +1,7 @@
 //! The plan of a simulated fleet: its regions, tenants, names and addresses.
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_geo::{Coordinates, Country};
@@ -9,8 +10,11 @@ use crate::Link;
 
 mod documents;
 mod node;
+mod stand_ins;
 
 pub(crate) use node::NodePlan;
+pub use stand_ins::StandIns;
+pub(crate) use stand_ins::{CERTIFICATES, X_SIMULATED_HOST, backends_name, service_port};
 
 #[derive(Debug, Clone)]
 pub struct FleetPlan {
@@ -28,6 +32,8 @@ pub struct FleetPlan {
     pub issuers: Vec<IssuerPlan>,
     /// Whether nodes serve HTTPS with certificates from a simulated ACME authority.
     pub acme: bool,
+    /// An operator's own documents, which replace those that this plan would generate.
+    pub stand_ins: Option<Arc<StandIns>>,
 }
 
 /// An OIDC issuer.
@@ -93,7 +99,7 @@ pub struct BudgetPlan {
 impl TenantPlan {
     /// Returns the host name that the tenant's requests are sent to.
     pub fn host(&self) -> String {
-        format!("{}.example", self.id)
+        tenant_host(&self.id)
     }
 }
 
@@ -199,6 +205,10 @@ impl FleetPlan {
 /// Returns the path of a tenant's document in the directory of documents.
 pub(crate) fn tenant_path(tenant: &str) -> String {
     format!("tenants/{tenant}.toml")
+}
+
+pub(crate) fn tenant_host(tenant: &str) -> String {
+    format!("{tenant}.example")
 }
 
 pub(crate) fn dns_name(node: &str) -> String {

@@ -39,7 +39,11 @@ struct Report<'a> {
 
 /// Writes both files to a directory, which is created if it does not exist.
 pub fn write(outcome: &Outcome, directory: &Path) -> io::Result<()> {
-    let files = [(PAGE, html(outcome)?), (JSON, json(outcome)?)];
+    write_files(html(outcome)?, json(outcome)?, directory)
+}
+
+pub(crate) fn write_files(html: String, json: String, directory: &Path) -> io::Result<()> {
+    let files = [(PAGE, html), (JSON, json)];
     fs::create_dir_all(directory).map_err(|error| unwritten(directory, &error))?;
     for (file, text) in files {
         let path = directory.join(file);
@@ -79,7 +83,7 @@ pub fn html(outcome: &Outcome) -> io::Result<String> {
 }
 
 /// Returns the hash that permits an inline element with this text in a content security policy.
-fn hash(text: &str) -> String {
+pub(crate) fn hash(text: &str) -> String {
     format!("sha256-{}", BASE64_STANDARD.encode(sha256(text.as_bytes())))
 }
 

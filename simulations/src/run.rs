@@ -38,6 +38,7 @@ mod truth;
 mod wallet;
 mod watch;
 
+pub(crate) use clients::fate;
 use documents::UsedDocuments;
 use driver::Driver;
 use memory::Memory;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use graticule_node_core::document::reading::{Diagnostics, Location, Text, parse};
 use graticule_node_core::document::{Diagnostic, Source};
 
+use crate::imported::Call;
 use crate::plan::FleetPlan;
 
 mod arrivals;
@@ -22,6 +23,7 @@ mod fleet;
 mod form;
 mod gate;
 mod impairment;
+mod imported;
 mod issuer;
 mod load;
 mod objective;
@@ -69,6 +71,10 @@ pub struct Scenario {
     pub issuers_location: Location,
     /// The location of `fleet.acme` in the scenario file.
     pub acme_location: Location,
+    /// The location of `documents` in the scenario file.
+    pub documents_location: Location,
+    /// The requests of each load by its name, if the scenario has `documents`.
+    pub(crate) imported_loads: BTreeMap<String, imported::ImportedLoad>,
     /// Every tenant's rules, parsed independently of the node in order to verify it.
     pub rules: BTreeMap<String, Rules>,
     /// The requests to send.
@@ -87,8 +93,22 @@ impl Scenario {
     pub fn parse(name: &str, source: &Source) -> (Option<Self>, Vec<Diagnostic>) {
         let page = Diagnostics::new(&source.name);
         let tree = Text::of(source, &page).and_then(|text| parse(&text, &page));
-        let scenario = tree.and_then(|tree| read::read(&page, &tree, name));
+        let Some(mut tree) = tree else { return (None, page.into_diagnostics()) };
+        let scenario = match imported::open(&page, &mut tree, &source.name) {
+            Ok(directory) => read::read(&page, &tree, name, directory.as_ref()),
+            Err(found) => return (None, [found, page.into_diagnostics()].concat()),
+        };
         (scenario.filter(|_| !page.has_errors()), page.into_diagnostics())
+    }
+
+    /// Returns what the clients of a load send, if the scenario has `documents`.
+    pub(crate) fn call(&self, load: &Load) -> Option<&Call> {
+        self.imported_loads.get(&load.name).map(|imported| &imported.call)
+    }
+
+    /// Returns whether an edge may pass the connections of a load on without reading them.
+    pub(crate) fn may_forward(&self, load: &Load) -> bool {
+        self.fleet.acme || self.call(load).is_some_and(|call| call.is_opaque || call.server_name().is_some())
     }
 
     /// Returns every occurrence of every fault, in order of start. A repeated fault has several.

@@ -42,6 +42,7 @@ fn plan() -> FleetPlan {
         jitter: Duration::ZERO,
         history_voters: 0,
         acme: false,
+        stand_ins: None,
         issuers: Vec::new(),
         tenants: vec![TenantPlan {
             id: "globe".to_owned(),

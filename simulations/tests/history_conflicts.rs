@@ -48,6 +48,7 @@ fn story(voters: u8, tell: impl AsyncFnOnce(&Fleet) + Send + 'static) {
         jitter: Duration::ZERO,
         history_voters: voters,
         acme: false,
+        stand_ins: None,
         issuers: Vec::new(),
     };
     crate::logging::init();

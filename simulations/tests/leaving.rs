@@ -38,6 +38,7 @@ fn plan(nodes_per_region: u8) -> FleetPlan {
         jitter: Duration::ZERO,
         history_voters: 0,
         acme: false,
+        stand_ins: None,
         issuers: Vec::new(),
         tenants: vec![tenant("berlin", "DE", "eu-central"), tenant("boston", "US", "us-east")],
     }

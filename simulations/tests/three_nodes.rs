@@ -58,6 +58,7 @@ fn plan(third: &str) -> FleetPlan {
         jitter: Duration::ZERO,
         history_voters: 0,
         acme: false,
+        stand_ins: None,
         issuers: Vec::new(),
         tenants: vec![
             tenant("berlin", "allow = [\"set:EU\"]", &["eu-central"]),

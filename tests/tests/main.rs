@@ -31,6 +31,7 @@ mod interface;
 mod joining;
 mod listeners;
 mod messages;
+mod own_documents;
 mod passthrough;
 mod peers;
 mod plans;

@@ -23,7 +23,7 @@ pub(super) struct CheckOptions {
 }
 
 #[derive(Debug, Serialize)]
-struct Finding<'d> {
+pub(super) struct Finding<'d> {
     file: &'d str,
     line: u32,
     column: u32,
@@ -90,7 +90,7 @@ fn files(directory: &Path) -> Result<Vec<String>, Failure> {
     Ok(paths.iter().map(|path| path.to_string_lossy().into_owned()).collect())
 }
 
-fn finding(diagnostic: &Diagnostic) -> Finding<'_> {
+pub(super) fn finding(diagnostic: &Diagnostic) -> Finding<'_> {
     Finding {
         file: &diagnostic.file,
         line: diagnostic.line,

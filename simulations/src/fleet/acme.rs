@@ -22,7 +22,7 @@ mod orders;
 mod problem;
 mod server;
 mod signer;
-mod validation;
+pub(super) mod validation;
 
 use accounts::Accounts;
 use orders::Orders;

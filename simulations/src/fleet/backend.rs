@@ -11,22 +11,25 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule::executor::LocalExecutor;
 use graticule::task;
 use graticule::world::{Listener, Stream, World};
 use graticule_node_core::headers::X_REQUEST_ID;
-use http::{HeaderMap, Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use rand::Rng;
 use rand::rngs::SmallRng;
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
+use tokio_rustls::TlsAcceptor;
 
 use crate::Process;
-use crate::plan::{CHECK_PATH, RegionPlan};
+use crate::plan::{CHECK_PATH, RegionPlan, X_SIMULATED_HOST};
 use crate::scenario::{BODY_BYTES_MAX, BackendFault, Checks, marked};
 
 /// A request as received by a backend. Health checks are not recorded.
@@ -142,11 +145,13 @@ pub(crate) struct Site {
     /// The start of the times in its records.
     pub(crate) origin: Instant,
     pub(crate) random: SmallRng,
+    /// If this is set, it stands in for an operator's backends, and also accepts TLS and HTTP/2.
+    pub(crate) tls: Option<TlsAcceptor>,
 }
 
 /// Starts a backend in a region, whose backends are numbered from 1.
 pub(crate) fn start(site: Site, region: &RegionPlan, number: u8, journal: &Journal) -> io::Result<Process> {
-    let Site { name, world, address, origin, random } = site;
+    let Site { name, world, address, origin, random, tls } = site;
     let listener = world.net.listen(address, false)?;
     let backend = Rc::new(Backend {
         origin,
@@ -156,6 +161,7 @@ pub(crate) fn start(site: Site, region: &RegionPlan, number: u8, journal: &Journ
         servers: region.backend_concurrency.map(|count| Semaphore::new(count as usize)),
         journal: journal.clone(),
         random: RefCell::new(random),
+        tls,
     });
     Ok(Process::spawn(&name, async move {
         let mut listening = Some(listener);
@@ -179,6 +185,7 @@ struct Backend {
     servers: Option<Semaphore>,
     journal: Journal,
     random: RefCell<SmallRng>,
+    tls: Option<TlsAcceptor>,
 }
 
 impl Backend {
@@ -198,8 +205,7 @@ impl Backend {
 
     /// Serves a connection until it ends or the backend goes down.
     async fn serve(self: Rc<Self>, stream: Stream) {
-        let service = service_fn(|request| self.answer(request));
-        let serving = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+        let serving = self.serve_any_protocol(stream);
         tokio::select! {
             biased;
             () = self.journal.until(&self.region, self.number, true) => {}
@@ -209,7 +215,27 @@ impl Backend {
         }
     }
 
-    async fn answer(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
+    async fn serve_any_protocol(self: &Rc<Self>, mut stream: Stream) -> io::Result<()> {
+        let service = service_fn(|request| Rc::clone(self).answer(request));
+        if let Some(tls) = &self.tls {
+            let mut peeked = BufReader::new(stream);
+            if peeked.fill_buf().await?.first() == Some(&TLS_HANDSHAKE) {
+                peeked = BufReader::new(Box::new(Box::pin(tls.accept(peeked)).await?));
+            }
+            if peeked.fill_buf().await?.starts_with(b"PRI ") {
+                let serving =
+                    http2::Builder::new(LocalExecutor).serve_connection(TokioIo::new(peeked), service);
+                return Box::pin(serving).await.map_err(io::Error::other);
+            }
+            stream = Box::new(peeked);
+        }
+        http1::Builder::new().serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
+    }
+
+    async fn answer(
+        self: Rc<Self>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Full<Bytes>>, hyper::Error> {
         let (head, body) = request.into_parts();
         let response_bytes =
             head.headers.get(X_RESPONSE_BYTES).and_then(|value| value.to_str().ok()?.parse().ok());
@@ -252,10 +278,13 @@ impl Backend {
             let values = head.headers.get_all(name).into_iter();
             values.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect::<Vec<_>>()
         };
+        let host = text(http::HeaderName::from_static(X_SIMULATED_HOST))
+            .pop()
+            .or_else(|| head.uri.host().map(str::to_owned));
         ReceivedRequest {
             at: self.origin.elapsed(),
             region: self.region.clone(),
-            host: text(header::HOST).concat(),
+            host: host.unwrap_or_else(|| text(header::HOST).concat()),
             target: head.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
             via: text(header::VIA),
             request_id: text(X_REQUEST_ID).concat(),
@@ -269,6 +298,13 @@ impl Backend {
     fn response(&self, body_bytes: Option<u32>, errors: f64) -> Response<Full<Bytes>> {
         let body = body_bytes.map_or_else(|| Bytes::from(self.region.clone()), filler);
         let mut response = Response::new(Full::new(body));
+        if self.tls.is_some()
+            && let Ok(region) = HeaderValue::from_str(&self.region)
+        {
+            // Nodes add no header to the responses of TCP and TLS services.
+            response.headers_mut().insert("x-graticule-region", region);
+            response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        }
         if errors > 0.0 && self.random.borrow_mut().random::<f64>() < errors {
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         }
@@ -291,6 +327,8 @@ fn other_headers(headers: &HeaderMap) -> Vec<(String, String)> {
 
 /// The header with which a request asks for a response body of some length.
 pub(crate) const X_RESPONSE_BYTES: &str = "x-response-bytes";
+/// The first byte of a TLS connection.
+const TLS_HANDSHAKE: u8 = 22;
 /// The prefix of the paths that a backend answers without counting them towards its concurrency.
 const LONG_POLL_PATH: &str = "/poll";
 /// Headers that every request has. Keeping them would multiply the memory of a long run.

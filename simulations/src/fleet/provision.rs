@@ -59,10 +59,13 @@ impl RegionHosts {
                 simulation.host(&name, region.coordinates, &[plan::address(number, role)])
             };
             hosts.clients.insert(region.name.clone(), host(Role::Client, "client")?);
+            let addresses: Vec<_> =
+                (1..=region.backends).map(|backend| plan::address(number, Role::Backend(backend))).collect();
+            simulation.name(&plan::backends_name(&region.name), &addresses);
             for backend in 1..=region.backends {
                 let host = host(Role::Backend(backend), &format!("backend-{backend}"))?;
                 hosts.backends.push(backend::start(
-                    backend_site(simulation, &host),
+                    backend_site(simulation, &host, plan),
                     region,
                     backend,
                     &hosts.journal,
@@ -73,8 +76,9 @@ impl RegionHosts {
     }
 }
 
-fn backend_site(simulation: &Simulation, host: &Host) -> Site {
+fn backend_site(simulation: &Simulation, host: &Host, plan: &FleetPlan) -> Site {
     Site {
+        tls: plan.stand_ins.as_ref().map(|stand_ins| stand_ins.backend_tls.clone().into()),
         name: host.name().to_owned(),
         world: host.world(),
         address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, BACKEND_PORT)),
@@ -143,6 +147,8 @@ impl<'p> ImageBuilder<'p> {
         image.extend(
             self.documents.iter().map(|(path, text)| (format!("{HOME}/{path}"), text.as_bytes().into())),
         );
+        let certificates = self.plan.stand_ins.iter().flat_map(|stand_ins| &stand_ins.certificates);
+        image.extend(certificates.map(|(path, text)| (path.clone(), text.as_bytes().into())));
         image
     }
 }

@@ -217,6 +217,7 @@ fn start_backends(
         plan.regions.iter().flat_map(|region| (1..=region.backends).map(move |number| (region, number)));
     for (at, (region, number)) in (0..).zip(all) {
         let site = Site {
+            tls: None,
             name: format!("{}-backend-{number}", region.name),
             world: World::system(),
             address: (Ipv4Addr::LOCALHOST, ports::reserve_ports(1)?).into(),

@@ -101,6 +101,7 @@ mod tests {
                 jitter,
                 history_voters: 0,
                 acme: false,
+                stand_ins: None,
                 issuers: Vec::new(),
             };
             let network = LiveNetwork::new(&plan, 1);

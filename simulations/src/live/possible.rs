@@ -18,6 +18,13 @@ pub fn unsupported_in_live(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
         let message = "real processes cannot reach simulated issuers: of consumers, only API keys work here";
         page.error_with(scenario.issuers_location, message, HELP);
     }
+    if scenario.fleet.stand_ins.is_some() {
+        page.error_with(
+            scenario.documents_location,
+            "real processes cannot reach the stand-ins for your backends",
+            HELP,
+        );
+    }
     if scenario.fleet.acme {
         let message = "real processes cannot reach the simulated ACME authority";
         page.error_with(scenario.acme_location, message, HELP);

@@ -41,6 +41,9 @@ impl FleetPlan {
 
     /// Returns the first versions of all documents, with their paths in the directory of documents.
     pub(crate) fn documents(&self) -> Vec<(String, String)> {
+        if let Some(stand_ins) = &self.stand_ins {
+            return stand_ins.documents.clone().into_iter().collect();
+        }
         let tenants = self.tenants.iter().map(|tenant| {
             let text = self.tenant_document(tenant, FIRST_VERSION);
             (tenant_path(&tenant.id), text)
@@ -50,7 +53,9 @@ impl FleetPlan {
 
     /// Returns a tenant document for a fleet in memory.
     pub fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> String {
-        tenant.document(version, |region| self.backend_addresses(region))
+        let imported =
+            self.stand_ins.as_ref().and_then(|stand_ins| stand_ins.tenant_document(tenant, version));
+        imported.unwrap_or_else(|| tenant.document(version, |region| self.backend_addresses(region)))
     }
 
     fn backend_addresses(&self, name: &str) -> Vec<SocketAddr> {

@@ -65,7 +65,7 @@ path = "{ACCESS_LOG}"
 "#,
             name = self.name,
             requests_in_flight_max = fleet.requests_in_flight_max,
-            https = https.unwrap_or_default(),
+            https = https.or_else(|| Some(fleet.stand_ins.as_ref()?.ingress())).unwrap_or_default(),
             address = self.address,
             seeds = seeds.join(", "),
         )

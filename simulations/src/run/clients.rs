@@ -17,7 +17,7 @@ use super::driver::Client;
 use super::invariants;
 use crate::fleet::backend::{X_RESPONSE_BYTES, filler};
 use crate::fleet::client::{Answer, ask_over};
-use crate::fleet::{TenantPlan, https};
+use crate::fleet::{TenantPlan, calls, https};
 use crate::judge::{Fate, Sample};
 use crate::random::{Purpose, generator};
 use crate::scenario::{Load, MARK};
@@ -60,7 +60,8 @@ async fn send_request(context: &RunContext, position: usize, number: u64) {
     let answered = visit.answer().await;
     let took = began.elapsed();
     // The node that decrypts a forwarded connection becomes its edge.
-    let decrypting = answered.as_ref().ok().filter(|_| context.scenario.fleet.acme).and_then(Answer::edge);
+    let decrypting =
+        answered.as_ref().ok().filter(|_| context.scenario.may_forward(load)).and_then(Answer::edge);
     let last_edge = decrypting.unwrap_or(visit.edge()).to_owned();
     let (at_edge, fate, why) = match answered {
         Ok(answer) => (answer.took, fate(&answer), String::new()),
@@ -133,7 +134,11 @@ impl SimulatedRequest<'_> {
         let load = &self.context.scenario.loads[self.load];
         loop {
             let edge = self.edge();
-            let client = self.context.driver.client(edge, load.country).map_err(|error| error.to_string())?;
+            let mut client =
+                self.context.driver.client(edge, load.country).map_err(|error| error.to_string())?;
+            if let Some(call) = self.context.scenario.call(load) {
+                client.to.set_port(call.port);
+            }
             match connect(&client, load).await {
                 Ok(stream) => return self.exchange(stream, &client).await.map_err(|error| error.to_string()),
                 Err(error) => self.select_next_edge(&error)?,
@@ -157,8 +162,10 @@ impl SimulatedRequest<'_> {
     }
 
     async fn exchange(&self, mut stream: Stream, client: &Client) -> io::Result<Answer> {
-        if let Some(config) = client.tls.clone() {
-            let scenario = &self.context.scenario;
+        let scenario = &self.context.scenario;
+        if let Some(call) = scenario.call(&scenario.loads[self.load]) {
+            stream = calls::secure(&client.world, stream, call).await?;
+        } else if let Some(config) = client.tls.clone() {
             let host = scenario.fleet.tenant(&scenario.loads[self.load].tenant).map(TenantPlan::host);
             stream = Box::new(https::handshake(stream, config, &host.unwrap_or_default()).await?);
         }
@@ -186,8 +193,14 @@ fn request(
     let load = &context.scenario.loads[position];
     let host = context.scenario.fleet.tenant(&load.tenant).map(TenantPlan::host).unwrap_or_default();
     let joint = if load.path.contains('?') { '&' } else { '?' };
-    let target = format!("{}{joint}{MARK}{}/{number}", load.path, load.name);
-    let mut request = Request::builder().method(load.method.clone()).uri(target).header(header::HOST, host);
+    let mark = format!("{MARK}{}/{number}", load.name);
+    let mut request = match context.scenario.call(load) {
+        Some(call) => call.head(&mark),
+        None => Request::builder()
+            .method(load.method.clone())
+            .uri(format!("{}{joint}{mark}", load.path))
+            .header(header::HOST, host),
+    };
     request = request.header(TRACEPARENT, trace_of(position, number));
     request = context.wallets.borrow()[position].present(number, request);
     if let Some(forwarded_for) = client.forwarded_for {

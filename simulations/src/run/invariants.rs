@@ -26,6 +26,13 @@ pub(super) use residency::{RecordedRequest, recording_places};
 /// Checks a request that a backend has received.
 pub(super) fn received(context: &RunContext, receipt: &ReceivedRequest) {
     context.count_check();
+    // No node adds itself to a connection that it does not read. The region is checked with the response.
+    if load_of(context, receipt)
+        .and_then(|load| context.scenario.call(load))
+        .is_some_and(|call| call.is_opaque)
+    {
+        return;
+    }
     let delivery = match Delivery::new(context, receipt) {
         Ok(delivery) => delivery,
         Err(what) => return context.violation("nothing-invented", None, what),

@@ -44,8 +44,11 @@ impl Changes {
     fn apply(self, context: &Context<'_>, fault: &Node) -> Option<Rules> {
         let tenant = context.fleet.tenant(entry(fault, "tenant")?.node.as_text()?)?;
         let first = context.rules.get(&tenant.id)?;
-        let rules =
-            Rules { gate: self.gate.or(&first.gate), ..self.residency.unwrap_or_else(|| first.clone()) };
+        let rules = Rules {
+            gate: self.gate.or(&first.gate),
+            routes: first.routes.clone(),
+            ..self.residency.unwrap_or_else(|| first.clone())
+        };
         if rules != *first {
             documents::tenant(context, fault, &rules.applied_to(tenant));
         }

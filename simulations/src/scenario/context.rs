@@ -8,6 +8,7 @@ use graticule_node_core::document::FleetDocument;
 use graticule_node_core::document::reading::{Diagnostics, Entry, Location, Node, shortened};
 
 use super::{Load, Rules, Scenario};
+use crate::imported::Directory;
 use crate::plan::FleetPlan;
 
 /// The parts of a scenario that others refer to. Invalid ones are omitted, but their names are known, so
@@ -16,6 +17,8 @@ pub(super) struct Context<'d> {
     pub(super) diagnostics: &'d Diagnostics,
     /// The whole scenario.
     pub(super) root: &'d Node,
+    /// The operator's documents, if the scenario names them.
+    pub(super) directory: Option<&'d Directory>,
     /// The valid regions and tenants.
     pub(super) fleet: FleetPlan,
     /// The names of invalid regions.
@@ -40,6 +43,7 @@ impl<'d> Context<'d> {
             jitter: Duration::ZERO,
             history_voters: 0,
             acme: false,
+            stand_ins: None,
             issuers: Vec::new(),
         };
         let broken = BTreeSet::new();
@@ -47,6 +51,7 @@ impl<'d> Context<'d> {
         Self {
             diagnostics,
             root,
+            directory: None,
             fleet,
             broken,
             document: None,
@@ -59,7 +64,32 @@ impl<'d> Context<'d> {
     /// Returns the names of all tables in the table `group`, including invalid ones.
     pub(super) fn names(&self, group: &str) -> impl Iterator<Item = &'d str> + Clone + use<'d> {
         let tables = entry(self.root, group).and_then(|entry| entry.node.as_table());
-        tables.unwrap_or_default().iter().map(|entry| &*entry.key)
+        let imported = self
+            .directory
+            .filter(|_| group == "tenants")
+            .into_iter()
+            .flat_map(|directory| &directory.policy().tenants);
+        tables
+            .unwrap_or_default()
+            .iter()
+            .map(|entry| &*entry.key)
+            .chain(imported.map(|tenant| tenant.id.as_str()))
+    }
+
+    /// Returns the names of the fleet's sets.
+    pub(super) fn sets(&self) -> Vec<&str> {
+        match self.directory {
+            Some(directory) => directory.sets().into_keys().collect(),
+            None => crate::places::sets().collect(),
+        }
+    }
+
+    /// Returns the countries of a set in the operator's documents as places, and any other place unchanged.
+    pub(super) fn expand(&self, place: &str) -> Vec<String> {
+        let Some((directory, name)) = self.directory.zip(place.strip_prefix("set:")) else {
+            return vec![place.to_owned()];
+        };
+        directory.sets().get(name).into_iter().flatten().map(|code| format!("country:{code}")).collect()
     }
 
     /// Returns the location of a key, given with the keys of the tables around it.

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use graticule_geo::Country;
 use graticule_node_core::document::reading::{Entry, Node, shortened};
-use http::Method;
+use http::{HeaderName, HeaderValue, Method};
 
 use super::arrivals::{Arrivals, arrivals};
 use super::context::Context;
 use super::form::Flat;
 use super::period::{begin, end};
 use super::table::written;
-use super::values::{boolean, country, integer, name_in, one_of, text, time};
+use super::values::{all, boolean, country, integer, name_in, one_of, text, time};
 use super::{Caller, select};
 
 written! {
@@ -34,6 +34,8 @@ written! {
         pub method: Method = one_of(METHODS).then(|_, _, method| Some(method.clone())).or("GET"),
         /// The path, with or without a query.
         pub path: String = text().then(check_path).or("/"),
+        /// Further headers, each as `NAME: VALUE`; only with `documents`.
+        pub headers: Vec<(String, String)> = all(HEADERS_MAX, text().then(header)).optional(),
         /// The credentials of the clients.
         pub caller: Caller = Flat(Caller::visit),
         /// The length of each request's body in bytes.
@@ -62,6 +64,27 @@ pub(super) fn load(context: &Context<'_>, entry: &Entry, written: Option<Load>) 
         context.diagnostics.error_with(entry.location, message, "use letters, digits, `-` and `_`");
     }
     Some(Load { name, ..written? })
+}
+
+fn header(context: &Context<'_>, node: &Node, mut name: String) -> Option<(String, String)> {
+    if context.directory.is_none() {
+        context.diagnostics.error_with(
+            node.location,
+            "`headers` needs `documents`",
+            "remove it: no other tenant is routed by headers",
+        );
+        return None;
+    }
+    let value = name.find(':').map(|colon| name.split_off(colon)[1..].trim().to_owned());
+    name.make_ascii_lowercase();
+    let is_name = name.parse::<HeaderName>().is_ok() && name != "host";
+    let value = value.filter(|value| is_name && value.parse::<HeaderValue>().is_ok());
+    if value.is_none() {
+        context
+            .diagnostics
+            .error(node.location, "expected a header other than `host`, such as \"x-canary: 1\"");
+    }
+    Some((name, value?))
 }
 
 fn check_path(context: &Context<'_>, node: &Node, path: String) -> Option<String> {
@@ -150,6 +173,7 @@ const METHODS: &[(&str, &Method)] = &[
 const URI_SIGNS: &[u8] = b"-._~!$&'()*+,;=:@/?%";
 /// Maximum length of the body of a request or a response.
 pub(crate) const BODY_BYTES_MAX: u32 = 64 << 20;
+const HEADERS_MAX: usize = 32;
 const IN_FLIGHT_MAX: i64 = 100_000;
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_mins(5);
 

@@ -1,11 +1,11 @@
 //! The parser for scenario files, and their JSON schema.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Duration;
 
 use graticule_node_core::document::reading::{Diagnostics, Location, Node};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::context::Context;
 use super::fleet::{FleetSettings, regions, tenant};
@@ -14,7 +14,8 @@ use super::issuer::issuers;
 use super::load::load;
 use super::table::written;
 use super::values::{integer, text, time};
-use super::{Load, Objective, Rules, Scenario, TimedFault, caller, documents};
+use super::{Load, Objective, Rules, Scenario, TimedFault, caller, documents, imported};
+use crate::imported::Directory;
 use crate::plan::{IssuerPlan, RegionPlan, TenantPlan};
 
 written! {
@@ -55,6 +56,8 @@ written! {
 written! {
     /// The keys that describe the fleet.
     struct FleetKeys {
+        /// A directory of documents, relative to this file, which has the regions and the tenants.
+        documents: Later<String> = text().optional().later(),
         /// The settings of all nodes.
         fleet: Later<Option<FleetSettings>> = table::<FleetSettings>().optional().later(),
         /// The regions, with their nodes and backends.
@@ -87,12 +90,30 @@ pub fn schema() -> Json {
         .with("$schema", "https://json-schema.org/draft/2020-12/schema")
         .with("title", "A scenario of graticule-sim")
         .with("description", about);
-    (scenario.schema)()
+    let mut schema = (scenario.schema)();
+    // What a directory of documents provides is required only without one.
+    let of_region = schema["properties"]["regions"]["additionalProperties"]
+        .as_object_mut()
+        .and_then(|region| region.remove("required"));
+    schema["required"] = json!(["title", "duration"]);
+    schema["oneOf"] = json!([
+        { "required": ["documents"] },
+        {
+            "required": ["regions", "tenants"],
+            "properties": { "regions": { "additionalProperties": { "required": of_region } } },
+        },
+    ]);
+    schema
 }
 
 /// Parses a complete scenario. Reports all errors at once.
-pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option<Scenario> {
-    let mut context = Context::new(diagnostics, node);
+pub(super) fn read(
+    diagnostics: &Diagnostics,
+    node: &Node,
+    name: &str,
+    directory: Option<&Directory>,
+) -> Option<Scenario> {
+    let mut context = Context { directory, ..Context::new(diagnostics, node) };
     let keys = (table::<Keys>().read)(&context, node)?;
     let Header { title, about, seed, duration, convergence } = keys.header.read(&mut context);
     keys.fleet.read(&mut context);
@@ -103,7 +124,7 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option
     let duration = duration?;
     limit_occurrences(&context, &faults)?;
     limit_loads(&context)?;
-    let scenario = Scenario {
+    let mut scenario = Scenario {
         name: name.to_owned(),
         title: title?.value,
         about: about?.value,
@@ -113,13 +134,18 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node, name: &str) -> Option
         regions_location: context.location(&["regions"]),
         issuers_location: context.location(&["issuers"]),
         acme_location: context.location(&["fleet", "acme"]),
+        documents_location: context.location(&["documents"]),
+        imported_loads: BTreeMap::new(),
         fleet: context.fleet.clone(),
         rules: take(&mut context.rules),
         loads: take(&mut context.loads),
         faults,
         objectives: objectives?.value,
     };
-    scenario.loads.iter().for_each(|load| caller::check(&context, &scenario, load));
+    match directory {
+        Some(directory) => imported::complete(&context, directory, &mut scenario),
+        None => scenario.loads.iter().for_each(|load| caller::check(&context, &scenario, load)),
+    }
     warn_of_late_faults(diagnostics, &scenario, duration.location);
     Some(scenario)
 }
@@ -149,6 +175,9 @@ impl FleetKeys {
             (context.fleet.regions, context.broken) = regions.value;
             context.document = if context.broken.is_empty() { documents::fleet(context) } else { None };
             check_voters(context);
+        }
+        if let Some((_, directory)) = self.documents.read(context).zip(context.directory) {
+            imported::add_tenants(context, directory);
         }
         context.fleet.issuers = self.issuers.read(context).map(|at| at.value).unwrap_or_default();
         for (tenant, rules) in self.tenants.read(context).map(|at| at.value).unwrap_or_default() {

@@ -32,6 +32,10 @@ written! {
         /// The request policies of the same document.
         // They are added later, because their keys are beside this table.
         pub gate: Gate = Flat(|_| Some(Gate::default())),
+        /// The rules that replace these below some path prefixes, the longest first.
+        pub routes: Vec<(String, Rules)> = Flat(|_| Some(Vec::new())),
+        /// Whether they describe an operator's document, which has their text already.
+        pub is_imported: bool = Flat(|_| Some(false)),
     }
 }
 
@@ -81,6 +85,14 @@ pub enum Receive {
 }
 
 impl Rules {
+    /// Returns the rules for a normalised path.
+    pub(crate) fn for_path(&self, path: &str) -> &Self {
+        let is_below = |prefix: &str| {
+            path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        self.routes.iter().find(|(prefix, _)| is_below(prefix)).map_or(self, |(_, rules)| rules)
+    }
+
     /// Returns a tenant with these rules in place of its own.
     pub fn applied_to(&self, tenant: &TenantPlan) -> TenantPlan {
         TenantPlan { residency: self.document(), gate: self.gate.document(), ..tenant.clone() }
@@ -88,6 +100,9 @@ impl Rules {
 
     /// Returns the keys of the `[residency]` table in the tenant document.
     pub fn document(&self) -> String {
+        if self.is_imported {
+            return String::new();
+        }
         let mut text = self.everybody.document();
         // Writing to a string cannot fail.
         let _ = match self.unknown {
@@ -163,7 +178,9 @@ fn home() -> Form<String> {
 fn places() -> Form<PlaceSet> {
     let places =
         all(PLACES_MAX, text().then(place)).with("description", "country:CC, set:NAME, label:NAME, or any.");
-    places.then(|_, _, places| Some(PlaceSet(places.into_iter().collect())))
+    places.then(|context, _, places| {
+        Some(PlaceSet(places.iter().flat_map(|place| context.expand(place)).collect()))
+    })
 }
 
 fn place(context: &Context<'_>, node: &Node, written: String) -> Option<String> {
@@ -178,8 +195,8 @@ fn place(context: &Context<'_>, node: &Node, written: String) -> Option<String> 
         return None;
     }
     match values::place(context.diagnostics, node)? {
-        Place::Set(name) if !places::is_defined(&written) => {
-            context.diagnostics.unknown(node.location, "set", name.as_str(), places::sets());
+        Place::Set(name) if !context.sets().contains(&name.as_str()) => {
+            context.diagnostics.unknown(node.location, "set", name.as_str(), context.sets().into_iter());
             None
         }
         Place::Label(label) => select::known_label(context, node, label.as_str()).then_some(written),

@@ -74,7 +74,8 @@ impl Selector<'_> {
             Some(("region", name)) => of_regions(&|region| region.name == name),
             Some(("country" | "set" | "label", _)) => {
                 place(context.diagnostics, node)?;
-                of_regions(&|region| places::includes(written, region))
+                let expanded = context.expand(written);
+                of_regions(&|region| expanded.iter().any(|place| places::includes(place, region)))
             }
             Some(_) => Vec::new(),
         })
@@ -103,8 +104,8 @@ impl Selector<'_> {
         let names = regions.iter().map(|region| &*region.name);
         match written.split_once(':') {
             Some(("region", name)) => diagnostics.unknown(node.location, "region", name, names),
-            Some(("set", name)) if !places::is_defined(written) => {
-                diagnostics.unknown(node.location, "set", name, places::sets());
+            Some(("set", name)) if !context.sets().contains(&name) => {
+                diagnostics.unknown(node.location, "set", name, context.sets().into_iter());
             }
             Some(("label", name)) => _ = known_label(context, node, name),
             Some(("country" | "set", _)) => {

@@ -82,7 +82,7 @@ impl Challenge {
 
 /// Accepts every certificate. Those of challenges are self-signed, and `webpki` rejects their critical extension.
 #[derive(Debug)]
-struct AnyCertificate;
+pub(in crate::fleet) struct AnyCertificate;
 
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(

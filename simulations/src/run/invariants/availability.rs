@@ -26,7 +26,7 @@ impl FinishedRequest<'_> {
     fn has_failed(&self) -> bool {
         match &self.sample.fate {
             // A forwarded connection ends with the node that decrypts it, which the client does not know.
-            Fate::NoAnswer if self.context.scenario.fleet.acme => false,
+            Fate::NoAnswer if self.context.scenario.may_forward(self.load) => false,
             // A client that gives up early proves nothing, unlike one whose connection breaks.
             Fate::NoAnswer => self.sample.took < self.load.timeout || self.sample.at_edge >= PATIENCE_MIN,
             Fate::Refused { reason, .. } => FAILURES.contains(&&**reason),
@@ -124,11 +124,9 @@ impl FinishedRequest<'_> {
     /// Returns the regions where the tenant has a pool, in the order of the fleet.
     fn pool_regions(&self) -> impl Iterator<Item = &RegionPlan> {
         let fleet = &self.context.scenario.fleet;
-        let tenant = fleet.tenant(&self.load.tenant);
-        fleet
-            .regions
-            .iter()
-            .filter(move |region| tenant.is_some_and(|tenant| tenant.pools.contains(&region.name)))
+        let imported = self.context.scenario.imported_loads.get(&self.load.name).map(|load| &load.pools);
+        let pools = imported.or_else(|| Some(&fleet.tenant(&self.load.tenant)?.pools));
+        fleet.regions.iter().filter(move |region| pools.is_some_and(|pools| pools.contains(&region.name)))
     }
 
     /// Returns the tenant's response timeout.

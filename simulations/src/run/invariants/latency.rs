@@ -66,7 +66,9 @@ impl FinishedRequest<'_> {
         let has_queues = scenario.fleet.regions.iter().any(|region| region.backend_concurrency.is_some())
             || scenario.fleet.tenant(&self.load.tenant).is_some_and(|tenant| tenant.shared_weight.is_some());
         let may_be_forwarded = scenario.fleet.acme;
+        // An operator's tenant may wait for an authorizer, a quota or a handshake.
         may_be_forwarded
+            || scenario.fleet.stand_ins.is_some()
             || is_behind_bodies
             || has_queues
             || scenario.faults.iter().any(|timed| delays(&timed.fault))

@@ -108,8 +108,15 @@ impl FinishedRequest<'_> {
     }
 
     fn edge_may_receive(&self) -> bool {
+        let is_passed_through = self
+            .context
+            .scenario
+            .call(self.load)
+            .is_some_and(|call| call.is_opaque && call.server_name().is_some());
         let permits = |rules: &Rules| {
+            let rules = rules.for_path(&self.load.path);
             rules.receive != Receive::Allowed
+                || is_passed_through
                 || permitted_to_anybody(rules, &self.context.scenario.fleet).contains(&self.edge_region.name)
         };
         let truth = self.context.truth.borrow();
@@ -193,10 +200,9 @@ impl Arrival<'_> {
         // With a faulty geo database, the edge may not know the client's location.
         let whereabouts = [Some(whereabouts), (!geo_sound).then_some(ClientLocation::Nowhere)];
         let documents = truth.rules_since(node, &load.tenant, since);
-        let places = whereabouts
-            .into_iter()
-            .flatten()
-            .flat_map(|whereabouts| documents.iter().map(move |rules| permitted(rules, fleet, whereabouts)));
+        let places = whereabouts.into_iter().flatten().flat_map(|whereabouts| {
+            documents.iter().map(move |rules| permitted(rules.for_path(&load.path), fleet, whereabouts))
+        });
         places.collect()
     }
 }

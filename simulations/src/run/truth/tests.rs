@@ -19,6 +19,7 @@ fn fleet() -> FleetPlan {
         jitter: Duration::ZERO,
         history_voters: 0,
         acme: false,
+        stand_ins: None,
         issuers: Vec::new(),
     }
 }
@@ -43,6 +44,8 @@ fn rules(everybody: Permission) -> Rules {
         home: None,
         receive: Receive::Any,
         gate: Gate::default(),
+        routes: Vec::new(),
+        is_imported: false,
     }
 }
 

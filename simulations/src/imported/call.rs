@@ -1,0 +1,120 @@
+//! A request as a simulated client sends it: port, TLS, headers, and credentials that the stand-ins accept.
+
+use std::io;
+
+use graticule_node_core::policy::{Credential, Mode, Receiving};
+use http::request::Builder;
+use http::{Request, header};
+
+use super::Directory;
+use super::keys::{self, Signer};
+use super::request::{Caller, TenantRequest, flat_name};
+use crate::credentials::{self, SUBJECT_PREFIX};
+use crate::plan::{HTTP_PORT, HTTPS_PORT, X_SIMULATED_HOST, service_port, tenant_host};
+
+#[derive(Debug, Clone)]
+pub(crate) struct Call {
+    pub(crate) request: TenantRequest,
+    pub(crate) port: u16,
+    /// Whether nodes pass the connection on without reading it.
+    pub(crate) is_opaque: bool,
+    /// The client's certificate and its key in DER.
+    pub(crate) identity: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+/// The state of the credentials that a client presents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Presented {
+    Valid,
+    Expired,
+    Forged,
+}
+
+impl Call {
+    pub(crate) fn new(
+        directory: &Directory,
+        request: &TenantRequest,
+        caller: Option<&Caller>,
+        presented: Presented,
+    ) -> io::Result<Self> {
+        let tenant = directory.tenant(request.tenant);
+        let port = match request.matched(directory).port {
+            Some(port) => service_port(port),
+            None if tenant.mode == Mode::Tls || tenant.redirect_http || Receiving::of(tenant).is_some() => {
+                HTTPS_PORT
+            }
+            None => HTTP_PORT,
+        };
+        let mut call =
+            Self { request: request.clone(), port, is_opaque: tenant.mode != Mode::Http, identity: None };
+        call.request.headers.push((X_SIMULATED_HOST.to_owned(), tenant_host(tenant.id.as_str())));
+        if let Some(caller) = caller {
+            call.authenticate(directory, caller, presented)?;
+        }
+        Ok(call)
+    }
+
+    fn authenticate(
+        &mut self,
+        directory: &Directory,
+        caller: &Caller,
+        presented: Presented,
+    ) -> io::Result<()> {
+        let name = caller.consumer.name.as_str();
+        let signer = if presented == Presented::Forged { Signer::Forger } else { Signer::Genuine };
+        let is_expired = presented == Presented::Expired;
+        match &caller.consumer.credential {
+            Credential::Key => {
+                let written = directory.written(self.request.tenant)?;
+                let is_own = written.get("consumers").is_some_and(|consumers| consumers.get(name).is_some());
+                let owner = is_own.then(|| directory.tenant(self.request.tenant).id.as_str());
+                self.request.headers.push(("x-api-key".to_owned(), api_key(owner, name, presented)));
+            }
+            Credential::Token(issuer) => {
+                let mut claims = caller.claims.clone();
+                if !caller.scopes.is_empty() {
+                    let claim = issuer.scopes_claim.as_ref().map_or_else(|| "scope".to_owned(), flat_name);
+                    let demanded = match claims.remove(&claim) {
+                        Some(serde_json::Value::Array(values)) => values,
+                        value => value.into_iter().collect(),
+                    };
+                    claims.insert(
+                        claim,
+                        caller.scopes.iter().map(|scope| scope.as_str().into()).chain(demanded).collect(),
+                    );
+                }
+                claims.entry("sub").or_insert(format!("{SUBJECT_PREFIX}{name}").into());
+                claims.insert("aud".to_owned(), issuer.audience.iter().map(|audience| &**audience).collect());
+                claims.insert("iss".to_owned(), keys::issuer(name).into());
+                claims.insert("exp".to_owned(), if is_expired { 1 } else { u32::MAX }.into());
+                let token = keys::token(claims, signer)?;
+                self.request.headers.push(("authorization".to_owned(), format!("Bearer {token}")));
+            }
+            Credential::Certificate(_) => {
+                let (certificate, key) = keys::certificate(&[keys::subject(name)], signer, is_expired)?;
+                self.identity = Some((certificate.der().to_vec(), key.serialize_der()));
+                self.port = HTTPS_PORT;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the name for the TLS handshake, or `None` if the connection has no TLS.
+    pub(crate) fn server_name(&self) -> Option<&str> {
+        (self.port == HTTPS_PORT).then(|| self.request.host.trim_matches(['[', ']']))
+    }
+
+    /// Returns the head of the request, with `parameter` at the end of its query.
+    pub(crate) fn head(&self, parameter: &str) -> Builder {
+        let TenantRequest { host, method, path, query, headers, .. } = &self.request;
+        let joint = if query.is_empty() { "" } else { "&" };
+        let target = format!("{path}?{query}{joint}{parameter}");
+        let head = Request::builder().method(method).uri(target).header(header::HOST, host);
+        headers.iter().fold(head, |head, (name, value)| head.header(name, value))
+    }
+}
+
+/// Returns an API key of a consumer in the document of the tenant `owner`, or in a plan.
+pub(super) fn api_key(owner: Option<&str>, consumer: &str, presented: Presented) -> String {
+    credentials::api_key(consumer, &format!("{}/{presented:?}", owner.unwrap_or_default()))
+}

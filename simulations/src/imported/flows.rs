@@ -1,0 +1,232 @@
+//! Finds the flows of a tenant: one request for each way in which its documents route requests.
+
+use std::collections::{BTreeSet, HashMap};
+use std::mem::{Discriminant, discriminant};
+
+use graticule_geo::Country;
+use graticule_node_core::policy::{
+    ClientCountry, ContentCondition, Mode, PathPrefix, Permission, Receiving, Residency, Tenant,
+    UnknownLocation,
+};
+use graticule_node_core::{RegionIndex, RegionSet};
+use http::Method;
+
+use super::Directory;
+use super::request::{Caller, Outlook, TenantRequest};
+
+#[derive(Debug, Default)]
+pub(crate) struct Flows {
+    /// The plainest request comes first.
+    pub(crate) flows: Vec<Flow>,
+    /// Why some or all of the tenant's requests have no flow.
+    pub(crate) obstacle: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Flow {
+    pub(crate) request: TenantRequest,
+    pub(crate) caller: Option<Caller>,
+    pub(crate) client: ClientCountry,
+    /// The regions that its rules permit, with or without a pool.
+    pub(crate) permitted: RegionSet,
+    /// The regions in whose countries its clients are.
+    pub(crate) local_to: RegionSet,
+    pub(crate) class: FlowClass,
+}
+
+/// Everything that decides what becomes of a request when regions fail. Flows of one class fare alike.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct FlowClass {
+    mode: Discriminant<Mode>,
+    /// The permitted regions with a pool, in order of preference.
+    tiers: Vec<RegionSet>,
+    /// The regions that may receive it, unless all may.
+    pub(crate) receiving: Option<RegionSet>,
+    pub(crate) outlook: Outlook,
+}
+
+/// The clients to whom one rule of residency applies.
+struct Clients {
+    country: ClientCountry,
+    permission: Permission,
+    local_to: RegionSet,
+}
+
+impl Flows {
+    pub(crate) fn of(directory: &Directory, position: usize) -> Self {
+        let tenant = directory.tenant(position);
+        let requests = candidates(directory, position);
+        let mut obstacle = (requests.len() > CANDIDATES_MAX)
+            .then(|| format!("its matches, routes and rules have more than {CANDIDATES_MAX} combinations"));
+        let mut positions = HashMap::new();
+        let mut found: Vec<Result<Flow, String>> = Vec::new();
+        for request in requests.into_iter().filter(|request| !request.is_retired(directory)) {
+            let Some(outlook) = request.outlook(directory) else { continue };
+            for clients in clients(directory, tenant.residency_for(&request.path)) {
+                let class = FlowClass::new(tenant, &clients, outlook);
+                let key = (class.clone(), clients.country == ClientCountry::Unknown);
+                let at = *positions.entry(key).or_insert(found.len());
+                match found.get_mut(at) {
+                    Some(Ok(flow)) => flow.local_to = flow.local_to.union(clients.local_to),
+                    Some(closed) => {
+                        if let Ok(flow) = Flow::new(directory, &request, &clients, class) {
+                            *closed = Ok(flow);
+                        }
+                    }
+                    None => found.push(Flow::new(directory, &request, &clients, class)),
+                }
+            }
+        }
+        obstacle = obstacle.or_else(|| found.iter().find_map(|flow| flow.as_ref().err().cloned()));
+        let mut flows: Vec<_> = found.into_iter().flatten().collect();
+        if flows.iter().any(|flow| !flow.class.outlook.is_fixed) {
+            flows.retain(|flow| !flow.class.outlook.is_fixed);
+        }
+        if flows.is_empty() {
+            obstacle.get_or_insert_with(|| {
+                "its routes are retired, or other tenants take its requests".to_owned()
+            });
+        }
+        Self { flows, obstacle }
+    }
+}
+
+impl Flow {
+    fn new(
+        directory: &Directory,
+        request: &TenantRequest,
+        clients: &Clients,
+        class: FlowClass,
+    ) -> Result<Self, String> {
+        let is_open = class.outlook.is_fixed && request.matched(directory).credential.is_none();
+        let caller = if is_open { None } else { request.any_caller(directory)? };
+        Ok(Self {
+            request: request.clone(),
+            caller,
+            client: clients.country,
+            permitted: clients.permission.all,
+            local_to: clients.local_to,
+            class,
+        })
+    }
+
+    /// Returns its requests in words, such as `GET /admin from DE`.
+    pub(crate) fn describe(&self) -> String {
+        let TenantRequest { method, path, query, headers, .. } = &self.request;
+        let is_http = self.class.mode == discriminant(&Mode::Http);
+        let mut words = vec![if is_http { format!("{method} {path}") } else { "connections".to_owned() }];
+        // The values may be secrets.
+        words.extend(query.split_once('=').map(|(name, _)| format!("with ?{name}")));
+        words.extend(headers.iter().map(|(name, _)| format!("with {name}")));
+        match self.client {
+            ClientCountry::Known(country) => words.push(format!("from {country}")),
+            ClientCountry::Unknown => words.push("from an unknown country".to_owned()),
+            ClientCountry::NotAsked => {}
+        }
+        words.join(" ")
+    }
+}
+
+impl FlowClass {
+    fn new(tenant: &Tenant, clients: &Clients, outlook: Outlook) -> Self {
+        let tiers = clients.permission.tiers.iter().map(|tier| tier.intersection(outlook.pools));
+        Self {
+            mode: discriminant(&tenant.mode),
+            tiers: tiers.filter(|tier| !tier.is_empty()).collect(),
+            receiving: Receiving::of(tenant).map(|receiving| receiving.regions_for(clients.country)),
+            outlook: Outlook { pools: outlook.pools.intersection(clients.permission.all), ..outlook },
+        }
+    }
+}
+
+/// Combines the matches, paths, methods and other conditions that a tenant's rules mention, up to one beyond the limit.
+fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
+    let tenant = directory.tenant(position);
+    let of_budgets = tenant.budgets.iter().map(|budget| &budget.condition);
+    let conditions: Vec<_> = tenant.content.iter().map(|rule| &rule.condition).chain(of_budgets).collect();
+    let gate_routes = || tenant.gate.iter().flat_map(|gate| gate.all_routes());
+    let prefixes = (tenant.routes.iter().map(|route| &route.path_prefix))
+        .chain(gate_routes().map(|route| &route.path_prefix))
+        .chain(conditions.iter().filter_map(|condition| condition.path_prefix.as_ref()));
+    let paths: BTreeSet<_> = prefixes.map(PathPrefix::as_path).collect();
+
+    let by_access =
+        gate_routes().filter_map(|route| route.access.as_ref()).flat_map(|access| &access.table.by_method);
+    let named =
+        conditions.iter().flat_map(|condition| &condition.methods).chain(by_access.map(|(method, _)| method));
+    let methods = methods(&named.collect::<Vec<_>>());
+
+    let plain = ContentCondition::default();
+    let has_fields = |condition: &&ContentCondition| {
+        condition.header.is_some() || condition.query.is_some() || condition.cookie.is_some()
+    };
+    let fields: Vec<_> = [&plain].into_iter().chain(conditions.into_iter().filter(has_fields)).collect();
+    let mut requests = Vec::new();
+    for first in TenantRequest::for_matches(directory, position) {
+        for path in
+            [first.path.as_str()].into_iter().chain(paths.iter().copied().filter(|path| *path != first.path))
+        {
+            for condition in fields
+                .iter()
+                .filter(|condition| condition.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path)))
+            {
+                for method in &methods {
+                    let mut request = first.clone().with_fields(condition);
+                    path.clone_into(&mut request.path);
+                    request.method = method.clone();
+                    requests.push(request);
+                    if requests.len() > CANDIDATES_MAX {
+                        return requests;
+                    }
+                }
+            }
+        }
+    }
+    requests
+}
+
+/// Returns `GET`, the methods that rules name, and one that they do not.
+fn methods(named: &[&Method]) -> Vec<Method> {
+    let usual = [Method::GET, Method::POST, Method::PUT, Method::DELETE, Method::PATCH, Method::OPTIONS];
+    let mut methods = vec![Method::GET];
+    for method in named.iter().copied().chain(usual.iter().find(|method| !named.contains(method))) {
+        if !methods.contains(method) && method != Method::CONNECT {
+            methods.push(method.clone());
+        }
+    }
+    methods
+}
+
+/// Returns clients for each rule that permits a region.
+fn clients(directory: &Directory, residency: &Residency) -> Vec<Clients> {
+    let regions = &directory.policy().fleet.regions;
+    let rule_of = |country| residency.by_client.iter().position(|(countries, _)| countries.contains(country));
+    let of_rule = |rule: Option<usize>, country| Clients {
+        country,
+        permission: rule.map_or(&residency.permission, |rule| &residency.by_client[rule].1).clone(),
+        local_to: (0..regions.len())
+            .filter(|at| rule_of(regions[*at].country) == rule)
+            .filter_map(RegionIndex::new)
+            .collect(),
+    };
+    let mut all = Vec::new();
+    if residency.by_client.is_empty() {
+        all.push(of_rule(None, ClientCountry::NotAsked));
+    } else {
+        let mut rules = BTreeSet::new();
+        for country in regions.iter().map(|region| region.country).chain(Country::assigned()) {
+            if rules.insert(rule_of(country)) {
+                all.push(of_rule(rule_of(country), ClientCountry::Known(country)));
+            }
+        }
+        if let UnknownLocation::Home(home) = residency.unknown {
+            let permission = Permission::new([RegionSet::from_iter([home])]);
+            all.push(Clients { country: ClientCountry::Unknown, permission, local_to: RegionSet::EMPTY });
+        }
+    }
+    all.retain(|clients| !clients.permission.all.is_empty());
+    all
+}
+
+/// The number of requests of one tenant that are examined.
+const CANDIDATES_MAX: usize = 200_000;

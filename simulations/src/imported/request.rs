@@ -1,0 +1,249 @@
+//! Composes a request that reaches a tenant, and finds a consumer that may send it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use graticule_node_core::RegionSet;
+use graticule_node_core::headers::Headers;
+use graticule_node_core::policy::{
+    AccessRule, BudgetLimit, ClaimCondition, ClaimName, Consumer, Consumers, Content, ContentCondition,
+    Credential, CredentialMatch, HostPattern, Mode, Recognition, Tenant, TenantIndex, TenantMatch, TokenKeys,
+};
+use http::Method;
+use serde_json::{Map, Value};
+
+use super::Directory;
+
+/// A request without credentials.
+#[derive(Debug, Clone)]
+pub(crate) struct TenantRequest {
+    /// The position of the tenant in the policy.
+    pub(crate) tenant: usize,
+    /// The position of the `[[match]]` that it fulfils.
+    matched: usize,
+    pub(crate) host: String,
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) query: String,
+    pub(crate) headers: Vec<(String, String)>,
+}
+
+/// What a request depends on, apart from residency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Outlook {
+    /// Whether the edge responds by itself.
+    pub(crate) is_fixed: bool,
+    /// The regions with a pool for it.
+    pub(crate) pools: RegionSet,
+    /// The regions with its authorizer, if it has one.
+    pub(crate) authorizers: Option<RegionSet>,
+    pub(crate) has_strict_budget: bool,
+    pub(crate) has_quota: bool,
+    /// Its time limit, if that is short enough for a distant region to exceed it.
+    pub(crate) deadline: Option<Duration>,
+}
+
+/// A consumer, with what its token must state.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub(super) consumer: Consumer,
+    pub(crate) scopes: Vec<String>,
+    pub(super) claims: Map<String, Value>,
+}
+
+impl TenantRequest {
+    /// Returns the plainest request for each `[[match]]` of a tenant.
+    pub(crate) fn for_matches(directory: &Directory, position: usize) -> impl Iterator<Item = Self> {
+        let tenant = directory.tenant(position);
+        tenant.claims.iter().enumerate().map(move |(matched, claim)| {
+            let host = match &claim.host {
+                Some(HostPattern::Exact(host)) => host.clone(),
+                Some(HostPattern::Wildcard(suffix)) => format!("simulated.{suffix}"),
+                None => "simulated.invalid".to_owned(),
+            };
+            let path = claim.path_prefix.as_ref().map_or("/", |prefix| prefix.as_path()).to_owned();
+            let request = Self {
+                tenant: position,
+                matched,
+                host,
+                method: Method::GET,
+                path,
+                query: String::new(),
+                headers: Vec::new(),
+            };
+            request.with_fields(&ContentCondition {
+                header: claim.header.clone(),
+                ..ContentCondition::default()
+            })
+        })
+    }
+
+    /// Adds the header, query and cookie of a condition.
+    pub(super) fn with_fields(mut self, condition: &ContentCondition) -> Self {
+        if let Some(header) = &condition.header {
+            let line =
+                (header.name.to_string(), String::from_utf8_lossy(header.value.as_bytes()).into_owned());
+            if !self.headers.contains(&line) {
+                self.headers.push(line);
+            }
+        }
+        if let Some(cookie) = &condition.cookie {
+            self.headers.push(("cookie".to_owned(), format!("{}={}", cookie.name, cookie.value)));
+        }
+        if let Some(query) = &condition.query {
+            self.query = format!("{}={}", query.name, query.value);
+        }
+        self
+    }
+
+    pub(super) fn matched<'d>(&self, directory: &'d Directory) -> &'d TenantMatch {
+        &directory.tenant(self.tenant).claims[self.matched]
+    }
+
+    /// Returns what it depends on, or `None` if it does not belong to its tenant.
+    pub(crate) fn outlook(&self, directory: &Directory) -> Option<Outlook> {
+        let tenant = directory.tenant(self.tenant);
+        let mut headers = Headers::new();
+        for (name, value) in &self.headers {
+            headers.append(name, value);
+        }
+        let matched = self.matched(directory);
+        let is_own = if matched.credential.is_some() || tenant.mode == Mode::Tcp {
+            matched.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(&self.path))
+        } else {
+            let owner = directory.policy().claims.identify(&self.host, &self.path, &headers);
+            owner == Some(Recognition::Tenant(TenantIndex(self.tenant as u32)))
+        };
+        let content =
+            Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
+        is_own.then(|| self.outlook_of(tenant, &content))
+    }
+
+    fn outlook_of(&self, tenant: &Tenant, content: &Content<'_>) -> Outlook {
+        let pools = tenant.split_for(content).shares().iter().map(|share| tenant.regions_of(share.pool));
+        let budgets =
+            || tenant.budgets.iter().filter(|budget| !budget.shadow && budget.applies_to(content, &[]));
+        let mut outlook = Outlook {
+            is_fixed: false,
+            pools: pools.fold(RegionSet::EMPTY, RegionSet::union),
+            authorizers: None,
+            has_strict_budget: budgets()
+                .any(|budget| matches!(budget.limit, BudgetLimit::Fleet { strict: true, .. })),
+            has_quota: budgets().any(|budget| matches!(budget.limit, BudgetLimit::Calendar { .. })),
+            deadline: tenant.limits.request_timeout,
+        };
+        if let Some(gate) = &tenant.gate {
+            let routes = gate.match_routes(&self.path);
+            let route = gate.route(routes.exact);
+            outlook.is_fixed = gate.redirect_host.as_deref().is_some_and(|host| host != self.host)
+                || route.respond.as_ref().is_some_and(|respond| respond.table.except.is_empty());
+            outlook.authorizers = gate.ask(&routes).map(|ask| tenant.regions_of(ask.pool));
+            outlook.deadline =
+                route.limits.as_ref().map_or(outlook.deadline, |limits| limits.table.request_timeout);
+        }
+        outlook.deadline = outlook.deadline.filter(|deadline| *deadline < RELEVANT_DEADLINE_MAX);
+        outlook
+    }
+
+    pub(super) fn is_retired(&self, directory: &Directory) -> bool {
+        let gate = directory.tenant(self.tenant).gate.as_ref();
+        let sunset = gate.and_then(|gate| gate.route(gate.match_routes(&self.path).exact).sunset());
+        sunset.is_some_and(|sunset| sunset <= directory.now_s)
+    }
+
+    /// Returns the first consumer that may send it, or `None` if it needs no credentials.
+    pub(crate) fn any_caller(&self, directory: &Directory) -> Result<Option<Caller>, String> {
+        if self.matched(directory).credential.is_none()
+            && self.rules(directory).iter().all(|rule| rule.is_anyone())
+        {
+            return Ok(None);
+        }
+        let found = directory.tenant(self.tenant).gate.as_ref().and_then(|gate| {
+            let callers = gate.consumers.all().iter().map(|consumer| self.caller(directory, consumer));
+            let mut permitted = callers.filter(|(_, is_permitted)| *is_permitted).map(|(caller, _)| caller);
+            permitted.find(|caller| is_usable(&gate.consumers, &caller.consumer, directory.now_s))
+        });
+        found.map(Some).ok_or_else(|| {
+            format!("no consumer with valid credentials may send {} {}", self.method, self.path)
+        })
+    }
+
+    /// Returns a consumer with the scopes and claims that the rules demand, and whether they then permit it.
+    pub(crate) fn caller(&self, directory: &Directory, consumer: &Consumer) -> (Caller, bool) {
+        let token = consumer.credential.token();
+        let mut conditions = token.map(|token| token.claims.clone()).unwrap_or_default();
+        let mut missing_scopes = Vec::new();
+        let mut is_permitted = true;
+        for rule in self.rules(directory) {
+            if let AccessRule::Consumers { names, scopes, claims } = rule {
+                is_permitted &= names.is_empty() || names.contains(&consumer.name);
+                missing_scopes.extend(
+                    scopes.iter().filter(|scope| !consumer.scopes.contains(scope)).map(ToString::to_string),
+                );
+                conditions.extend_from_slice(claims);
+            }
+        }
+        match self.matched(directory).credential.as_deref() {
+            Some(CredentialMatch::Claim { name, value }) => {
+                let values =
+                    value.parse::<i64>().ok().map(Value::from).into_iter().chain([Value::from(&**value)]);
+                conditions.push(ClaimCondition { name: (**name).into(), values: values.rev().collect() });
+                // A list of several values selects no tenant.
+                is_permitted &= !claims_for(&conditions).get(&**name).is_some_and(Value::is_array);
+            }
+            Some(CredentialMatch::ApiKeys(_)) => {
+                is_permitted &= matches!(consumer.credential, Credential::Key);
+            }
+            None => {}
+        }
+        is_permitted &= token.is_some() || conditions.is_empty() && missing_scopes.is_empty();
+        (
+            Caller { consumer: consumer.clone(), scopes: missing_scopes, claims: claims_for(&conditions) },
+            is_permitted,
+        )
+    }
+
+    fn rules<'d>(&self, directory: &'d Directory) -> Vec<&'d AccessRule> {
+        let Some(gate) = &directory.tenant(self.tenant).gate else { return Vec::new() };
+        let routes = gate.match_routes(&self.path);
+        let tables = gate
+            .applying(&routes, |depths| depths.access)
+            .filter_map(|(index, _)| gate.route(index).access.as_ref());
+        tables.flat_map(|access| access.table.rules(&self.method)).collect()
+    }
+}
+
+fn is_usable(consumers: &Consumers, consumer: &Consumer, now_s: u64) -> bool {
+    let mut keys = consumers.keys().filter(|(_, owner)| owner.name == consumer.name);
+    !consumer.is_pending
+        && match &consumer.credential {
+            Credential::Key => keys.any(|(key, _)| consumer.expiry(key).is_none_or(|expiry| expiry > now_s)),
+            Credential::Token(token) => !matches!(&token.keys, TokenKeys::Fixed(keys) if keys.is_empty()),
+            Credential::Certificate(_) => true,
+        }
+}
+
+/// Returns claims that meet all conditions: one value where that is enough, and otherwise a list.
+fn claims_for(conditions: &[ClaimCondition]) -> Map<String, Value> {
+    let mut by_name = BTreeMap::<_, Vec<_>>::new();
+    for condition in conditions {
+        by_name.entry(flat_name(&condition.name)).or_default().push(&condition.values);
+    }
+    let claims = by_name.into_iter().map(|(name, lists)| {
+        let common = lists[0].iter().find(|value| lists.iter().all(|list| list.contains(value)));
+        (
+            name,
+            common
+                .cloned()
+                .unwrap_or_else(|| lists.iter().filter_map(|list| list.first().cloned()).collect()),
+        )
+    });
+    claims.collect()
+}
+
+/// Returns the whole path of a claim as one name, which nodes look for first.
+pub(super) fn flat_name(name: &ClaimName) -> String {
+    name.to_string().replace('"', "")
+}
+
+const RELEVANT_DEADLINE_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,295 @@
+//! Rewrites documents for a simulated fleet: backends, credentials and files are replaced, and all rules stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use graticule::documents::Documents;
+use graticule::world::Disk;
+use graticule_node_core::document::reading::{self, Diagnostics, Location, Node};
+use graticule_node_core::policy::HostPattern;
+use toml::{Table, Value, toml};
+
+use super::call::{Call, Presented, api_key};
+use super::keys::{self, BACKEND_NAME, Signer};
+use super::{Directory, read_table};
+use crate::MemoryDisk;
+use crate::credentials::digest;
+use crate::plan::{
+    BACKEND_PORT, CERTIFICATES, CHECK_PATH, FIRST_VERSION, HOME, HTTP_PORT, HTTPS_PORT, MESH, RegionPlan,
+    Role, StandIns, address, backends_name, service_port, tenant_host, tenant_path,
+};
+
+/// What becomes of the amounts in budgets and in the limits of pools.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Limits {
+    Kept,
+    /// No request exceeds them, but strict budgets and quotas still need the leader.
+    Lifted,
+}
+
+/// Returns what a fleet with these `regions` needs to serve `tenants`, and to accept `calls`.
+pub(crate) fn stand_ins(
+    directory: &Directory,
+    regions: &[RegionPlan],
+    tenants: &BTreeSet<usize>,
+    calls: &[&Call],
+    limits: Limits,
+) -> io::Result<StandIns> {
+    let rewriter = Rewriter { regions, limits, now_s: directory.now_s, owner: None };
+    let mut documents = BTreeMap::from([
+        ("fleet.toml".to_owned(), rewriter.fleet(directory.fleet.clone())),
+        (AUTHORITY.to_owned(), keys::authority()?),
+        (KEY_SET.to_owned(), keys::key_set()?),
+        (PAGE.to_owned(), "a page\n".to_owned()),
+    ]);
+    for plan in &directory.loaded.documents.plans {
+        let written = read_table(&*directory.disk, Path::new(plan.file()))?;
+        documents.insert(format!("plans/{}.toml", plan.name()), rewriter.tenant(written));
+    }
+    for &tenant in tenants {
+        let id = directory.tenant(tenant).id.as_str();
+        documents.insert(
+            tenant_path(id),
+            Rewriter { owner: Some(id), ..rewriter }.tenant(directory.written(tenant)?),
+        );
+    }
+    let ports = calls.iter().map(|call| call.port).filter(|port| ![HTTP_PORT, HTTPS_PORT].contains(port));
+    Ok(StandIns {
+        documents,
+        certificates: certificates(calls)?,
+        tcp_ports: ports.collect(),
+        backend_tls: keys::backend_tls()?,
+    })
+}
+
+/// Returns the first error that nodes would find in these documents, by their paths.
+pub(crate) fn validate(documents: &BTreeMap<String, String>) -> Result<(), String> {
+    let disk = MemoryDisk::default();
+    disk.create_directory(&Path::new(HOME).join("tenants")).map_err(|error| error.to_string())?;
+    for (path, text) in documents {
+        disk.put(format!("{HOME}/{path}"), text.clone());
+    }
+    let found = Documents::new(HOME.into(), Arc::new(disk)).load().err().unwrap_or_default();
+    match found.iter().find(|found| found.is_error()) {
+        Some(error) => {
+            Err(format!("{}: {}", error.file.trim_start_matches(HOME).trim_start_matches('/'), error.message))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the files of the nodes' server certificates. The first pair is also for clients that send no name.
+fn certificates(calls: &[&Call]) -> io::Result<Vec<(String, String)>> {
+    let hosts = calls.iter().filter_map(|call| call.server_name()).chain([BACKEND_NAME]);
+    let hosts: Vec<_> = hosts.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
+    let mut files = Vec::new();
+    for (number, hosts) in hosts.chunks(HOSTS_PER_CERTIFICATE_MAX).enumerate() {
+        let name = if number == 0 { "default".to_owned() } else { number.to_string() };
+        let (certificate, key) = keys::certificate(hosts, Signer::Genuine, false)?;
+        files.push((format!("{CERTIFICATES}/{name}.pem"), certificate.pem()));
+        files.push((format!("{CERTIFICATES}/{name}.key"), key.serialize_pem()));
+    }
+    Ok(files)
+}
+
+#[derive(Clone, Copy)]
+struct Rewriter<'r> {
+    regions: &'r [RegionPlan],
+    limits: Limits,
+    now_s: u64,
+    /// The tenant whose document is rewritten; `None` for plans and the fleet.
+    owner: Option<&'r str>,
+}
+
+impl Rewriter<'_> {
+    fn fleet(self, mut fleet: Table) -> String {
+        set(&mut fleet, "version", FIRST_VERSION as u32);
+        set(&mut fleet, "mesh", MESH);
+        fleet.retain(|key, _| ["version", "mesh", "regions", "sets", "pools"].contains(&key));
+        for (_, by_region) in named(&mut fleet, "pools") {
+            self.pools(by_region);
+        }
+        fleet.to_string()
+    }
+
+    /// Rewrites a tenant or a plan.
+    fn tenant(self, mut tenant: Table) -> String {
+        set(&mut tenant, "version", FIRST_VERSION as u32);
+        replace(&mut tenant, "expose_region", true);
+        if let Some(by_region) = table(&mut tenant, "pools") {
+            self.pools(by_region);
+        }
+        for (_, by_region) in named(&mut tenant, "named_pools") {
+            self.pools(by_region);
+        }
+        for (name, consumer) in named(&mut tenant, "consumers") {
+            self.consumer(name, consumer);
+        }
+        for (_, budget) in named(&mut tenant, "budgets").filter(|_| self.limits == Limits::Lifted) {
+            lift(budget);
+        }
+        for matched in listed(&mut tenant, "match") {
+            if let Some(port) =
+                matched.get("port").and_then(Value::as_integer).and_then(|port| port.try_into().ok())
+            {
+                set(matched, "port", u32::from(service_port(port)));
+            }
+        }
+        for route in listed(&mut tenant, "route") {
+            self.policies(route);
+        }
+        self.policies(&mut tenant);
+        tenant.to_string()
+    }
+
+    fn pools(self, by_region: &mut Table) {
+        for (number, region) in (1..).zip(self.regions) {
+            let Some(pool) = table(by_region, &region.name) else { continue };
+            let written = pool.get("backends").and_then(Value::as_array).cloned().unwrap_or_default();
+            let has_https = written
+                .iter()
+                .any(|backend| backend_address(backend).to_ascii_lowercase().starts_with("https:"));
+            if has_https || pool.contains_key("tls") {
+                set(pool, "tls", toml! { name = BACKEND_NAME ca = AUTHORITY });
+            }
+            set(pool, "backends", backends(&written, number, region));
+            pool.remove("proxy_protocol");
+            if let Some(check) = table(pool, "check") {
+                self.check(check);
+            }
+            if self.limits == Limits::Lifted {
+                pool.retain(|key, _| !["limits", "connect_timeout", "response_timeout"].contains(&key));
+            }
+        }
+    }
+
+    fn check(self, check: &mut Table) {
+        if self.limits == Limits::Lifted {
+            // Backends do not fail by themselves there, and nodes make equal checks only once.
+            *check = toml! { kind = "tcp" };
+        } else if check.get("kind").and_then(Value::as_str) != Some("tcp") {
+            check.retain(|key, _| !["service", "host"].contains(&key));
+            set(check, "kind", "http");
+            set(check, "path", CHECK_PATH);
+            // By this host, a backend knows whether a fault of one tenant applies to the check.
+            if let Some(host) = self.owner.map(tenant_host).filter(|host| host.parse::<HostPattern>().is_ok())
+            {
+                set(check, "host", host);
+            }
+        }
+    }
+
+    fn consumer(self, name: &str, consumer: &mut Table) {
+        if consumer.contains_key("keys") {
+            let [valid, expired] =
+                [Presented::Valid, Presented::Expired].map(|state| digest(&api_key(self.owner, name, state)));
+            set(
+                consumer,
+                "keys",
+                vec![Value::from(valid), toml! { digest = expired expires = LONG_AGO }.into()],
+            );
+        } else if consumer.contains_key("issuer") {
+            consumer.remove("issuer_ca");
+            set(consumer, "issuer", keys::issuer(name));
+            set(consumer, "jwks", format!("file:{KEY_SET}"));
+        } else {
+            set(consumer, "ca", AUTHORITY);
+            set(consumer, "subjects", vec![keys::subject(name)]);
+        }
+    }
+
+    /// Rewrites the request policies of a tenant or a route. Simulated clients count as those of privileged networks.
+    fn policies(self, route: &mut Table) {
+        replace(route, "networks", toml! { allow = [ALL_CLIENTS] });
+        if let Some(respond) = table(route, "respond") {
+            replace(respond, "file", PAGE);
+            if respond.get("except").and_then(Value::as_array).is_some_and(|except| !except.is_empty()) {
+                set(respond, "except", vec![ALL_CLIENTS]);
+            }
+        }
+        for (_, page) in table(route, "error_pages").into_iter().flatten() {
+            *page = PAGE.into();
+        }
+        if let Some(ask) = table(route, "ask") {
+            // Backends approve such a request, and do not record it.
+            set(ask, "path", CHECK_PATH);
+        }
+        if let Some(deprecated) = table(route, "deprecated") {
+            // The simulated clock has another date.
+            let sunset = deprecated.remove("sunset").and_then(|sunset| unix_time(sunset.as_str()?));
+            if sunset.is_some_and(|sunset| sunset <= self.now_s) {
+                *deprecated = toml! { since = "1999-01-01" sunset = LONG_AGO };
+            }
+        }
+    }
+}
+
+/// Returns simulated backends with the same weights. A DNS name stands for all backends of the region.
+fn backends(written: &[Value], number: u8, region: &RegionPlan) -> Vec<Value> {
+    let is_name = |backend| {
+        let host = backend_address(backend).rsplit("://").next().unwrap_or_default();
+        !host.starts_with('[') && host.contains(char::is_alphabetic)
+    };
+    if written.iter().any(is_name) {
+        return vec![format!("{}:{BACKEND_PORT}", backends_name(&region.name)).into()];
+    }
+    let backends = (1..=region.backends).zip(written).map(|(backend, written)| {
+        let address = format!("{}:{BACKEND_PORT}", address(number, Role::Backend(backend)));
+        match written.get("weight").and_then(Value::as_integer) {
+            Some(weight) => toml! { address = address weight = weight }.into(),
+            None => address.into(),
+        }
+    });
+    backends.collect()
+}
+
+fn backend_address(backend: &Value) -> &str {
+    backend.get("address").unwrap_or(backend).as_str().unwrap_or_default()
+}
+
+/// Makes a budget ample, and applies it to every client, so that one client shows what any can suffer.
+fn lift(budget: &mut Table) {
+    budget.retain(|key, _| !["burst", "consumer", "except"].contains(&key));
+    replace(budget, "rate", "1000000/s");
+    replace(budget, "quota", "1000000000/month");
+    replace(budget, "in_flight_max", 10_000);
+}
+
+fn unix_time(text: &str) -> Option<u64> {
+    let node = Node { location: Location::Document, value: reading::Value::Text(text.to_owned()) };
+    reading::unix_time(&Diagnostics::new(""), &node)
+}
+
+fn set(table: &mut Table, key: &str, value: impl Into<Value>) {
+    table.insert(key.to_owned(), value.into());
+}
+
+/// Sets a key only if the table has it.
+fn replace(table: &mut Table, key: &str, value: impl Into<Value>) {
+    if let Some(old) = table.get_mut(key) {
+        *old = value.into();
+    }
+}
+
+fn table<'t>(outer: &'t mut Table, key: &str) -> Option<&'t mut Table> {
+    outer.get_mut(key)?.as_table_mut()
+}
+
+/// Returns the tables `[KEY.NAME]` with their names.
+fn named<'t>(outer: &'t mut Table, key: &str) -> impl Iterator<Item = (&'t String, &'t mut Table)> {
+    table(outer, key).into_iter().flatten().filter_map(|(name, value)| Some((name, value.as_table_mut()?)))
+}
+
+/// Returns the tables `[[KEY]]`.
+fn listed<'t>(outer: &'t mut Table, key: &str) -> impl Iterator<Item = &'t mut Table> {
+    outer.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_table_mut)
+}
+
+const AUTHORITY: &str = "simulated-authority.pem";
+const KEY_SET: &str = "simulated-keys.json";
+const PAGE: &str = "simulated-page.txt";
+const ALL_CLIENTS: &str = "0.0.0.0/0";
+const LONG_AGO: &str = "2000-01-01";
+const HOSTS_PER_CERTIFICATE_MAX: usize = 16;

@@ -1,0 +1,58 @@
+//! The files, names and ports of a fleet that runs an operator's own documents.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+
+use super::{ADMIN_PORT, HTTP_PORT, HTTPS_PORT, TenantPlan, tenant_path};
+
+/// An operator's documents, with stand-ins for backends and credentials.
+#[derive(Debug)]
+pub struct StandIns {
+    /// The texts by their paths in the directory of documents.
+    pub(crate) documents: BTreeMap<String, String>,
+    /// The paths and texts of the files in [`CERTIFICATES`].
+    pub(crate) certificates: Vec<(String, String)>,
+    /// The ports of TCP services.
+    pub(crate) tcp_ports: BTreeSet<u16>,
+    pub(crate) backend_tls: Arc<ServerConfig>,
+}
+
+impl StandIns {
+    /// Returns the further keys of `[ingress]` in `node.toml`.
+    pub(super) fn ingress(&self) -> String {
+        let tcp: Vec<_> = self.tcp_ports.iter().map(|port| format!("0.0.0.0:{port}")).collect();
+        format!("https = \"0.0.0.0:{HTTPS_PORT}\"\ncertificates = \"{CERTIFICATES}\"\ntcp = {tcp:?}\n")
+    }
+
+    /// Returns another version of a tenant's document, with the residency of `tenant` unless that is empty.
+    pub(super) fn tenant_document(&self, tenant: &TenantPlan, version: u64) -> Option<String> {
+        let mut document: toml::Table = self.documents.get(&tenant_path(&tenant.id))?.parse().ok()?;
+        document.insert("version".to_owned(), i64::try_from(version).ok()?.into());
+        if !tenant.residency.is_empty() {
+            document.extend(format!("[residency]\n{}", tenant.residency).parse::<toml::Table>().ok()?);
+        }
+        Some(document.to_string())
+    }
+}
+
+/// Returns the DNS name of all backends of a region.
+pub(crate) fn backends_name(region: &str) -> String {
+    format!("{region}.backends.example")
+}
+
+/// Returns the simulated port of a TCP service. Those of the nodes' own listeners become unassigned ones.
+pub(crate) fn service_port(written: u16) -> u16 {
+    match written {
+        HTTP_PORT => 4,
+        HTTPS_PORT => 6,
+        ADMIN_PORT => 8,
+        other => other,
+    }
+}
+
+/// The directory of a node's server certificates.
+pub(crate) const CERTIFICATES: &str = "/etc/certificates";
+/// The header that tells backends the [host](TenantPlan::host) by which the simulator knows a request's tenant.
+pub(crate) const X_SIMULATED_HOST: &str = "x-simulated-host";

@@ -1,0 +1,99 @@
+//! Rehearses the failures of an operator's fleet without a scenario.
+//!
+//! The flows of all tenants are sorted into classes that fare alike. For each incident, a simulated fleet gets one request
+//! of each class in each region, so the time depends on the variety of the tenants and hardly on their number.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+
+use crate::imported::{Directory, Flow, FlowClass, Flows};
+
+mod acceptance;
+mod capacity;
+mod effects;
+mod findings;
+mod journeys;
+pub(crate) mod page;
+mod setting;
+pub(crate) mod survey;
+pub(crate) mod table;
+mod trial;
+
+pub(crate) use acceptance::Acceptance;
+pub(crate) use findings::{Findings, Verdict};
+pub(crate) use setting::Setting;
+
+use effects::Subject;
+use findings::{IncidentFindings, Unexercised};
+use journeys::Journeys;
+use setting::Incident;
+use trial::Stage;
+
+/// Runs all incidents. Fails if the documents cannot be simulated.
+pub(crate) fn rehearse(
+    directory: &Directory,
+    setting: &Setting,
+    acceptances: &[Acceptance],
+) -> io::Result<Findings> {
+    let tenants = &directory.policy().tenants;
+    let flows_of =
+        |at: usize| if tenants[at].suspended { Flows::default() } else { Flows::of(directory, at) };
+    let flows: Vec<_> = (0..tenants.len()).map(flows_of).collect();
+    let (mut subjects, representatives) = classify(directory, &flows);
+    let incidents = setting.incidents();
+    let stage = Arc::new(Stage::new(directory, setting, &representatives)?);
+    let trials = trial::run_all(&stage, &incidents)?;
+    let journeys: Vec<_> =
+        trials.iter().map(|trial| Journeys::new(setting, &representatives, &trials[0], trial)).collect();
+    let usual = &journeys[0];
+
+    let mut findings = Findings::new(directory, setting);
+    findings.classes = representatives.len();
+    findings.regions = capacity::regions(setting, &subjects, usual, usual, Incident::Nothing);
+    for subject in &mut subjects {
+        subject.obstacle = subject.obstacle.take().or_else(|| subject.usual_failure(setting, usual));
+        if let Some(reason) = subject.obstacle.clone() {
+            let accepted = acceptances.iter().any(|acceptance| acceptance.covers(subject.tenant, None));
+            findings.not_exercised.push(Unexercised {
+                tenant: subject.tenant.id.to_string(),
+                reason,
+                accepted,
+            });
+        }
+    }
+    for (&incident, during) in incidents.iter().zip(&journeys).skip(1) {
+        let (effects, unaffected) =
+            effects::Comparison { setting, incident, usual, during, acceptances }.of_all(&subjects);
+        findings.incidents.push(IncidentFindings {
+            kind: incident.kind(),
+            region: incident.region().map(|region| setting.name(region).to_owned()).unwrap_or_default(),
+            title: incident.title(setting),
+            effects,
+            unaffected,
+            regions: capacity::regions(setting, &subjects, usual, during, incident),
+        });
+    }
+    findings.notes.extend(acceptances.iter().filter_map(|acceptance| acceptance.warning(directory)));
+    findings.conclude();
+    Ok(findings)
+}
+
+/// Returns the tenants with the number of each flow's class, and the first flow of each class.
+fn classify<'f>(directory: &'f Directory, flows: &'f [Flows]) -> (Vec<Subject<'f>>, Vec<&'f Flow>) {
+    let mut numbers = HashMap::<&FlowClass, usize>::new();
+    let mut representatives = Vec::new();
+    let mut subjects = Vec::new();
+    for (tenant, found) in directory.policy().tenants.iter().zip(flows) {
+        let mut subject = Subject { tenant, flows: Vec::new(), obstacle: found.obstacle.clone() };
+        for flow in &found.flows {
+            let class = *numbers.entry(&flow.class).or_insert(representatives.len());
+            if class == representatives.len() {
+                representatives.push(flow);
+            }
+            subject.flows.push((class, flow));
+        }
+        subjects.push(subject);
+    }
+    (subjects, representatives)
+}

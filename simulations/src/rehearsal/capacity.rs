@@ -1,0 +1,129 @@
+//! Adds up the traffic of each region during an incident, and compares it with what the region can take.
+
+use graticule_node_core::RegionIndex;
+use graticule_node_core::mesh::LOAD_HARD_LIMIT;
+
+use super::effects::Subject;
+use super::findings::RegionFindings;
+use super::journeys::Journeys;
+use super::setting::{Incident, Setting};
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Rates {
+    /// The requests that reach the region's backends.
+    served: f64,
+    /// The requests that pass its nodes, as edge or as serving node.
+    handled: f64,
+}
+
+pub(super) fn regions(
+    setting: &Setting,
+    subjects: &[Subject<'_>],
+    usual: &Journeys,
+    during: &Journeys,
+    incident: Incident,
+) -> Vec<RegionFindings> {
+    let [before, after] = [usual, during].map(|journeys| rates(setting, subjects, journeys));
+    compare(setting, &before, &after, incident)
+}
+
+fn compare(setting: &Setting, before: &[Rates], after: &[Rates], incident: Incident) -> Vec<RegionFindings> {
+    let total = |part: fn(&Rates) -> f64| before.iter().map(part).sum::<f64>().max(f64::EPSILON);
+    // The cost of a request is that of the whole fleet, because the load of an idle region says nothing about it.
+    let busy_workers: f64 =
+        setting.sites.iter().filter_map(|site| Some(site.load? * site.workers as f64)).sum();
+    let workers_per_request = busy_workers / total(|rates| rates.handled);
+    let regions = setting.sites.iter().enumerate().map(|(at, site)| {
+        let nodes = match incident {
+            Incident::RegionLost(region) if region == at => 0,
+            Incident::LeaderLost(region) if region == at => site.nodes.saturating_sub(1),
+            _ => site.nodes,
+        };
+        let load = site.load.filter(|_| nodes > 0).map(|load| {
+            let added =
+                (after[at].handled - before[at].handled) * workers_per_request / site.workers.max(1) as f64;
+            (load + added).max(0.0) * site.nodes as f64 / nodes as f64
+        });
+        let served_per_s = setting.has_rates.then(|| rounded(after[at].served));
+        RegionFindings {
+            region: site.plan.name.clone(),
+            nodes,
+            share: rounded(after[at].served / total(|rates| rates.served)),
+            served_per_s,
+            capacity_per_s: site.capacity_per_s,
+            load: load.map(rounded),
+            exceeds_capacity: load.is_some_and(|load| load > LOAD_HARD_LIMIT.into())
+                || served_per_s.zip(site.capacity_per_s).is_some_and(|(served, capacity)| served > capacity),
+        }
+    });
+    regions.collect()
+}
+
+/// A tenant's traffic in a region follows its plainest flow for the clients of that region's country.
+fn rates(setting: &Setting, subjects: &[Subject<'_>], journeys: &Journeys) -> Vec<Rates> {
+    let mut rates = vec![Rates::default(); setting.sites.len()];
+    for (clients, site) in setting.sites.iter().enumerate() {
+        let Some(region) = RegionIndex::new(clients) else { continue };
+        for (subject, rate) in subjects.iter().zip(&site.rates) {
+            let local = subject.flows.iter().find(|(_, flow)| flow.local_to.contains(region));
+            let Some((class, flow)) = local.or(subject.flows.first()) else { continue };
+            let journey = &journeys.0[*class][clients];
+            let Some(edge) = journey.edge else { continue };
+            rates[edge].handled += rate;
+            if let Some(served) = journey.reply.as_ref().ok().filter(|_| !flow.class.outlook.is_fixed) {
+                let rate = rate * setting.admitted_shares.get(&flow.request.tenant).unwrap_or(&1.0);
+                rates[served.region].served += rate;
+                if served.region != edge {
+                    rates[served.region].handled += rate;
+                }
+            }
+        }
+    }
+    rates
+}
+
+fn rounded(value: f64) -> f64 {
+    (value * 1e3).round() / 1e3
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::setting::Site;
+    use super::*;
+    use crate::testing::scenario;
+
+    /// Two regions of two nodes handle 600 and 400 requests per second, at loads of 0.6 and 0.4.
+    fn loads(after: [f64; 2], incident: Incident) -> Vec<(Option<f64>, bool)> {
+        let site = |(plan, load)| Site {
+            plan,
+            nodes: 2,
+            workers: 8,
+            round_trips: Vec::new(),
+            rates: Vec::new(),
+            load: Some(load),
+            capacity_per_s: None,
+        };
+        let sites = scenario(&[]).fleet.regions.into_iter().zip([0.6, 0.4]).map(site).collect();
+        let setting = Setting {
+            sites,
+            voters: Vec::new(),
+            dead_voters: 0,
+            has_rates: true,
+            admitted_shares: [].into(),
+            notes: Vec::new(),
+        };
+        let rates = |rates: [f64; 2]| rates.map(|rate| Rates { served: rate, handled: rate });
+        let regions = compare(&setting, &rates([600.0, 400.0]), &rates(after), incident);
+        regions.iter().map(|region| (region.load, region.exceeds_capacity)).collect()
+    }
+
+    #[test]
+    fn load_moves_with_the_requests_of_a_lost_region() {
+        assert_eq!(loads([0.0, 1000.0], Incident::RegionLost(0)), [(None, false), (Some(1.0), true)]);
+    }
+
+    #[test]
+    fn neighbours_of_the_leader_take_its_load() {
+        assert_eq!(loads([600.0, 400.0], Incident::LeaderLost(1)), [(Some(0.6), false), (Some(0.8), false)]);
+    }
+}

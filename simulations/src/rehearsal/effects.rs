@@ -1,0 +1,191 @@
+//! Compares the journeys during an incident with the usual ones, and groups the tenants that fare alike.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use graticule_node_core::policy::{ClientCountry, Tenant};
+use graticule_node_core::{RegionIndex, RegionSet};
+
+use super::acceptance::Acceptance;
+use super::findings::{Effect, Group, Latency, Outcome};
+use super::journeys::Journeys;
+use super::setting::{Incident, Setting};
+use crate::imported::Flow;
+
+/// A tenant in a rehearsal.
+pub(super) struct Subject<'s> {
+    pub(super) tenant: &'s Tenant,
+    /// Its flows, each after the number of its class.
+    pub(super) flows: Vec<(usize, &'s Flow)>,
+    /// Why some or all of its requests are not exercised.
+    pub(super) obstacle: Option<String>,
+}
+
+impl Subject<'_> {
+    /// Describes the first request that is refused although nothing has failed.
+    pub(super) fn usual_failure(&self, setting: &Setting, usual: &Journeys) -> Option<String> {
+        self.flows.iter().find_map(|(class, flow)| {
+            let mut journeys = usual.0[*class].iter().enumerate();
+            let (clients, reason) =
+                journeys.find_map(|(clients, journey)| Some((clients, journey.reply.as_ref().err()?)))?;
+            let cause =
+                if flow.class.outlook.pools.is_empty() { "no allowed region has a pool" } else { reason };
+            Some(format!(
+                "refused in {} before any failure: {cause} ({})",
+                setting.name(clients),
+                flow.describe()
+            ))
+        })
+    }
+}
+
+pub(super) struct Comparison<'c> {
+    pub(super) setting: &'c Setting,
+    pub(super) incident: Incident,
+    pub(super) usual: &'c Journeys,
+    pub(super) during: &'c Journeys,
+    pub(super) acceptances: &'c [Acceptance],
+}
+
+impl Comparison<'_> {
+    /// Returns the groups, the worst first, and the number of fully exercised tenants that are in none.
+    pub(super) fn of_all(&self, subjects: &[Subject<'_>]) -> (Vec<Group>, usize) {
+        let mut groups = BTreeMap::new();
+        let mut unaffected = 0;
+        for subject in subjects {
+            let refusal = self.refusal(subject);
+            let is_down = refusal
+                .as_ref()
+                .is_some_and(|effect| effect.outcome != Outcome::RefusedLocally && effect.requests.is_none());
+            let movement = if is_down { None } else { self.movement(subject) };
+            let is_exercised = subject.obstacle.is_none() && !subject.flows.is_empty();
+            unaffected += usize::from(is_exercised && refusal.is_none() && movement.is_none());
+            for (effect, latency) in refusal.map(|effect| (effect, None)).into_iter().chain(movement) {
+                let step = latency
+                    .as_ref()
+                    .map(|latency| (latency.slower_ms / NOTICEABLE_MS, latency.clients.clone()));
+                let group = groups.entry((effect.clone(), step)).or_insert_with(|| Group {
+                    effect,
+                    latency: None,
+                    tenants: Vec::new(),
+                });
+                group.latency = group.latency.take().max(latency);
+                group.tenants.push(subject.tenant.id.to_string());
+            }
+        }
+        let mut groups: Vec<_> = groups.into_values().collect();
+        groups.sort_by_key(|group| (group.effect.outcome, Reverse(group.tenants.len())));
+        (groups, unaffected)
+    }
+
+    /// Returns the worst refusal among a tenant's flows.
+    fn refusal(&self, subject: &Subject<'_>) -> Option<Effect> {
+        let refusals: Vec<_> = subject
+            .flows
+            .iter()
+            .filter_map(|(class, flow)| Some((self.refusal_of(*class, flow)?, flow)))
+            .collect();
+        let (worst, flow) = refusals.iter().min_by_key(|(effect, _)| effect.outcome)?;
+        let is_alike = |(effect, flow): &&(Effect, &&Flow)| {
+            effect.outcome == worst.outcome || flow.client == ClientCountry::Unknown
+        };
+        let is_partial = refusals.iter().filter(is_alike).count() < subject.flows.len();
+        let region = self.incident.region().map(|region| self.setting.name(region));
+        let is_accepted = worst.outcome == Outcome::Refused
+            && self.acceptances.iter().any(|acceptance| acceptance.covers(subject.tenant, region));
+        Some(Effect {
+            outcome: if is_accepted { Outcome::Accepted } else { worst.outcome },
+            requests: is_partial.then(|| flow.describe()),
+            ..worst.clone()
+        })
+    }
+
+    fn refusal_of(&self, class: usize, flow: &Flow) -> Option<Effect> {
+        let during = &self.during.0[class];
+        let worked = self.usual.0[class].iter().zip(during).filter(|(usual, _)| usual.reply.is_ok());
+        let refused = worked.filter_map(|(_, journey)| {
+            Some((
+                journey.edge.map(Incident::RegionCutOff) == Some(self.incident),
+                journey.reply.as_ref().err()?,
+            ))
+        });
+        let (is_isolated, reason) = refused.min()?;
+        let (outcome, cause) = if is_isolated && during.iter().any(|journey| journey.reply.is_ok()) {
+            (Outcome::RefusedLocally, "only for clients that connect there".to_owned())
+        } else if flow.client == ClientCountry::Unknown {
+            (Outcome::RefusedLocally, "only its home may serve them".to_owned())
+        } else {
+            (Outcome::Refused, self.cause(flow, reason))
+        };
+        Some(Effect {
+            outcome,
+            reason: Some(reason.clone()),
+            cause: Some(cause),
+            requests: None,
+            to: Vec::new(),
+        })
+    }
+
+    /// Explains a refusal by what the operator could change.
+    fn cause(&self, flow: &Flow, reason: &str) -> String {
+        let failed: RegionSet = self.incident.region().and_then(RegionIndex::new).into_iter().collect();
+        let others = flow.permitted.difference(failed);
+        let with_pool = others.intersection(flow.class.outlook.pools);
+        let names = |regions: RegionSet| {
+            regions.iter().map(|region| self.setting.name(region.position())).collect::<Vec<_>>().join(", ")
+        };
+        if let Incident::LeaderLost(region) = self.incident
+            && reason != "budget-unavailable"
+            && self.setting.sites[region].nodes == 1
+        {
+            format!("the leader is the only node of {}", self.setting.name(region))
+        } else if others.is_empty() {
+            "its rules allow no other region".to_owned()
+        } else if with_pool.is_empty() {
+            format!("no pool in {}", names(others))
+        } else if with_pool.iter().all(|region| self.setting.sites[region.position()].nodes == 0) {
+            format!("no serving node in {}", names(with_pool))
+        } else if flow.class.receiving.is_some_and(|receiving| receiving.difference(failed).is_empty()) {
+            "no other region may receive its requests".to_owned()
+        } else {
+            match reason {
+                "budget-unavailable" => "its budget needs a majority of voters".to_owned(),
+                "deadline-exceeded" => "the next region is too far for its request_timeout".to_owned(),
+                "authorizer-unavailable" => format!("no authorizer in {}", names(with_pool)),
+                other => other.to_owned(),
+            }
+        }
+    }
+
+    /// Returns where a tenant's requests move, with the clients that lose the most time.
+    fn movement(&self, subject: &Subject<'_>) -> Option<(Effect, Option<Latency>)> {
+        let mut to = BTreeSet::new();
+        let mut worst = None;
+        for (class, _) in &subject.flows {
+            for (clients, (usual, during)) in
+                self.usual.0[*class].iter().zip(&self.during.0[*class]).enumerate()
+            {
+                let (Ok(before), Ok(after)) = (&usual.reply, &during.reply) else { continue };
+                let [before_ms, after_ms] = [before, after].map(|served| served.took.as_millis() as u64);
+                let slower_ms = after_ms.saturating_sub(before_ms);
+                if before.region != after.region {
+                    to.insert(after.region);
+                } else if slower_ms < NOTICEABLE_MS {
+                    continue;
+                }
+                worst = worst.max(Some(Latency {
+                    slower_ms,
+                    before_ms,
+                    after_ms,
+                    clients: self.setting.name(clients).to_owned(),
+                }));
+            }
+        }
+        let outcome = if to.is_empty() { Outcome::Slower } else { Outcome::Moved };
+        let to = to.into_iter().map(|region| self.setting.name(region).to_owned()).collect();
+        worst.is_some().then_some((Effect { outcome, reason: None, cause: None, requests: None, to }, worst))
+    }
+}
+
+/// Smaller differences of latency are not told apart.
+const NOTICEABLE_MS: u64 = 10;

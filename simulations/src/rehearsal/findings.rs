@@ -1,0 +1,248 @@
+//! The results of a rehearsal, as `--json` prints them, and the sentences that the table and the page share.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::setting::Setting;
+use crate::imported::Directory;
+use crate::words::counted;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Findings {
+    format: u32,
+    pub(crate) verdict: Verdict,
+    pub(super) mesh: String,
+    pub(super) tenants: usize,
+    pub(super) classes: usize,
+    /// The tenants that some incident refuses, unless that is accepted.
+    pub(super) without_failover: BTreeSet<String>,
+    pub(super) over_capacity: BTreeSet<String>,
+    pub(super) not_exercised: Vec<Unexercised>,
+    pub(super) suspended: Vec<String>,
+    pub(super) notes: Vec<String>,
+    /// The regions before any failure.
+    pub(super) regions: Vec<RegionFindings>,
+    pub(super) incidents: Vec<IncidentFindings>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Verdict {
+    Passed,
+    Failed,
+    /// Nothing has failed, but not everything was exercised.
+    Incomplete,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Unexercised {
+    pub(super) tenant: String,
+    pub(super) reason: String,
+    pub(super) accepted: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct IncidentFindings {
+    pub(super) kind: &'static str,
+    pub(super) region: String,
+    pub(super) title: String,
+    pub(super) effects: Vec<Group>,
+    pub(super) unaffected: usize,
+    pub(super) regions: Vec<RegionFindings>,
+}
+
+/// Tenants that fare alike.
+#[derive(Debug, Serialize)]
+pub(super) struct Group {
+    #[serde(flatten)]
+    pub(super) effect: Effect,
+    pub(super) latency: Option<Latency>,
+    pub(super) tenants: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Effect {
+    pub(super) outcome: Outcome,
+    /// The reason that clients get with a refusal.
+    pub(super) reason: Option<String>,
+    pub(super) cause: Option<String>,
+    /// An example, if only some of the requests are refused.
+    pub(super) requests: Option<String>,
+    /// The regions that take over.
+    pub(super) to: Vec<String>,
+}
+
+/// What an incident does to a tenant, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Outcome {
+    Refused,
+    Accepted,
+    /// Only for clients that cannot reach or may not use any other region.
+    RefusedLocally,
+    Moved,
+    Slower,
+}
+
+/// The time of a request for the clients that lose the most, without the time of the backend.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Latency {
+    pub(super) slower_ms: u64,
+    pub(super) before_ms: u64,
+    pub(super) after_ms: u64,
+    /// The region that these clients are near.
+    pub(super) clients: String,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct RegionFindings {
+    pub(super) region: String,
+    pub(super) nodes: usize,
+    /// What it serves, as a share of what the fleet usually serves.
+    pub(super) share: f64,
+    pub(super) served_per_s: Option<f64>,
+    pub(super) capacity_per_s: Option<f64>,
+    pub(super) load: Option<f64>,
+    pub(super) exceeds_capacity: bool,
+}
+
+impl Findings {
+    pub(super) fn new(directory: &Directory, setting: &Setting) -> Self {
+        let policy = directory.policy();
+        Self {
+            format: FORMAT,
+            verdict: Verdict::Incomplete,
+            mesh: policy.fleet.mesh.to_string(),
+            tenants: policy.tenants.len(),
+            classes: 0,
+            without_failover: BTreeSet::new(),
+            over_capacity: BTreeSet::new(),
+            not_exercised: Vec::new(),
+            suspended: policy
+                .tenants
+                .iter()
+                .filter(|tenant| tenant.suspended)
+                .map(|tenant| tenant.id.to_string())
+                .collect(),
+            notes: setting.notes.clone(),
+            regions: Vec::new(),
+            incidents: Vec::new(),
+        }
+    }
+
+    /// Derives the verdict from the incidents.
+    pub(super) fn conclude(&mut self) {
+        self.without_failover = self.tenants_with(Outcome::Refused);
+        let regions = self.incidents.iter().flat_map(|incident| &incident.regions).chain(&self.regions);
+        self.over_capacity =
+            regions.filter(|region| region.exceeds_capacity).map(|region| region.region.clone()).collect();
+        self.verdict = if !self.without_failover.is_empty() || !self.over_capacity.is_empty() {
+            Verdict::Failed
+        } else if self.classes == 0 || self.not_exercised.iter().any(|tenant| !tenant.accepted) {
+            Verdict::Incomplete
+        } else {
+            Verdict::Passed
+        };
+    }
+
+    fn tenants_with(&self, outcome: Outcome) -> BTreeSet<String> {
+        self.incidents.iter().flat_map(|incident| incident.tenants_with(outcome)).cloned().collect()
+    }
+
+    pub(super) fn scope(&self) -> String {
+        let [tenants, regions, incidents] =
+            [(self.tenants, "tenant"), (self.regions.len(), "region"), (self.incidents.len(), "incident")]
+                .map(|(count, what)| counted(count as u64, what));
+        format!("Fleet {}: {tenants}, {regions}, {incidents}", self.mesh)
+    }
+
+    pub(super) fn summary(&self) -> String {
+        let counts = [
+            (self.without_failover.len(), "tenant", "without failover"),
+            (self.over_capacity.len(), "region", "over capacity"),
+            (self.not_exercised.len(), "tenant", "not exercised"),
+            (self.tenants_with(Outcome::Accepted).len(), "tenant", "refused as accepted"),
+        ];
+        let parts = counts
+            .iter()
+            .filter(|(count, ..)| *count > 0)
+            .map(|(count, what, how)| format!("{} {how}", counted(*count as u64, what)));
+        let parts = parts.collect::<Vec<_>>().join(", ");
+        let (word, otherwise) = match self.verdict {
+            Verdict::Passed => ("Passed", "every active tenant fails over"),
+            Verdict::Failed => ("Failed", ""),
+            Verdict::Incomplete => ("Incomplete", "there is no active tenant"),
+        };
+        format!("{word}: {}", if parts.is_empty() { otherwise } else { &parts })
+    }
+
+    /// Returns the tenants that were not exercised, by reason.
+    pub(super) fn omissions(&self) -> BTreeMap<String, Vec<String>> {
+        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+        for Unexercised { tenant, reason, accepted } in &self.not_exercised {
+            by_reason
+                .entry(format!("{reason}{}", if *accepted { "; accepted" } else { "" }))
+                .or_default()
+                .push(tenant.clone());
+        }
+        if !self.suspended.is_empty() {
+            by_reason.insert("suspended".to_owned(), self.suspended.clone());
+        }
+        by_reason
+    }
+}
+
+impl IncidentFindings {
+    pub(super) fn tenants_with(&self, outcome: Outcome) -> impl Iterator<Item = &String> {
+        self.effects
+            .iter()
+            .filter(move |group| group.effect.outcome == outcome)
+            .flat_map(|group| &group.tenants)
+    }
+}
+
+impl Group {
+    pub(super) fn detail(&self) -> String {
+        let Effect { cause, requests, to, .. } = &self.effect;
+        let mut parts = Vec::new();
+        parts.extend(requests.clone());
+        parts.extend(cause.clone());
+        parts.extend((!to.is_empty()).then(|| format!("to {}", to.join(", "))));
+        parts.extend(self.latency.as_ref().map(|latency| match latency.slower_ms {
+            0 => "no slower".to_owned(),
+            slower_ms => format!("+{slower_ms} ms for clients near {}", latency.clients),
+        }));
+        parts.join(": ")
+    }
+}
+
+impl Outcome {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Refused, Self::Accepted, Self::RefusedLocally, Self::Moved, Self::Slower];
+
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::Refused => "refused",
+            Self::Accepted => "refused, accepted",
+            Self::RefusedLocally => "refused locally",
+            Self::Moved => "moved",
+            Self::Slower => "slower",
+        }
+    }
+}
+
+impl RegionFindings {
+    /// Returns what it serves, and its load if that is known.
+    pub(super) fn usage(&self) -> String {
+        let served = match (self.served_per_s, self.capacity_per_s) {
+            (Some(served), Some(capacity)) => format!("{served:.0} of {capacity:.0} requests/s"),
+            (Some(served), None) => format!("{served:.0} requests/s"),
+            (None, _) => format!("{:.0} %", self.share * 100.0),
+        };
+        served + &self.load.map(|load| format!(", node load {load:.2}")).unwrap_or_default()
+    }
+}
+
+/// The version of the JSON format. Increase it when a field is removed or changes its meaning.
+const FORMAT: u32 = 1;

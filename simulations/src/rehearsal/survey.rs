@@ -1,0 +1,199 @@
+//! Takes documents, nodes, voters, round trips and traffic from the admin API of a running fleet.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use graticule::cli::output::Failure;
+use graticule::cli::remote::RemoteAccess;
+use graticule::world::Disk;
+use graticule_node_api::history::History;
+use graticule_node_api::{Node, Reported, Survey, Traffic, client};
+
+use super::setting::Setting;
+use crate::MemoryDisk;
+use crate::imported::Directory;
+use crate::words::counted;
+
+/// Returns a disk that has the documents of the called node in [`DOCUMENTS`].
+pub(crate) fn documents(access: &RemoteAccess, admin: &str) -> Result<MemoryDisk, Failure> {
+    let disk = MemoryDisk::default();
+    let failed = "cannot copy the documents of the fleet";
+    disk.create_directory(&Path::new(DOCUMENTS).join("tenants"))
+        .map_err(|error| Failure::with_cause(failed, error))?;
+    for file in access.call(admin, &client::sources()).map_err(with_upgrade_advice)? {
+        let contents =
+            BASE64_STANDARD.decode(file.base64).map_err(|error| Failure::with_cause(failed, error))?;
+        disk.put(format!("{DOCUMENTS}/{}", file.path), contents);
+    }
+    Ok(disk)
+}
+
+/// Measures the fleet that is to run the documents of `directory`.
+pub(crate) fn setting(access: &RemoteAccess, admin: &str, directory: &Directory) -> Result<Setting, Failure> {
+    let nodes = access.call(admin, &client::nodes())?;
+    let history = access.call(admin, &client::history())?;
+    let mesh = directory.policy().fleet.mesh.as_str();
+    if !history.mesh.is_empty() && history.mesh != mesh {
+        let other = history.mesh.escape_debug();
+        return Err(Failure::Failed(format!(
+            "the documents are for the mesh `{mesh}`, and {admin} is in `{other}`; check --admin"
+        )));
+    }
+    let survey = access.call(admin, &client::survey()).map_err(with_upgrade_advice)?;
+    let mut setting = Setting::assumed(directory, 0);
+    add_nodes(&mut setting, &nodes, &history);
+    if setting.sites.iter().all(|site| site.nodes == 0) {
+        return Err(Failure::Failed(format!(
+            "{admin} knows no serving node in the regions of the documents; run `graticule status`"
+        )));
+    }
+    add_round_trips(&mut setting, &survey);
+    add_traffic(&mut setting, directory, &survey);
+    add_loads(&mut setting, &nodes, &survey);
+    for region in access.call(admin, &client::regions())?.iter().filter(|region| region.tenants_down > 0) {
+        let tenants = counted(region.tenants_down as u64, "tenant");
+        setting.notes.push(format!(
+            "The backends of {tenants} in {} are down now. They are rehearsed as healthy.",
+            region.name
+        ));
+    }
+    Ok(setting)
+}
+
+fn with_upgrade_advice(failure: Failure) -> Failure {
+    match failure {
+        Failure::Failed(message) if message.starts_with("Unknown path") => Failure::Failed(
+            "the node's release is too old for --admin; upgrade it, or rehearse a directory alone".to_owned(),
+        ),
+        other => other,
+    }
+}
+
+fn is_serving(node: &Node) -> bool {
+    node.alive && !node.draining
+}
+
+fn add_nodes(setting: &mut Setting, nodes: &[Node], history: &History) {
+    for node in nodes.iter().filter(|node| is_serving(node)) {
+        if let Some(region) = setting.find(node.region.as_str()) {
+            setting.sites[region].nodes += 1;
+            setting.sites[region].workers += usize::from(node.workers);
+        }
+    }
+    let mut voters: Vec<_> = history.voters.iter().take(VOTERS_MAX).collect();
+    voters.sort_by_key(|voter| history.leader.as_ref() != Some(voter));
+    for voter in voters {
+        let node = nodes.iter().find(|node| node.name.as_str() == voter && is_serving(node));
+        match node.and_then(|node| setting.find(node.region.as_str())) {
+            Some(region) => setting.voters.push(region),
+            None => setting.dead_voters += 1,
+        }
+    }
+    let counts: Vec<_> =
+        setting.sites.iter().map(|site| format!("{} in {}", site.nodes, site.plan.name)).collect();
+    let voters = match history.voters.len() {
+        0 => "There is no history, and so no leader.".to_owned(),
+        all => format!("Live voters: {} of {all}.", setting.voters.len()),
+    };
+    setting.notes.push(format!("Serving nodes: {}. {voters}", counts.join(", ")));
+    let cordoned: Vec<_> = nodes
+        .iter()
+        .filter(|node| node.cordoned && is_serving(node))
+        .map(|node| node.name.as_str())
+        .collect();
+    if !cordoned.is_empty() {
+        setting.notes.push(format!("Cordoned, but rehearsed as in service: {}.", cordoned.join(", ")));
+    }
+    if setting.voters.is_empty() && setting.dead_voters > 0 {
+        // A fleet needs a voter to start. One that is outnumbered by dead ones decides as little as none.
+        setting.voters.extend(setting.sites.iter().position(|site| site.nodes > 0));
+        setting.dead_voters = 2;
+    }
+}
+
+/// Replaces the round trips between regions by the median of those that their nodes have measured.
+fn add_round_trips(setting: &mut Setting, survey: &Survey) {
+    let mut measured = BTreeMap::<_, Vec<_>>::new();
+    for tunnel in &survey.tunnels {
+        let ends =
+            setting.find(tunnel.reporter_region.as_str()).zip(setting.find(tunnel.item.region.as_str()));
+        let time = tunnel.item.rtt_ms.and_then(|ms| Duration::try_from_secs_f64(ms / 1e3).ok());
+        if let Some(((from, to), time)) = ends.zip(time) {
+            measured
+                .entry((from.min(to), from.max(to)))
+                .or_default()
+                .push(time.clamp(ROUND_TRIP_MIN, ROUND_TRIP_MAX));
+        }
+    }
+    for ((one, other), mut times) in measured {
+        times.sort_unstable();
+        setting.sites[one].round_trips[other] = times[times.len() / 2];
+        setting.sites[other].round_trips[one] = times[times.len() / 2];
+    }
+}
+
+fn add_traffic(setting: &mut Setting, directory: &Directory, survey: &Survey) {
+    let tenants = directory.policy().tenants.len();
+    let mut rates = vec![vec![0.0; tenants]; setting.sites.len()];
+    let mut totals = BTreeMap::<usize, Traffic>::new();
+    for Reported { reporter_region, item, .. } in &survey.traffic {
+        let Some(region) = setting.find(reporter_region.as_str()) else { continue };
+        if let Some(tenant) = directory.find(&item.tenant) {
+            rates[region][tenant] += item.received_per_s;
+            let total = totals.entry(tenant).or_default();
+            total.received_per_s += item.received_per_s;
+            total.rejected_per_s += item.rejected_per_s;
+            total.served_per_s += item.served_per_s;
+        } else if item.tenant == Traffic::OTHER {
+            for rate in &mut rates[region] {
+                *rate += item.received_per_s / tenants as f64;
+            }
+        }
+    }
+    let total: f64 = rates.iter().flatten().sum();
+    if total <= 0.0 {
+        setting.notes.push(
+            "The fleet has no traffic now, so the same is assumed for every tenant and region.".to_owned(),
+        );
+        return;
+    }
+    for (tenant, total) in totals.into_iter().filter(|(_, total)| total.rejected_per_s > 0.0) {
+        // A 4xx of a backend counts as both rejected and served.
+        let admitted = total.served_per_s.max(total.received_per_s - total.rejected_per_s);
+        setting.admitted_shares.insert(tenant, (admitted / total.received_per_s).min(1.0));
+    }
+    for (site, rates) in setting.sites.iter_mut().zip(rates) {
+        site.rates = rates;
+    }
+    setting.has_rates = true;
+    setting.notes.push(format!("Measured traffic: {total:.1} requests/s."));
+}
+
+fn add_loads(setting: &mut Setting, nodes: &[Node], survey: &Survey) {
+    for node in nodes.iter().filter(|node| is_serving(node)) {
+        let Some(region) = setting.find(node.region.as_str()) else { continue };
+        let site = &mut setting.sites[region];
+        match survey
+            .status
+            .iter()
+            .find(|status| status.reporter == node.name && status.item.received_per_s.is_some())
+        {
+            Some(status) if setting.has_rates => {
+                *site.load.get_or_insert(0.0) +=
+                    f64::from(status.item.load) * f64::from(node.workers) / site.workers.max(1) as f64;
+            }
+            Some(_) => {}
+            None => {
+                setting.notes.push(format!("Traffic and load of {} are unknown, and left out.", node.name))
+            }
+        }
+    }
+}
+
+pub(crate) const DOCUMENTS: &str = "/documents";
+const VOTERS_MAX: usize = 7;
+/// The simulated clock has steps of a millisecond.
+const ROUND_TRIP_MIN: Duration = Duration::from_millis(2);
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);

@@ -1,0 +1,260 @@
+//! Runs one incident in a simulated fleet, and sends a request of each class to each region.
+
+use std::cell::RefCell;
+use std::num::NonZero;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use std::{io, thread};
+
+use graticule::task;
+use graticule_geo::Country;
+use graticule_node_api::client;
+use graticule_node_api::history::VoterQuery;
+use graticule_node_core::policy::ClientCountry;
+use http_body_util::Full;
+use tokio::time::{sleep, timeout};
+
+use super::setting::{Incident, Setting};
+use crate::fleet::client::ask_over;
+use crate::fleet::{Fleet, Machine, calls};
+use crate::imported::{Call, Directory, Flow, Limits, Presented, stand_ins, validate};
+use crate::judge::Fate;
+use crate::plan::{FleetPlan, RegionPlan};
+use crate::{Simulation, run};
+
+/// What the simulations of all incidents have in common.
+pub(super) struct Stage {
+    setting: Setting,
+    plan: FleetPlan,
+    /// The nodes that vote: the leader first, and those that are dead last.
+    voters: Vec<String>,
+    probes: Vec<Probe>,
+}
+
+/// The request of one class.
+struct Probe {
+    call: Call,
+    country: Option<Country>,
+    is_fixed: bool,
+    needs_leader: bool,
+}
+
+/// What became of a request: where it was served, or why it was refused.
+pub(super) type Reply = Result<Served, String>;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Served {
+    pub(super) region: usize,
+    pub(super) took: Duration,
+}
+
+/// The replies by class and region of the edge; `None` where no node accepts clients.
+pub(super) type Trial = Vec<Vec<Option<Reply>>>;
+
+impl Stage {
+    pub(super) fn new(directory: &Directory, setting: &Setting, flows: &[&Flow]) -> io::Result<Self> {
+        if setting.sites.len() > REGIONS_MAX {
+            return Err(io::Error::other(format!("at most {REGIONS_MAX} regions can be simulated")));
+        }
+        let mut regions: Vec<_> = setting
+            .sites
+            .iter()
+            .map(|site| RegionPlan { nodes: 0, backends: 1, ..site.plan.clone() })
+            .collect();
+        let add_node = |region: &mut RegionPlan| {
+            region.nodes += 1;
+            format!("{}-{}", region.name, region.nodes)
+        };
+        let mut voters: Vec<_> =
+            setting.voters.iter().map(|region| add_node(&mut regions[*region])).collect();
+        // Nodes of a region route alike. A second one matters only where the leader fails alone.
+        for (at, (region, site)) in regions.iter_mut().zip(&setting.sites).enumerate() {
+            let needed = if setting.voters.first() == Some(&at) { 2 } else { 1 };
+            region.nodes = region.nodes.max(site.nodes.min(needed) as u8);
+        }
+        if let Some(&leader) = setting.voters.first() {
+            voters.extend((0..setting.dead_voters).map(|_| add_node(&mut regions[leader])));
+            // The first node of the first region begins the history, and leads it.
+            regions.swap(0, leader);
+        }
+        let probes = flows.iter().map(|flow| Probe::new(directory, flow)).collect::<io::Result<Vec<_>>>()?;
+        let tenants = flows.iter().map(|flow| flow.request.tenant).collect();
+        let calls: Vec<_> = probes.iter().map(|probe| &probe.call).collect();
+        let stand_ins = stand_ins(directory, &regions, &tenants, &calls, Limits::Lifted)?;
+        validate(&stand_ins.documents).map_err(io::Error::other)?;
+        let plan = FleetPlan {
+            regions,
+            tenants: Vec::new(),
+            requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
+            jitter: Duration::ZERO,
+            history_voters: u8::from(!voters.is_empty()),
+            issuers: Vec::new(),
+            acme: false,
+            stand_ins: Some(Arc::new(stand_ins)),
+        };
+        Ok(Self { setting: setting.clone(), plan, voters, probes })
+    }
+
+    async fn run(self: Arc<Self>, simulation: Simulation, incident: Incident) -> io::Result<Trial> {
+        if self.probes.is_empty() {
+            return Ok(Trial::new());
+        }
+        let fleet = Rc::new(self.start(&simulation).await?);
+        self.cause(&fleet, incident).await?;
+        sleep(FAILOVER_TIME).await;
+        let trial = Rc::new(RefCell::new(vec![vec![None; self.setting.sites.len()]; self.probes.len()]));
+        let mut clients = Vec::new();
+        for class in 0..self.probes.len() {
+            for region in 0..self.setting.sites.len() {
+                let stage = Arc::clone(&self);
+                let fleet = Rc::clone(&fleet);
+                let trial = Rc::clone(&trial);
+                clients.push(task::spawn("probe", async move {
+                    let reply = stage.probe(&fleet, class, region).await;
+                    trial.borrow_mut()[class][region] = reply;
+                }));
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+        while !clients.iter().all(task::Task::has_ended) {
+            sleep(PROBE_INTERVAL).await;
+        }
+        Ok(trial.take())
+    }
+
+    async fn start(&self, simulation: &Simulation) -> io::Result<Fleet> {
+        let fleet = Fleet::start_shaped(simulation, &self.plan, |fleet| {
+            for (from, to) in self.crossings(fleet) {
+                let latency = self.setting.sites[self.region_of(from)].round_trips[self.region_of(to)] / 2;
+                simulation.change_link(from.host(), to.host(), |link| link.latency = latency);
+            }
+        })
+        .await?;
+        fleet.wait_until_connected(START_TIME_MAX).await?;
+        fleet.wait_until_agreed(START_TIME_MAX).await?;
+        for voter in self.voters.iter().skip(1) {
+            let add = Some(voter.parse().map_err(io::Error::other)?);
+            fleet.call(&self.voters[0], &client::change_voters(&VoterQuery { add, remove: None })).await?;
+        }
+        sleep(run::SETTLING).await;
+        for dead in &self.voters[self.setting.voters.len()..] {
+            fleet.machine(dead)?.crash();
+        }
+        Ok(fleet)
+    }
+
+    async fn cause(&self, fleet: &Fleet, incident: Incident) -> io::Result<()> {
+        match incident {
+            Incident::Nothing => {}
+            Incident::RegionLost(region) => {
+                fleet.machines().filter(|machine| self.region_of(machine) == region).for_each(Machine::crash);
+            }
+            Incident::RegionCutOff(region) => {
+                for (from, to) in self.crossings(fleet).filter(|(from, _)| self.region_of(from) == region) {
+                    fleet.simulation().change_links(from.host(), to.host(), |link| link.cut = true);
+                }
+            }
+            Incident::LeaderLost(_) => {
+                let leader = fleet.call(&self.voters[0], &client::history()).await?.leader;
+                fleet.machine(leader.as_ref().unwrap_or(&self.voters[0]))?.crash();
+            }
+        }
+        Ok(())
+    }
+
+    async fn probe(&self, fleet: &Fleet, class: usize, region: usize) -> Option<Reply> {
+        let edge = fleet
+            .machines()
+            .find(|machine| machine.region() == self.setting.name(region) && machine.is_running())?;
+        let probe = &self.probes[class];
+        // The first requests open connections, and ask for leases and allowances.
+        if class < WARMING_CLASSES || probe.needs_leader {
+            let _ = timeout(ANSWER_TIME_MAX, probe.send(fleet, edge, 1)).await;
+        }
+        sleep(REPETITION_DELAY).await;
+        Some(match timeout(ANSWER_TIME_MAX, probe.send(fleet, edge, 2)).await {
+            Ok(Ok((Fate::Answered { .. }, took))) if probe.is_fixed => Ok(Served { region, took }),
+            Ok(Ok((Fate::Answered { status, region }, took))) => {
+                let region = self.setting.find(&region).filter(|_| status == 200);
+                region.map(|region| Served { region, took }).ok_or_else(|| format!("status-{status}"))
+            }
+            Ok(Ok((Fate::Refused { reason, .. }, _))) => Err(reason),
+            Ok(Err(_)) => Err("connection-closed".to_owned()),
+            Ok(Ok((Fate::NoAnswer, _))) | Err(_) => Err("no-answer".to_owned()),
+        })
+    }
+
+    /// Returns all ordered pairs of nodes in different regions.
+    fn crossings<'f>(&self, fleet: &'f Fleet) -> impl Iterator<Item = (&'f Machine, &'f Machine)> {
+        let pairs = fleet.machines().flat_map(|from| fleet.machines().map(move |to| (from, to)));
+        pairs.filter(|(from, to)| self.region_of(from) != self.region_of(to))
+    }
+
+    fn region_of(&self, machine: &Machine) -> usize {
+        self.setting.find(machine.region()).unwrap_or_default()
+    }
+}
+
+impl Probe {
+    fn new(directory: &Directory, flow: &Flow) -> io::Result<Self> {
+        let call = Call::new(directory, &flow.request, flow.caller.as_ref(), Presented::Valid)?;
+        let country = if let ClientCountry::Known(country) = flow.client { Some(country) } else { None };
+        let outlook = flow.class.outlook;
+        Ok(Self {
+            call,
+            country,
+            is_fixed: outlook.is_fixed,
+            needs_leader: outlook.has_quota || outlook.has_strict_budget,
+        })
+    }
+
+    /// Returns the result, and the time from request to response on an open connection.
+    async fn send(&self, fleet: &Fleet, edge: &Machine, number: u8) -> io::Result<(Fate, Duration)> {
+        let world = fleet.client_in_country(edge.region(), self.country)?.world();
+        let stream = world.net.connect((edge.host().addresses()[0], self.call.port).into()).await?;
+        let stream = calls::secure(&world, stream, &self.call).await?;
+        let request =
+            self.call.head(&format!("probe={number}")).body(Full::default()).map_err(io::Error::other)?;
+        let answer = ask_over(stream, request, |_, _| {}).await?;
+        Ok((run::fate(&answer), answer.took))
+    }
+}
+
+/// Runs each incident in a fleet of its own, on several cores.
+pub(super) fn run_all(stage: &Arc<Stage>, incidents: &[Incident]) -> io::Result<Vec<Trial>> {
+    run::warm_up();
+    let next = AtomicUsize::new(0);
+    let trials: Vec<_> = incidents.iter().map(|_| OnceLock::new()).collect();
+    let work = || {
+        loop {
+            let at = next.fetch_add(1, Ordering::Relaxed);
+            let Some(&incident) = incidents.get(at) else { return };
+            let stage = Arc::clone(stage);
+            trials[at].get_or_init(|| {
+                Simulation::run(SEED, move |simulation| stage.run(simulation, incident)).flatten()
+            });
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX) {
+            scope.spawn(work);
+        }
+    });
+    trials.into_iter().filter_map(OnceLock::into_inner).collect()
+}
+
+const SEED: u64 = 1;
+const REGIONS_MAX: usize = 64;
+/// Each thread has a whole fleet in memory.
+const THREADS_MAX: usize = 8;
+const START_TIME_MAX: Duration = Duration::from_mins(1);
+/// By then, leases have run out and a new leader grants others.
+const FAILOVER_TIME: Duration = Duration::from_secs(15);
+/// Keeps requests from waiting for each other.
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// Later classes find the connections to backends open.
+const WARMING_CLASSES: usize = 32;
+const REPETITION_DELAY: Duration = Duration::from_secs(2);
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
