@@ -68,7 +68,7 @@ fn text_output_shows_requests_and_commands_to_try() {
         let table = text.lines().skip_while(|line| !line.starts_with("CLIENT ")).skip(1);
         let requests = table.take_while(|line| line.contains(" ms)")).count();
         assert!(requests >= 12, "{requests} requests in\n{text}");
-        for word in ["berlin.example", "EU only", "curl ", "kill -9 ", "graticule why", "Ctrl-C"] {
+        for word in ["berlin.example", "EU only", "curl ", "dig @", "kill -9 ", "graticule why", "Ctrl-C"] {
             assert!(text.contains(word), "{word} is not in\n{text}");
         }
     });

@@ -6,6 +6,8 @@ use std::fs;
 
 use graticule_tests::workspace;
 
+#[path = "../fuzz/targets/dns.rs"]
+mod dns;
 #[path = "../fuzz/targets/documents.rs"]
 mod documents;
 #[path = "../fuzz/targets/forwarded.rs"]
@@ -18,6 +20,19 @@ mod gate;
 mod history;
 #[path = "../fuzz/targets/http1.rs"]
 mod http1;
+
+#[test]
+fn dns_seeds_pass_with_any_one_byte_changed() {
+    replay("dns", |seed| {
+        for at in 0..seed.len() {
+            let mut query = seed.to_vec();
+            for byte in 0..=u8::MAX {
+                query[at] = byte;
+                dns::fuzz(&query);
+            }
+        }
+    });
+}
 
 #[test]
 fn documents_seeds_pass() {

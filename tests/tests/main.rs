@@ -32,6 +32,7 @@ mod joining;
 mod listeners;
 mod messages;
 mod own_documents;
+mod name_server;
 mod passthrough;
 mod peers;
 mod plans;

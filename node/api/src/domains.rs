@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::dns::Zone;
+
 /// The response to `GET /v1/domains`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Domains {
     /// The public addresses of the fleet, for A and AAAA records.
     pub addresses: Vec<IpAddr>,
@@ -14,6 +16,9 @@ pub struct Domains {
     pub caa: Vec<String>,
     /// The domains, by tenant and host.
     pub domains: Vec<Domain>,
+    /// The fleet's own zone, if it has one.
+    #[serde(default)]
+    pub zone: Option<Zone>,
 }
 
 /// A host of a tenant, as the called node knows it.
@@ -51,6 +56,9 @@ pub struct DomainQuery {
     /// Only the hosts of this tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Whether to look up the delegation of the fleet's zone, and the records of `tenant`. This takes up to 6 s.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check: bool,
 }
 
 /// The query of `POST /v1/domains/renew`.

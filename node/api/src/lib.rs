@@ -7,6 +7,7 @@
 
 mod budgets;
 pub mod client;
+mod dns;
 mod domains;
 mod drain;
 mod findings;
@@ -28,6 +29,7 @@ mod why;
 
 pub use budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 pub use client::{Call, ClientError, Method};
+pub use dns::{DnsCandidate, DnsRecord, WhyDns, Zone};
 pub use domains::{Domain, DomainQuery, Domains, RenewQuery};
 pub use drain::{DrainQuery, Drained};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};

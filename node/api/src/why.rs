@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::budgets::Budget;
+use crate::dns::WhyDns;
 
 /// The query of `GET /v1/why`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -83,6 +84,9 @@ pub struct Why {
     /// The tenant's plan, if it has one.
     #[serde(default)]
     pub plan: Option<String>,
+    /// The answer to the client's DNS query, if the tenant has a name in the fleet's zone.
+    #[serde(default)]
+    pub dns: Option<Box<WhyDns>>,
     /// The state at the edge of the pool that the tenant shares with others, if the edge routes the request to it.
     #[serde(default)]
     pub shared_pool: Option<crate::PoolSharing>,

@@ -12,6 +12,7 @@ use crate::peers::Mesh;
 mod authority;
 mod calls;
 mod copying;
+mod dns01;
 mod files;
 mod handle;
 mod jobs;

@@ -81,6 +81,8 @@ pub struct AdminState {
     /// The region in this node's certificate.
     pub region: RegionName,
     pub clock: Arc<dyn Clock>,
+    /// The resolver and network with which DNS records are checked.
+    pub world: graticule_node_runtime::world::World,
     /// The address of the HTTP listener.
     pub http: SocketAddr,
     /// The address of the HTTPS listener, if there is one.

@@ -5,7 +5,7 @@
 //! [`send_gossip`] sends gossip.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ use crate::history::HistoryHandle;
 
 mod certificates;
 mod cordons;
+mod dns;
 mod gossip;
 mod history;
 mod leases;
@@ -58,6 +59,8 @@ pub struct MeshSettings {
     pub dial: BTreeMap<NodeName, SocketAddr>,
     /// Maximum number of peers in one region that this node keeps tunnels to.
     pub tunnels_per_region_max: usize,
+    /// The addresses that name servers give to clients for this node.
+    pub public: Vec<IpAddr>,
 }
 
 /// A node through which this node joins the mesh, of which only the address is known.

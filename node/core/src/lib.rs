@@ -6,6 +6,7 @@
 pub use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet, outcome};
 pub use graticule_node_config::config;
 pub use graticule_node_consensus::{history, lease};
+pub use graticule_node_dns as dns;
 pub use graticule_node_http::{frame_meter, headers, http1, http2_windows, path, proxy_protocol};
 pub use graticule_node_mesh::{backlog, congestion, fair_queue, framing, mesh, shutdown};
 pub use graticule_node_policy::policy::Policy;

@@ -37,6 +37,8 @@ pub struct Node {
     pub home: PathBuf,
     /// Whether it is a seed of the other nodes.
     pub is_seed: bool,
+    /// Further lines of its table `ingress`.
+    pub ingress: String,
     process: RefCell<Option<Process>>,
 }
 
@@ -65,6 +67,7 @@ impl Node {
             mesh: local(3),
             home,
             is_seed: name.ends_with("-1"),
+            ingress: String::new(),
             process: RefCell::default(),
         })
     }
@@ -88,7 +91,7 @@ impl Node {
         identity: &IdentityFiles,
         peers: &PeerAddresses,
     ) -> io::Result<()> {
-        let Self { name, http, https, admin, mesh, .. } = self;
+        let Self { name, http, https, admin, mesh, ingress, .. } = self;
         let Settings { documents, certificates, tables, .. } = settings;
         let https = certificates.map_or_else(String::new, |directory| {
             format!("https = \"{https}\"\ncertificates = \"{directory}\"\n")
@@ -106,7 +109,7 @@ workers = {WORKERS}
 http = "{http}"
 trusted = ["127.0.0.0/8"]
 client_address = "x-forwarded-for"
-{https}
+{ingress}{https}
 [mesh]
 listen = "{mesh}"
 seeds = {seeds:?}

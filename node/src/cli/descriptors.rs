@@ -33,7 +33,8 @@ fn raised(granted: Rlimit) -> Option<Rlimit> {
 /// request, and some for everything else.
 fn needed(config: &NodeConfig) -> u64 {
     let clients = u64::from(config.ingress.limits.connections_max);
-    clients + u64::from(config.requests_in_flight_max) + OTHERS
+    let resolvers = if config.ingress.dns.is_empty() { 0 } else { config.ingress.limits.dns_connections_max };
+    clients + u64::from(resolvers) + u64::from(config.requests_in_flight_max) + OTHERS
 }
 
 /// Listeners, UDP sockets, files, admin connections, checks.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_api::{Domain, DomainQuery, Domains, RenewQuery, client};
+use graticule_node_api::{DnsRecord, Domain, DomainQuery, Domains, RenewQuery, Zone, client};
 use tokio::time::{sleep, timeout};
 
 use super::client::{block_on, call_as};
@@ -44,17 +44,24 @@ pub(super) fn run(DomainsOptions { tenant, admin, command }: DomainsOptions) -> 
         print(states(&[domain]));
         return Ok(());
     }
-    let domains = block_on(call_as(admin.at(), &client::domains(&DomainQuery { tenant })))??;
+    let domains = block_on(call_as(admin.at(), &client::domains(&DomainQuery { tenant, check: true })))??;
     if admin.json {
         return print_json(&domains);
     }
-    print(states(&domains.domains));
+    if domains.zone.is_none() || !domains.domains.is_empty() {
+        print(states(&domains.domains));
+    }
     for Domain { host, error, .. } in &domains.domains {
         if let Some(error) = error {
             print(format!("{host}: {error}").replace(char::is_control, " "));
+        } else if host.starts_with("*.") {
+            print(format_args!("{host}: its certificate covers one label, while the match covers several"));
         }
     }
     print_records(&domains);
+    if let Some(zone) = &domains.zone {
+        print_delegation(zone);
+    }
     Ok(())
 }
 
@@ -62,7 +69,7 @@ async fn renew(admin: &AdminOptions, query: RenewQuery) -> Result<Domain, Failur
     let before = call_as(admin.at(), &client::renew_domain(&query)).await?;
     let failed =
         |cause: &str| Failure::Failed(format!("{}: {}", before.host, cause.replace(char::is_control, " ")));
-    let call = client::domains(&DomainQuery { tenant: Some(before.tenant.clone()) });
+    let call = client::domains(&DomainQuery { tenant: Some(before.tenant.clone()), check: false });
     let waiting = async {
         loop {
             sleep(POLL_INTERVAL).await;
@@ -104,16 +111,54 @@ fn states(domains: &[Domain]) -> String {
     )
 }
 
-fn print_records(Domains { addresses, caa, .. }: &Domains) {
-    print("\nDNS records for each host:");
-    if addresses.is_empty() {
+fn print_records(Domains { addresses, caa, zone, domains }: &Domains) {
+    let mut lists_addresses = true;
+    if let Some(Zone { records, .. }) = zone {
+        let columns = if records.iter().any(|record| record.set.is_some()) { 4 } else { 3 };
+        let row = |DnsRecord { name, value, set, .. }: &DnsRecord| {
+            let state = set.map_or("unknown", |is_set| if is_set { "set" } else { "missing" });
+            [name, "CNAME", value, state].map(str::to_owned)[..columns].to_vec()
+        };
+        print(format_args!("{}DNS records to set:", if domains.is_empty() { "" } else { "\n" }));
+        print(table(
+            &["NAME", "TYPE", "VALUE", "STATE"][..columns],
+            &records.iter().map(row).collect::<Vec<_>>(),
+        ));
+        if records.iter().any(|record| record.name.starts_with('_')) {
+            print("_acme-challenge is needed for wildcards, and for a certificate before the host moves.");
+        }
+        lists_addresses = records.iter().any(|record| !record.name.starts_with(['*', '_']));
+        if lists_addresses {
+            print("\nAn apex cannot have a CNAME. Give it an ALIAS with that value, or these records:");
+        }
+    } else {
+        print("\nDNS records for each host:");
+    }
+    if lists_addresses && addresses.is_empty() {
         print("  A or AAAA with the public addresses of nodes; set `ingress.public` to see them here");
     }
-    for address in addresses {
+    for address in addresses.iter().filter(|_| lists_addresses) {
         print(format_args!("  {} {address}", if address.is_ipv4() { "A" } else { "AAAA" }));
+    }
+    if zone.is_some() && !caa.is_empty() {
+        print("\nAt the apex, so that no other account gets certificates:");
     }
     for value in caa {
         print(format_args!("  CAA {value}    (optional)"));
+    }
+}
+
+fn print_delegation(Zone { name, name_servers, delegated, problems, .. }: &Zone) {
+    if *delegated == Some(true) {
+        print(format_args!("\n{name} is delegated to this fleet"));
+    } else {
+        print("\nRecords for the parent zone:");
+        for server in name_servers {
+            print(format_args!("  {name} NS {server}"));
+        }
+    }
+    for problem in problems {
+        print(format!("warning: {problem}").replace(char::is_control, " "));
     }
 }
 

@@ -160,6 +160,7 @@ fn why() -> Why {
         verdict: verdict.to_owned(),
     };
     Why {
+        dns: None,
         refused_backends: Vec::new(),
         plan: None,
         shared_pool: None,

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_api::{Why, WhyQuery, client};
+use graticule_node_api::{DnsCandidate, Why, WhyDns, WhyQuery, client};
 use graticule_node_core::Reason;
 use serde_json::Value;
 
@@ -60,7 +60,35 @@ pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
     if query.consumer.is_none() && why.reason.as_deref() == Some(Reason::ConsumerUnknown.row().label) {
         print("\nthis request has no credentials; add --consumer NAME for one with those of a consumer");
     }
+    if let Some(answer) = &why.dns {
+        print(dns(answer, &why.edge));
+    }
     Ok(())
+}
+
+/// Describes a DNS answer, after an empty line.
+fn dns(
+    WhyDns { name, is_name_server, country, addresses, problem, nodes }: &WhyDns,
+    edge: &NodeName,
+) -> String {
+    let listed =
+        |addresses: &[IpAddr]| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+    let outcome = match (problem, country) {
+        (Some(problem), _) => format!("gets SERVFAIL: {problem}"),
+        (None, Some(country)) => format!("resolves to {} for a client in {country}", listed(addresses)),
+        (None, None) => format!("resolves to {} for a client of unknown location", listed(addresses)),
+    };
+    let caveat = if *is_name_server {
+        String::new()
+    } else {
+        format!("\n{edge} is no name server; add --edge with one for its own answer")
+    };
+    let row = |DnsCandidate { node, region, distance_km, addresses, verdict }: &DnsCandidate| {
+        vec![region.clone(), distance_km.to_string(), node.clone(), listed(addresses), verdict.clone()]
+    };
+    let nodes =
+        table(&["REGION", "KM", "NODE", "ADDRESSES", "VERDICT"], &nodes.iter().map(row).collect::<Vec<_>>());
+    format!("\n{name} {outcome}{caveat}\n\n{nodes}")
 }
 
 /// Parses `NAME=VALUE`. A value that is not JSON is a string.

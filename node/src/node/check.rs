@@ -7,6 +7,7 @@ use std::sync::Arc;
 use graticule_node_control::acme::Authority;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::{Diagnostic, DocumentCache, LoadedDocuments};
+use graticule_node_core::policy::DnsZone;
 use graticule_node_proxy::upstream::ClientCertificateStore;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
@@ -48,6 +49,7 @@ impl Check<'_> {
         let (certificates, certificate_warnings) = self.certificate_faults(loaded, own);
         let mut warnings = warnings::of_mesh(self.world, self.config, own.is_some());
         warnings.extend(loaded.into_iter().flat_map(|loaded| self.document_warnings(loaded, own)));
+        warnings.extend(self.dns_warning(loaded));
         let (admin, unnamed) = self.admin_certificate_faults();
         let documents = documents.err().map(StartError::Documents);
         let region_error = region_error.map(StartError::Region);
@@ -91,6 +93,24 @@ impl Check<'_> {
             }
         }
         warnings
+    }
+
+    fn dns_warning(&self, loaded: Option<&LoadedDocuments>) -> Option<Diagnostic> {
+        let NodeConfig { ingress, drain, places, .. } = self.config;
+        let is_name_server = !ingress.dns.is_empty();
+        let has_zone = loaded.map_or(is_name_server, |loaded| loaded.policy.fleet.dns.is_some());
+        if is_name_server && !has_zone {
+            let message = "the fleet has no zone, so this name server refuses all queries".to_owned();
+            return Some(places.warning(
+                "ingress.dns",
+                message,
+                "add `[dns]` with `zone` and `name_servers` to fleet.toml",
+            ));
+        }
+        (has_zone && !ingress.public.is_empty() && drain.delay.as_secs() < DnsZone::TTL_S.into()).then(|| {
+            let message = format!("`drain.delay` is below the TTL of {} s, so clients still connect to this node after it has stopped", DnsZone::TTL_S);
+            places.warning("ingress.public", message, "set `delay = \"35s\"` and `deadline = \"60s\"` in `[drain]`")
+        })
     }
 
     fn acme_fault(&self) -> Option<StartError> {

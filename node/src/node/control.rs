@@ -10,7 +10,7 @@ use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::telemetry::LogCounts;
 use graticule_node_control::usage::UsageLog;
-use graticule_node_control::{acme, issuers, replication};
+use graticule_node_control::{acme, dns, issuers, replication};
 use graticule_node_core::Policy;
 use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
@@ -93,6 +93,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     );
     let history = start_history(&mut setup, &mesh, channels);
     let certificates = start_acme(&setup.resources, &mesh);
+    let zone = start_dns(&setup.resources, &mesh)?;
     let queues = MeshQueues { gossip: outbound, calls: remote_calls };
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
@@ -105,6 +106,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     }
     tasks.extend(local.start(setup.resources, setup.reloads, policies)?);
     tasks.extend(exporting.into_iter().chain(history).chain(certificates));
+    tasks.push(zone);
     Ok(Control { tasks, view: fleet.view, history: fleet.history })
 }
 
@@ -198,6 +200,15 @@ fn start_pool_tasks(
 
 fn background(name: &'static str, threads: Threads) -> Result<Arc<Background>, StartError> {
     Background::start(name, threads).map(Arc::new).map_err(StartError::thread)
+}
+
+fn start_dns(
+    Resources { world, config, threads, .. }: &Resources,
+    mesh: &Rc<Mesh>,
+) -> Result<Task, StartError> {
+    let indexer = (!config.ingress.dns.is_empty()).then(|| Background::start_urgent("zone", *threads));
+    let indexer = indexer.transpose().map_err(StartError::thread)?;
+    Ok(task::spawn("zone", dns::run(Rc::clone(mesh), Arc::clone(&world.clock), indexer)))
 }
 
 fn start_acme(Resources { world, net, acme, .. }: &Resources, mesh: &Rc<Mesh>) -> Option<Task> {

@@ -66,6 +66,14 @@ fn write_listen_error(address: &SocketAddr, error: &io::Error, f: &mut fmt::Form
     if error.kind() == io::ErrorKind::AddrNotAvailable {
         let advice = "start the node once the address is configured, or choose another one";
         write!(f, "no interface of this machine has this address; {advice}")
+    } else if error.kind() == io::ErrorKind::AddrInUse
+        && address.port() == 53
+        && address.ip().is_unspecified()
+    {
+        write!(
+            f,
+            "{error}; name one address of this machine, because systemd-resolved may have 127.0.0.53:53"
+        )
     } else {
         write!(f, "{error}; choose another address or stop what uses it")
     }
@@ -129,7 +137,13 @@ fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static s
         (Some(config.mesh.listen), "mesh.listen"),
     ];
     let tcp = config.ingress.tcp.iter().map(|listen| (Some(*listen), "ingress.tcp"));
-    listeners.into_iter().chain(tcp).find(|(listen, _)| *listen == Some(address)).map(|(_, key)| key)
+    let dns = config.ingress.dns.iter().map(|listen| (Some(*listen), "ingress.dns"));
+    listeners
+        .into_iter()
+        .chain(tcp)
+        .chain(dns)
+        .find(|(listen, _)| *listen == Some(address))
+        .map(|(_, key)| key)
 }
 
 #[cfg(test)]

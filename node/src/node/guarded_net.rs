@@ -10,7 +10,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use graticule_node_core::destination::{DestinationCheck, DestinationRefusal, DestinationRules};
-use graticule_node_runtime::world::{CloseMode, Listener, Net, Stream};
+use graticule_node_runtime::world::{CloseMode, DatagramSocket, Listener, Net, Stream};
 
 use super::Addresses;
 
@@ -79,6 +79,10 @@ impl Net for GuardedNet {
 
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
         self.net.bind_udp(address)
+    }
+
+    fn bind_datagrams(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
+        self.net.bind_datagrams(address, shared)
     }
 }
 

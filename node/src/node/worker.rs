@@ -9,6 +9,7 @@ use graticule_node_core::config::NodeConfig;
 use graticule_node_core::shared::{InFlight, InFlightGauges};
 use graticule_node_link::node_state::{NodeState, Phase};
 use graticule_node_link::tunnel::{self, Backlog, Congestion, EndpointGuard, ShutdownReason, TunnelPurpose};
+use graticule_node_proxy::dns::{self, DnsSettings};
 use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders};
 use graticule_node_proxy::ingress::{self, IngressLimits, ListenerConfig, ListenerProtocol};
 use graticule_node_proxy::relay::Tunnels;
@@ -47,6 +48,7 @@ pub(super) struct ClientListeners {
     pub(super) http: SocketAddr,
     pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
     pub(super) tcp: Vec<SocketAddr>,
+    pub(super) dns: Option<DnsSettings>,
     /// The networks whose connections begin with a header of the PROXY protocol.
     pub(super) proxy_protocol_networks: Arc<[IpNet]>,
 }
@@ -144,6 +146,8 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         recorders,
     } = setup;
     let index = settings.worker;
+    let name_server = listeners.dns.clone().map(|settings| dns::start(&world, &shared, settings)).transpose();
+    let name_server = name_server.map_err(|(address, error)| StartError::Listen(address, error))?;
     let (listeners, address) = listeners.bind(&world)?;
     let server = identity.server_config()?;
     let without_credit = tunnel::without_credit(server.clone(), congestion);
@@ -183,6 +187,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         task::spawn("tunnel targets", endpoint.retarget(tunnels)),
     ];
     tasks.extend(flushing);
+    tasks.extend(name_server.into_iter().flatten());
     Ok(Started { tasks, endpoint_guard, address, meter })
 }
 

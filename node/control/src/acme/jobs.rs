@@ -7,6 +7,7 @@ use std::time::Duration;
 use graticule_node_acme::{Failure, Job, Record};
 use tokio::time::timeout;
 
+use super::dns01;
 use super::order::Orderer;
 
 pub(super) async fn run(orderer: Rc<Orderer>, host: String, job: Job) {
@@ -23,16 +24,23 @@ pub(super) async fn run(orderer: Rc<Orderer>, host: String, job: Job) {
 }
 
 async fn resolve(orderer: &Orderer, host: String) {
-    let found = timeout(LOOKUP_TIMEOUT, orderer.acme.world.names.lookup(&host)).await;
-    let mut addresses =
-        found.ok().and_then(Result::ok).map(|resolved| resolved.addresses).unwrap_or_default();
+    let is_delegated = dns01::delegate_of(&orderer.acme, &host).await.is_some();
+    let mut addresses = Vec::new();
+    if !is_delegated
+        && !host.starts_with("*.")
+        && let Ok(Ok(found)) = timeout(LOOKUP_TIMEOUT, orderer.acme.world.names.lookup(&host)).await
+    {
+        addresses = found.addresses;
+    }
     addresses.truncate(ADDRESSES_MAX);
     let noting = orderer.acme.with(move |state, now| {
         if addresses.is_empty()
+            && !is_delegated
             && state.inventory.get(&host).is_none_or(|record| !record.progress.is_unresolved)
         {
             tracing::warn!(host, "name does not resolve; its certificate waits for a DNS record");
         }
+        state.queue.handle_delegation(&host, is_delegated);
         state.queue.handle_lookup(&mut state.inventory, &host, addresses, now);
     });
     noting.await;

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use graticule_node_acme::{
     Account as StoredAccount, Answer, Call, Certificate, ChallengeKind, Failure, Record, Secret,
 };
+use graticule_node_dns::Challenge;
 use graticule_node_tls::certificates::{IssuedChain, new_key_and_request};
 use http::StatusCode;
 use instant_acme::{
@@ -24,9 +25,9 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::{sleep, timeout};
 
 use super::authority::Authority;
-use super::calls;
 use super::handle::Acme;
 use super::transport::Transport;
+use super::{calls, dns01};
 use crate::issuers::Dialer;
 use crate::peers::{Link, Mesh};
 
@@ -262,6 +263,8 @@ impl Session<'_> {
 
     /// An order for one name has one authorization, which may be valid already.
     async fn authorize(&self, order: &mut Order, record: &Record) -> Result<(), Error> {
+        let Orderer { acme, mesh, .. } = self.orderer;
+        let mut published = None;
         let mut authorizations = order.authorizations();
         let first = authorizations.next().await.transpose()?;
         if let Some(mut authorization) =
@@ -272,16 +275,34 @@ impl Session<'_> {
                     ChallengeKind::TlsAlpn => ChallengeType::TlsAlpn01,
                     ChallengeKind::Http => ChallengeType::Http01,
                 });
-            let kind = kinds
-                .into_iter()
+            let delegate = dns01::choose(acme, record).await;
+            let kind = delegate
+                .iter()
+                .map(|_| ChallengeType::Dns01)
+                .chain(kinds)
                 .find(|kind| authorization.challenges.iter().any(|offered| offered.r#type == *kind));
-            let kind = kind.ok_or("the CA offers neither HTTP-01 nor TLS-ALPN-01")?;
+            let kind = kind.ok_or("the CA offers no challenge that this host can pass")?;
+            let delegate = delegate.filter(|_| kind == ChallengeType::Dns01);
             let mut challenge = authorization.challenge(kind).ok_or("the challenge is missing")?;
-            self.orderer.push_challenge(&record.host, challenge.key_authorization().as_str()).await?;
+            if let Some(tenant) = delegate {
+                let record =
+                    published.insert(Challenge { tenant, value: challenge.key_authorization().dns_value() });
+                if !dns01::publish(mesh, &acme.region, record.clone()).await {
+                    return Err(Error::Other(
+                        "no name server has accepted the challenge; start a node with `ingress.dns`".into(),
+                    ));
+                }
+            } else {
+                self.orderer.push_challenge(&record.host, challenge.key_authorization().as_str()).await?;
+            }
             self.failure.set(Failure::Challenge);
             challenge.set_ready().await?;
         }
-        self.wait_while(order, OrderStatus::Pending).await?;
+        let validated = self.wait_while(order, OrderStatus::Pending).await;
+        if let Some(challenge) = published {
+            dns01::withdraw(Rc::clone(mesh), acme.region.clone(), challenge);
+        }
+        validated?;
         if order.state().status != OrderStatus::Invalid {
             self.failure.set(Failure::Other);
             return Ok(());

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use graticule_node_acme::{Account, Host, Record, why_unmanaged};
 use graticule_node_api::{Domain, Domains};
-use graticule_node_policy::policy::{HostPattern, Tenant};
+use graticule_node_policy::policy::{DnsZone, HostPattern, Tenant};
 
 use super::handle::Acme;
 use super::state::State;
@@ -95,6 +95,7 @@ pub(crate) fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Doma
             addresses: addresses.into_iter().collect(),
             caa: accounts.filter(is_configured).filter_map(caa_record).collect(),
             domains,
+            zone: None,
         }
     })
 }
@@ -115,7 +116,15 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
         };
     }
     let error = if domain_state == DomainState::Unresolved {
-        Some("the name does not resolve; point its A or AAAA record at the fleet".to_owned())
+        let zone = state.inventory.hosts().policy.fleet.dns.as_ref();
+        Some(match zone.and_then(|zone| zone.name_of(&host.tenant)) {
+            Some(target) if name.starts_with("*.") => {
+                let [name, target] = [name, &target].map(DnsZone::challenge_name);
+                format!("a wildcard needs a CNAME from {name} to {target}")
+            }
+            Some(target) => format!("the name does not resolve; add a CNAME to {target}"),
+            None => "the name does not resolve; point its A or AAAA record at the fleet".to_owned(),
+        })
     } else if orderer.is_none() && domain_state != DomainState::Valid {
         let cause = state.problem.as_deref().unwrap_or("they are starting, unreachable, or reach no CA");
         Some(format!("no node of its regions can order: {cause}"))
@@ -144,8 +153,8 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
 
 fn unmanaged(state: &State, tenant: &Tenant, pattern: &HostPattern) -> Domain {
     let has_key = state.certificates.has_file_for(&pattern.to_string());
-    let reason =
-        why_unmanaged(tenant, pattern).filter(|_| !has_key || matches!(pattern, HostPattern::Wildcard(_)));
+    let reason = why_unmanaged(&state.inventory.hosts().policy.fleet, tenant, pattern)
+        .filter(|_| !has_key || matches!(pattern, HostPattern::Wildcard(_)));
     let state = if has_key { DomainState::File.label() } else { "unmanaged" };
     Domain { state: state.to_owned(), has_key, error: reason.map(str::to_owned), ..Domain::default() }
 }

@@ -8,30 +8,54 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_acme::Request;
-use graticule_node_api::{Domain, DomainQuery, Problem, RenewQuery};
-use graticule_node_policy::policy::HostPattern;
+use graticule_node_api::{Domain, DomainQuery, Domains, Problem, RenewQuery};
+use graticule_node_policy::policy::{HostPattern, Tenant};
 
 use super::problems::{self, bad_query, by_a_page, parameters};
 use super::{AdminState, problem, responses};
 use crate::acme::{Acme, report};
+use crate::dns::{check_zone, describe_zone};
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,
     query: Result<Query<DomainQuery>, QueryRejection>,
 ) -> Response {
-    async { list(state, parameters(query)?.tenant).await }.await.unwrap_or_else(problems::problem)
+    let listing = async {
+        let DomainQuery { tenant, check } = parameters(query)?;
+        list(state, tenant, check).await
+    };
+    listing.await.unwrap_or_else(problems::problem)
 }
 
 /// Responds with the domains of one tenant, or of all.
-pub(super) async fn list(state: Arc<AdminState>, id: Option<String>) -> Result<Response, Problem> {
-    let acme = enabled(&state)?;
+pub(super) async fn list(
+    state: Arc<AdminState>,
+    id: Option<String>,
+    checks: bool,
+) -> Result<Response, Problem> {
+    let snapshot = state.shared.snapshot();
+    let acme = if snapshot.policy.fleet.dns.is_some() { state.acme.clone() } else { Some(enabled(&state)?) };
     if let Some(id) = &id {
-        responses::find_tenant(&state.shared.snapshot(), id)?;
+        responses::find_tenant(&snapshot, id)?;
     }
-    let respond = move |_: &AdminState| {
-        Json(report(&acme, |tenant| id.as_ref().is_none_or(|id| tenant.id.as_str() == id))).into_response()
-    };
-    Ok(problems::in_background(state, respond).await)
+    let is_for_one = id.is_some();
+    let served = state.shared.name_server.authority.load().served.clone();
+    let listing = state.background.run(move || {
+        let is_selected = |tenant: &Tenant| id.as_ref().is_none_or(|id| tenant.id.as_str() == id);
+        let zone = describe_zone(&snapshot.policy, acme.is_some(), is_selected);
+        let mut domains = Domains { zone, ..acme.map(|acme| report(&acme, is_selected)).unwrap_or_default() };
+        domains
+            .addresses
+            .extend(served.iter().flat_map(|served| served.edges()).flat_map(|edge| &edge.addresses));
+        domains.addresses.sort_unstable();
+        domains.addresses.dedup();
+        domains
+    });
+    let mut domains = listing.await.ok_or_else(problems::panicked)?;
+    if let Some(zone) = domains.zone.as_mut().filter(|_| checks) {
+        check_zone(&state.world, zone, is_for_one).await;
+    }
+    Ok(problems::in_background(state, move |_: &AdminState| Json(domains).into_response()).await)
 }
 
 pub(super) async fn post_renew(

@@ -82,7 +82,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
     let action = match route {
         TenantRoute::ListTenants => return read(reads::tenants).await,
         TenantRoute::ListDomains => {
-            return Ok(domains::list(Arc::clone(&state), Some(call.tenant()?.to_string())).await?);
+            return Ok(domains::list(Arc::clone(&state), Some(call.tenant()?.to_string()), false).await?);
         }
         TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey => {
             return read(reads::one).await;

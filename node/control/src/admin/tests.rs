@@ -77,6 +77,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
     let state = AdminState {
         acme: None,
+        world: World::system(),
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
         cordons: crate::cordons::CordonStore::open(
             &World::system(),

@@ -93,6 +93,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let is_suspended = matches!(routed, Decision::Refuse(Reason::TenantSuspended));
     let plan = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.plan.as_ref());
     Ok(Why {
+        dns: crate::dns::explain(&state.shared.name_server, &query.tenant, query.ip).map(Box::new),
         plan: plan.map(ToString::to_string),
         budgets,
         stages: if is_suspended { vec![suspension()] } else { gate.stages },
@@ -173,6 +174,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         budgets: Vec::new(),
         stages: Vec::new(),
         refused_backends: Vec::new(),
+        dns: None,
         plan: None,
         shared_pool: None,
         shared_pool_region: None,

@@ -120,6 +120,7 @@ impl Mesh {
             StreamKind::Lease => {
                 timeout(CALL_TIMEOUT, self.answer_ask(&link.peer.node, sender, receiver)).await?
             }
+            StreamKind::Dns => timeout(CALL_TIMEOUT, self.serve_dns_call(link, sender, receiver)).await?,
             StreamKind::Certificates => {
                 timeout(CALL_TIMEOUT, self.answer_about_certificates(link, sender, receiver)).await?
             }

@@ -24,6 +24,7 @@ mod accounting;
 mod activity;
 mod budgets;
 mod certificates;
+mod dns;
 mod history;
 mod issuers;
 mod plans;
@@ -128,6 +129,7 @@ impl Metrics {
         let MetricsSources { shared, clock, .. } = &self.sources;
         certificates::write(self.sources.certificates.as_ref(), page);
         certificates::write_acme(self.sources.acme.as_deref(), shared, page);
+        dns::write(&shared.name_server, page);
         reloads::write(&shared.reloads, page);
         issuers::write(&shared.issuers, clock.now(), page);
         accounting::write(&shared.accounting, clock.now(), page);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_policy::policy::{HostPattern, Mode, Policy, Receiving, Tenant, TenantId};
+use graticule_node_policy::policy::{Fleet, HostPattern, Mode, Policy, Receiving, Tenant, TenantId};
 
 use crate::stable_hash;
 
@@ -35,8 +35,11 @@ impl Hosts {
         for tenant in &policy.tenants {
             let regions = restricted_regions(&policy, tenant).map_or_else(|| Arc::clone(&all), Arc::new);
             let patterns = tenant.claims.iter().filter_map(|claim| claim.host.as_ref());
-            for name in patterns.filter(|host| why_unmanaged(tenant, host).is_none()).map(HostPattern::name) {
-                wanted.entry(name.to_owned()).or_insert_with(|| Host {
+            for name in patterns
+                .filter(|host| why_unmanaged(&policy.fleet, tenant, host).is_none())
+                .map(ToString::to_string)
+            {
+                wanted.entry(name).or_insert_with_key(|name| Host {
                     tenant: tenant.id.clone(),
                     regions: Arc::clone(&regions),
                     hash: stable_hash(name),
@@ -57,7 +60,15 @@ impl Hosts {
             return !host.regions.contains(region);
         }
         let owner = self.policy.claims.owner_of_host(host).and_then(|index| self.policy.tenant(index));
-        owner.is_some_and(|tenant| {
+        // Documents cannot have a wildcard above another tenant's restricted host, but the key of a removed one covers it.
+        let covered = host.strip_prefix("*.").into_iter().flat_map(|parent| {
+            self.policy.tenants.iter().filter(move |tenant| {
+                let mut hosts =
+                    tenant.claims.iter().filter_map(|claim| claim.host.as_ref()?.name().split_once('.'));
+                hosts.any(|(_, rest)| rest == parent)
+            })
+        });
+        owner.into_iter().chain(covered).any(|tenant| {
             tenant.mode != Mode::Http
                 || restricted_regions(&self.policy, tenant).is_some_and(|regions| !regions.contains(region))
         })
@@ -65,14 +76,14 @@ impl Hosts {
 }
 
 /// Returns why no certificate is ordered for a host of a tenant; `None` if one is.
-pub fn why_unmanaged(tenant: &Tenant, host: &HostPattern) -> Option<&'static str> {
+pub fn why_unmanaged(fleet: &Fleet, tenant: &Tenant, host: &HostPattern) -> Option<&'static str> {
     Some(if tenant.mode != Mode::Http {
         "its backends terminate TLS"
     } else if !tenant.acme {
         "the tenant has `acme = false`"
-    } else if matches!(host, HostPattern::Wildcard(_)) {
-        "a wildcard needs a certificate file, which covers one label, while the match covers several"
-    } else if !host.is_domain_name() {
+    } else if matches!(host, HostPattern::Wildcard(_)) && !(fleet.dns.is_some() && tenant.id.is_dns_label()) {
+        "a wildcard needs a certificate file, or a name in the fleet's `[dns]` zone; its certificate covers one label, while the match covers several"
+    } else if !host.is_certifiable() {
         "only domain names get a certificate"
     } else if Receiving::of(tenant).is_some_and(|receiving| receiving.key_regions().is_empty()) {
         "its rules have no receiving region in common"

@@ -58,6 +58,8 @@ pub struct Queue {
 struct Waiting {
     since: u64,
     addresses: Vec<IpAddr>,
+    /// Whether its challenge name leads into the fleet's zone, so that it needs no addresses.
+    is_delegated: bool,
     next_lookup: u64,
 }
 
@@ -131,11 +133,20 @@ impl Queue {
         self.running.remove(name);
     }
 
+    /// Notes whether DNS-01 is possible. Call this before [`handle_lookup`](Self::handle_lookup).
+    pub fn handle_delegation(&mut self, name: &str, is_delegated: bool) {
+        if let Some(waiting) = self.waiting.get_mut(name) {
+            waiting.is_delegated = is_delegated;
+        }
+    }
+
     /// `addresses` is empty if the name does not resolve.
     pub fn handle_lookup(&mut self, inventory: &mut Inventory, name: &str, addresses: Vec<IpAddr>, now: u64) {
         self.running.remove(name);
         let Some(waiting) = self.waiting.get_mut(name) else { return };
-        inventory.update(name, |record| record.progress.is_unresolved = addresses.is_empty());
+        inventory.update(name, |record| {
+            record.progress.is_unresolved = addresses.is_empty() && !waiting.is_delegated;
+        });
         waiting.addresses = addresses;
         waiting.next_lookup = now
             + (now.saturating_sub(waiting.since) / 10).clamp(LOOKUP_INTERVAL_MIN_S, LOOKUP_INTERVAL_MAX_S);
@@ -196,7 +207,7 @@ impl Queue {
                 Job::Resolve,
                 if waiting.next_lookup == 0 { Priority::LeadsToFleet } else { Priority::Doubtful },
             ))
-        } else if !is_due || waiting.addresses.is_empty() && !is_valid {
+        } else if !is_due || waiting.addresses.is_empty() && !waiting.is_delegated && !is_valid {
             None
         } else if is_corrected || leads_to_fleet && progress.failures < 2 {
             Some((Job::Order, Priority::LeadsToFleet))
@@ -206,8 +217,10 @@ impl Queue {
     }
 
     fn leads_to_fleet(&self, name: &str, around: &Surroundings<'_>) -> bool {
-        let mut addresses = self.waiting.get(name).into_iter().flat_map(|waiting| &waiting.addresses);
-        addresses.any(|address| around.addresses.contains(address) || self.proven.contains(address))
+        let is_own = |address| around.addresses.contains(address) || self.proven.contains(address);
+        self.waiting
+            .get(name)
+            .is_some_and(|waiting| waiting.is_delegated || waiting.addresses.iter().any(is_own))
     }
 
     /// Starts as many candidates as the limits allow. Within a priority, tenants take turns.

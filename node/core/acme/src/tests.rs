@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use graticule_gossip_core::{Announcement, Generation, MeshAddress};
-use graticule_node_policy::document::testing::{loaded, tenant, tenant_known_by};
+use graticule_node_policy::document::testing::{errors, loaded, tenant, tenant_known_by};
 
 use super::*;
 
@@ -194,4 +194,18 @@ fn broken_domains_leave_slots_and_most_of_the_rate_limit_to_others() {
     assert!(orders(&mut queue, &mut inventory, NOW + 59, |_| Some(FLEET)).is_empty());
     let ordered = orders(&mut queue, &mut inventory, NOW + 60, |_| Some(FLEET));
     assert!(ordered.len() == 8 && !ordered.contains(&HOST.to_owned()));
+}
+
+#[test]
+fn no_wildcard_key_covers_a_host_with_fewer_receiving_regions() {
+    let wildcard = tenant_known_by("all", "host = '*.shop.example'", ANY);
+    let restricted = tenant_known_by("eu", "host = 'eu.shop.example'", EU);
+    assert!(errors(&[wildcard, restricted.clone()]).contains("shares the host"));
+    let after_removal = Hosts::of(Arc::new(loaded(&[restricted]).policy));
+    let forbids = |host, region: &str| after_removal.forbids_key(host, &region.parse().unwrap());
+    assert!(
+        forbids("*.shop.example", "us")
+            && !forbids("*.shop.example", "de")
+            && !forbids("*.other.example", "us")
+    );
 }

@@ -88,12 +88,14 @@ pub enum StreamKind {
     Connection = 9,
     /// One call about certificates; bidirectional.
     Certificates = 10,
+    /// One call about public addresses or DNS-01; bidirectional.
+    Dns = 11,
     /// The table of cordons in each direction, without frames; bidirectional.
     Cordons = 13,
 }
 
 impl StreamKind {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Request,
         Self::Gossip,
         Self::History,
@@ -104,6 +106,7 @@ impl StreamKind {
         Self::Quota,
         Self::Connection,
         Self::Certificates,
+        Self::Dns,
         Self::Cordons,
     ];
 

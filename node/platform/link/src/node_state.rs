@@ -19,6 +19,7 @@ mod drain_control;
 mod issuer_keys;
 mod lease_control;
 mod liveness;
+mod name_server;
 mod peer_reports;
 mod quota_control;
 mod reloads;
@@ -32,6 +33,7 @@ pub use drain_control::DrainControl;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
+pub use name_server::NameServer;
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
@@ -60,6 +62,7 @@ pub struct NodeState {
     pub leases: LeaseControl,
     pub quotas: QuotaControl,
     pub issuers: IssuerKeys,
+    pub name_server: NameServer,
     /// Whether the node announces that it can order certificates.
     pub orders_certificates: AtomicBool,
     /// The request tunnels of all workers.
@@ -132,6 +135,7 @@ impl NodeState {
             leases: LeaseControl::default(),
             quotas: QuotaControl::default(),
             issuers: IssuerKeys::default(),
+            name_server: NameServer::default(),
             orders_certificates: AtomicBool::new(false),
             paths: Arc::default(),
             liveness: WorkerLiveness::new(workers),

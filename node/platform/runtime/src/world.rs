@@ -23,6 +23,7 @@ use rand::rngs::SmallRng;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 mod clock;
+mod datagrams;
 mod disk;
 mod names;
 mod net;
@@ -30,6 +31,7 @@ mod random;
 mod supervisor;
 mod write_timeout;
 
+pub use datagrams::{Datagram, DatagramSocket};
 pub use net::InheritedSockets;
 pub use supervisor::{Supervisor, SupervisorNotification};
 pub use write_timeout::WriteTimeoutStream;
@@ -71,6 +73,11 @@ pub trait Net: Debug + Send + Sync {
 
     /// Binds a UDP socket for QUIC.
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>>;
+
+    /// Binds a UDP socket for a server. In worlds with threads, several may have one address if all set `shared`.
+    fn bind_datagrams(&self, address: SocketAddr, _shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
+        Ok(Box::new(self.bind_udp(address)?))
+    }
 
     /// Returns the proxy that the environment names for HTTPS, if it names one.
     fn forward_proxy(&self) -> Option<Result<ForwardProxy, ForwardProxyError>> {
@@ -276,6 +283,13 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     std::array::from_fn(|at| digest.as_ref()[at])
 }
 
+/// The types of DNS records whose values are names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameRecord {
+    Cname,
+    Ns,
+}
+
 /// Name resolution.
 #[async_trait]
 pub trait Names: Debug + Send + Sync {
@@ -284,6 +298,11 @@ pub trait Names: Debug + Send + Sync {
 
     /// Returns the addresses of a name, and their time to live in DNS.
     async fn lookup(&self, name: &str) -> io::Result<Resolved>;
+
+    /// Returns the values of a full name's own records: sorted, in lower case, and without the trailing dot.
+    async fn targets(&self, _name: &str, _kind: NameRecord) -> io::Result<Vec<String>> {
+        Ok(Vec::new())
+    }
 
     /// Waits until the sources of name resolution change, so that results of [`lookup`](Self::lookup)
     /// may be outdated before their time to live is over.

@@ -117,6 +117,8 @@ fn limits_with(change: impl FnOnce(&mut config::IngressLimits)) -> IngressLimits
         body_timeout: Duration::from_millis(300),
         tcp_timeout: Duration::from_secs(10),
         upgrade_timeout: Duration::from_secs(10),
+        dns_connections_max: 1,
+        dns_responses_per_second_max: 0,
         sniff_timeout: Duration::from_millis(300),
         proxy_timeout: Duration::from_millis(300),
         handshake_timeout: Duration::from_millis(300),

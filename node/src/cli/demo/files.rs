@@ -12,7 +12,7 @@ use graticule_node_tls::identity::ca::HostAuthority;
 
 use super::backend::Backend;
 use super::incidents::Incidents;
-use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant};
+use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant, ZONE};
 use crate::local_fleet::{Node, fleet_document};
 
 /// Writes the fleet document, the plans and the tenant documents to `documents`.
@@ -27,7 +27,9 @@ pub(super) fn write_documents(
         REGIONS.iter().map(|region| pool(&format!("{SHARED_POOL}.{}", region.name), region.name, backends));
     fs::write(
         directory.join("documents/fleet.toml"),
-        fleet_document(MESH, &REGIONS) + &pools.collect::<String>(),
+        fleet_document(MESH, &REGIONS)
+            + &pools.collect::<String>()
+            + &format!("\n[dns]\nzone = \"{ZONE}\"\nname_servers = [\"ns.test\"]\n"),
     )?;
     let plans = directory.join("documents/plans");
     fs::create_dir_all(&plans)?;

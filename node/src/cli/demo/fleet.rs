@@ -1,6 +1,7 @@
 //! Starts the processes of the demo's fleet, waits until they are ready, and stops them together.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use crate::local_fleet::{self, Node, Settings, link_between};
 pub(super) struct Fleet {
     pub(super) nodes: Vec<Node>,
     pub(super) backends: Vec<Backend>,
+    pub(super) name_server: SocketAddr,
     _network: Relays,
     directory: TempDir,
 }
@@ -34,7 +36,8 @@ impl Fleet {
         let incidents = Incidents(&options.incident);
         write_documents(directory.path(), &backends, incidents)?;
         write_certificates(directory.path(), incidents)?;
-        let nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
+        let mut nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
+        let name_server = plan::add_name_server(&mut nodes, options.port)?;
         let history = write_history(directory.path(), &nodes)?;
         let tables = &format!("signing_key = \"../{SIGNER_KEY}\"\n{history}");
         let settings =
@@ -48,7 +51,7 @@ impl Fleet {
             node.start(this_program()?.args(node.arguments()))?;
         }
         local_fleet::until_connected(nodes.iter(), READY_DEADLINE).await?;
-        Ok(Self { nodes, backends, _network: network, directory })
+        Ok(Self { nodes, backends, name_server, _network: network, directory })
     }
 
     /// Returns the first node of a region.

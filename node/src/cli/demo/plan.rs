@@ -1,8 +1,10 @@
 //! The configuration of the demo's fleet: regions, plans, tenants, nodes and their ports.
 
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use crate::local_fleet::ports::reserve_ports;
 use crate::local_fleet::{AP_SOUTHEAST, EU_CENTRAL, MESH_PORTS, Node, Region, US_EAST};
 
 /// A tenant of the demo.
@@ -116,6 +118,24 @@ pub(super) fn nodes(directory: &Path, per_region: u16, base: Option<u16>) -> io:
         nodes.push(node);
     }
     Ok(nodes)
+}
+
+pub(super) const ZONE: &str = "edge.test";
+
+/// Gives the nodes made-up public addresses, and makes the last one the name server. Returns its address.
+pub(super) fn add_name_server(nodes: &mut [Node], base: Option<u16>) -> io::Result<SocketAddr> {
+    // This one follows the last port for HTTPS.
+    let port = base.map_or_else(
+        || reserve_ports(1),
+        |base| Ok(base + NODES_MAX * (2 + MESH_PORTS) + nodes.len() as u16),
+    )?;
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let last = nodes.len();
+    for (number, node) in (1..).zip(nodes) {
+        let dns = if number == last { format!("dns = [\"{address}\"]\n") } else { String::new() };
+        node.ingress = format!("public = [\"192.0.2.{number}\"]\n{dns}");
+    }
+    Ok(address)
 }
 
 /// Sets the ports of the node with index `count`. HTTP ports come first, so that the first node uses

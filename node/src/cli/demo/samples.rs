@@ -1,10 +1,12 @@
 //! Sample requests from a dozen public addresses, each sent through the region nearest to the address.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use graticule_geo::{Country, Location, Locator};
 use graticule_node_api::{Why, WhyQuery, client};
 use http::{HeaderName, header};
+use tokio::time::{sleep, timeout};
 
 use super::fleet::Fleet;
 use super::plan::{REGIONS, TENANTS, Tenant};
@@ -31,7 +33,21 @@ pub(super) async fn show(fleet: &Fleet) -> Result<(), Failure> {
         }
     }
     print(table(&["CLIENT", "TENANT", "EDGE", "SERVED IN", "WHY"], &rows));
+    let _ = timeout(NAME_SERVER_WAIT_MAX, until_all_are_named(fleet)).await;
     Ok(())
+}
+
+/// Waits until the name server knows that all nodes have joined, so that the suggested queries work at once.
+async fn until_all_are_named(fleet: &Fleet) -> Option<()> {
+    let why = client::why(&WhyQuery { tenant: TENANTS[0].id.to_owned(), ..WhyQuery::default() });
+    loop {
+        let answer = fleet.nodes.last()?.call(&why).await.ok()?.dns?;
+        let joined = answer.nodes.iter().filter(|node| node.verdict != "starting").count();
+        if answer.problem.is_none() && joined == fleet.nodes.len() {
+            return Some(());
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Returns a node of the region nearest to `location`, or of the first region if the location is
@@ -73,6 +89,7 @@ fn reasons(why: &Why) -> String {
     descriptions.collect::<Vec<_>>().join(", ")
 }
 
+const NAME_SERVER_WAIT_MAX: Duration = Duration::from_secs(3);
 const PATH: &str = "/hello";
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::backend::Backend;
 use super::fleet::Fleet;
-use super::plan::{REGIONS, TENANTS, Tenant};
+use super::plan::{REGIONS, TENANTS, Tenant, ZONE};
 use crate::cli::Failure;
 use crate::cli::output::table;
 use crate::local_fleet::Node;
@@ -78,6 +78,7 @@ pub(super) fn suggestions(fleet: &Fleet) -> String {
     };
     let paragraphs = [
         try_requests(fleet, us),
+        try_dns(fleet),
         try_budget(us),
         try_sign_up(eu, us),
         try_change(fleet, eu),
@@ -101,6 +102,15 @@ fn try_requests(fleet: &Fleet, us: &Node) -> String {
   {graticule} status --admin {admin}
   {console} --admin http://{admin}",
         authority = fleet.clients_authority().display(),
+    )
+}
+
+fn try_dns(fleet: &Fleet) -> String {
+    let dig = format!("dig @{} -p {} +short globe.{ZONE}", fleet.name_server.ip(), fleet.name_server.port());
+    format!(
+        "Ask the fleet's name server for the nearest nodes, where 192.0.2.N stands for the Nth node above:
+  {dig} +subnet=134.76.10.0/24   # from Germany
+  {dig} +subnet=130.69.96.0/24   # from Japan"
     )
 }
 

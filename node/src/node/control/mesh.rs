@@ -97,11 +97,16 @@ pub(super) fn parts(
     }
 }
 
-pub(super) fn settings(NodeConfig { mesh, .. }: &NodeConfig, seeds: Vec<Seed>) -> MeshSettings {
+pub(super) fn settings(NodeConfig { mesh, ingress, .. }: &NodeConfig, seeds: Vec<Seed>) -> MeshSettings {
     MeshSettings {
         seeds,
         dial: mesh.dial.clone(),
-        tunnels_per_region_max: mesh.tunnels_per_region_max as usize,
+        tunnels_per_region_max: if ingress.dns.is_empty() {
+            mesh.tunnels_per_region_max as usize
+        } else {
+            NAME_SERVER_TUNNELS_PER_REGION_MAX
+        },
+        public: ingress.public.clone(),
     }
 }
 
@@ -145,3 +150,5 @@ async fn pass_on_calls(mesh: Rc<Mesh>, mut calls: mpsc::Receiver<RemoteCall>) {
 
 /// Maximum number of queued gossip messages in each direction.
 const GOSSIP_QUEUE_MAX: usize = 1_024;
+/// A name server names only the nodes that it probes.
+const NAME_SERVER_TUNNELS_PER_REGION_MAX: usize = 64;

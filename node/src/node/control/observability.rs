@@ -72,6 +72,7 @@ pub(super) fn admin_state(
         shared: Arc::clone(shared),
         drain_control: Arc::clone(&setup.drain_control),
         cordons: Arc::clone(&setup.resources.cordons),
+        world: setup.resources.world.clone(),
         view: fleet.view.clone(),
         tunnels: fleet.tracking.tunnels(),
         remote: fleet.remote.clone(),

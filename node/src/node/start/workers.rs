@@ -4,12 +4,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_node_core::config::NodeConfig;
+use graticule_node_core::dns::RateLimiter;
 use graticule_node_link::node_state::Phase;
 use graticule_node_link::tunnel::Congestion;
+use graticule_node_proxy::dns::DnsSettings;
 use graticule_node_proxy::gateway::{GatewaySettings, Recorders};
 use graticule_node_proxy::ingress::IngressLimits;
 use graticule_node_runtime::task;
 use graticule_node_tls::certificates::Certificates;
+use rand::Rng;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
@@ -36,11 +39,14 @@ pub(super) async fn start(
         .transpose()
         .map_err(StartError::tls)?;
     let mut started = StartedWorkers { running: Vec::new(), clients: exclusive_addresses(resources)? };
+    let dns = dns_settings(resources)?;
     for index in 0..workers(&resources.config) {
         let listeners = ClientListeners {
             http: started.clients.http,
             https: started.clients.https.zip(tls.clone()),
             tcp: resources.config.ingress.tcp.clone(),
+            // On a single thread, further sockets gain nothing.
+            dns: dns.clone().filter(|_| index == 0 || resources.threads != Threads::This),
             proxy_protocol_networks: resources.config.ingress.proxy_protocol.as_slice().into(),
         };
         let setup = setup(resources, index, listeners, recorders())?;
@@ -61,6 +67,24 @@ fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<Cl
         drop(worker::listen(world, address, false)?);
     }
     Ok(ClientAddresses { http, https })
+}
+
+/// Returns `None` if the node is no name server. Fails if another process uses one of the addresses.
+fn dns_settings(Resources { world, config, .. }: &Resources) -> Result<Option<DnsSettings>, StartError> {
+    let addresses = config.ingress.dns.clone();
+    for &address in &addresses {
+        drop(worker::listen(world, address, false)?);
+        drop(world.net.bind_datagrams(address, false).map_err(|error| StartError::Listen(address, error))?);
+    }
+    let limits = config.ingress.limits;
+    Ok((!addresses.is_empty()).then(|| DnsSettings {
+        addresses,
+        limiter: Arc::new(RateLimiter::new(
+            limits.dns_responses_per_second_max,
+            world.random.generator().random(),
+        )),
+        connections_max: (limits.dns_connections_max as usize / workers(config)).max(1),
+    }))
 }
 
 fn setup(

@@ -48,7 +48,10 @@ fn mesh() -> Rc<Mesh> {
         history: None,
     };
     let dial = [("nat-1".parse().unwrap(), LOOPBACK)].into();
-    Mesh::new(parts, MeshSettings { seeds: Vec::new(), dial, tunnels_per_region_max: MAX })
+    Mesh::new(
+        parts,
+        MeshSettings { public: Vec::new(), seeds: Vec::new(), dial, tunnels_per_region_max: MAX },
+    )
 }
 
 fn view(members: &[(&str, &str, bool)]) -> View {

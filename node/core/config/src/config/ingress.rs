@@ -32,6 +32,8 @@ settings! {
         https: Option<(SocketAddr, Option<PathBuf>)> = combined(https) => "https certificates";
         /// The addresses of the listeners for tenants with `mode = "tcp"`.
         tcp: Vec<SocketAddr> = combined(tcp) => "tcp";
+        /// The addresses at which the node answers DNS queries for the fleet's zone, over UDP and TCP.
+        dns: Vec<SocketAddr> = combined(dns) => "dns";
         /// The addresses at which clients on the internet reach this node.
         public: Vec<IpAddr> = default(Vec::new(), values(16, expecting("an IP address without a port")));
         /// The port in redirects from HTTP to HTTPS; `None` for the port of `https`, or 443 without it.
@@ -78,6 +80,10 @@ settings! {
         tcp_timeout: Duration = default(Duration::from_hours(1), duration(UPGRADE_TIMEOUTS));
         /// Maximum number of concurrent connections.
         connections_max: u32 = default(10_000, count(1..=1_000_000));
+        /// Maximum number of concurrent TCP connections to the name server.
+        dns_connections_max: u32 = default(512, count(1..=10_000));
+        /// Maximum rate of DNS responses over UDP to one /24 or /56; 0 for no limit.
+        dns_responses_per_second_max: u32 = default(1_000, count(0..=100_000_000));
     }
 }
 
@@ -91,25 +97,53 @@ fn https(table: &Table<'_>) -> Option<(SocketAddr, Option<PathBuf>)> {
     Some((listen?.value, certificates.map(|at| at.value)))
 }
 
-/// Workers share their ports, so the system would not refuse a second listener at one address.
 fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {
+    let written = table.or("tcp", Vec::new(), list(TCP_LISTENERS_MAX, address));
+    for at in written.iter().filter(|at| at.value.port() == 0) {
+        table.diagnostics().error_with(
+            at.location,
+            "a TCP service cannot have the port 0",
+            "name the `port` that its tenant matches",
+        );
+    }
+    distinct_listeners(table, written, Vec::new())
+}
+
+fn dns(table: &Table<'_>) -> Vec<SocketAddr> {
+    let written = table.or("dns", Vec::new(), list(DNS_LISTENERS_MAX, address));
+    for at in written.iter().filter(|at| at.value.port() == 0) {
+        table.diagnostics().error_with(
+            at.location,
+            "a name server cannot have the port 0",
+            "resolvers use the port 53",
+        );
+    }
+    let tcp = table
+        .entry("tcp")
+        .and_then(|entry| values(TCP_LISTENERS_MAX, address)(&Diagnostics::new(""), &entry.node));
+    distinct_listeners(table, written, tcp.unwrap_or_default())
+}
+
+/// Workers share their ports, so the system would not refuse a second listener at one address.
+fn distinct_listeners(
+    table: &Table<'_>,
+    written: Vec<Located<SocketAddr>>,
+    mut taken: Vec<SocketAddr>,
+) -> Vec<SocketAddr> {
     let ignored = Diagnostics::new("");
     let other = |key| address(&ignored, &table.entry(key)?.node);
-    let mut taken: Vec<_> =
-        other("https").into_iter().chain([other("http").unwrap_or(HTTP_DEFAULT)]).collect();
-    let written = table.or("tcp", Vec::new(), list(TCP_LISTENERS_MAX, address));
+    taken.extend(other("https").into_iter().chain([other("http").unwrap_or(HTTP_DEFAULT)]));
+    let includes = |outer: IpAddr, inner: IpAddr| {
+        outer == inner || outer.is_unspecified() && (outer.is_ipv6() || inner.to_canonical().is_ipv4())
+    };
     for Located { value, location } in &written {
         let overlaps = |other: &&SocketAddr| {
             other.port() == value.port()
-                && (other.ip() == value.ip() || other.ip().is_unspecified() || value.ip().is_unspecified())
+                && (includes(other.ip(), value.ip()) || includes(value.ip(), other.ip()))
         };
-        if value.port() == 0 {
-            table.diagnostics().error_with(
-                *location,
-                "a TCP service cannot have the port 0",
-                "name the `port` that its tenant matches",
-            );
-        } else if let Some(other) = taken.iter().find(overlaps) {
+        if value.port() != 0
+            && let Some(other) = taken.iter().find(overlaps)
+        {
             table.diagnostics().error_with(
                 *location,
                 format!("`{value}` overlaps with the listener `{other}`"),
@@ -189,6 +223,7 @@ fn address_header(diagnostics: &Diagnostics, node: &Node) -> Option<ClientAddres
 
 const HTTP_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 8080);
 const TCP_LISTENERS_MAX: usize = 256;
+const DNS_LISTENERS_MAX: usize = 16;
 const NETWORKS_MAX: usize = 256;
 const READY_PATH_BYTES_MAX: usize = 512;
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);

@@ -133,7 +133,7 @@ fn preface_contains_kind_and_version() {
         assert_eq!(StreamKind::from_preface(kind.preface()), Ok(kind));
     }
     assert_eq!(StreamKind::from_preface([0, 1]), Err(FramingError::UnknownStreamKind(0)));
-    assert_eq!(StreamKind::from_preface([11, 1]), Err(FramingError::UnknownStreamKind(11)));
+    assert_eq!(StreamKind::from_preface([99, 1]), Err(FramingError::UnknownStreamKind(99)));
     assert_eq!(StreamKind::from_preface([1, 2]), Err(FramingError::UnknownVersion(2)));
 }
 

@@ -32,13 +32,15 @@ impl LoadedDocuments {
         let diagnostics = document.diagnostics();
         let help = "put a certificate for it, and its key, into the directory of `ingress.certificates`";
         let location = claim.map_or(Location::Document, |claim| claim.location);
+        let has_name = self.policy.fleet.dns.is_some() && fault.tenant.is_dns_label();
+        let can_order = fault.host.is_domain_name() || has_name && fault.host.is_certifiable();
         match fault.problem {
             CertificateProblem::Shared { .. } => diagnostics.error_with(location, fault.to_string(), help),
             CertificateProblem::Misplaced { .. } => {
                 let help = "remove the certificate and its key; this node forwards connections without them";
                 diagnostics.warn(location, fault.to_string(), help);
             }
-            _ if has_acme && document.acme && fault.host.is_domain_name() => {}
+            _ if has_acme && document.acme && can_order => {}
             CertificateProblem::NoneAlone | CertificateProblem::NoneRedirected => {
                 diagnostics.warn(location, fault.to_string(), help);
             }

@@ -18,6 +18,7 @@ use super::tenant::{AuthorityFile, ByRegion, pool};
 use crate::digest::Canonical;
 use crate::policy::{Digest, DocumentVersion, Fleet, PoolName, Region};
 
+mod dns;
 mod region;
 mod signers;
 
@@ -77,6 +78,7 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let removals_max = table.optional("removals_max", integer(0..=(Documents::TENANTS_MAX as u32).into()));
     let removals_max = removals_max.map(|removals_max| removals_max.value.unsigned_abs() as u32);
     let pools = pool::read_shared(table);
+    let dns = table.optional("dns", dns::read).map(|zone| zone.value);
 
     let written = regions.iter().map(|region| (&region.name, &region.labels));
     let names = (!diagnostics.has_syntax_errors())
@@ -96,7 +98,8 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let version_location = version.as_ref().map(|version| version.location);
     let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
         let version = DocumentVersion(version.value.unsigned_abs());
-        let mut fleet = Fleet { version, mesh: mesh.value, regions, revoked, signers, pools: Vec::new() };
+        let mut fleet =
+            Fleet { version, mesh: mesh.value, regions, revoked, signers, pools: Vec::new(), dns };
         fleet.pools = pool::resolved_by_name(&pools, &fleet);
         FleetDocument::new(diagnostics.file(), fleet, sets, removals_max, pools)
     });
@@ -147,6 +150,9 @@ impl FleetDocument {
         }
         if !pools.is_empty() {
             canonical = canonical.text("pools").set(pool::canonical_by_name(&pools));
+        }
+        if let Some(zone) = &fleet.dns {
+            canonical = dns::canonical(canonical, zone);
         }
         Self { file: Arc::clone(file), fleet, sets, removals_max, pools, digest: canonical.digest() }
     }
@@ -248,7 +254,7 @@ const KEYS: &[Key] = &[
     key("version", "1"),
     key("mesh", "\"example\""),
     key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
-    keys("sets revoked signers removals_max pools"),
+    keys("sets revoked signers removals_max pools dns"),
 ];
 
 /// Number of possible codes.

@@ -178,6 +178,8 @@ const KEYS: &[FormatRow] = &[
     (4, "api_key", "digest name expires"),
     (4, "budget", "except:budget_except count expose quota first_day"),
     (4, "budget_except", "consumers networks"),
+    (5, "fleet", "dns:dns"),
+    (5, "dns", "zone name_servers"),
     (5, "tenant", "mode acme"),
     (5, "claim", "port"),
     (5, "pool", "proxy_protocol"),

@@ -37,6 +37,11 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
         resolver.warn_without_receiving_region(document, &tenant);
         resolver.warn_about_unused_pools(document, tenant.permitted_regions());
     }
+    if let Some(zone) = fleet.fleet().dns.as_ref().filter(|_| !tenant.id.is_dns_label()) {
+        let message =
+            format!("the id `{}` is no DNS label, so the tenant has no name in `{}`", tenant.id, zone.name);
+        diagnostics.warn(document.id.location, message, "use only letters and digits, and `-` between them");
+    }
     tenant
 }
 

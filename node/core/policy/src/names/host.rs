@@ -42,7 +42,13 @@ pub enum HostPatternError {
 impl HostPattern {
     /// Returns whether it is one name of several labels that a CA could certify, and no address or wildcard.
     pub fn is_domain_name(&self) -> bool {
-        matches!(self, Self::Exact(name) if name.contains('.') && !name.contains([':', '_']) && name.parse::<std::net::Ipv4Addr>().is_err())
+        matches!(self, Self::Exact(_)) && self.is_certifiable()
+    }
+
+    /// Returns whether it is a domain name, or the wildcard of one.
+    pub fn is_certifiable(&self) -> bool {
+        let name = self.name();
+        name.contains('.') && !name.contains([':', '_']) && name.parse::<std::net::Ipv4Addr>().is_err()
     }
 
     /// Maximum length of a host name in DNS, in bytes.

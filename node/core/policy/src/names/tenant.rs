@@ -22,6 +22,11 @@ impl TenantId {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// Returns whether it can be one label of a host name.
+    pub fn is_dns_label(&self) -> bool {
+        !self.0.contains(['.', '_']) && !self.0.starts_with('-') && !self.0.ends_with('-')
+    }
 }
 
 impl FromStr for TenantId {

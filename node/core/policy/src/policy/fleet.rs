@@ -6,7 +6,7 @@ use graticule_geo::{Coordinates, Country, Label};
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use graticule_node_base::RegionIndex;
 
-use super::{DocumentVersion, NamedPools, PoolName, Signer};
+use super::{DnsZone, DocumentVersion, NamedPools, PoolName, Signer};
 
 /// The validated fleet document.
 #[derive(Debug, Clone)]
@@ -22,6 +22,7 @@ pub struct Fleet {
     pub signers: Vec<Signer>,
     /// The pools that tenants share, ordered by name.
     pub pools: Vec<NamedPools>,
+    pub dns: Option<DnsZone>,
 }
 
 /// One region of the fleet.

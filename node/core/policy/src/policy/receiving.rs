@@ -31,10 +31,21 @@ impl<'t> Receiving<'t> {
     /// Returns the regions that may decrypt the connections of some client. There are none if the rules of routes
     /// exclude each other.
     pub fn key_regions(self) -> RegionSet {
-        let by_client = self.rules().flat_map(|rules| &rules.by_client);
-        let named: CountrySet = by_client.flat_map(|(countries, _)| countries.iter()).collect();
-        let of_named = named.iter().map(|country| self.permitted_for(ClientCountry::Known(country)));
-        of_named.fold(self.intersection(|rules| rules.permission.all), RegionSet::union)
+        self.by_country().fold(RegionSet::EMPTY, RegionSet::union)
+    }
+
+    /// Returns the regions for other countries, and then those for each country that a rule names.
+    pub fn by_country(self) -> impl Iterator<Item = RegionSet> {
+        let named =
+            self.rules().flat_map(|rules| &rules.by_client).flat_map(|(countries, _)| countries.iter());
+        let mut seen = CountrySet::default();
+        let distinct = named.filter(move |country| {
+            let is_new = !seen.contains(*country);
+            seen.insert(*country);
+            is_new
+        });
+        let of_named = distinct.map(move |country| self.permitted_for(ClientCountry::Known(country)));
+        std::iter::once(self.intersection(|rules| rules.permission.all)).chain(of_named)
     }
 
     fn permitted_for(self, client: ClientCountry) -> RegionSet {

@@ -61,6 +61,7 @@ pub fn fleet(regions: usize) -> Fleet {
         labels: BTreeSet::new(),
     };
     Fleet {
+        dns: None,
         version: DocumentVersion(1),
         mesh: "test".parse().unwrap(),
         regions: (0..regions).map(region).collect(),

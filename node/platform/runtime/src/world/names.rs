@@ -13,7 +13,7 @@ use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::Names;
+use super::{NameRecord, Names};
 
 mod hosts;
 mod servers;
@@ -46,12 +46,16 @@ impl SystemNames {
         Self { files, chosen, sources: OnceCell::new() }
     }
 
+    async fn sources(&self) -> io::Result<&ArcSwap<Sources>> {
+        let files = self.files.clone();
+        let read = move || spawn_blocking(move || ArcSwap::from_pointee(Sources::new(files.read(), None)));
+        Ok(self.sources.get_or_try_init(read).await?)
+    }
+
     /// Returns the addresses of `name`: from the hosts file, or else from the `chosen` servers or the
     /// machine's own.
     async fn find(&self, name: &str, chosen: Option<&Result<Arc<Servers>, String>>) -> io::Result<Resolved> {
-        let files = self.files.clone();
-        let read = move || spawn_blocking(move || ArcSwap::from_pointee(Sources::new(files.read(), None)));
-        let sources = self.sources.get_or_try_init(read).await?;
+        let sources = self.sources().await?;
         loop {
             let current = sources.load_full();
             let found = match (current.hosts.addresses(name), chosen.unwrap_or(&current.servers)) {
@@ -86,6 +90,14 @@ impl Names for SystemNames {
 
     async fn lookup(&self, name: &str) -> io::Result<Resolved> {
         self.find(name, self.chosen.as_ref()).await
+    }
+
+    async fn targets(&self, name: &str, kind: NameRecord) -> io::Result<Vec<String>> {
+        let sources = self.sources().await?.load_full();
+        match self.chosen.as_ref().unwrap_or(&sources.servers) {
+            Ok(servers) => servers.targets(name, kind).await,
+            Err(error) => Err(io::Error::other(format!("no DNS servers: {error}"))),
+        }
     }
 
     async fn changed(&self) {

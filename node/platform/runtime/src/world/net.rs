@@ -15,8 +15,9 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{CloseMode, IncomingConnection, Listener, Net, Reset, Stream};
+use super::{CloseMode, DatagramSocket, IncomingConnection, Listener, Net, Reset, Stream};
 
+mod batched;
 mod inherited;
 mod local_address;
 mod udp;
@@ -65,12 +66,11 @@ impl Net for SystemNet {
     }
 
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
-        let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
-        // The kernel grants what its limits allow; a smaller buffer costs throughput, not correctness.
-        let _ = socket.set_recv_buffer_size(UDP_BUFFER_BYTES);
-        let _ = socket.set_send_buffer_size(UDP_BUFFER_BYTES);
-        socket.bind(&address.into())?;
-        Ok(Arc::new(udp::QuicSocket::new(socket.into())?))
+        Ok(Arc::new(udp::QuicSocket::new(udp_socket(address, false)?)?))
+    }
+
+    fn bind_datagrams(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
+        Ok(Box::new(batched::BatchedSocket::new(udp_socket(address, shared)?)?))
     }
 
     fn forward_proxy(&self) -> Option<Result<ForwardProxy, ForwardProxyError>> {
@@ -82,6 +82,16 @@ impl Net for SystemNet {
         let url = variable(["https_proxy", "HTTPS_PROXY"])?;
         Some(ForwardProxy::parse(&url, &variable(["no_proxy", "NO_PROXY"]).unwrap_or_default()))
     }
+}
+
+fn udp_socket(address: SocketAddr, shared: bool) -> io::Result<std::net::UdpSocket> {
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    // The kernel grants what its limits allow; a smaller buffer costs throughput, not correctness.
+    let _ = socket.set_recv_buffer_size(UDP_BUFFER_BYTES);
+    let _ = socket.set_send_buffer_size(UDP_BUFFER_BYTES);
+    socket.set_reuse_port(shared)?;
+    socket.bind(&address.into())?;
+    Ok(socket.into())
 }
 
 #[derive(Debug)]

@@ -80,7 +80,8 @@ impl Default for IssuedCertificates {
 
 impl IssuedCertificates {
     pub(super) fn get(&self, host: &str) -> Option<Arc<CertifiedKey>> {
-        self.shard(host).load().get(host).cloned()
+        let exact = |name: &str| self.shard(name).load().get(name).cloned();
+        exact(host).or_else(|| exact(&format!("*.{}", host.split_once('.')?.1)))
     }
 
     /// Replaces or removes the certificate of a host. Only one thread may call this at a time.

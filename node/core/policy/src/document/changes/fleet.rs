@@ -7,7 +7,7 @@ use super::differences::Difference;
 use super::part::{Part, value};
 use super::{Effect, pool};
 use crate::document::FleetDocument;
-use crate::policy::{Fleet, Region, Signer};
+use crate::policy::{DnsZone, Fleet, Region, Signer};
 
 /// Returns the differences between two fleet documents.
 ///
@@ -44,7 +44,7 @@ fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
 }
 
 fn description(document: &FleetDocument) -> Part {
-    let Fleet { version: _, mesh, regions, revoked: _, signers, pools: _ } = document.fleet();
+    let Fleet { version: _, mesh, regions, revoked: _, signers, pools: _, dns } = document.fleet();
     let pools = document.pools.iter().flat_map(|(name, at)| {
         at.value
             .iter()
@@ -53,6 +53,7 @@ fn description(document: &FleetDocument) -> Part {
     Part::default()
         .with_all(pools)
         .with("mesh", value(mesh).permission())
+        .with("dns", dns.as_ref().map(zone))
         .with_all(
             document.removals_max().map(|removals_max| ("removals_max".to_owned(), value(&removals_max))),
         )
@@ -75,6 +76,12 @@ fn signer(signer: &Signer) -> Part {
         .with("limit to plans", plans.as_ref().map(|_| Part::default()))
         .with_all(plans.iter().flatten().map(|plan| (format!("plan {plan}"), Part::default())))
         .with_all(tenants.into_iter().map(|tenant| (tenant, Part::default())))
+}
+
+fn zone(DnsZone { name, name_servers }: &DnsZone) -> Part {
+    Part::default()
+        .with("zone", value(name))
+        .with_all(name_servers.iter().map(|server| (format!("name server {server}"), Part::default())))
 }
 
 fn region(region: &Region) -> Part {

@@ -12,9 +12,11 @@ use hickory_resolver::config::{
 };
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
-use hickory_resolver::proto::rr::{Name, RecordType};
+use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
 use hickory_resolver::system_conf::parse_resolv_conf;
 use tokio::time::{Instant, timeout};
+
+use crate::world::NameRecord;
 
 /// DNS servers in the order in which they are queried, and the search domains for short names.
 pub(super) struct Servers {
@@ -58,7 +60,8 @@ impl Servers {
     pub(super) async fn lookup(&self, name: &str) -> io::Result<Resolved> {
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "no address");
         for name in self.candidates(name)? {
-            let (ipv4, ipv6) = tokio::join!(self.ask(&name, Family::Ipv4), self.ask(&name, Family::Ipv6));
+            let (ipv4, ipv6) =
+                tokio::join!(self.addresses(&name, RecordType::A), self.addresses(&name, RecordType::AAAA));
             match join(ipv4, ipv6) {
                 Ok(resolved) if resolved.addresses.is_empty() => {}
                 Ok(resolved) => return Ok(resolved),
@@ -66,6 +69,33 @@ impl Servers {
             }
         }
         Err(failure)
+    }
+
+    pub(super) async fn targets(&self, name: &str, kind: NameRecord) -> io::Result<Vec<String>> {
+        let name = Name::from_ascii(format!("{name}.")).map_err(io::Error::other)?;
+        let records =
+            self.ask(&name, if kind == NameRecord::Ns { RecordType::NS } else { RecordType::CNAME }).await?;
+        let targets = records.iter().filter(|record| record.name == name).filter_map(|record| {
+            match (&record.data, kind) {
+                (RData::CNAME(target), NameRecord::Cname) => Some(target.to_ascii()),
+                (RData::NS(target), NameRecord::Ns) => Some(target.to_ascii()),
+                _ => None,
+            }
+        });
+        let mut targets: Vec<_> =
+            targets.map(|target| target.trim_end_matches('.').to_ascii_lowercase()).collect();
+        targets.sort_unstable();
+        targets.dedup();
+        Ok(targets)
+    }
+
+    async fn addresses(&self, name: &Name, kind: RecordType) -> Answer {
+        let records = self.ask(name, kind).await?;
+        let ttl = records.iter().map(|record| Duration::from_secs(record.ttl.into())).min();
+        Ok((
+            records.iter().filter_map(|record| record.data.ip_addr()).collect(),
+            ttl.unwrap_or(Duration::MAX),
+        ))
     }
 
     /// Returns the full names that `name` may refer to, in the order in which they are tried.
@@ -84,14 +114,14 @@ impl Servers {
 
     /// Queries the servers in turn, each at most twice. Servers that were unresponsive recently come
     /// last.
-    async fn ask(&self, name: &Name, family: Family) -> Answer {
+    async fn ask(&self, name: &Name, kind: RecordType) -> io::Result<Vec<Record>> {
         let asking = async {
             let (unresponsive, others): (Vec<_>, Vec<_>) =
                 self.list.iter().partition(|server| server.is_unresponsive());
             let order = others.into_iter().chain(unresponsive);
             let mut failure = io::Error::other("no DNS servers");
             for server in order.clone().chain(order) {
-                match server.ask(name, family).await {
+                match server.ask(name, kind).await {
                     Err(error) => failure = error,
                     answer => return answer,
                 }
@@ -118,22 +148,13 @@ impl Server {
         Ok(Self { resolver: builder.build().map_err(io::Error::other)?, last_unanswered: Mutex::default() })
     }
 
-    async fn ask(&self, name: &Name, family: Family) -> Answer {
-        let kind = match family {
-            Family::Ipv4 => RecordType::A,
-            Family::Ipv6 => RecordType::AAAA,
-        };
+    async fn ask(&self, name: &Name, kind: RecordType) -> io::Result<Vec<Record>> {
         match self.resolver.lookup(name.clone(), kind).await {
-            Ok(found) => {
-                let records = found.answers();
-                let ttl = records.iter().map(|record| record.ttl).min().unwrap_or_default();
-                let addresses = records.iter().filter_map(|record| record.data.ip_addr()).collect();
-                Ok((addresses, Duration::from_secs(ttl.into())))
-            }
-            Err(NetError::Dns(DnsError::NoRecordsFound(_))) => Ok((Vec::new(), Duration::MAX)),
+            Ok(found) => Ok(found.answers().to_vec()),
+            Err(NetError::Dns(DnsError::NoRecordsFound(_))) => Ok(Vec::new()),
             Err(error) => {
                 // Some servers ignore queries for IPv6 addresses, but work otherwise.
-                if family == Family::Ipv4 && !matches!(error, NetError::Dns(_)) {
+                if kind == RecordType::A && !matches!(error, NetError::Dns(_)) {
                     *self.last_unanswered.lock().unwrap_or_else(PoisonError::into_inner) =
                         Some(Instant::now());
                 }

@@ -1,0 +1,191 @@
+//! Keeps what DNS queries are answered from up to date: the names of tenants, and the addresses and health of nodes.
+//!
+//! Every node of a fleet with a zone does this, so that each can explain an answer. Only name servers index the names.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use graticule_gossip_core::NodeName;
+use graticule_node_base::RegionIndex;
+use graticule_node_dns::{Answer, Authority, Call, Directory, Observation, ServedZone, Zone};
+use graticule_node_link::node_state::NodeState;
+use graticule_node_mesh::mesh::{Condition, PeerState};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task::{self, Background, Task};
+use graticule_node_runtime::world::Clock;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::peers::{Link, Mesh};
+
+mod aliases;
+mod report;
+
+pub(crate) use aliases::follow_aliases;
+pub(crate) use report::{check_zone, describe_zone, explain};
+
+struct Publisher {
+    mesh: Rc<Mesh>,
+    clock: Arc<dyn Clock>,
+    /// The thread that indexes the names, on a name server.
+    indexer: Option<Background>,
+    directory: Rc<RefCell<Directory>>,
+    /// The last request for each peer's description, with the number of its tunnel.
+    inquiries: BTreeMap<NodeName, (u64, Task)>,
+    /// Until when the first answers wait for the descriptions of peers.
+    patient_until: Option<Instant>,
+}
+
+/// Runs until the future is dropped. A name server needs an `indexer`.
+pub fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, indexer: Option<Background>) -> impl Future<Output = ()> {
+    mesh.shared().name_server.is_enabled.store(indexer.is_some(), Ordering::Relaxed);
+    Publisher {
+        mesh,
+        clock,
+        indexer,
+        directory: Rc::default(),
+        inquiries: BTreeMap::new(),
+        patient_until: None,
+    }
+    .run()
+}
+
+impl Publisher {
+    async fn run(mut self) {
+        let mesh = Rc::clone(&self.mesh);
+        let shared = mesh.shared();
+        let mut published = shared.published();
+        loop {
+            let before = shared.name_server.authority.load().served.clone();
+            let served = self.served_zone(before.as_ref()).await;
+            let is_needed = served.is_some() || self.indexer.is_some();
+            if is_needed || before.is_some() {
+                // A node that drains or is cordoned still knows where clients should go.
+                let is_ready = self.patient_until.is_none()
+                    && shared.unready_reasons().all(|reason| matches!(reason, "draining" | "cordoned"));
+                let challenges = Arc::clone(&shared.name_server.authority.load().challenges);
+                let replaced =
+                    before.filter(|old| served.as_ref().is_none_or(|new| !Arc::ptr_eq(&old.zone, &new.zone)));
+                shared.name_server.authority.store(Arc::new(Authority { is_ready, served, challenges }));
+                if let Some((indexer, replaced)) = self.indexer.as_ref().zip(replaced) {
+                    indexer.run(move || drop(replaced)).await;
+                }
+            }
+            if is_needed {
+                let _ = timeout(UPDATE_INTERVAL, published.changed()).await;
+            } else {
+                // Cannot fail, because `shared` holds the sender.
+                let _ = published.changed().await;
+            }
+        }
+    }
+
+    /// Returns `None` if the fleet has no zone.
+    async fn served_zone(&mut self, before: Option<&Arc<ServedZone>>) -> Option<Arc<ServedZone>> {
+        let snapshot = self.mesh.shared().snapshot();
+        let policy = Arc::clone(&snapshot.policy);
+        if policy.fleet.dns.is_none() {
+            self.inquiries.clear();
+            self.directory.take();
+            self.patient_until = None;
+            return None;
+        }
+        let before_with_policy = before.filter(|before| Arc::ptr_eq(&before.zone.policy, &policy));
+        let zone = match (before_with_policy, &self.indexer) {
+            (Some(before), _) => Arc::clone(&before.zone),
+            (None, Some(indexer)) => Arc::new(indexer.run(move || Zone::new(&policy)).await??),
+            (None, None) => Arc::new(Zone::without_names(&policy)?),
+        };
+        self.update_directory();
+        let directory = self.directory.borrow();
+        if before.is_none() || *self.mesh.shared().readiness.joining.borrow() {
+            self.patient_until = Some(Instant::now() + DESCRIPTION_WAIT_MAX);
+        }
+        self.patient_until.take_if(|until| {
+            Instant::now() >= *until || self.inquiries.keys().all(|node| directory.has_joined(node).is_some())
+        });
+        let unchanged = before_with_policy.filter(|before| {
+            Arc::ptr_eq(&before.locator, &snapshot.locator) && directory.edges().eq(before.edges())
+        });
+        Some(unchanged.cloned().unwrap_or_else(|| {
+            let edges = directory.edges().cloned().collect();
+            Arc::new(ServedZone::new(zone, Arc::clone(&snapshot.locator), snapshot.here.region, edges))
+        }))
+    }
+
+    fn update_directory(&mut self) {
+        let shared = self.mesh.shared();
+        let snapshot = shared.snapshot();
+        let fleet = &snapshot.policy.fleet;
+        let now = self.clock.now();
+        let mut directory = self.directory.borrow_mut();
+        if directory.has_joined(&snapshot.here.node) != Some(true)
+            && let Some(region) = fleet.region(snapshot.here.region)
+        {
+            directory.handle_description(&snapshot.here.node, &region.name, self.mesh.description(), now);
+        }
+        directory.update(fleet, |node, region| observe(shared, &snapshot, node, region), now);
+
+        // Addresses do not change while a process runs, so a peer that has joined is asked once for each tunnel.
+        let link_of = |node: &NodeName| self.mesh.links().to(node);
+        self.inquiries.retain(|node, (number, task)| {
+            link_of(node).is_some_and(|link| link.number == *number)
+                && (!task.has_ended() || directory.has_joined(node) == Some(true))
+        });
+        let is_new = |peer: &&PeerState| {
+            peer.condition != Condition::Unreachable && !self.inquiries.contains_key(&peer.node)
+        };
+        let peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
+        for link in peers.filter(is_new).filter_map(|peer| link_of(&peer.node)).collect::<Vec<_>>() {
+            let asking = inquire(Rc::clone(&link), Rc::clone(&self.directory), Arc::clone(&self.clock));
+            self.inquiries
+                .insert(link.peer.node.clone(), (link.number, task::spawn("public addresses", asking)));
+        }
+    }
+}
+
+/// Asks a peer for its description until it has joined.
+async fn inquire(link: Rc<Link>, directory: Rc<RefCell<Directory>>, clock: Arc<dyn Clock>) {
+    let mut has_joined = false;
+    while !has_joined {
+        if let Some(Answer::Description(description)) = link.call_about_dns(&Call::Describe).await {
+            has_joined = description.has_joined;
+            directory.borrow_mut().handle_description(
+                &link.peer.node,
+                &link.peer.region,
+                description,
+                clock.now(),
+            );
+        }
+        sleep(INQUIRY_INTERVAL).await;
+    }
+}
+
+fn observe(
+    shared: &NodeState,
+    snapshot: &Snapshot,
+    node: &NodeName,
+    region: RegionIndex,
+) -> Option<Observation> {
+    let state = snapshot.mesh.region(region);
+    let condition = if *node != snapshot.here.node {
+        let peers = &state?.peers;
+        peers[peers.binary_search_by(|peer| peer.node.cmp(node)).ok()?].condition
+    } else if shared.drain.is_draining() {
+        Condition::Draining
+    } else {
+        Condition::Usable
+    };
+    Some(Observation {
+        condition,
+        is_cordoned: snapshot.is_cordoned(node, region),
+        region_load: state.map_or(0.0, |state| state.load),
+    })
+}
+
+const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
+const INQUIRY_INTERVAL: Duration = Duration::from_millis(500);
+const DESCRIPTION_WAIT_MAX: Duration = Duration::from_secs(2);

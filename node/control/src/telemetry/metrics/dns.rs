@@ -1,0 +1,55 @@
+//! Metrics of the name server.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use graticule_node_dns::{Code, Standing};
+use graticule_node_link::node_state::NameServer;
+use graticule_node_telemetry::metrics::{Exposition, Kind};
+
+/// Adds the metric families, without samples if the node is no name server.
+pub(super) fn write(state: &NameServer, page: &mut Exposition) {
+    let is_enabled = state.is_enabled.load(Ordering::Relaxed);
+    let sample = |page: &mut Exposition, labels: &[(&'static str, &str)], count: &AtomicU64| {
+        if is_enabled {
+            page.sample(labels, count.load(Ordering::Relaxed) as f64);
+        }
+    };
+    page.family(
+        "graticule_dns_responses_total",
+        Kind::Counter,
+        "DNS responses within the rate limit, by transport and code.",
+    );
+    for (transport, counts) in [("udp", &state.udp_responses), ("tcp", &state.tcp_responses)] {
+        for (code, count) in Code::ALL.into_iter().zip(counts) {
+            sample(page, &[("transport", transport), ("code", code.label())], count);
+        }
+    }
+    page.family(
+        "graticule_dns_rate_limited_total",
+        Kind::Counter,
+        "DNS queries above the rate limit, by action.",
+    );
+    sample(page, &[("action", "truncated")], &state.truncated);
+    sample(page, &[("action", "dropped")], &state.dropped);
+    page.family(
+        "graticule_dns_ignored_total",
+        Kind::Counter,
+        "Messages to the name server that were no queries.",
+    );
+    sample(page, &[], &state.ignored);
+    page.family(
+        "graticule_dns_connections_evicted_total",
+        Kind::Counter,
+        "DNS connections that were closed to make room for new ones.",
+    );
+    sample(page, &[], &state.connections_evicted);
+    page.family(
+        "graticule_dns_nodes",
+        Kind::Gauge,
+        "Nodes with public addresses that this name server knows, by state.",
+    );
+    if let Some(served) = state.authority.load().served.as_ref().filter(|_| is_enabled) {
+        let count = |standing| served.edges().iter().filter(|edge| edge.standing == standing).count() as u64;
+        page.samples("state", Standing::ALL.map(|standing| (standing.label(), count(standing))));
+    }
+}

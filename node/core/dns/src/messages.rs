@@ -1,0 +1,40 @@
+//! The calls between nodes about the zone, which are sent as JSON.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::challenges::Challenge;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Call {
+    Describe,
+    /// Makes a name server answer a CA's challenge.
+    Publish(Challenge),
+    Withdraw(Challenge),
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Answer {
+    Done,
+    /// The name server is not ready, or its documents do not permit the call.
+    Refused,
+    NoNameServer,
+    Description(Description),
+}
+
+/// What a node says about itself.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Description {
+    /// Its `ingress.public`.
+    pub addresses: Vec<IpAddr>,
+    /// Whether it has the tunnels, documents and certificates that clients need.
+    pub has_joined: bool,
+}
+
+impl Call {
+    /// The limit for a call, and for its answer.
+    pub const BYTES_MAX: usize = 4_096;
+}

@@ -1,0 +1,171 @@
+//! The names of the zone, prepared once for each policy.
+
+use std::sync::Arc;
+
+use graticule_geo::Location;
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_policy::policy::{ClientCountry, DnsZone, Fleet, Mode, Policy, Receiving, Tenant};
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+
+use crate::query::LABEL_BYTES_MAX;
+
+/// Everything in the zone that depends only on the documents. Names and record data are in wire format.
+#[derive(Debug)]
+pub struct Zone {
+    pub policy: Arc<Policy>,
+    pub(crate) soa: Vec<u8>,
+    pub(crate) name_servers: Vec<Vec<u8>>,
+    apex: Vec<u8>,
+    /// Positions in `profiles`. Short ids are inline, and most tenants share a profile, so that a query touches no
+    /// memory of its tenant but this entry.
+    tenants: FxHashMap<SmallVec<[u8; 16]>, usize>,
+    profiles: Vec<Profile>,
+}
+
+/// What the answers for a tenant depend on.
+#[derive(Debug)]
+pub(crate) struct Profile {
+    pub(crate) receivers: Receivers,
+    /// Browsers that see an HTTPS record stop using HTTP.
+    pub(crate) has_https_record: bool,
+}
+
+/// The regions whose nodes may be named for a tenant.
+#[derive(Debug)]
+pub(crate) enum Receivers {
+    Fixed(RegionSet),
+    ByCountry(Arc<Tenant>),
+}
+
+/// What a name in the zone stands for.
+pub(crate) enum Owner<'z> {
+    Apex,
+    Tenant(&'z Profile),
+    /// The challenge name of the tenant with this id.
+    Challenge(&'z [u8]),
+    Nobody {
+        is_challenge: bool,
+    },
+}
+
+impl Zone {
+    /// Returns `None` if the fleet has no zone. The time grows with the number of tenants.
+    pub fn new(policy: &Arc<Policy>) -> Option<Self> {
+        let mut zone = Self::without_names(policy)?;
+        zone.tenants.reserve(policy.tenants.len());
+        let mut shared = FxHashMap::default();
+        let all = all_regions(&policy.fleet);
+        for tenant in policy.tenants.iter().filter(|tenant| tenant.id.is_dns_label()) {
+            let receivers = Receivers::of(tenant, all);
+            let has_https_record = tenant.redirect_http && tenant.mode == Mode::Http;
+            let next = zone.profiles.len();
+            let at = match receivers {
+                Receivers::Fixed(regions) => *shared.entry((regions, has_https_record)).or_insert(next),
+                Receivers::ByCountry(_) => next,
+            };
+            if at == next {
+                zone.profiles.push(Profile { receivers, has_https_record });
+            }
+            zone.tenants.insert(tenant.id.as_str().as_bytes().into(), at);
+        }
+        Some(zone)
+    }
+
+    /// Like [`new`](Self::new), for a node that explains answers, but gets no queries.
+    pub fn without_names(policy: &Arc<Policy>) -> Option<Self> {
+        let DnsZone { name, name_servers } = policy.fleet.dns.as_ref()?;
+        let name_servers: Vec<_> = name_servers.iter().map(|name| encode(name)).collect();
+        let mut soa = name_servers.first()?.clone();
+        soa.extend(encode(&format!("hostmaster.{name}")));
+        // Serial, refresh, retry, expire and minimum. Only the last one has an effect without secondary servers.
+        let numbers = [policy.fleet.version.0 as u32, 7_200, 900, 1_209_600, DnsZone::TTL_S];
+        soa.extend_from_slice(numbers.map(u32::to_be_bytes).as_flattened());
+        Some(Self {
+            policy: Arc::clone(policy),
+            soa,
+            name_servers,
+            apex: encode(name),
+            tenants: FxHashMap::default(),
+            profiles: Vec::new(),
+        })
+    }
+
+    /// Returns the owner of a name, and where the zone's name begins in it; `None` if it is outside the zone.
+    pub(crate) fn find(&self, name: &[u8]) -> Option<(Owner<'_>, usize)> {
+        let apex_at = name.len().checked_sub(self.apex.len())?;
+        let (mut rest, apex) = name.split_at(apex_at);
+        if !apex.eq_ignore_ascii_case(&self.apex) {
+            return None;
+        }
+        let mut labels = SmallVec::<[&[u8]; 2]>::new();
+        while let Some(length) = rest.split_off_first() {
+            // Fails if the zone's name begins within a label.
+            labels.push(rest.split_off(..usize::from(*length))?);
+        }
+        let (id, is_challenge) = match labels[..] {
+            [] => return Some((Owner::Apex, apex_at)),
+            [id] => (id, false),
+            [first, id] if first.eq_ignore_ascii_case(DnsZone::CHALLENGE_LABEL.as_bytes()) => (id, true),
+            _ => return Some((Owner::Nobody { is_challenge: false }, apex_at)),
+        };
+        let mut buffer = [0; LABEL_BYTES_MAX];
+        let lower = buffer.get_mut(..id.len())?;
+        lower.copy_from_slice(id);
+        lower.make_ascii_lowercase();
+        let owner = match self.tenants.get_key_value(&*lower) {
+            Some((id, _)) if is_challenge => Owner::Challenge(id),
+            Some((_, at)) => Owner::Tenant(&self.profiles[*at]),
+            None => Owner::Nobody { is_challenge },
+        };
+        Some((owner, apex_at))
+    }
+}
+
+impl Receivers {
+    pub(crate) fn of(tenant: &Arc<Tenant>, all: RegionSet) -> Self {
+        match Receiving::of(tenant) {
+            None => Self::Fixed(all),
+            Some(receiving) if receiving.depends_on_country() => Self::ByCountry(Arc::clone(tenant)),
+            Some(_) => Self::Fixed(regions_for(tenant, ClientCountry::NotAsked)),
+        }
+    }
+
+    pub(crate) fn for_client(&self, client: Location) -> RegionSet {
+        match self {
+            Self::Fixed(regions) => *regions,
+            Self::ByCountry(tenant) => {
+                regions_for(tenant, client.country().map_or(ClientCountry::Unknown, ClientCountry::Known))
+            }
+        }
+    }
+
+    /// Returns whether the regions of some client satisfy a condition.
+    pub(crate) fn any(&self, holds: impl Fn(RegionSet) -> bool) -> bool {
+        match self {
+            Self::Fixed(regions) => holds(*regions),
+            Self::ByCountry(tenant) => {
+                Receiving::of(tenant).into_iter().flat_map(Receiving::by_country).any(&holds)
+                    || holds(self.for_client(Location::Unknown))
+            }
+        }
+    }
+}
+
+/// If the routes of a tenant have no receiving region in common, each region that serves one of them is named.
+fn regions_for(tenant: &Tenant, client: ClientCountry) -> RegionSet {
+    let regions = Receiving::of(tenant).map(|receiving| receiving.regions_for(client));
+    regions.filter(|regions| !regions.is_empty()).unwrap_or_else(|| tenant.served_in())
+}
+
+pub(crate) fn all_regions(fleet: &Fleet) -> RegionSet {
+    (0..fleet.regions.len()).filter_map(RegionIndex::new).collect()
+}
+
+/// The reader of the fleet document has checked the lengths.
+fn encode(name: &str) -> Vec<u8> {
+    name.split('.')
+        .flat_map(|label| [label.len() as u8].into_iter().chain(label.bytes()))
+        .chain([0])
+        .collect()
+}
