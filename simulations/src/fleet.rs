@@ -15,6 +15,7 @@ mod agreement;
 pub(crate) mod backend;
 pub(crate) mod calls;
 pub(crate) mod client;
+pub(crate) mod dns;
 pub(crate) mod geo;
 pub(crate) mod history;
 pub(crate) mod https;

@@ -7,22 +7,35 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use graticule::world::Names;
+use graticule::world::{NameRecord, Names};
 use graticule_node_core::pool::Resolved;
 
 /// The table of names. Clones share the same table.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct NameTable(Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>);
+pub(crate) struct NameTable {
+    addresses: Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>,
+    aliases: Arc<Mutex<BTreeMap<String, String>>>,
+}
 
 impl NameTable {
     /// Replaces the addresses of a name; without addresses, the name does not exist.
     pub(crate) fn set(&self, name: &str, addresses: Vec<IpAddr>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_ascii_lowercase(), addresses);
+        self.addresses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(name.to_ascii_lowercase(), addresses);
+    }
+
+    pub(crate) fn set_alias(&self, name: &str, target: &str) {
+        self.aliases
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(name.to_owned(), target.to_owned());
     }
 
     fn find(&self, name: &str) -> Vec<IpAddr> {
-        let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        table.get(&name.to_ascii_lowercase()).cloned().unwrap_or_default()
+        let table = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        table.get(&name.trim_end_matches('.').to_ascii_lowercase()).cloned().unwrap_or_default()
     }
 }
 
@@ -43,6 +56,11 @@ impl Names for NameTable {
             }
             found => Ok(found.into_iter().map(|address| SocketAddr::new(address, port)).collect()),
         }
+    }
+
+    async fn targets(&self, name: &str, kind: NameRecord) -> io::Result<Vec<String>> {
+        let aliases = self.aliases.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(aliases.get(name).filter(|_| kind == NameRecord::Cname).into_iter().cloned().collect())
     }
 
     async fn lookup(&self, name: &str) -> io::Result<Resolved> {

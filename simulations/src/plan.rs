@@ -25,6 +25,8 @@ pub struct FleetPlan {
     pub requests_in_flight_max: u32,
     /// Maximum additional latency of a packet between two nodes, uniformly distributed.
     pub jitter: Duration,
+    /// Whether the fleet has a zone and name servers.
+    pub dns: bool,
     /// The number of voters of the history that the nodes get their documents from, each in another
     /// region; 0 if documents are files.
     pub history_voters: u8,
@@ -161,6 +163,11 @@ impl FleetPlan {
         Some(Link { jitter: self.jitter, ..Link::between(from.coordinates, to.coordinates) })
     }
 
+    pub(crate) fn name_servers(&self) -> impl Iterator<Item = String> {
+        let regions = self.regions.iter().take(if self.dns { NAME_SERVERS_MAX } else { 0 });
+        regions.filter_map(|region| region.node_names().next())
+    }
+
     /// Returns the nodes that vote about the history of documents.
     pub(crate) fn voters(&self) -> impl Iterator<Item = String> {
         let regions = self.regions.iter().take(self.history_voters.into());
@@ -251,6 +258,9 @@ pub(crate) fn address(region: u8, role: Role) -> IpAddr {
 /// The version of the documents that a fleet begins with.
 pub(crate) const FIRST_VERSION: u64 = 1;
 pub(crate) const MESH: &str = "simulated";
+pub(crate) const ZONE: &str = "edge.example";
+const NAME_SERVERS_MAX: usize = 8;
+pub(crate) const DNS_PORT: u16 = 53;
 pub(crate) const HTTP_PORT: u16 = 80;
 pub(crate) const HTTPS_PORT: u16 = 443;
 pub(crate) const MESH_PORT: u16 = 7_400;

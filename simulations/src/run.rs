@@ -30,6 +30,7 @@ mod memory;
 mod publications;
 pub(crate) mod recorder;
 mod records;
+mod resolver;
 mod summary;
 #[cfg(test)]
 mod testing;

@@ -69,6 +69,8 @@ pub struct Scenario {
     pub regions_location: Location,
     /// The location of the issuers in the scenario file.
     pub issuers_location: Location,
+    /// The location of `fleet.dns` in the scenario file.
+    pub dns_location: Location,
     /// The location of `fleet.acme` in the scenario file.
     pub acme_location: Location,
     /// The location of `documents` in the scenario file.

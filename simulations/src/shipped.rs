@@ -12,6 +12,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = &[
     ("decryption-narrowed", include_str!("../scenarios/decryption-narrowed.toml")),
     ("document-broken", include_str!("../scenarios/document-broken.toml")),
     ("document-stricter", include_str!("../scenarios/document-stricter.toml")),
+    ("edge-region-lost", include_str!("../scenarios/edge-region-lost.toml")),
     ("flapping-link", include_str!("../scenarios/flapping-link.toml")),
     ("flash-crowd", include_str!("../scenarios/flash-crowd.toml")),
     ("full-link-requests", include_str!("../scenarios/full-link-requests.toml")),

@@ -97,6 +97,11 @@ impl Simulation {
         self.names.set(name, addresses.to_vec());
     }
 
+    /// Sets a CNAME record, which lookups of addresses do not follow.
+    pub fn alias(&self, name: &str, target: &str) {
+        self.names.set_alias(name, target);
+    }
+
     /// Returns the counts of the queues of all links so far, by the numbers of their hosts.
     pub(crate) fn queue_counts(&self) -> BTreeMap<[u64; 2], QueueCounts> {
         self.network.enter(|state| state.wire.links.queue_counts())

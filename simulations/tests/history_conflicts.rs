@@ -46,6 +46,7 @@ fn story(voters: u8, tell: impl AsyncFnOnce(&Fleet) + Send + 'static) {
         regions,
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
+        dns: false,
         history_voters: voters,
         acme: false,
         stand_ins: None,

@@ -4,6 +4,7 @@ mod acme;
 mod cli;
 mod clients;
 mod console;
+mod dns;
 mod fair;
 mod forty_nodes;
 mod history;

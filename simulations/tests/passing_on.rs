@@ -22,6 +22,7 @@ fn plan() -> FleetPlan {
         regions: vec![region("eu-central", "DE", 50.11, 8.68), region("us-east", "US", 39.04, -77.49)],
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
+        dns: false,
         history_voters: 0,
         acme: false,
         stand_ins: None,

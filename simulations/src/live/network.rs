@@ -99,6 +99,7 @@ mod tests {
                 tenants,
                 requests_in_flight_max: 1,
                 jitter,
+                dns: false,
                 history_voters: 0,
                 acme: false,
                 stand_ins: None,

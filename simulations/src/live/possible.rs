@@ -25,6 +25,13 @@ pub fn unsupported_in_live(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
             HELP,
         );
     }
+    if scenario.fleet.dns {
+        page.error_with(
+            scenario.dns_location,
+            "real processes share one address, so DNS cannot tell them apart",
+            HELP,
+        );
+    }
     if scenario.fleet.acme {
         let message = "real processes cannot reach the simulated ACME authority";
         page.error_with(scenario.acme_location, message, HELP);

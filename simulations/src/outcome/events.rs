@@ -48,10 +48,11 @@ pub struct TraceLine {
 }
 
 /// Descriptions of the kinds of [`TraceLine`].
-pub const TRACE_LEGEND: [(&str, &str); 11] = [
+pub const TRACE_LEGEND: [(&str, &str); 12] = [
     ("fault", "a fault starts or ends"),
     ("node", "a node starts, stops or fails to start"),
     ("ask", "a client sends a request: load, number, edge"),
+    ("resolve", "the resolver of clients asks the name servers: load, name, place, nodes or failure"),
     ("retry", "a client cannot connect to an edge: load, number, edge, reason, next edge"),
     ("serve", "a backend receives a request: tenant, path, nodes on its path"),
     ("answer", "a client receives a response: load, number, status, region or reason, duration"),

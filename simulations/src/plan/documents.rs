@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use graticule_geo::STARTER_SETS;
 
 use super::{
-    BACKEND_PORT, BudgetPlan, CHECK_PATH, FIRST_VERSION, FleetPlan, MESH, Role, TenantPlan, address,
-    tenant_path,
+    BACKEND_PORT, BudgetPlan, CHECK_PATH, FIRST_VERSION, FleetPlan, MESH, Role, TenantPlan, ZONE, address,
+    dns_name, tenant_path,
 };
 
 impl FleetPlan {
@@ -35,6 +35,10 @@ impl FleetPlan {
                 let name = format!("{SHARED_POOL}.{}", region.name);
                 text.extend(pool_table(&name, &backends(&region.name), "shared.example"));
             }
+        }
+        if self.dns {
+            let servers: Vec<_> = self.name_servers().map(|node| dns_name(&node)).collect();
+            let _ = write!(text, "\n[dns]\nzone = \"{ZONE}\"\nname_servers = {servers:?}\n");
         }
         text + "\n" + STARTER_SETS
     }

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use super::{
-    ACCESS_LOG, ACME_HOST, ACME_ROOT, ADMIN_PORT, DATA, FleetPlan, GEO, HOME, HTTP_PORT, HTTPS_PORT,
-    MESH_PORT, RegionPlan, dns_name,
+    ACCESS_LOG, ACME_HOST, ACME_ROOT, ADMIN_PORT, DATA, DNS_PORT, FleetPlan, GEO, HOME, HTTP_PORT,
+    HTTPS_PORT, MESH_PORT, RegionPlan, dns_name,
 };
 
 /// A node of the fleet.
@@ -23,6 +23,10 @@ impl NodePlan {
     /// Returns the node's `node.toml`, with these names as seeds.
     pub(crate) fn configuration(&self, seeds: &[String], fleet: &FleetPlan) -> String {
         let seeds: Vec<_> = seeds.iter().map(|seed| format!("\"{seed}:{MESH_PORT}\"")).collect();
+        let public = if fleet.dns { format!("public = [\"{}\"]\n", self.address) } else { String::new() };
+        let is_name_server = fleet.name_servers().any(|server| server == self.name);
+        let dns =
+            if is_name_server { format!("dns = [\"{}:{DNS_PORT}\"]\n", self.address) } else { String::new() };
         let https = fleet.acme.then(|| {
             format!(
                 r#"https = "0.0.0.0:{HTTPS_PORT}"
@@ -49,7 +53,7 @@ embedded = false
 
 [ingress]
 http = "0.0.0.0:{HTTP_PORT}"
-{https}
+{public}{dns}{https}
 [mesh]
 listen = "{address}:{MESH_PORT}"
 seeds = [{seeds}]

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::RunContext;
 use super::driver::Client;
 use super::invariants;
+use super::resolver::Resolver;
 use crate::fleet::backend::{X_RESPONSE_BYTES, filler};
 use crate::fleet::client::{Answer, ask_over};
 use crate::fleet::{TenantPlan, calls, https};
@@ -28,6 +29,8 @@ pub(super) async fn play(context: Rc<RunContext>, position: usize) {
     let mut random = generator(context.seed, Purpose::Load, &[position as u64]);
     let load = &context.scenario.loads[position];
     let in_flight = Rc::new(Cell::new(0));
+    let places = load.edges.iter().filter(|_| load.resolves);
+    let resolvers: Rc<[_]> = places.map(|node| Resolver::near(node, &context.scenario.fleet)).collect();
     for at in load.moments(&mut random) {
         sleep_until(context.zero + at).await;
         if load.in_flight_max.is_some_and(|max| in_flight.get() >= max) {
@@ -35,29 +38,42 @@ pub(super) async fn play(context: Rc<RunContext>, position: usize) {
         }
         let context = Rc::clone(&context);
         let in_flight = Rc::clone(&in_flight);
+        let resolvers = Rc::clone(&resolvers);
         let number = context.sent.borrow()[position].len() as u64;
         in_flight.set(in_flight.get() + 1);
         context.sent.borrow_mut()[position].push(context.now());
         context.wallets.borrow_mut()[position].draw(&context, load);
         context.waiting.set(context.waiting.get() + 1);
         task::spawn_detached("client", async move {
-            send_request(&context, position, number).await;
+            send_request(&context, position, number, &resolvers).await;
             in_flight.set(in_flight.get() - 1);
             context.waiting.set(context.waiting.get() - 1);
         });
     }
 }
 
-async fn send_request(context: &RunContext, position: usize, number: u64) {
+async fn send_request(context: &RunContext, position: usize, number: u64, resolvers: &[Resolver]) {
     let load = &context.scenario.loads[position];
     let who = format!("{}/{number}", load.name);
-    let edges = edges(context, load, number, &who);
     let sent = context.now();
     let began = Instant::now();
+    let place = number as usize % load.edges.len();
+    let near = load.edges[place].as_str();
+    let named = match resolvers.get(place) {
+        Some(resolver) => {
+            timeout(load.timeout, Box::pin(resolver.resolve(context, load, near))).await.unwrap_or_default()
+        }
+        None => Vec::new(),
+    };
+    let edges = edges(context, load, &named, number, &who);
     let trying = Cell::new(0);
     let since = Cell::new(began);
-    let visit = SimulatedRequest { context, load: position, number, who, edges, trying, since };
-    let answered = visit.answer().await;
+    let visit = SimulatedRequest { context, load: position, number, who, near, edges, trying, since };
+    let answered = if load.resolves && named.is_empty() {
+        Err("the name does not resolve".to_owned())
+    } else {
+        visit.answer().await
+    };
     let took = began.elapsed();
     // The node that decrypts a forwarded connection becomes its edge.
     let decrypting =
@@ -85,16 +101,26 @@ fn shown(sample: &Sample) -> String {
 }
 
 /// Returns the edges that a client tries until a connection succeeds, and records that the request is
-/// sent.
-fn edges<'s>(context: &'s RunContext, load: &'s Load, number: u64, who: &str) -> Vec<&'s str> {
-    let first = number as usize % load.edges.len();
-    let edges = load.edges.iter().map(String::as_str).cycle().skip(first).take(load.edges.len());
+/// sent. `named` are the nodes from DNS.
+fn edges<'s>(
+    context: &'s RunContext,
+    load: &'s Load,
+    named: &'s [String],
+    number: u64,
+    who: &str,
+) -> Vec<&'s str> {
+    let (all, turn) = if named.is_empty() {
+        (&load.edges[..], number as usize)
+    } else {
+        (named, number as usize / load.edges.len())
+    };
+    let edges = all.iter().map(String::as_str).cycle().skip(turn % all.len()).take(all.len());
     let mut edges: Vec<_> = edges.collect();
     let own = edges[0];
     if load.tries_others {
         // Nodes that are not ready come last; they are still tried if no other edge accepts a
         // connection.
-        edges.sort_by_key(|edge| context.driver.is_unready(edge));
+        edges.sort_by_key(|edge| !load.resolves && context.driver.is_unready(edge));
     } else {
         edges.truncate(1);
     }
@@ -110,6 +136,8 @@ struct SimulatedRequest<'s> {
     load: usize,
     number: u64,
     who: String,
+    /// The node near which a client that uses DNS stays.
+    near: &'s str,
     edges: Vec<&'s str>,
     /// The position of the current edge.
     trying: Cell<usize>,
@@ -127,7 +155,7 @@ impl SimulatedRequest<'_> {
     async fn answer(&self) -> Result<Answer, String> {
         let limit = self.context.scenario.loads[self.load].timeout;
         let given_up = |_| format!("the client gave up waiting for {}", self.edge());
-        timeout(limit, self.go()).await.map_err(given_up)?
+        timeout(limit.saturating_sub(self.since.get().elapsed()), self.go()).await.map_err(given_up)?
     }
 
     async fn go(&self) -> Result<Answer, String> {
@@ -138,6 +166,14 @@ impl SimulatedRequest<'_> {
                 self.context.driver.client(edge, load.country).map_err(|error| error.to_string())?;
             if let Some(call) = self.context.scenario.call(load) {
                 client.to.set_port(call.port);
+            }
+            if load.resolves {
+                client.world = self
+                    .context
+                    .driver
+                    .client(self.near, load.country)
+                    .map_err(|error| error.to_string())?
+                    .world;
             }
             match connect(&client, load).await {
                 Ok(stream) => return self.exchange(stream, &client).await.map_err(|error| error.to_string()),

@@ -41,6 +41,7 @@ impl<'d> Context<'d> {
             tenants: Vec::new(),
             requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
             jitter: Duration::ZERO,
+            dns: false,
             history_voters: 0,
             acme: false,
             stand_ins: None,

@@ -27,6 +27,8 @@ written! {
         pub(super) history: Option<HistorySettings> = table::<HistorySettings>().optional(),
         /// Whether clients use HTTPS, with certificates that the nodes order from a simulated ACME authority.
         pub(super) acme: bool = boolean().optional(),
+        /// Whether the first node of each of the first eight regions is a name server.
+        pub(super) dns: bool = boolean().optional(),
     }
 }
 
@@ -107,6 +109,7 @@ impl FleetSettings {
         fleet.requests_in_flight_max = self.requests_in_flight_max;
         fleet.jitter = self.jitter;
         fleet.acme = self.acme;
+        fleet.dns = self.dns;
         fleet.history_voters = self.history.map_or(0, |history| history.voters);
     }
 }

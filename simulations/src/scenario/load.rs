@@ -30,6 +30,8 @@ written! {
         pub country: Option<Country> = country().optional(),
         /// Whether a client that cannot connect within a second tries the next edge.
         pub tries_others: bool = boolean().optional(),
+        /// Whether clients connect to the nodes that the name servers name; `edges` is then only where they are.
+        pub resolves: bool = boolean().then(check_resolves).optional(),
         /// The method.
         pub method: Method = one_of(METHODS).then(|_, _, method| Some(method.clone())).or("GET"),
         /// The path, with or without a query.
@@ -53,6 +55,18 @@ written! {
         /// When the load ends: after `from`, and with the scenario at the latest.
         pub until: Duration = end(),
     }
+}
+
+fn check_resolves(context: &Context<'_>, node: &Node, resolves: bool) -> Option<bool> {
+    if resolves && !context.fleet.dns {
+        context.diagnostics.error_with(
+            node.location,
+            "the fleet has no name servers",
+            "add `dns = true` to `[fleet]`",
+        );
+        return None;
+    }
+    Some(resolves)
 }
 
 /// Checks the name of a load, and adds it.

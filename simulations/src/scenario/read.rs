@@ -133,6 +133,7 @@ pub(super) fn read(
         convergence: convergence?.value,
         regions_location: context.location(&["regions"]),
         issuers_location: context.location(&["issuers"]),
+        dns_location: context.location(&["fleet", "dns"]),
         acme_location: context.location(&["fleet", "acme"]),
         documents_location: context.location(&["documents"]),
         imported_loads: BTreeMap::new(),

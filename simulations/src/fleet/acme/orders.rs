@@ -87,7 +87,9 @@ impl Order {
 
     pub(super) fn authorization_json(&self) -> Json {
         let (status, kinds) = match self.authorization {
-            Authorization::Pending => ("pending", vec![ChallengeKind::Http, ChallengeKind::TlsAlpn]),
+            Authorization::Pending => {
+                ("pending", vec![ChallengeKind::Http, ChallengeKind::TlsAlpn, ChallengeKind::Dns])
+            }
             Authorization::Processing(kind) => ("pending", vec![kind]),
             Authorization::Valid(kind) => ("valid", vec![kind]),
             Authorization::Invalid(kind, _) => ("invalid", vec![kind]),

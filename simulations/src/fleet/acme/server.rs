@@ -149,6 +149,7 @@ fn step_of(path: &str) -> Option<AcmeStep> {
         "new-account" => AcmeStep::NewAccount,
         "new-order" => AcmeStep::NewOrder,
         "authorization" => AcmeStep::Authorization,
+        "dns-01" => AcmeStep::Challenge(ChallengeKind::Dns),
         "http-01" => AcmeStep::Challenge(ChallengeKind::Http),
         "tls-alpn-01" => AcmeStep::Challenge(ChallengeKind::TlsAlpn),
         "order" => AcmeStep::Order,

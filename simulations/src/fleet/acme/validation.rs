@@ -1,4 +1,4 @@
-//! Validates HTTP-01 (RFC 8555) and TLS-ALPN-01 (RFC 8737) challenges at an address of the host name.
+//! Validates the challenges HTTP-01, DNS-01 (RFC 8555) and TLS-ALPN-01 (RFC 8737).
 
 use std::io;
 use std::net::IpAddr;
@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use graticule::world::World;
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use graticule::world::{NameRecord, World};
+use hickory_proto::rr::RecordType;
 use http::StatusCode;
 use rand::seq::IndexedRandom;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -15,13 +18,15 @@ use rustls::{DigitallySignedStruct, SignatureScheme};
 use tokio::time::timeout;
 
 use super::problem::Problem;
-use crate::fleet::{client, https, requests};
-use crate::plan::{HTTP_PORT, HTTPS_PORT};
+use crate::fleet::{client, dns, https, requests};
+use crate::plan::{HTTP_PORT, HTTPS_PORT, ZONE};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChallengeKind {
     Http,
     TlsAlpn,
+    /// Validated at the addresses that the simulation gives to the name of the fleet's zone.
+    Dns,
 }
 
 impl ChallengeKind {
@@ -29,6 +34,7 @@ impl ChallengeKind {
         match self {
             Self::Http => "http-01",
             Self::TlsAlpn => "tls-alpn-01",
+            Self::Dns => "dns-01",
         }
     }
 }
@@ -43,10 +49,12 @@ pub(super) struct Challenge {
 impl Challenge {
     /// Makes one attempt at a random address of the host name.
     pub(super) async fn validate(&self, world: &World) -> Result<(), Problem> {
-        let addresses = world.names.lookup(&self.host).await.map(|found| found.addresses).unwrap_or_default();
+        let name = if self.kind == ChallengeKind::Dns { ZONE } else { &self.host };
+        let addresses = world.names.lookup(name).await.map(|found| found.addresses).unwrap_or_default();
         let address = addresses.choose(&mut world.random.generator());
         let address = *address.ok_or_else(|| Problem::new("dns", "the name has no address"))?;
         let passes = match self.kind {
+            ChallengeKind::Dns => timeout(TIME_MAX, self.passes_dns(world, address)).await,
             ChallengeKind::Http => timeout(TIME_MAX, self.passes_http(world, address)).await,
             ChallengeKind::TlsAlpn => timeout(TIME_MAX, self.passes_tls_alpn(world, address)).await,
         };
@@ -55,6 +63,16 @@ impl Challenge {
             Ok(false) => Err(Problem::unauthorized(&format!("{address}: wrong response to the challenge"))),
             Err(error) => Err(Problem::new("connection", format!("{address}: {error}"))),
         }
+    }
+
+    async fn passes_dns(&self, world: &World, server: IpAddr) -> io::Result<bool> {
+        let mut name = format!("_acme-challenge.{}", self.host.trim_start_matches("*."));
+        for _ in 0..ALIASES_MAX {
+            name = world.names.targets(&name, NameRecord::Cname).await?.pop().unwrap_or(name);
+        }
+        let expected = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, self.key_authorization.as_bytes()));
+        let records = dns::query(world, &mut [server], &name, RecordType::TXT).await?;
+        Ok(records.iter().any(|record| record.data.to_string() == expected))
     }
 
     async fn passes_http(&self, world: &World, address: IpAddr) -> io::Result<bool> {
@@ -119,6 +137,7 @@ impl ServerCertVerifier for AnyCertificate {
     }
 }
 
+const ALIASES_MAX: usize = 8;
 const TIME_MAX: Duration = Duration::from_secs(10);
 const ALPN: &[u8] = b"acme-tls/1";
 /// The extension `acmeIdentifier` up to its hash: OID 1.3.6.1.5.5.7.1.31, critical, and an octet string of 32 bytes.

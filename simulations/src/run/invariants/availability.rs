@@ -27,6 +27,8 @@ impl FinishedRequest<'_> {
         match &self.sample.fate {
             // A forwarded connection ends with the node that decrypts it, which the client does not know.
             Fate::NoAnswer if self.context.scenario.may_forward(self.load) => false,
+            // The client may have found no name server.
+            Fate::NoAnswer if self.load.resolves => false,
             // A client that gives up early proves nothing, unlike one whose connection breaks.
             Fate::NoAnswer => self.sample.took < self.load.timeout || self.sample.at_edge >= PATIENCE_MIN,
             Fate::Refused { reason, .. } => FAILURES.contains(&&**reason),

@@ -60,7 +60,7 @@ impl FinishedRequest<'_> {
         let scenario = &self.context.scenario;
         let is_behind_bodies = scenario.loads.iter().any(|load| {
             load.exchange_bytes() > BODY_BYTES_QUICK
-                && load.edges.contains(&self.sample.last_edge)
+                && (load.resolves || load.edges.contains(&self.sample.last_edge))
                 && (load.from..load.until + SETTLED).contains(&self.sample.sent)
         });
         let has_queues = scenario.fleet.regions.iter().any(|region| region.backend_concurrency.is_some())
@@ -71,6 +71,8 @@ impl FinishedRequest<'_> {
             || scenario.fleet.stand_ins.is_some()
             || is_behind_bodies
             || has_queues
+// Such a client may be far from its edge.
+|| self.load.resolves
             || scenario.faults.iter().any(|timed| delays(&timed.fault))
     }
 }

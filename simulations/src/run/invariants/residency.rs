@@ -219,7 +219,9 @@ pub(in crate::run) fn recording_places(
     let since = context.truth.borrow().had(node, DOCUMENT_READ_WITHIN + WRITTEN_WITHIN, now);
     let sent = request.sent.unwrap_or_else(|| now.saturating_sub(REMEMBERED));
     let load = &context.scenario.loads[request.load];
-    let arrivals = load.edges.iter().map(|edge| Arrival { context, load, edge, sent });
+    let named: Vec<_> =
+        if load.resolves { context.scenario.fleet.node_names().collect() } else { Vec::new() };
+    let arrivals = load.edges.iter().chain(&named).map(|edge| Arrival { context, load, edge, sent });
     arrivals.flat_map(|arrival| arrival.known_places(Decider { node, since })).collect()
 }
 

@@ -17,6 +17,7 @@ fn fleet() -> FleetPlan {
         tenants: Vec::new(),
         requests_in_flight_max: 1,
         jitter: Duration::ZERO,
+        dns: false,
         history_voters: 0,
         acme: false,
         stand_ins: None,
