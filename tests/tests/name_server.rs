@@ -95,8 +95,7 @@ fn check_reports_mistakes_in_settings_and_documents() {
         let fleet = Fleet::prepare(Plan::new([EU_CENTRAL]).tenant("a_b", GLOBE)).await;
         let node = &fleet.nodes[0];
         let check = async |status| {
-            let output =
-                run(["check", "--config", node.configuration().to_str().unwrap()]).await.ended_with(status);
+            let output = run(["check", node.configuration().to_str().unwrap()]).await.ended_with(status);
             output.stdout + &output.stderr
         };
         node.reconfigure("[ingress]", "[ingress]\npublic = ['192.0.2.1']\ndns = ['127.0.0.1:5300']");
