@@ -39,6 +39,7 @@ module "config" {
   settings           = var.node_settings
   acme               = var.acme
   tcp_ports          = var.tcp_ports
+  dns                = var.name_servers == null ? null : local.node_dns[each.key]
   admin_tokens       = local.admin_tokens
   metrics_listen     = var.metrics_listen
   access_log         = var.access_log
@@ -68,6 +69,7 @@ module "sample_config" {
   settings       = var.node_settings
   acme           = var.acme
   tcp_ports      = var.tcp_ports
+  dns            = var.name_servers == null ? null : { public = ["127.0.0.1"], listen = ["127.0.0.1"] }
   admin_tokens   = local.admin_tokens
   metrics_listen = var.metrics_listen
   access_log     = var.access_log
@@ -81,6 +83,7 @@ module "rollout" {
   package               = var.package
   allow_empty_documents = var.allow_empty_documents
   fleet_settings        = var.fleet_settings
+  dns                   = local.zone
   signing               = { key_file = var.signing.key_file, root_keys = local.root_keys }
   files                 = var.files
   admin_token_file      = var.admin_token_file

@@ -3,6 +3,11 @@ output "cloud_init" {
   value       = { for name, config in module.config : name => config.cloud_init if var.ssh_keys != null }
 }
 
+output "delegation" {
+  description = "With name_servers, the records to create at your DNS provider, each with `name`, `type` and `value`."
+  value       = local.delegation
+}
+
 output "admin" {
   description = "For each node, its SSH destination and the address of its admin API on that machine."
   value       = { for name, config in module.config : name => { ssh = local.ssh[name], address = config.admin } }

@@ -22,6 +22,9 @@ variable "hosts" {
     The machines, by the name of their node. Other nodes reach one at the IP `address`, from the UDP port `mesh_port` up.
     `ssh` is USER@HOST or ssh://USER@HOST:PORT; by default, the user `deploy` at `address`. With `private_address`, the
     rollout waits until an interface has this address.
+
+    With name_servers, clients are sent to the `public` addresses, resolvers to `dns_address`, and a name server listens at
+    `dns_listen`, which differs behind NAT. The first two default to `address`, and `dns_listen` to `dns_address`.
   TEXT
   type = map(object({
     region          = string
@@ -30,6 +33,9 @@ variable "hosts" {
     mesh_port       = optional(number, 7400)
     workers         = optional(number)
     private_address = optional(string)
+    public          = optional(list(string))
+    dns_address     = optional(string)
+    dns_listen      = optional(string)
   }))
 
   validation {
@@ -247,6 +253,20 @@ variable "cloud_init" {
   type        = any
   default     = {}
   nullable    = false
+}
+
+variable "name_servers" {
+  description = <<-TEXT
+    Lets the fleet answer DNS queries for TENANT.ZONE itself. `nodes` has the node of each name server by its host name,
+    such as { "ns1.example.net" = "eu-central-1" }. Create the records of the output `delegation` at your DNS provider.
+  TEXT
+  type        = object({ zone = string, nodes = map(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for node in flatten([for servers in var.name_servers[*] : values(servers.nodes)]) : contains(keys(var.hosts), node)])
+    error_message = "Each name server must be one of hosts. Before you remove a name server's node, move its name to another one."
+  }
 }
 
 variable "drain_delay_seconds" {

@@ -93,6 +93,19 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   tags              = local.plain_tags
 }
 
+resource "aws_vpc_security_group_ingress_rule" "resolvers" {
+  for_each = toset(var.name_server ? ["udp", "tcp"] : [])
+
+  region            = var.location
+  security_group_id = aws_security_group.node.id
+  description       = "Resolvers"
+  ip_protocol       = each.key
+  from_port         = 53
+  to_port           = 53
+  cidr_ipv4         = "0.0.0.0/0"
+  tags              = local.plain_tags
+}
+
 resource "aws_vpc_security_group_ingress_rule" "from_load_balancer" {
   for_each = local.balanced_ports
 

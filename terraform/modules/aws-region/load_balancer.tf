@@ -23,6 +23,24 @@ resource "aws_lb" "this" {
   }
 }
 
+# A network load balancer keeps one address in each subnet. A node stands for that of its own subnet, so the address of
+# a failed zone leaves DNS answers with the zone's nodes.
+data "aws_network_interface" "load_balancer" {
+  for_each = { for name, node in var.nodes : name => node.number if var.load_balancer && var.find_balanced_addresses }
+
+  region = var.location
+
+  filter {
+    name   = "description"
+    values = ["ELB ${aws_lb.this[0].arn_suffix}"]
+  }
+
+  filter {
+    name   = "subnet-id"
+    values = [element(local.subnet_ids, each.value - 1)]
+  }
+}
+
 resource "aws_lb_target_group" "this" {
   for_each = local.balanced_ports
 

@@ -8,6 +8,11 @@ output "private_addresses" {
   value       = { for name, interface in aws_network_interface.node : name => interface.private_ip }
 }
 
+output "balanced_addresses" {
+  description = "By node, the public address of the load balancer in its zone; empty without find_balanced_addresses."
+  value       = { for name, interface in data.aws_network_interface.load_balancer : name => interface.association[0].public_ip }
+}
+
 output "load_balancer" {
   description = "The DNS name, hosted zone, ARNs and security group of the load balancer, or null."
   value = one([

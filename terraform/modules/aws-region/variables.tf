@@ -39,6 +39,20 @@ variable "nodes" {
   }
 }
 
+variable "name_server" {
+  description = "Whether a node is a name server. Opens UDP and TCP port 53 of the nodes to everyone, without the load balancer."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "find_balanced_addresses" {
+  description = "Whether to look up the addresses of the load balancer, for the output balanced_addresses."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "mesh_peers" {
   description = "The public IPv4 addresses of all nodes of the fleet, by name. Only these reach the mesh ports."
   type        = map(string)

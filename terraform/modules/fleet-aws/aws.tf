@@ -23,6 +23,7 @@ module "aws" {
   load_balancer = each.value.load_balancer
   https         = local.https
   tcp_ports     = var.tcp_ports
+  name_server   = contains(local.name_server_regions, each.key)
   ready_path    = local.ready_path
   mesh_peers    = local.addresses
   ssh_networks  = var.ssh_networks
@@ -33,16 +34,18 @@ module "aws" {
   metrics             = var.metrics
   tags                = var.tags
 
+  find_balanced_addresses = var.name_servers != null
+
   nodes = {
     for name, node in local.nodes : name => {
       number     = node.number
       address_id = aws_eip.node[name].id
-      cloud_init = module.config[name].cloud_init
+      cloud_init = module.user_data[name].cloud_init
     } if node.region == each.key
   }
 }
 
-# aws-region cannot provide these, because it depends on the configuration that needs them.
+# The networks from which load balancers in existing VPCs connect.
 data "aws_subnet" "existing" {
   for_each = merge([
     for name, region in local.regions : {

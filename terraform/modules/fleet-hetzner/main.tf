@@ -1,4 +1,4 @@
-# A fleet on Hetzner, which needs no other provider. DNS records need Route 53, and so the module fleet.
+# A fleet on Hetzner, which needs no other provider. It can be its own name server; Route 53 needs the module fleet.
 #
 # fleet, fleet-aws and fleet-hetzner share their files by symbolic links, so their resources have the same addresses.
 

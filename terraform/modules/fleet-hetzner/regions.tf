@@ -11,6 +11,7 @@ module "hetzner" {
   load_balancer = each.value.load_balancer
   https         = local.https
   tcp_ports     = var.tcp_ports
+  name_server   = contains(local.name_server_regions, each.key)
   ready_path    = local.ready_path
   mesh_peers    = local.addresses
   ssh_networks  = var.ssh_networks
@@ -23,7 +24,7 @@ module "hetzner" {
     for name, node in local.nodes : name => {
       number     = node.number
       address_id = hcloud_primary_ip.node[name].id
-      cloud_init = module.config[name].cloud_init
+      cloud_init = module.user_data[name].cloud_init
     } if node.region == each.key
   }
 }

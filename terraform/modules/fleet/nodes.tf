@@ -32,6 +32,23 @@ locals {
   }
 }
 
+# Apart from `config`, which needs addresses from the regions that need this user data.
+module "user_data" {
+  source   = "../node-config"
+  for_each = local.nodes
+
+  name              = each.key
+  region            = each.value.region
+  mesh              = var.mesh
+  address           = local.addresses[each.key]
+  root_keys         = var.signing.root_keys
+  ssh_keys          = var.ssh_keys
+  cloud_init        = var.cloud_init
+  private_interface = lookup(local.private_interfaces, each.key, null)
+  # The rollout writes the files, so the clouds' limits of user data do not apply to the settings.
+  files_in_user_data = false
+}
+
 module "config" {
   source   = "../node-config"
   for_each = local.nodes
@@ -47,15 +64,11 @@ module "config" {
   settings     = var.node_settings
   acme         = var.acme
   tcp_ports    = var.tcp_ports
-  ssh_keys     = var.ssh_keys
-  cloud_init   = var.cloud_init
+  dns          = var.name_servers == null ? null : local.node_dns[each.key]
 
-  access_log        = var.access_log
-  admin_tokens      = var.admin_tokens
-  metrics_listen    = local.metrics_listen
-  private_interface = lookup(local.private_interfaces, each.key, null)
-  # The rollout writes the files, so the clouds' limits of user data do not apply to the settings.
-  files_in_user_data = false
+  access_log     = var.access_log
+  admin_tokens   = var.admin_tokens
+  metrics_listen = local.metrics_listen
 
   ingress = {
     https          = local.https ? "0.0.0.0:443" : null
@@ -79,6 +92,7 @@ module "sample_config" {
   settings       = var.node_settings
   acme           = var.acme
   tcp_ports      = var.tcp_ports
+  dns            = var.name_servers == null ? null : { public = ["127.0.0.1"], listen = ["127.0.0.1"] }
   access_log     = var.access_log
   admin_tokens   = var.admin_tokens
   metrics_listen = local.metrics_listen
@@ -92,6 +106,7 @@ module "rollout" {
   package               = var.package
   documents             = var.documents
   fleet_settings        = var.fleet_settings
+  dns                   = local.zone
   signing               = var.signing
   certificates          = merge(var.certificates, { issuer = local.issuer })
   authority_key         = local.authority_key

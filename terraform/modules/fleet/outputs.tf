@@ -14,6 +14,11 @@ output "ingress" {
   }
 }
 
+output "delegation" {
+  description = "With name_servers, the records to create at your DNS provider, each with `name`, `type` and `value`."
+  value       = local.delegation
+}
+
 output "admin" {
   description = "For each node, its SSH destination and the address of its admin API on that machine."
   value       = { for name, address in local.addresses : name => { ssh = "deploy@${address}", address = module.config[name].admin } }

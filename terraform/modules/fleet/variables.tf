@@ -196,6 +196,20 @@ variable "acme" {
   default = null
 }
 
+variable "name_servers" {
+  description = <<-TEXT
+    Lets the fleet answer DNS queries for TENANT.ZONE itself. `nodes` has the node of each name server by its host name,
+    such as { "ns1.example.net" = "eu-central-1" }. Create the records of the output `delegation` at your DNS provider.
+  TEXT
+  type        = object({ zone = string, nodes = map(string) })
+  default     = null
+
+  validation {
+    condition     = alltrue([for node in flatten([for servers in var.name_servers[*] : values(servers.nodes)]) : contains(keys(local.nodes), node)])
+    error_message = "Each name server must be a node, from REGION-1 to REGION-COUNT. Before you remove a name server's node, move its name to another one."
+  }
+}
+
 variable "ssh_keys" {
   description = "Public SSH keys for the user `deploy`, who may use sudo. A rollout revokes all others."
   type        = list(string)

@@ -42,6 +42,18 @@ resource "hcloud_firewall" "this" {
   }
 
   dynamic "rule" {
+    for_each = var.name_server ? ["udp", "tcp"] : []
+
+    content {
+      description = "Resolvers"
+      direction   = "in"
+      protocol    = rule.value
+      port        = "53"
+      source_ips  = ["0.0.0.0/0"]
+    }
+  }
+
+  dynamic "rule" {
     for_each = var.load_balancer ? {} : local.ports
 
     content {

@@ -8,6 +8,11 @@ output "private_addresses" {
   value       = local.private_addresses
 }
 
+output "balanced_addresses" {
+  description = "By node, the public address of the load balancer; empty without one."
+  value       = { for name, node in var.nodes : name => hcloud_load_balancer.this[0].ipv4 if var.load_balancer }
+}
+
 output "load_balancer" {
   description = "The address and id of the load balancer, or null."
   value       = one([for balancer in hcloud_load_balancer.this : { address = balancer.ipv4, id = balancer.id }])

@@ -39,6 +39,13 @@ variable "nodes" {
   }
 }
 
+variable "name_server" {
+  description = "Whether a node is a name server. Opens UDP and TCP port 53 of the nodes to everyone, without the load balancer."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "mesh_peers" {
   description = "The public IPv4 addresses of all nodes of the fleet, by name. Only these reach the mesh ports."
   type        = map(string)

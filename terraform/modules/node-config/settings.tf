@@ -17,14 +17,19 @@ locals {
   ingress_host = replace(try(coalesce(local.settings_object.ingress.http), var.ingress.http), "/:[0-9]+$/", "")
   given_https  = try(coalesce(var.ingress.https, try(local.settings_object.ingress.https, null)), null)
 
+  dns_listeners = [for address in flatten(var.dns[*].listen) : format(strcontains(address, ":") ? "[%s]:53" : "%s:53", address)]
+
   unit_seconds = { ms = 0.001, s = 1, m = 60, h = 3600 }
   drain_seconds = {
     for key in ["delay", "deadline"] : key => try(one([
       for parts in [regex("^([0-9]+)(ms|s|m|h)$", local.settings_object.drain[key])] : ceil(parts[0] * local.unit_seconds[parts[1]])
     ]), null)
   }
-  delay_seconds    = coalesce(local.drain_seconds.delay, var.drain.delay_seconds)
-  deadline_seconds = coalesce(local.drain_seconds.deadline, local.delay_seconds + var.drain.finish_seconds)
+
+  # Resolvers keep an address for 30 s after the name servers have noticed the drain.
+  delay_seconds_min = var.dns == null ? 0 : 35
+  delay_seconds     = coalesce(local.drain_seconds.delay, max(var.drain.delay_seconds, local.delay_seconds_min))
+  deadline_seconds  = coalesce(local.drain_seconds.deadline, local.delay_seconds + var.drain.finish_seconds)
 
   # TOML allows each table once, so the listener joins a [metrics] that the text already has.
   metrics_header   = "(?m)^[ \\t]*\\[[ \\t]*metrics[ \\t]*\\].*$"
@@ -43,6 +48,8 @@ locals {
       https        = var.acme == null ? var.ingress.https : coalesce(var.ingress.https, "${local.ingress_host}:443")
       certificates = local.given_https != null && var.ingress.certificates ? "ingress" : null
       tcp          = length(var.tcp_ports) == 0 ? null : [for port in var.tcp_ports : "${local.ingress_host}:${port}"]
+      public       = one(var.dns[*].public)
+      dns          = length(local.dns_listeners) == 0 ? null : local.dns_listeners
     })
     mesh = {
       listen      = "${local.listen_host}:${var.mesh_port}"

@@ -143,6 +143,32 @@ variable "acme" {
   }
 }
 
+variable "dns" {
+  description = <<-TEXT
+    For a fleet with its own name servers: the `public` addresses at which clients reach this node, and on a name server
+    the addresses of its interfaces at which it should `listen` on port 53. The drain delay is then at least 35 s.
+  TEXT
+  type        = object({ public = list(string), listen = optional(list(string), []) })
+  default     = null
+
+  validation {
+    condition = alltrue([
+      for address in flatten([var.dns[*].public, var.dns[*].listen]) : can(cidrhost("${address}/32", 0)) && !contains(["0.0.0.0", "::"], address)
+    ])
+    error_message = "public and listen are IP addresses without a port, such as 192.0.2.1. With 0.0.0.0 or ::, port 53 would collide with systemd-resolved."
+  }
+
+  validation {
+    condition     = var.dns == null || alltrue([for key in ["public", "dns"] : try(var.settings.ingress[key], null) == null])
+    error_message = "With name servers, each node gets its own ingress.public and ingress.dns. Remove them from the settings."
+  }
+
+  validation {
+    condition     = var.dns == null || !contains(var.tcp_ports, 53)
+    error_message = "Name servers use TCP port 53. Remove it from tcp_ports."
+  }
+}
+
 variable "admin_port" {
   description = "The port of the admin API, which listens on loopback only."
   type        = number

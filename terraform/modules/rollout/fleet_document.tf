@@ -22,5 +22,5 @@ locals {
     join("\n", concat([var.fleet_settings, "[sets]"], local.added_sets))
   )
 
-  fleet_document = templatefile("${path.module}/fleet.toml.tftpl", { mesh = var.mesh, regions = var.regions, settings = local.settings_with_sets })
+  fleet_document = templatefile("${path.module}/fleet.toml.tftpl", { mesh = var.mesh, regions = var.regions, dns = var.dns, settings = local.settings_with_sets })
 }

@@ -106,6 +106,26 @@ variable "fleet_settings" {
   nullable    = false
 }
 
+variable "dns" {
+  description = "The table [dns] of fleet.toml: the zone that the nodes serve, and the host names of its name servers."
+  type        = object({ zone = string, name_servers = list(string) })
+  default     = null
+
+  validation {
+    condition = alltrue([
+      for name in flatten([var.dns[*].zone, var.dns[*].name_servers]) : can(regex("^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?[.]){2,}$", "${name}."))
+    ])
+    error_message = "The zone and its name servers are domain names in lower case without a final dot, such as edge.example.net."
+  }
+
+  validation {
+    condition = alltrue([
+      for dns in var.dns[*] : length(dns.name_servers) > 0 && !anytrue([for name in dns.name_servers : endswith(".${name}", ".${dns.zone}")])
+    ])
+    error_message = "The zone needs name servers whose names are outside of it, such as ns1.example.net for edge.example.net."
+  }
+}
+
 variable "signing" {
   description = "The file of the key that signs documents, and the public keys of all root signers, from `graticule signer new`."
   type = object({

@@ -180,3 +180,46 @@ run "acme_and_tcp_ports" {
     error_message = "Nodes must have the authority and both listeners, and no directory of certificates."
   }
 }
+
+run "name_servers" {
+  command = plan
+
+  variables {
+    name_servers = { zone = "edge.example.net", nodes = { "ns1.example.net" = "eu-central-1", "ns2.example.net" = "us-east-1" } }
+    hosts = {
+      eu-central-1 = { region = "eu-central", address = "192.0.2.1", dns_listen = "10.0.0.4" }
+      us-east-1    = { region = "us-east", address = "10.1.0.4", public = ["198.51.100.9"], dns_address = "2001:db8::2" }
+    }
+  }
+
+  assert {
+    condition     = strcontains(module.config["eu-central-1"].files["/etc/graticule/node.toml"], "dns = [\"10.0.0.4:53\"]\npublic = [\"192.0.2.1\"]")
+    error_message = "Behind NAT, a name server must listen at its private address."
+  }
+
+  assert {
+    condition     = strcontains(module.config["us-east-1"].files["/etc/graticule/node.toml"], "dns = [\"[2001:db8::2]:53\"]\npublic = [\"198.51.100.9\"]")
+    error_message = "Neither clients nor resolvers may be sent to a private mesh address."
+  }
+
+  assert {
+    condition     = [for record in output.delegation : "${record.type} ${record.value}" if record.type != "NS"] == ["A 192.0.2.1", "AAAA 2001:db8::2"]
+    error_message = "The delegation must have the public addresses of the name servers."
+  }
+
+  assert {
+    condition     = strcontains(output.fleet_document, "[dns]\nzone = \"edge.example.net\"\nname_servers = [\"ns1.example.net\",\"ns2.example.net\"]")
+    error_message = "The fleet document must have the zone."
+  }
+}
+
+run "zone_passes_graticule_check" {
+  module {
+    source = "../../testing/check-node"
+  }
+
+  variables {
+    fleet_document = run.name_servers.fleet_document
+    tenants        = "tenants"
+  }
+}

@@ -26,7 +26,26 @@ run "invalid_inputs_are_rejected" {
   expect_failures = [var.location, var.ssh_networks, var.network]
 }
 
+run "name_server" {
+  variables {
+    name_server = true
+  }
+
+  assert {
+    condition = [
+      for rule in aws_vpc_security_group_ingress_rule.resolvers : "${rule.ip_protocol} ${rule.from_port}-${rule.to_port} ${rule.cidr_ipv4}"
+      if rule.security_group_id == aws_security_group.node.id
+    ] == ["tcp 53-53 0.0.0.0/0", "udp 53-53 0.0.0.0/0"]
+    error_message = "Everyone must reach port 53 of the nodes, with both protocols."
+  }
+}
+
 run "behind_a_load_balancer" {
+  assert {
+    condition     = length(aws_vpc_security_group_ingress_rule.resolvers) == 0
+    error_message = "Port 53 must be closed by default."
+  }
+
   assert {
     condition     = toset([for rule in aws_vpc_security_group_ingress_rule.mesh : rule.cidr_ipv4 if rule.ip_protocol == "udp"]) == toset(["192.0.2.1/32", "192.0.2.2/32", "192.0.2.3/32"])
     error_message = "Exactly the nodes of the fleet must reach the mesh ports."

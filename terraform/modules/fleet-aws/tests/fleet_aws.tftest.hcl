@@ -49,7 +49,7 @@ run "existing_vpc_and_large_settings" {
   }
 
   assert {
-    condition     = length(module.config["eu-1"].cloud_init) < 1000 && strcontains(module.config["eu-1"].files["/etc/graticule/node.toml"], "2001:db8:699::/48")
+    condition     = length(module.user_data["eu-1"].cloud_init) < 1000 && strcontains(module.config["eu-1"].files["/etc/graticule/node.toml"], "2001:db8:699::/48")
     error_message = "Settings must be in node.toml, and not in user data."
   }
 
@@ -88,6 +88,29 @@ run "acme_and_tcp_ports" {
   assert {
     condition     = join(" ", keys(output.load_balancers.eu.target_group_arns)) == "http https tcp-5432"
     error_message = "The load balancer must forward both ports."
+  }
+
+  expect_failures = [check.authority_key_in_state]
+}
+
+run "name_servers_behind_nat" {
+  variables {
+    name_servers = { zone = "edge.example.net", nodes = { "ns1.example.net" = "eu-1", "ns2.example.net" = "us-1" } }
+  }
+
+  assert {
+    condition     = strcontains(module.config["us-1"].files["/etc/graticule/node.toml"], "dns = [\"127.0.1.2:53\"]\npublic = [\"127.0.1.1\"]")
+    error_message = "A name server must listen at its private address, and announce its Elastic IP."
+  }
+
+  assert {
+    condition     = strcontains(module.config["eu-2"].files["/etc/graticule/node.toml"], "public = [\"127.0.1.3\"]") && !strcontains(module.config["eu-2"].files["/etc/graticule/node.toml"], "dns =")
+    error_message = "Clients must be sent to the load balancer, and only name servers may listen."
+  }
+
+  assert {
+    condition     = output.delegation[1].value == "127.0.1.1" && length(aws_route53_record.fleet) == 0
+    error_message = "Resolvers must be sent to the Elastic IP, without Route 53."
   }
 
   expect_failures = [check.authority_key_in_state]

@@ -69,7 +69,7 @@ run "private_interfaces" {
   }
 
   assert {
-    condition     = alltrue([for name, address in output.addresses : strcontains(module.config[name].cloud_init, " ${address.private} ")]) && output.addresses["us-2"].private == "10.75.0.12"
+    condition     = alltrue([for name, address in output.addresses : strcontains(module.user_data[name].cloud_init, " ${address.private} ")]) && output.addresses["us-2"].private == "10.75.0.12"
     error_message = "User data must configure the address that the server gets."
   }
 
@@ -82,4 +82,46 @@ run "private_interfaces" {
     condition     = output.ingress_name == null && output.ingress.eu[0] == "127.0.2.2" && length(output.metrics_targets) == 0
     error_message = "Clients must use the load balancer, and metrics must be off."
   }
+}
+
+run "name_servers" {
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+    name_servers = { zone = "edge.example.net", nodes = { "ns1.example.net" = "eu-1", "ns2.example.net" = "us-2" } }
+  }
+
+  assert {
+    condition     = strcontains(module.config["us-2"].files["/etc/graticule/node.toml"], "dns = [\"127.0.2.1:53\"]\npublic = [\"127.0.2.2\"]")
+    error_message = "A name server must listen at its own address, and announce that of the load balancer."
+  }
+
+  assert {
+    condition = [for record in output.delegation : join(" ", values(record))] == [
+      "edge.example.net. NS ns1.example.net.", "ns1.example.net. A 127.0.2.1",
+      "edge.example.net. NS ns2.example.net.", "ns2.example.net. A 127.0.2.1",
+    ]
+    error_message = "Each name server needs an NS record and an address."
+  }
+}
+
+run "name_servers_in_one_region_warn" {
+  command = plan
+
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+    name_servers = { zone = "edge.example.net", nodes = { "ns1.example.net" = "eu-1", "ns2.example.net" = "eu-2" } }
+  }
+
+  expect_failures = [check.redundant_name_servers]
+}
+
+run "unknown_name_server_is_rejected" {
+  command = plan
+
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+    name_servers = { zone = "edge.example.net", nodes = { "ns1.example.net" = "eu-1", "ns2.example.net" = "us-3" } }
+  }
+
+  expect_failures = [var.name_servers]
 }

@@ -108,7 +108,7 @@ run "generated_authority_warns_and_stays_secret" {
   }
 
   assert {
-    condition     = strcontains(output.authority, "CERTIFICATE") && !strcontains(jsonencode([output.authority, output.admin, module.config]), "PRIVATE KEY")
+    condition     = strcontains(output.authority, "CERTIFICATE") && !strcontains(jsonencode([output.authority, output.admin, module.config, module.user_data]), "PRIVATE KEY")
     error_message = "Neither outputs nor user data may contain a key."
   }
 

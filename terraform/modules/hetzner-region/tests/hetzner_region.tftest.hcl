@@ -26,6 +26,17 @@ run "invalid_inputs_are_rejected" {
   expect_failures = [var.location, var.ssh_networks, var.network]
 }
 
+run "name_server" {
+  variables {
+    name_server = true
+  }
+
+  assert {
+    condition     = toset([for rule in hcloud_firewall.this.rule : "${rule.protocol} ${rule.port}" if contains(rule.source_ips, "0.0.0.0/0")]) == toset(["tcp 53", "udp 53"])
+    error_message = "Everyone must reach port 53 with both protocols, and nothing else."
+  }
+}
+
 run "behind_a_load_balancer" {
   assert {
     condition     = toset(flatten([for rule in hcloud_firewall.this.rule : rule.source_ips if rule.protocol == "udp"])) == toset(["192.0.2.1/32", "192.0.2.2/32", "192.0.2.3/32"])

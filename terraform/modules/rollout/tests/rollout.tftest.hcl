@@ -254,3 +254,13 @@ run "regions_without_pairs_are_rejected" {
 
   expect_failures = [var.ingress_certificate_regions]
 }
+
+run "name_server_inside_the_zone_is_rejected" {
+  command = plan
+
+  variables {
+    dns = { zone = "edge.example.net", name_servers = ["ns1.edge.example.net"] }
+  }
+
+  expect_failures = [var.dns]
+}

@@ -15,3 +15,11 @@ mock_resource "aws_lb_target_group" {
 mock_data "aws_subnet" {
   defaults = { vpc_id = "vpc-1", cidr_block = "172.31.0.0/20", availability_zone = "eu-central-1a" }
 }
+
+mock_resource "aws_network_interface" {
+  defaults = { private_ip = "127.0.1.2" }
+}
+
+mock_data "aws_network_interface" {
+  defaults = { association = [{ public_ip = "127.0.1.3" }] }
+}

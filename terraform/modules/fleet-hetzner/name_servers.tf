@@ -1,0 +1,1 @@
+../fleet/name_servers.tf
