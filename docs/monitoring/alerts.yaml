@@ -144,6 +144,24 @@ groups:
         annotations:
           summary: "{{ $value }} certificates for clients of {{ $labels.instance }} cannot be used as they are"
           action: graticule check node.toml on the node names files and faults; older forms stay in use until a restart.
+      - alert: GraticuleNameServerFails
+        expr: |
+          sum by (instance) (rate(graticule_dns_responses_total{code="servfail"}[5m]))
+          / sum by (instance) (rate(graticule_dns_responses_total{code=~"noerror|servfail"}[5m])) > 0.05
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of DNS queries with SERVFAIL"
+          action: It is not ready, or knows no public address in a tenant's receiving regions; graticule why on it shows which.
+      - alert: GraticuleNameServerWithoutNodes
+        expr: sum by (instance) (graticule_dns_nodes{state=~"healthy|overloaded"}) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} knows no node in service to send clients to"
+          action: Its DNS answers may name dead nodes. graticule status on it shows its tunnels; nodes need ingress.public.
       - alert: GraticuleRenewalOverdue
         expr: max(graticule_acme_domains{state="overdue"}) > 0
         for: 1h

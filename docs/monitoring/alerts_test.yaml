@@ -477,6 +477,34 @@ tests:
         exp_samples:
           - {labels: '{alertname="GraticuleIssuerKeysOld",issuer="down"}', value: 1}
 
+  - name: one name server fails amid junk queries, one has only restarted, and one reaches no node
+    interval: 1m
+    input_series:
+      - series: graticule_dns_responses_total{instance="a",transport="udp",code="noerror"}
+        values: 0+90x20
+      - series: graticule_dns_responses_total{instance="a",transport="udp",code="servfail"}
+        values: 0+10x20
+      - series: graticule_dns_responses_total{instance="a",transport="udp",code="nxdomain"}
+        values: 0+9000x20
+      - series: graticule_dns_responses_total{instance="b",transport="udp",code="noerror"}
+        values: 0+90x20
+      - series: graticule_dns_responses_total{instance="b",transport="udp",code="servfail"}
+        values: 0x11 80x8
+      - series: graticule_dns_nodes{instance="b",state="healthy"}
+        values: 0x20
+      - series: graticule_dns_nodes{instance="b",state="overloaded"}
+        values: 3x20
+      - series: graticule_dns_nodes{instance="c",state="healthy"}
+        values: 3x9 0x10
+      - series: graticule_dns_nodes{instance="c",state="unreachable"}
+        values: 0x9 3x10
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="GraticuleNameServerFails",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleNameServerWithoutNodes",instance="c"}', value: 1}
+
   - name: one node reaches no CA and cannot save certificates, and another is without a CA for half an hour
     interval: 5m
     input_series:
