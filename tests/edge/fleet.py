@@ -14,6 +14,7 @@ REGIONS = {
     "eu-central": ("127.0.0.11", "DE", 50.1, 8.7),
     "eu-west": ("127.0.0.12", "IE", 53.3, -6.3),
     "us-east": ("127.0.0.13", "US", 39.0, -77.5),
+    "ap-northeast": ("127.0.0.14", "JP", 35.7, 139.7),
 }
 ANYWHERE = 'residency.allow = ["any"]'
 RESTRICTED = 'residency = { allow = ["set:EU"], receive = "allowed" }'
@@ -22,7 +23,7 @@ RESTRICTED = 'residency = { allow = ["set:EU"], receive = "allowed" }'
 class Fleet(contextlib.AbstractContextManager):
     """One node in each region. `settings` are lines of node.toml, in which {address} stands for the node's address."""
 
-    def __init__(self, directory, settings, regions=tuple(REGIONS)):
+    def __init__(self, directory, settings, regions=("eu-central", "eu-west", "us-east")):
         self.documents = directory / "documents"
         (self.documents / "tenants").mkdir(parents=True)
         text = 'version = 1\nmesh = "edge"\nsets.EU = ["DE", "IE"]\n'

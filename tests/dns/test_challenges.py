@@ -1,0 +1,73 @@
+"""Pebble validates DNS-01 challenges through Unbound, the customer's CNAME and the fleet's name servers."""
+
+from clients import curl, serial
+from fleet import ANYWHERE, RESTRICTED, backend
+from harness import Case, eventually, run
+from pebble import Pebble, acme_settings, domain
+from resolvers import ZONE, delegated_fleet, dig
+
+# Nothing listens here, so only DNS-01 can succeed for a host with this address.
+OLD_PROVIDER = "127.0.0.99"
+
+
+class Challenges(Case):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.enterClassContext(backend())
+        cls.pebble = cls.enterClassContext(Pebble(cls.directory))
+        # Both name servers are outside the EU, so the challenges of restricted tenants cross a tunnel.
+        cls.fleet, cls.root = delegated_fleet(
+            cls, ("us-east", "ap-northeast", "eu-central"), acme_settings(cls.pebble.authority())
+        )
+        cls.nodes = cls.fleet.nodes
+        cls.fleet.start()
+
+    def test_wildcard_and_apex_are_issued_and_renewed(self):
+        self.root.add(challenge_record("shop.test", "shop"), f"*.shop.test. CNAME shop.{ZONE}.")
+        self.obtain("shop", ["*.shop.test", "shop.test"])
+        self.assertIn("/cart", self.fetch("https://any.shop.test/cart"))
+        first = serial(self.nodes[0].address, "any.shop.test", self.pebble.roots)
+        self.nodes[0].admin("domains", "renew", "*.shop.test")
+        self.pebble.until_served(self.nodes, "other.shop.test", replacing=first)
+
+    def test_key_of_a_restricted_wildcard_stays_away_from_the_name_servers(self):
+        self.root.add(challenge_record("sealed.test", "sealed"))
+        self.obtain("sealed", ["*.sealed.test"], RESTRICTED)
+        self.assertEqual([domain(node, "*.sealed.test")["has_key"] for node in self.nodes], [False, False, True])
+
+    def test_certificate_exists_before_traffic_moves(self):
+        self.root.add(challenge_record("moving.test", "moving"), f"moving.test. A {OLD_PROVIDER}")
+        self.obtain("moving", ["moving.test"])
+        self.assertEqual(dig("moving.test").values, [OLD_PROVIDER])
+        address = dig(f"moving.{ZONE}").values[0]
+        self.assertEqual(curl(address, "https://moving.test/", self.pebble.roots)[0], 200)
+
+    def test_many_hosts_share_one_challenge_name(self):
+        hosts = [f"host{number}.many.test" for number in range(12)]
+        self.root.add(*(challenge_record(host, "many") for host in hosts))
+        self.obtain("many", hosts, RESTRICTED)
+
+    def test_challenge_name_is_reached_through_two_cnames(self):
+        self.root.add("_acme-challenge.chain.test. CNAME _acme-challenge.agency.test.", challenge_record("agency.test", "chain"))
+        self.obtain("chain", ["*.chain.test"])
+
+    def test_wildcard_cname_that_covers_the_challenge_name_does_not_block_a_host(self):
+        self.root.add(f"*.covered.test. CNAME covered.{ZONE}.")
+        self.obtain("covered", ["www.covered.test"])
+
+    def obtain(self, tenant, hosts, rules=ANYWHERE):
+        """Adds a tenant, and waits for its certificates. Each must take one order, because CAs limit failed ones."""
+        orders = self.pebble.orders()
+        self.fleet.add_tenant(tenant, rules, match=" }, { ".join(f'host = "{host}"' for host in hosts))
+        for host in hosts:
+            self.pebble.until_served(self.nodes, host.replace("*", "any"))
+        self.assertEqual(self.pebble.orders(), orders + len(hosts))
+
+    def fetch(self, url):
+        """Requests a URL at the address that DNS gives."""
+        return eventually(f"{url} is served", lambda: run("curl", "--fail", "--cacert", self.pebble.roots, url))
+
+
+def challenge_record(host, tenant):
+    return f"_acme-challenge.{host}. CNAME _acme-challenge.{tenant}.{ZONE}."
