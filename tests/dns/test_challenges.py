@@ -35,6 +35,8 @@ class Challenges(Case):
         self.root.add(challenge_record("sealed.test", "sealed"))
         self.obtain("sealed", ["*.sealed.test"], RESTRICTED)
         self.assertEqual([domain(node, "*.sealed.test")["has_key"] for node in self.nodes], [False, False, True])
+        records = self.nodes[0].admin("domains", "sealed")
+        self.assertRegex(records, rf"(?m)^_acme-challenge.sealed.test +CNAME +_acme-challenge.sealed.{ZONE} +set$")
 
     def test_certificate_exists_before_traffic_moves(self):
         self.root.add(challenge_record("moving.test", "moving"), f"moving.test. A {OLD_PROVIDER}")
