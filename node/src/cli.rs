@@ -40,7 +40,8 @@ mod plan;
 mod publication;
 mod published;
 pub mod remote;
-pub(crate) mod run;
+pub(crate) mod purge;
+mod run;
 mod serve;
 mod signer;
 mod signing;
@@ -90,6 +91,8 @@ enum Command {
     Budget(budget::BudgetOptions),
     /// Show the hosts of tenants with their DNS records and certificates, or renew one
     Domains(domains::DomainsOptions),
+    /// Remove responses of a tenant from the caches of all nodes
+    Purge(purge::PurgeOptions),
     /// Show requests and bytes by tenant and consumer, or export them for billing
     Usage(usage::UsageOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
@@ -188,6 +191,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Status(options) => status::run(&options.admin),
         Command::Why(options) => why::run(options),
         Command::Domains(options) => domains::run(options),
+        Command::Purge(options) => purge::run(options),
         Command::Budget(options) => budget::run(options),
         Command::Usage(options) => usage::run(options),
         Command::Drain(options) => drain::drain(&options),

@@ -15,6 +15,7 @@ use crate::history::{
     Committed, DocumentTexts, HaltQuery, History, HistoryDocument, NewChange, NewHistory, NewRecovery,
     SignedDocument, TextsQuery, UseQuery, VoterQuery,
 };
+use crate::purge::{NewPurge, Purged};
 use crate::reports::Reported;
 use crate::survey::{SourceFile, Survey};
 use crate::tenant_text::{TenantText, TenantTextQuery};
@@ -177,6 +178,11 @@ pub fn quotas(query: &QuotaQuery) -> Call<Vec<QuotaUsage>> {
 /// Sets what is used of a quota to 0.
 pub fn reset_quota(query: &QuotaResetQuery) -> Call<Vec<QuotaUsage>> {
     Call::new(format!("/v1/quotas/reset?{}", encode(query))).posting()
+}
+
+/// Removes responses from the caches of all nodes. It is complete if [`Purged::unconfirmed`] is empty.
+pub fn purge(purge: &NewPurge) -> Call<Purged> {
+    Call::new("/v1/purge").with(purge)
 }
 
 /// Gets what the called node has served in a month.

@@ -54,6 +54,12 @@ fn responses(route: Route, schemas: &mut SchemaGenerator) -> Map<String, Value> 
     let content = json!({ types.media_type: { "schema": schema } });
     let mut responses = Map::new();
     responses.insert("200".to_owned(), json!({ "description": route.summary(), "content": content }));
+    if route == Route::Purge {
+        responses.insert(
+            "202".to_owned(),
+            json!({ "description": "Some nodes have not confirmed", "content": content }),
+        );
+    }
     if route == Route::Ready {
         responses.insert("503".to_owned(), json!({ "description": "Not ready", "content": content }));
     }

@@ -159,6 +159,12 @@ pub struct LoggedRequest {
     /// The backend.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<String>,
+    /// What the node's cache has done, such as `hit` or `miss`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache: Option<String>,
+    /// Why the response was not stored, or was served stale.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache_reason: Option<String>,
     /// The length of the request's body in bytes.
     #[serde(default)]
     pub bytes_up: u64,

@@ -15,6 +15,7 @@ use crate::history::{
     Committed, DocumentTexts, HaltQuery, History, HistoryChange, HistoryDocument, HistoryQuery, NewChange,
     NewHistory, NewRecovery, TextsQuery, UseQuery, VoterQuery,
 };
+use crate::purge::{NewPurge, Purged};
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
 use crate::survey::{SourceFile, Survey};
 use crate::tenant_text::{TenantText, TenantTextQuery};
@@ -114,6 +115,8 @@ routes! {
         query: DomainQuery, response: Json<Domains>;
     DomainRenew: "/v1/domains/renew", "Begins to replace the certificate of a host, and returns its state before",
         query: RenewQuery, response: Json<Domain>;
+    Purge: "/v1/purge", "Removes responses of a tenant from the caches of all nodes",
+        body: NewPurge, response: Json<Purged>;
     Usage: "/v1/usage", "What this node has served in a month, by tenant and consumer",
         query: UsageQuery, response: Json<UsageTotals>;
     UsageRecords: "/v1/usage/records", "This node's usage records that are not acknowledged, oldest first",
@@ -170,6 +173,7 @@ impl Route {
                 | Self::Uncordon
                 | Self::QuotaReset
                 | Self::DomainRenew
+                | Self::Purge
                 | Self::UsageAcknowledge
                 | Self::HistoryFound
                 | Self::HistoryRecover

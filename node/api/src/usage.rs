@@ -30,12 +30,19 @@ pub struct Usage {
     /// The consumer's name; missing for anonymous requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
-    /// Requests that a backend has responded to.
+    /// Requests that a backend or the cache has responded to.
     pub requests: u64,
     /// Bytes of request bodies, and of what clients sent through upgraded connections.
     pub bytes_up: u64,
     /// Bytes of response bodies, and of what backends sent through upgraded connections.
     pub bytes_down: u64,
+    /// The requests that the cache has responded to; missing if there are none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cache_hits: u64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// The query of `/v1/usage`.

@@ -42,6 +42,7 @@ mod paced;
 mod peer_calls;
 mod pools;
 mod problems;
+mod purge;
 mod quotas;
 mod remote;
 mod responses;
@@ -58,6 +59,7 @@ pub use events::Subscribers;
 pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
+pub use purge::PurgeRetries;
 use server::{LIMITS, Server};
 pub use survey::SourceReader;
 pub use tenant_text::DocumentDirectory;
@@ -95,6 +97,7 @@ pub struct AdminState {
     /// Authorizes callers and limits their rate.
     pub access: Arc<Access>,
     pub subscribers: Arc<Subscribers>,
+    pub purge_retries: Arc<PurgeRetries>,
     /// Lists of this node's own state.
     pub own_lists: Arc<OwnLists>,
     /// Lists that are collected from the whole fleet.
@@ -133,7 +136,7 @@ pub fn watchers() -> Arc<Semaphore> {
 /// Serves the admin API until the future is dropped, with TLS if `tls` is set.
 pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, state: Arc<AdminState>) {
     let server = Server::new(router(Arc::clone(&state)), tls, LIMITS);
-    tokio::join!(server.serve(listener), tenants::publish(&state), lists::sample_rates(&state));
+    tokio::join!(server.serve(listener), tenants::publish(&state), lists::sample_rates(&state), purge::retry(&state));
 }
 
 /// Serves only the metrics, to every caller, until the future is dropped.
@@ -179,6 +182,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::QuotaReset => post(quotas::post_reset),
         Route::Domains => get(domains::get),
         Route::DomainRenew => post(domains::post_renew),
+        Route::Purge => post(purge::post),
         Route::Usage => get(usage::totals),
         Route::UsageRecords => get(usage::records),
         Route::UsageAcknowledge => post(usage::acknowledge),

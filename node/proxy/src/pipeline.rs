@@ -1,13 +1,13 @@
 //! The path of a request through a worker, as named phases.
 //!
 //! ```text
-//! edge:    parse -> route -> authenticate -> admit -+-> serve_in_region -+-> finish -> record
-//!                     ^                             +-> relay -----------+
-//!                     +------------------ fail over ---------------------+
+//! edge:    parse -> route -> authenticate -> admit -> cache -+-> serve_in_region -+-> finish -> record
+//!                     ^                                      +-> relay -----------+
+//!                     +------------------ fail over ------------------------------+
 //!
 //! relayed: check residency -> admit -> authenticate -> serve_in_region -> finish -> record
 //!
-//! serve_in_region: authorize externally -> rewrite request -> pool -> rewrite response
+//! serve_in_region: authorize externally -> cache -> rewrite request -> pool -> rewrite response
 //! ```
 //!
 //! This file has the order of the phases, and the modules below it have their details. What outlives a request
@@ -20,15 +20,13 @@ use std::rc::Rc;
 use graticule_node_base::Reason;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::outcome::Protocol;
-use graticule_node_base::shared::{InFlightGuard, Rejection};
-use graticule_node_http::frame_meter::Flood;
+use graticule_node_base::shared::InFlightGuard;
 use graticule_node_http::headers::{self, Headers};
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate;
-use graticule_node_policy::policy::{AuthorityNames, PoolIndex, TenantIndex};
+use graticule_node_policy::policy::{PoolIndex, TenantIndex};
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot};
 use graticule_node_routing::retry::{Failure, Step};
-use graticule_node_routing::slots::Admission as SlotAdmission;
 use graticule_node_runtime::pinned_in_place;
 use http::{Method, StatusCode, Version};
 use tokio::time::{Instant, timeout_at};
@@ -36,7 +34,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::body::RequestBody;
 use crate::gateway::{DecisionSummary, Gateway, LoggedHead, RequestRecord};
 use crate::informational::{InformationalChannel, InformationalResponse, InformationalSender};
-use crate::ingress::{Client, Handler, Upload};
+use crate::ingress::{Client, Upload};
 use crate::message::{ClientRequest, Response};
 use crate::relay::RelayHandler;
 use crate::response_body::ResponseBody;
@@ -44,12 +42,14 @@ use crate::upstream::OutgoingRequest;
 
 mod admit;
 mod authorizer;
+mod cache;
 mod connection;
 mod edge_body;
 mod edge_budgets;
 mod edge_gate;
 mod edge_quotas;
 mod failover;
+mod handler;
 mod immediate;
 mod parse;
 mod pool;
@@ -60,74 +60,19 @@ pub(crate) mod responses;
 mod selection;
 
 use admit::AdmittedRelay;
+use cache::region::CachedInRegion;
 use edge_body::EdgeBody;
 use edge_budgets::{BudgetStop, Charging, EdgeBudgets};
 use edge_gate::{EdgeGate, GateStop};
 use failover::Failover;
-use immediate::{FutureResponse, refuse_overloaded, respond_now};
-use parse::{EdgeDuty, RequestFacts};
+use immediate::{FutureResponse, respond_now};
+use parse::{CacheStage, EdgeDuty, RequestFacts};
 use regional::{RegionalHead, RegionalRequest};
 use relay::RelayAttempt;
 use responses::ErrorFormat;
 
 /// The result of sending a request to a pool or another node.
 type AttemptResult = Result<Response<ResponseBody>, Failure>;
-
-impl Handler for Gateway {
-    /// Takes one of the worker's request slots, or queues the request, or refuses it.
-    fn handle(
-        self: Rc<Self>,
-        request: Box<ClientRequest<Upload>>,
-        client: &Client,
-    ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-        if let Some(response) = immediate::of_node(&self, &request) {
-            // It takes no request slot, so that a full node responds too.
-            return response;
-        }
-        match self.slots.acquire(|| parse::client_key(&self.settings, &request.headers, client)) {
-            Ok(guard) => serve_at_edge(self, request, client, guard),
-            Err(SlotAdmission::Queue) => Box::pin(serve_queued(self, request, client.clone())),
-            Err(_) => refuse_overloaded(&self, &request),
-        }
-    }
-
-    fn refused(&self, version: Version, reason: Reason) {
-        self.recorder.record_early_refusal(Protocol::of(version), |_| None, reason);
-    }
-
-    fn flooded(&self, flood: Flood) {
-        self.shared.counters.floods.count(flood);
-    }
-
-    fn rejected(&self, rejection: Rejection) {
-        self.shared.counters.rejections.count(rejection);
-    }
-
-    fn readiness(&self, path: &str) -> Option<bool> {
-        (self.settings.ready_path.as_deref() == Some(path)).then(|| self.shared.is_ready())
-    }
-
-    fn wants_spellings(&self) -> bool {
-        self.snapshots.active(&self.snapshot()).preserves_header_case
-    }
-
-    fn client_authorities(&self, server_name: Option<&str>) -> Option<AuthorityNames> {
-        let policy = &self.snapshot().policy;
-        policy.client_authorities.for_server_name(&policy.claims, server_name.unwrap_or_default())
-    }
-}
-
-async fn serve_queued(
-    gateway: Rc<Gateway>,
-    request: Box<ClientRequest<Upload>>,
-    client: Client,
-) -> Response<ResponseBody> {
-    let key = parse::client_key(&gateway.settings, &request.headers, &client);
-    match gateway.slots.queue_for_worker(key).await {
-        Some(guard) => serve_at_edge(gateway, request, &client, guard).await,
-        None => refuse_overloaded(&gateway, &request).await,
-    }
-}
 
 /// Serves a client's request that has a slot, from its head to the head of its response. Only the returned
 /// future waits.
@@ -202,12 +147,17 @@ impl EdgeRequest {
     async fn dispatch(&mut self) -> Response<ResponseBody> {
         loop {
             // Route.
+            if self.facts.cache == CacheStage::Only {
+                self.facts.cache = CacheStage::Ahead;
+            }
             let snapshot = self.gateway.snapshot();
             let mut routed = self.failover.route(&snapshot, &self.facts);
             if routed.rationale.selected_by.is_some() {
                 Box::pin(selection::verify(self, &snapshot, &mut routed)).await;
             }
-            if routed.decision == Decision::Refuse(Reason::NoCompliantRegion) {
+            if routed.decision == Decision::Refuse(Reason::NoCompliantRegion)
+                && !cache::edge::enter_outage(self, &snapshot, &routed)
+            {
                 if self.failover.has_backend_failure() {
                     // The record keeps the attempt that failed.
                     return self.refuse(self.failover.refusal(Reason::NoCompliantRegion));
@@ -244,6 +194,10 @@ impl EdgeRequest {
             }
 
             // Admit.
+            if self.facts.cache == CacheStage::Only && cache::edge::lacks_entry(self, &snapshot, &routed) {
+                self.facts.cache = CacheStage::Bypassed;
+                continue;
+            }
             if !self.is_admitted {
                 self.is_admitted = true;
                 if let Err(stop) = self.admit(&snapshot, &routed) {
@@ -263,6 +217,16 @@ impl EdgeRequest {
             {
                 self.record_decision(&snapshot, &routed, false);
                 return response;
+            }
+
+            // Look in the cache. What that forwards passes this loop again.
+            if self.gate.applied().is_some_and(|gate| gate.cache().is_some())
+                && cache::edge::is_next(self, &routed)
+            {
+                if let Some(response) = cache::edge::hit(self, &snapshot, &routed) {
+                    return response;
+                }
+                return cache::edge::serve(self, &snapshot, &routed).await;
             }
 
             // Serve in this region, or relay.
@@ -321,8 +285,10 @@ impl EdgeRequest {
             .map(|timeout| self.failover.waiting_since().unwrap_or_else(Instant::now) + timeout);
         self.body.limit(limits.body_bytes_max)?;
         self.record.slot().assign(snapshot, index)?;
-        // Requests that are not forwarded use up no budget.
-        if tenant.budgets.is_empty() || !failover::is_forwarded(routed.decision) {
+        // Requests that are not served use up no budget.
+        if tenant.budgets.is_empty()
+            || !(failover::is_forwarded(routed.decision) || self.facts.cache == CacheStage::Only)
+        {
             return Ok(());
         }
         let Self { gateway, facts, gate, record, budgets, .. } = self;
@@ -386,6 +352,12 @@ impl EdgeRequest {
             Decision::Respond { answer, .. } => {
                 self.gate.own_response(answer, &self.facts).ok_or(Failure::not_sent(Reason::UnknownTenant))
             }
+            Decision::Local { tenant, pool }
+                if self.facts.cache.is_in_region()
+                    && self.gate.applied().is_some_and(|gate| gate.cache().is_some()) =>
+            {
+                cache::edge::serve_here(self, snapshot, tenant, pool, informational).await
+            }
             Decision::Local { tenant, pool } => self.serve_here(snapshot, tenant, pool, informational).await,
             Decision::Relay { region, .. } => {
                 let attempt = RelayAttempt {
@@ -426,7 +398,9 @@ impl EdgeRequest {
         let head = self.gate.regional_head(&self.facts.request, &mut copy);
         let may_wait = || !self.failover.has_other_region(&self.gateway, &self.facts, snapshot.here.region);
         let mut response = serve_in_region(&regional, head, may_wait).await?;
-        if let Some(tenant) = snapshot.policy.tenant(regional.target.tenant) {
+        if let Some(tenant) = snapshot.policy.tenant(regional.target.tenant)
+            && !matches!(self.facts.cache, CacheStage::Fetch(_))
+        {
             responses::add_edge_headers(&self.gateway, snapshot, tenant, snapshot.here.region, &mut response);
         }
         Ok(response)
@@ -484,7 +458,7 @@ impl RelayHandler for Gateway {
         body: RequestBody,
         informational: Option<InformationalSender>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>> {
-        let AdmittedRelay { snapshot, tenant, pool, client, gate, mut record } = admission;
+        let AdmittedRelay { snapshot, tenant, pool, client, gate, cache_duty, mut record } = admission;
         record.set_traffic(body.traffic());
         let mut request = parse::relayed_request(&self, head);
         record.describe(|| LoggedHead {
@@ -522,6 +496,13 @@ impl RelayHandler for Gateway {
                 let informational = informational
                     .as_ref()
                     .filter(|_| snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.informational));
+                if let Some(duty) = cache_duty {
+                    let cached =
+                        CachedInRegion { gateway: &self, snapshot, tenant, pool, body: &body, informational };
+                    break 'served Box::pin(cached.serve(head, duty, &mut record))
+                        .await
+                        .map_err(|failure| failure.reason);
+                }
                 let eviction = record.slot().eviction();
                 let mut regional =
                     RegionalRequest::new(&self, snapshot, target, &record, &body, informational);
@@ -532,10 +513,10 @@ impl RelayHandler for Gateway {
             // Finish and record.
             let mut response = result.inspect_err(|reason| record.refused(*reason))?;
             response.headers_mut().append_all(self.node_headers.via(Version::HTTP_11));
-            record.attach_to(&mut response);
             if let Some(gate) = &gate {
-                gate.finish(response.headers_mut());
+                gate.finish(record.consumer.is_some(), response.headers_mut());
             }
+            record.attach_to(&mut response);
             Ok(response)
         }
     }

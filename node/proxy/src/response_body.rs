@@ -45,7 +45,7 @@ pub trait RelayedBody: Body<Data = Bytes, Error = BodyError> {
 }
 
 /// A body of any other kind, which usually transforms another one.
-trait DynBody: Body<Data = Bytes, Error = BodyError> {
+pub(crate) trait DynBody: Body<Data = Bytes, Error = BodyError> {
     /// Returns when a peer accepted the request, if the data comes from one.
     fn accepted(&self) -> Option<Moment> {
         None
@@ -85,6 +85,11 @@ impl ResponseBody {
     /// Wraps the body of a response from another region.
     pub fn tunnel(body: Pin<Box<dyn RelayedBody>>) -> Self {
         Self { kind: Kind::Tunnel(body), observer: None, input: None }
+    }
+
+    /// Wraps a body of any other kind, or one that has an observer and needs a second.
+    pub(crate) fn boxed(body: impl DynBody + 'static) -> Self {
+        Self { kind: Kind::Boxed(Box::pin(body)), observer: None, input: None }
     }
 
     /// Compresses the body from now on. An observer that is set later counts the compressed bytes.
@@ -144,6 +149,12 @@ impl ResponseBody {
             Kind::Tunnel(body) => body.as_mut().poll_frame(cx),
             Kind::Boxed(body) => body.as_mut().poll_frame(cx),
         }
+    }
+}
+
+impl DynBody for ResponseBody {
+    fn accepted(&self) -> Option<Moment> {
+        Self::accepted(self)
     }
 }
 

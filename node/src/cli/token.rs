@@ -17,7 +17,7 @@ pub(super) struct TokenOptions {
     /// Role of the token
     #[arg(long, value_enum)]
     role: Role,
-    /// Limit a token of the role `tenants` to this tenant; can be repeated
+    /// Limit a token of the role `tenants` or `purger` to this tenant; can be repeated
     #[arg(long, value_name = "ID")]
     tenant: Vec<TenantId>,
 }
@@ -30,13 +30,18 @@ enum Role {
     Operator,
     /// Use the tenant API, and nothing else
     Tenants,
+    /// Purge the caches of the listed tenants, and nothing else
+    Purger,
 }
 
 /// Writes the table for node.toml to standard output, and the token itself, which is stored nowhere, to
 /// standard error.
 pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
-    if !options.tenant.is_empty() && !matches!(options.role, Role::Tenants) {
-        return Err(Failure::Failed("--tenant needs `--role tenants`".to_owned()));
+    if !options.tenant.is_empty() && !matches!(options.role, Role::Tenants | Role::Purger) {
+        return Err(Failure::Failed("--tenant needs `--role tenants` or `--role purger`".to_owned()));
+    }
+    if options.tenant.is_empty() && matches!(options.role, Role::Purger) {
+        return Err(Failure::Failed("`--role purger` needs at least one --tenant".to_owned()));
     }
     let Secret { text: token, sha256 } = Secret::generate::<TOKEN_BYTES>("graticule_")?;
     output::print_error(format_args!("the token, which is shown only once: {token}"));
@@ -51,6 +56,7 @@ impl TokenOptions {
             Role::Viewer => "viewer",
             Role::Operator => "operator",
             Role::Tenants => "tenants",
+            Role::Purger => "purger",
         };
         let ids: Vec<_> = self.tenant.iter().map(TenantId::as_str).collect();
         let tenants = if ids.is_empty() { String::new() } else { format!("\ntenants = {ids:?}") };

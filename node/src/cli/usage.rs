@@ -118,7 +118,7 @@ impl<'a> Report<'a> {
         let mut text = csv::row(&["month", "tenant", "consumer", "requests", "bytes_up", "bytes_down"]);
         for usage in totals {
             let consumer = usage.consumer.as_deref().unwrap_or_default();
-            let [requests, up, down] = format::amounts(usage).map(|amount| amount.to_string());
+            let [requests, up, down, _] = format::amounts(usage).map(|amount| amount.to_string());
             text.push_str(&csv::row(&[month, &usage.tenant, consumer, &requests, &up, &down]));
         }
         Ok(text)
@@ -126,11 +126,13 @@ impl<'a> Report<'a> {
 
     fn text(&self) -> String {
         let UsageTotals { month, totals, unexported, .. } = &self.usage;
-        let rows: Vec<_> = totals.iter().map(row).collect();
+        let mut columns = vec!["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"];
+        columns.extend(totals.iter().any(|usage| usage.cache_hits > 0).then_some("CACHE HITS"));
+        let rows: Vec<Vec<_>> = totals.iter().map(|usage| row(usage).take(columns.len()).collect()).collect();
         format!(
             "usage in {month} (UTC) at {}\n\n{}\n\nrecords that wait for `graticule usage export`: {unexported}",
             self.nodes.join(", "),
-            table(&["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"], &rows)
+            table(&columns, &rows)
         )
     }
 }
@@ -184,16 +186,17 @@ fn sum(parts: Vec<UsageTotals>) -> UsageTotals {
             total.requests = total.requests.saturating_add(next.requests);
             total.bytes_up = total.bytes_up.saturating_add(next.bytes_up);
             total.bytes_down = total.bytes_down.saturating_add(next.bytes_down);
+            total.cache_hits = total.cache_hits.saturating_add(next.cache_hits);
         }
         is_same
     });
     sum
 }
 
-fn row(usage: &Usage) -> Vec<String> {
+fn row(usage: &Usage) -> impl Iterator<Item = String> {
     let names = [usage.tenant.clone(), usage.consumer.clone().unwrap_or_else(|| "(anonymous)".to_owned())];
-    let numbers = [usage.requests, usage.bytes_up, usage.bytes_down].map(|number| number.to_string());
-    names.into_iter().chain(numbers).collect()
+    let numbers = format::amounts(usage).map(|number| number.to_string());
+    names.into_iter().chain(numbers)
 }
 
 #[cfg(test)]
@@ -207,6 +210,7 @@ mod tests {
             requests,
             bytes_up,
             bytes_down,
+            cache_hits: 0,
         }
     }
 

@@ -136,6 +136,11 @@ impl LocalTasks {
         let mut tasks =
             Vec::from(start_pool_tasks(checking, resources.failing, policies.subscribe(), activation));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
+        tasks.push(task::spawn("cache", {
+            let shared = Arc::clone(&shared);
+            let clock = Arc::clone(&world.clock);
+            async move { shared.cache.sweep(&*clock, || shared.snapshot()).await }
+        }));
         let dialer = issuers::Dialer::new(world, net.unguarded(), net);
         tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
         tasks.extend(

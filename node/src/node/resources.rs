@@ -102,6 +102,7 @@ impl Resources {
     fn bind(loader: Loader, read: ReadFiles, history: Option<Box<DriverParts>>) -> Result<Self, StartError> {
         let Loader { world, config, .. } = &loader;
         let (shared, refusals) = NodeState::new(read.snapshot, worker::workers(config));
+        shared.cache.write().set_bytes_max(usize::try_from(config.cache.bytes_max).unwrap_or(usize::MAX));
         let generation = generation::next(world, &config.data);
         let sockets = loader.bind_sockets()?;
         let certificates =

@@ -128,6 +128,25 @@ impl Access {
         Ok(())
     }
 
+    /// Checks that `token` may purge the cache of `tenant`.
+    pub(super) fn check_purge(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
+        match token.and_then(|token| self.known(token)).filter(|known| known.role == AdminRole::Purger) {
+            None => self.check(token, AdminRole::Operator),
+            Some(purger) if purger.tenants.iter().flatten().any(|listed| listed == tenant) => Ok(()),
+            Some(purger) => Err(insufficient_role(purger, AdminRole::Operator)),
+        }
+    }
+
+    /// Returns the limit for a call outside of the tenant API. Purgers have their own, because tenants hold such tokens.
+    fn rate_for(&self, token: Option<&str>) -> &CallRate {
+        let purger =
+            token.and_then(|token| self.known(token)).filter(|known| known.role == AdminRole::Purger);
+        self.tokens
+            .iter()
+            .position(|known| Some(known) == purger)
+            .map_or(&self.calls, |at| &self.tenant_limits[at].0)
+    }
+
     /// Authorizes a call of the tenant API, and counts it for the limits of its token.
     pub(super) fn admit_to_tenants(
         &self,
@@ -138,6 +157,9 @@ impl Access {
         self.check_host(host::untrusted(&head.uri, &head.headers))?;
         let token =
             (!self.tokens.is_empty()).then(|| self.authenticate(bearer(&head.headers))).transpose()?;
+        if let Some(purger) = token.filter(|token| token.role == AdminRole::Purger) {
+            return Err(insufficient_role(purger, AdminRole::Tenants));
+        }
         if !head.method.is_safe() {
             if let Some(viewer) = token.filter(|token| token.role == AdminRole::Viewer) {
                 return Err(insufficient_role(viewer, AdminRole::Operator));
@@ -215,6 +237,7 @@ impl CallRate {
 fn insufficient_role(token: &AdminToken, needed: AdminRole) -> Problem {
     let name = &token.name;
     let detail = match token.role {
+        AdminRole::Purger => format!("the token of `{name}` may only purge the tenants that it lists"),
         AdminRole::Tenants => format!("the token of `{name}` is for the tenant API only"),
         role => {
             format!("the token of `{name}` is a {}'s, and this needs an {}'s", role.label(), needed.label())
@@ -233,7 +256,14 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     if route.is_some_and(Route::is_open) {
         return next.run(request).await;
     }
-    let role = if request.method() == Method::POST { AdminRole::Operator } else { AdminRole::Viewer };
+    let role = if route == Some(Route::Purge) {
+        // The handler checks the rest, because the tenant is in the body.
+        AdminRole::Purger
+    } else if request.method() == Method::POST {
+        AdminRole::Operator
+    } else {
+        AdminRole::Viewer
+    };
     let access = &state.access;
     let untrusted = host::untrusted(request.uri(), request.headers());
     if request.uri().path().starts_with("/v1/tenants/") {
@@ -250,7 +280,7 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     let admitted = access
         .check_host(untrusted)
         .and_then(|()| access.check(bearer(request.headers()), role))
-        .and_then(|()| access.calls.admit(state.clock.now()));
+        .and_then(|()| access.rate_for(bearer(request.headers())).admit(state.clock.now()));
     match admitted {
         Ok(()) => next.run(request).await,
         Err(problem) => refusal(problem),

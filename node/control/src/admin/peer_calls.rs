@@ -8,6 +8,7 @@ use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use serde::Serialize;
 
 use super::problems::for_peer;
+use super::purge::Order;
 use super::remote::send;
 use super::{AdminState, cordon, drain, history_use, lists, problem, tenants, why};
 
@@ -21,8 +22,13 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let order = cordon::remote_order(&call.path);
     let role = if input.is_some() || order.is_some() { AdminRole::Operator } else { AdminRole::Viewer };
     let is_about_history = tenants::is_remote_call(&call.path) || history_use::is_remote_call(&call.path);
+    let purge = Order::of(&call);
+    let checked = match &purge {
+        Some(order) => state.access.check_purge(call.token.as_deref(), &order.tenant),
+        None => state.access.check(call.token.as_deref(), role),
+    };
     // Membership in the mesh does not give a node the permissions of an operator.
-    if !is_about_history && let Err(problem) = state.access.check(call.token.as_deref(), role) {
+    if !is_about_history && let Err(problem) = checked {
         return for_peer(&problem);
     }
     if let Some(node) = target.filter(|node| *node != state.node) {
@@ -30,6 +36,10 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if let Some(order) = order {
         return success(&cordon::here(state, &order).await);
+    }
+    if let Some(order) = purge {
+        order.apply(state);
+        return success(&());
     }
     if tenants::is_remote_call(&call.path) {
         return tenants::answer_remote(state, &call.path).await;

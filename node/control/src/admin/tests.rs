@@ -102,6 +102,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         })),
         access: Arc::new(Access::new(Vec::new(), LOOPBACK.ip())),
         subscribers: Arc::default(),
+        purge_retries: Arc::default(),
         own_lists: Arc::default(),
         fleet_lists: Arc::default(),
         watchers: watchers(),

@@ -64,11 +64,12 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         explain(&snapshot, tenant, &request.method, &request.path, request.query_string(), query.ip);
     let routed = decided.decision;
     let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
-    let gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
+    let mut gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
     if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal, decided.decision)
     {
         decided.decision = Decision::Refuse(reason);
     }
+    gate.locate_cache(decided.rationale.record_here);
     let limiters = snapshot.budgets.of(tenant).iter();
     let leases = state.shared.leases.status();
     let limiters =

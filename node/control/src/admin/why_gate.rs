@@ -70,6 +70,24 @@ pub(super) struct GateExplanation {
     pub(super) refusal: Option<Reason>,
 }
 
+impl GateExplanation {
+    /// Adds to the stage `cache` which node caches. `may_store_here` is the verdict of the residency rules.
+    pub(super) fn locate_cache(&mut self, may_store_here: bool) {
+        let place = if self.stages.iter().any(|stage| stage.stage == "ask") {
+            "at the serving node, after the authorizer"
+        } else if may_store_here {
+            "at this edge"
+        } else {
+            "at the serving node, because residency excludes this edge"
+        };
+        if let Some(cache) =
+            self.stages.iter_mut().find(|stage| stage.stage == "cache" && stage.result == "applies")
+        {
+            cache.detail = format!("{place}; {}", cache.detail);
+        }
+    }
+}
+
 /// Explains what `gate` does with a request. The error says what is wrong with the request's credentials.
 pub(super) fn explain(
     gate: Option<&Gate>,

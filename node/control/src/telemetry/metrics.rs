@@ -23,6 +23,7 @@ use crate::history::HistoryHandle;
 mod accounting;
 mod activity;
 mod budgets;
+mod cache;
 mod certificates;
 mod dns;
 mod history;
@@ -112,6 +113,7 @@ impl Metrics {
         let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
         write_requests(tenants, &unknown_tenant, page);
         write_pools(snapshot, tenants, pools, page);
+        cache::write(&self.sources.shared.cache, page);
         plans::write(&snapshot.policy, tenants, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
         quotas::write(snapshot, tenants, &self.sources.shared.quotas, self.sources.clock.wall_s(), page);

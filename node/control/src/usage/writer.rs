@@ -86,7 +86,7 @@ impl Writer {
             unsaved += amounts;
         }
         if unsaved != Amounts::default() {
-            let Amounts { requests, bytes_up, bytes_down } = unsaved;
+            let Amounts { requests, bytes_up, bytes_down, .. } = unsaved;
             tracing::error!(requests, bytes_up, bytes_down, "stopping with usage that could not be saved");
         }
     }
@@ -168,7 +168,7 @@ impl Writer {
         }
         let lost = self.queue.lost();
         if std::mem::replace(&mut self.logged_loss, lost) != lost {
-            let Amounts { requests, bytes_up, bytes_down } = lost;
+            let Amounts { requests, bytes_up, bytes_down, .. } = lost;
             tracing::error!(
                 requests,
                 bytes_up,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::Version;
 
 use crate::Reason;
+use crate::cache_outcome::CacheOutcome;
 
 /// The role of this node for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -107,6 +108,8 @@ pub struct Outcome {
     pub complete: bool,
     /// Whether the response came from a backend of this node's region.
     pub served_here: bool,
+    /// What the cache of this node has done, if it was involved.
+    pub cache: Option<CacheOutcome>,
     /// Time from the request head to the end of the response.
     pub total: Duration,
 }
@@ -123,6 +126,7 @@ impl Outcome {
             bytes_down: 0,
             complete: true,
             served_here: false,
+            cache: None,
             total: Duration::ZERO,
         }
     }

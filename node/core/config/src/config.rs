@@ -17,6 +17,7 @@ use graticule_node_reader::value_readers::{count, expecting, one_of, parsed, tex
 mod acme;
 mod admin;
 mod backends;
+mod cache;
 mod drain;
 mod geo;
 mod history;
@@ -33,6 +34,7 @@ mod usage;
 pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
+pub use cache::CacheConfig;
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;
@@ -69,6 +71,8 @@ settings! {
         admin: AdminConfig = section(admin::read);
         /// The connections to backends.
         backends: BackendsConfig = section(BackendsConfig::read);
+        /// The cache of responses.
+        cache: CacheConfig = section(CacheConfig::read);
         /// The DNS servers that resolve the names of backends; the system's own if there are none.
         dns_servers: Vec<SocketAddr> = within("servers", default(Vec::new(), values(8, address))) => "dns";
         /// The sources for geolocation of IP addresses.

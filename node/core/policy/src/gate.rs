@@ -18,7 +18,7 @@ mod screening;
 mod token;
 mod token_kind;
 
-pub use attestation::{Attestation, must_authorize_again};
+pub use attestation::{Attestation, EdgeCaching, must_authorize_again};
 pub use authorization::{
     Caller, CertificateRefusal, Credentials, Denial, authorize, authorize_selected, verify_selection,
 };

@@ -60,10 +60,10 @@ pub use crate::names::{
     TenantIdError,
 };
 pub use crate::rules::{
-    Access, AccessRule, ApiKeyDigest, Ask, CertificateAuthorities, ClaimCondition, ClaimName, Compression,
-    Consumer, Consumers, Cors, Credential, CredentialPlace, Deprecation, Depths, Encoding, ErrorPages,
-    FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules, Inherited, IssuerName, KeyFault,
-    KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, MediaTypePattern,
+    Access, AccessRule, ApiKeyDigest, Ask, Cache, CertificateAuthorities, ClaimCondition, ClaimName,
+    Compression, Consumer, Consumers, Cors, Credential, CredentialPlace, Deprecation, Depths, Encoding,
+    ErrorPages, FixedResponse, Gate, GateRoute, GateRouteIndex, Grant, HeaderRules, Inherited, IssuerName,
+    KeyFault, KeyId, KeyLocation, KeySet, KeySetError, KeySource, MatchedRoutes, MediaTypePattern,
     MediaTypePatternError, NetworkDenial, NetworkList, Networks, OriginPattern, Page, PlaceKind,
     RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };

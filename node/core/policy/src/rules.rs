@@ -19,6 +19,7 @@ use crate::prefix_match::PrefixMatch;
 
 pub(crate) mod access;
 pub(crate) mod ask;
+mod cache;
 pub(crate) mod compression;
 pub(crate) mod consumers;
 mod cors;
@@ -37,6 +38,7 @@ pub(crate) mod shared;
 
 pub use access::{Access, AccessRule, Grant};
 pub use ask::Ask;
+pub use cache::Cache;
 pub use compression::{Compression, Encoding, MediaTypePattern, MediaTypePatternError};
 pub use consumers::{
     ApiKeyDigest, CertificateAuthorities, ClaimCondition, ClaimName, Consumer, Consumers, Credential,
@@ -102,6 +104,7 @@ route_policies! {
         limits: Option<Inherited<RequestLimits>>,
     }
     Deprecation { deprecated: Option<Inherited<Deprecation>>, }
+    Cache { cache: Option<Inherited<Cache>>, }
 }
 
 /// The request policies of one tenant.

@@ -224,6 +224,12 @@ pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(Tenan
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
 }
 
+/// Returns the regions in which a request for `path` may be served.
+pub fn permitted_regions(tenant: &Tenant, path: &str, client: ClientCountry) -> RegionSet {
+    residency::permission(tenant.residency_for(path), client)
+        .map_or(RegionSet::EMPTY, |permission| permission.all)
+}
+
 /// Returns the tenant of a connection that is passed to a backend of this region, if this node's documents permit that.
 pub fn serves_connection(snapshot: &Snapshot, head: &ConnectionHead) -> Option<TenantIndex> {
     let (tenant, document) = permitted_here(snapshot, &head.tenant, "/", head.client)?;

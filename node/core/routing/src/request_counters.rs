@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use graticule_node_base::Reason;
+use graticule_node_base::cache_outcome::CacheResult;
 use graticule_node_base::outcome::{Class, Outcome, Role};
 use graticule_node_policy::policy::{Policy, TenantIndex};
 
@@ -54,6 +55,7 @@ struct Block {
     repeats: AtomicU64,
     broken: AtomicU64,
     served: AtomicU64,
+    cache: [AtomicU64; CacheResult::ALL.len()],
 }
 
 /// The counters of one role, summed over all workers.
@@ -78,6 +80,8 @@ pub struct Totals {
     pub broken: u64,
     /// Responses from backends of this node's region.
     pub served: u64,
+    /// Requests that the cache has handled, by [`CacheResult`].
+    pub cache: [u64; CacheResult::ALL.len()],
 }
 
 impl RequestCounters {
@@ -189,6 +193,7 @@ impl Default for Block {
             repeats: AtomicU64::new(0),
             broken: AtomicU64::new(0),
             served: AtomicU64::new(0),
+            cache: Default::default(),
         }
     }
 }
@@ -211,6 +216,9 @@ impl Block {
         if !outcome.complete {
             add(&self.broken, 1);
         }
+        if let Some(cache) = outcome.cache {
+            add(&self.cache[cache.result as usize], 1);
+        }
         if outcome.served_here {
             add(&self.served, 1);
         }
@@ -222,6 +230,7 @@ impl Block {
                 *total += counter.load(Ordering::Relaxed);
             }
         };
+        each(&self.cache, &mut totals.cache);
         each(&self.classes, &mut totals.classes);
         each(&self.reasons, &mut totals.reasons);
         each(&self.durations, &mut totals.durations);
@@ -256,6 +265,7 @@ impl Default for Totals {
             repeats: 0,
             broken: 0,
             served: 0,
+            cache: [0; CacheResult::ALL.len()],
         }
     }
 }
@@ -278,14 +288,24 @@ impl Totals {
     fn numbers(&self) -> impl Iterator<Item = &u64> {
         let Self { duration_us, bytes_up, bytes_down, repeats, broken, served, .. } = self;
         let single = [duration_us, bytes_up, bytes_down, repeats, broken, served];
-        self.classes.iter().chain(&self.reasons).chain(&self.durations).chain(single)
+        self.classes.iter().chain(&self.reasons).chain(&self.durations).chain(single).chain(&self.cache)
     }
 
     fn numbers_mut(&mut self) -> impl Iterator<Item = &mut u64> {
-        let Self { classes, reasons, durations, duration_us, bytes_up, bytes_down, repeats, broken, served } =
-            self;
+        let Self {
+            classes,
+            reasons,
+            durations,
+            duration_us,
+            bytes_up,
+            bytes_down,
+            repeats,
+            broken,
+            served,
+            cache,
+        } = self;
         let single = [duration_us, bytes_up, bytes_down, repeats, broken, served];
-        classes.iter_mut().chain(reasons).chain(durations).chain(single)
+        classes.iter_mut().chain(reasons).chain(durations).chain(single).chain(cache)
     }
 }
 

@@ -103,6 +103,12 @@ impl Entry<'_> {
             None => object.null(key!("status")),
         }
         object.number(key!("attempts"), self.outcome.attempts.into());
+        if let Some(cache) = self.outcome.cache {
+            object.label(key!("cache"), cache.result.label());
+            if let Some(reason) = cache.reason {
+                object.label(key!("cache_reason"), reason.label());
+            }
+        }
         if let Some(LastBackend { pool, address, attempts }) = self.backend {
             object.label(key!("pool"), pool);
             object.address(key!("backend"), address);

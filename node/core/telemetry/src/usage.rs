@@ -20,12 +20,15 @@ pub struct UsageKey {
 /// Numbers of requests and of bytes. Sums saturate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amounts {
-    /// Requests that a backend has responded to.
+    /// Requests that a backend or the cache has responded to.
     pub requests: u64,
     /// Bytes of request bodies.
     pub bytes_up: u64,
     /// Bytes of response bodies.
     pub bytes_down: u64,
+    /// The requests that the cache has responded to.
+    #[serde(default)]
+    pub cache_hits: u64,
 }
 
 impl AddAssign for Amounts {
@@ -33,6 +36,7 @@ impl AddAssign for Amounts {
         self.requests = self.requests.saturating_add(more.requests);
         self.bytes_up = self.bytes_up.saturating_add(more.bytes_up);
         self.bytes_down = self.bytes_down.saturating_add(more.bytes_down);
+        self.cache_hits = self.cache_hits.saturating_add(more.cache_hits);
     }
 }
 
@@ -136,7 +140,7 @@ mod tests {
     #[test]
     fn full_table_still_adds_to_its_entries() {
         let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: None };
-        let one = Amounts { requests: 1, bytes_up: 2, bytes_down: u64::MAX };
+        let one = Amounts { requests: 1, bytes_up: 2, bytes_down: u64::MAX, cache_hits: 0 };
         let mut unsaved = UnsavedUsage::default();
         let mut add =
             |now_s| unsaved.add(Period::containing(now_s, Duration::from_secs(1)), key.clone(), one);
@@ -144,6 +148,6 @@ mod tests {
         assert!(!add(UnsavedUsage::ENTRIES_MAX as u64));
         assert!(add(0));
         let (_, _, first) = unsaved.entries().next().unwrap();
-        assert_eq!(first, Amounts { requests: 2, bytes_up: 4, bytes_down: u64::MAX });
+        assert_eq!(first, Amounts { requests: 2, bytes_up: 4, bytes_down: u64::MAX, cache_hits: 0 });
     }
 }

@@ -24,6 +24,7 @@ mod peer_reports;
 mod quota_control;
 mod reloads;
 mod request_tails;
+mod response_cache;
 mod span_sender;
 
 pub use access_log_buffer::{AccessLogBuffer, LogMessage};
@@ -38,6 +39,7 @@ pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
 pub use request_tails::{RequestTails, TailReader, TailRecord};
+pub use response_cache::{FetchSignal, ResponseCache};
 pub use span_sender::{Span, SpanCounts, SpanSender, parent_span};
 
 /// The state that all runtimes of a node share: a snapshot, atomics and bounded queues.
@@ -63,6 +65,7 @@ pub struct NodeState {
     pub quotas: QuotaControl,
     pub issuers: IssuerKeys,
     pub name_server: NameServer,
+    pub cache: ResponseCache,
     /// Whether the node announces that it can order certificates.
     pub orders_certificates: AtomicBool,
     /// The request tunnels of all workers.
@@ -136,6 +139,7 @@ impl NodeState {
             quotas: QuotaControl::default(),
             issuers: IssuerKeys::default(),
             name_server: NameServer::default(),
+            cache: ResponseCache::default(),
             orders_certificates: AtomicBool::new(false),
             paths: Arc::default(),
             liveness: WorkerLiveness::new(workers),

@@ -70,15 +70,16 @@ impl Meter {
         self.queue.is_some()
     }
 
-    /// Counts a request that a backend has responded to. `traffic` has the bytes of its body.
+    /// Counts `first` for a request whose response begins. `traffic` has the bytes of its body.
     pub(super) fn begin(
         &self,
         tenant: &TenantId,
         consumer: Option<&ConsumerName>,
+        first: Amounts,
         traffic: Option<&Traffic>,
     ) -> MeteredRequest {
         let amounts = self.usage.borrow_mut().of(tenant, consumer);
-        add(&amounts, Amounts { requests: 1, ..Amounts::default() });
+        add(&amounts, first);
         let upload = traffic.map(|traffic| self.uploads.borrow_mut().insert(traffic, &amounts));
         self.wake();
         MeteredRequest { amounts, upload, is_body_changed: false }

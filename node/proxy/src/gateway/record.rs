@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Context;
 use std::time::UNIX_EPOCH;
 
+use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
 use graticule_node_base::outcome::{Outcome, Protocol};
 use graticule_node_base::{Moment, Reason, RegionIndex};
 use graticule_node_http::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
@@ -20,6 +21,7 @@ use graticule_node_routing::budget::Permits;
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot};
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
+use graticule_node_telemetry::usage::Amounts;
 
 use super::meter::{BackendBytes, MeteredRequest};
 use super::recorder::{REFUSED, RequestRecorder};
@@ -59,6 +61,34 @@ pub(crate) struct RequestRecord {
     head: Option<LoggedHead>,
     /// Whether the request gets a span; `None` until this is decided.
     has_span: Option<bool>,
+    scope: Scope,
+}
+
+/// What a record is used for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Everything,
+    /// A serving node has counted the request as usage, but not the bytes of a stored response.
+    CountedByPeer,
+    /// The request is not usage.
+    Unbilled,
+    /// It belongs to a fetch of the cache, and is never written.
+    Nothing,
+}
+
+/// Where a fetch of the cache has sent its request.
+#[derive(Debug)]
+pub(crate) struct Attempts {
+    decision: Option<(Rc<ActivePolicy>, DecisionSummary)>,
+    count: u8,
+    last: Option<BackendAttempt>,
+    is_refused: bool,
+}
+
+impl Attempts {
+    pub(crate) fn region(&self) -> Option<RegionIndex> {
+        self.decision.as_ref()?.1.region
+    }
 }
 
 /// The part of a request that is logged and traced.
@@ -83,6 +113,7 @@ impl RequestRecord {
             bytes_down: 0,
             complete: false,
             served_here: false,
+            cache: None,
             total: std::time::Duration::ZERO,
         };
         let started_at = recorder.clock.now();
@@ -104,6 +135,7 @@ impl RequestRecord {
             last_attempt: LastAttempt::default(),
             head: None,
             has_span: None,
+            scope: Scope::Everything,
         })
     }
 
@@ -163,6 +195,67 @@ impl RequestRecord {
         self.outcome.complete = true;
     }
 
+    pub(crate) fn refusal(&self) -> Option<Reason> {
+        self.outcome.reason
+    }
+
+    /// Records that a request which was refused has got a response after all.
+    pub(crate) fn withdraw_refusal(&mut self) {
+        self.outcome = Outcome { reason: None, status: None, complete: false, ..self.outcome };
+    }
+
+    pub(crate) fn exclude_from_usage(&mut self) {
+        self.scope = Scope::Unbilled;
+    }
+
+    /// Records that the cache has the request, and has not forwarded it.
+    pub(crate) fn enter_cache(&mut self) {
+        if let Some((_, summary)) = &mut self.decision {
+            summary.label = "cache";
+        }
+    }
+
+    /// Records what the cache has done. `region` has produced the response.
+    pub(crate) fn cached(&mut self, outcome: CacheOutcome, region: Option<RegionIndex>) {
+        self.outcome.cache = Some(outcome);
+        if outcome.result.is_hit()
+            && let Some((_, summary)) = &mut self.decision
+        {
+            summary.region = region;
+            self.enter_cache();
+        }
+    }
+
+    /// Returns the record for a fetch that the cache makes for this request.
+    pub(crate) fn for_fetch(&self) -> Box<Self> {
+        let mut fetch = Self::begin(&self.recorder, self.protocol, self.slot.for_task());
+        fetch.scope = Scope::Nothing;
+        fetch.decision.clone_from(&self.decision);
+        fetch.outcome.attempts = self.outcome.attempts;
+        fetch
+    }
+
+    pub(crate) fn attempts(&self) -> Attempts {
+        Attempts {
+            decision: self.decision.clone(),
+            count: self.outcome.attempts,
+            last: self.last_attempt.get(),
+            is_refused: self.outcome.reason.is_some(),
+        }
+    }
+
+    /// Records the attempts of a fetch as those of this request.
+    pub(crate) fn adopt(&mut self, attempts: Attempts) {
+        let is_relayed =
+            attempts.decision.as_ref().is_some_and(|(active, summary)| summary.region != Some(active.region));
+        if is_relayed && !attempts.is_refused {
+            self.scope = Scope::CountedByPeer;
+        }
+        self.decision = attempts.decision;
+        self.outcome.attempts = attempts.count;
+        self.last_attempt.set(attempts.last);
+    }
+
     /// Records why a request is not authorized, and returns the reason for its refusal.
     pub(crate) fn denied(&mut self, gate: &Gate, denial: &Denial) -> Reason {
         self.consumer = denial.consumer().map(|at| gate.consumers.all()[at].name.clone());
@@ -214,12 +307,21 @@ impl RequestRecord {
         self.usage.as_mut().map(MeteredRequest::backend_bytes)
     }
 
-    /// Counts the request as usage if the response comes from a backend that this node has sent it to. So
-    /// the two ends of a tunnel do not both count it, and it is recorded where it may be served.
+    /// Counts the request as usage if the response comes from this node's cache, or from a backend that it has called.
+    /// So the two ends of a tunnel do not both count it, and it is recorded where it may be served.
     fn begin_usage(&self) -> Option<MeteredRequest> {
-        let is_from_backend = self.outcome.reason.is_none() && self.last_attempt.get().is_some();
-        let tenant = self.tenant().filter(|_| is_from_backend)?;
-        Some(self.recorder.meter.begin(&tenant.id, self.consumer.as_ref(), self.traffic.as_ref()))
+        let result = self.outcome.cache.map(|cache| cache.result);
+        let is_hit = result.is_some_and(CacheResult::is_hit);
+        let is_from_here =
+            is_hit || result == Some(CacheResult::Revalidated) || self.last_attempt.get().is_some();
+        let tenant = self.tenant().filter(|_| is_from_here && self.outcome.reason.is_none())?;
+        let requests = match self.scope {
+            Scope::Everything => 1,
+            Scope::CountedByPeer => 0,
+            Scope::Unbilled | Scope::Nothing => return None,
+        };
+        let first = Amounts { requests, cache_hits: is_hit.into(), ..Amounts::default() };
+        Some(self.recorder.meter.begin(&tenant.id, self.consumer.as_ref(), first, self.traffic.as_ref()))
     }
 
     /// Counts the request for its consumer, whose name is personal data.
@@ -246,6 +348,7 @@ impl RequestRecord {
     fn final_outcome(&self, now: Moment) -> Outcome {
         let bytes_up = self.traffic.as_ref().map_or(0, Traffic::up);
         let served_here = self.outcome.reason.is_none()
+            && !self.outcome.cache.is_some_and(|cache| cache.result.is_hit())
             && self.decision.as_ref().is_some_and(|(active, summary)| summary.region == Some(active.region));
         Outcome { bytes_up, served_here, total: now.since(self.started_at), ..self.outcome }
     }
@@ -385,6 +488,9 @@ impl BodyObserver for RequestRecord {
 
 impl Drop for RequestRecord {
     fn drop(&mut self) {
+        if self.scope == Scope::Nothing {
+            return;
+        }
         if self.outcome.reason.is_none() && self.slot.is_evicted() {
             self.outcome.reason = Some(Reason::Overloaded);
             self.outcome.complete = false;

@@ -61,7 +61,7 @@ pub(crate) struct Slot {
     slots: Rc<Slots>,
     id: RequestId,
     client: ClientKey,
-    _guard: InFlightGuard,
+    _guard: Option<InFlightGuard>,
 }
 
 /// How a request waits for a slot.
@@ -117,7 +117,7 @@ impl Slots {
         if !self.is_monitoring.replace(true) {
             task::spawn_detached("slots", Rc::clone(self).monitor());
         }
-        Slot { slots: Rc::clone(self), id, client, _guard: guard }
+        Slot { slots: Rc::clone(self), id, client, _guard: Some(guard) }
     }
 
     /// Counts a request as in flight if it gets one of the worker's slots. `client` is called only if slots are
@@ -263,6 +263,12 @@ impl Slot {
     /// Returns the client whose request holds the slots.
     pub(crate) fn client(&self) -> ClientKey {
         self.client
+    }
+
+    /// Returns a slot for a task that works for this request, and is not counted as in flight a second time.
+    pub(crate) fn for_task(&self) -> Self {
+        let id = self.slots.requests.borrow_mut().enter(self.client, Flow::default());
+        Self { slots: Rc::clone(&self.slots), id, client: self.client, _guard: None }
     }
 
     /// Counts the slot for `tenant`. Fails if the tenant floods this worker, and the slot is kept for others.

@@ -8,8 +8,10 @@ use graticule_node_base::outcome::Protocol;
 use graticule_node_http::{headers, path};
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{Content, PoolIndex, TenantIndex};
-use graticule_node_routing::decide::{RelayedRequest, serve};
+use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve};
 
+use super::cache;
+use super::regional::CacheDuty;
 use super::relayed_gate::RelayedGate;
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
 
@@ -23,6 +25,7 @@ pub struct AdmittedRelay {
     pub(super) client: Option<IpAddr>,
     /// The stages of the tenant's request policies that remain, if it has any.
     pub(super) gate: Option<Box<RelayedGate>>,
+    pub(super) cache_duty: Option<CacheDuty>,
     pub(super) record: Box<RequestRecord>,
 }
 
@@ -51,15 +54,38 @@ pub(super) fn relayed(gateway: &Gateway, head: &RequestHead, edge: IpAddr) -> Re
         client: head.client,
         random: gateway.random.next_u32(),
     };
-    let (tenant, mut pool) = serve(&snapshot, &relayed)?;
+    let mut is_down = false;
+    let mut select = |relayed: &RelayedRequest<'_>| {
+        serve(&snapshot, relayed).or_else(|reason| {
+            is_down = true;
+            unusable_pool(&snapshot, relayed).filter(|_| reason == Reason::NoCompliantRegion).ok_or(reason)
+        })
+    };
+    let (tenant, mut pool) = select(&relayed)?;
     let gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
-    if let Some(headers) = &gate.as_ref().and_then(|gate| gate.headers_with_keys(&snapshot, head)) {
-        let content = Content { headers, ..content };
-        (_, pool) = serve(&snapshot, &RelayedRequest { content, ..relayed })?;
+    let mut cache_duty = None;
+    if let Some(gate) = &gate {
+        let with_keys = gate.headers_with_keys(&snapshot, head);
+        let content = Content { headers: with_keys.as_ref().unwrap_or(&head.headers), ..content };
+        if with_keys.is_some() {
+            (_, pool) = select(&RelayedRequest { content, ..relayed })?;
+        }
+        cache_duty = gate.cache_duty(&snapshot, &content);
+    }
+    if is_down && !(head.method.is_safe() && cache_duty.is_some()) {
+        return Err(Reason::NoCompliantRegion);
     }
     let slot = gateway.slots.take(client_key, guard);
     slot.assign(&snapshot, tenant)?;
     let mut record = RequestRecord::begin(&gateway.recorder, Protocol::Tunnel, slot);
     record.begin_attempt(&snapshot, DecisionSummary::served(tenant, snapshot.here.region, head.client));
-    Ok(AdmittedRelay { snapshot, tenant, pool, client, gate, record })
+    Ok(AdmittedRelay { snapshot, tenant, pool, client, gate, cache_duty, record })
+}
+
+/// Returns a pool for a request that residency permits here, but that only the cache can respond to.
+#[cold]
+fn unusable_pool(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Option<(TenantIndex, PoolIndex)> {
+    let index = snapshot.policy.tenant_by_id(relayed.tenant)?;
+    let tenant = snapshot.policy.tenant(index)?;
+    Some((index, cache::region::any_pool(tenant, tenant.split_for(&relayed.content), snapshot.here.region)?))
 }

@@ -15,6 +15,7 @@ use crate::ingress::Upload;
 use crate::message::Response;
 use crate::response_body::ResponseBody;
 
+#[derive(Default)]
 pub(super) struct EdgeBody {
     /// What is sent to a backend or a peer.
     pub(super) stream: RequestBody,

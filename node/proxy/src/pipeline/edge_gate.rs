@@ -1,5 +1,6 @@
 //! Applies a tenant's request policies at the edge: authentication, own responses, and the last changes to a response.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,9 +9,10 @@ use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_http::headers;
 use graticule_node_policy::compression::{Negotiation, forbids_transformation, restore_entity_tags};
-use graticule_node_policy::gate::{self, Answer, Attestation, Caller, RequestUrl, ask};
+use graticule_node_policy::gate::{self, Answer, Attestation, Caller, EdgeCaching, RequestUrl, ask};
 use graticule_node_policy::policy::{
-    Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, MatchedRoutes, TenantIndex,
+    Cache, Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, Inherited, MatchedRoutes,
+    TenantIndex,
 };
 use graticule_node_routing::decide::{ClientTransport, ExplainedDecision, Snapshot};
 use http::{Method, StatusCode};
@@ -18,7 +20,7 @@ use http_body::Body;
 use tokio::time::Instant;
 
 use super::failover::is_forwarded;
-use super::parse::RequestFacts;
+use super::parse::{CacheStage, RequestFacts};
 use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
 use crate::body::RequestBody;
 use crate::gateway::{ActivePolicy, Authenticator, Evidence, Gateway, KeyWait, NotAuthorized, RequestRecord};
@@ -26,10 +28,11 @@ use crate::message::{Response, UpstreamRequest};
 use crate::response_body::{EncoderSlot, EncoderSlots, ResponseBody};
 
 /// The state of the request policies for one request; empty if its tenant has none.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct EdgeGate(Option<Box<GateState>>);
 
 /// A request under one version of its tenant's gate.
+#[derive(Clone)]
 struct GateState {
     /// Holds the gate with a count of this worker's own, so that workers do not contend for the gate's.
     active: Rc<ActivePolicy>,
@@ -62,7 +65,7 @@ pub(super) enum GateStop {
 }
 
 impl EdgeGate {
-    /// Authorizes a request that is to be forwarded: once, and again only if the documents change between attempts.
+    /// Authorizes a request that is to be served: once, and again only if the documents change between attempts.
     #[inline]
     pub(super) fn authenticate(
         &mut self,
@@ -100,7 +103,7 @@ impl EdgeGate {
             let request = Rc::make_mut(&mut facts.request);
             cookies.renew(request.target.path(), &mut request.headers);
         }
-        if state.is_authorized || !is_forwarded(routed.decision) {
+        if state.is_authorized || !(is_forwarded(routed.decision) || facts.cache == CacheStage::Only) {
             return Ok(());
         }
         let evidence = match routed.rationale.selected_by {
@@ -228,6 +231,25 @@ impl<'g> AppliedGate<'g> {
         self.gate.route(self.routes.exact)
     }
 
+    pub(super) fn cache(self) -> Option<&'g Inherited<Cache>> {
+        self.gate.cache(self.routes)
+    }
+
+    pub(super) fn has_authorizer(self) -> bool {
+        self.gate.ask(self.routes).is_some()
+    }
+
+    /// Returns the request as the cache sees it. It is copied only if identifying it changes something.
+    pub(super) fn for_cache(self, request: &UpstreamRequest) -> Cow<'_, UpstreamRequest> {
+        let has = |name: &str| request.headers.contains(name);
+        let is_changed = self.caller.is_some()
+            || has(gate::CONSUMER.name())
+            || has(gate::SUBJECT.name())
+            || self.gate.reserved_headers.iter().any(|name| has(name))
+            || self.route().compression.is_some() && (has("if-none-match") || has("if-range"));
+        if is_changed { Cow::Owned(self.identified(request)) } else { Cow::Borrowed(request) }
+    }
+
     /// Returns the subject of the caller's token or certificate.
     pub(super) fn subject(self) -> Option<&'g str> {
         self.caller?.subject.as_deref()
@@ -269,11 +291,13 @@ impl<'g> AppliedGate<'g> {
         self,
         request: &UpstreamRequest,
         plan_version: Option<DocumentVersion>,
+        caching: Option<EdgeCaching>,
     ) -> UpstreamRequest {
         let mut request = self.identified(request);
         let mut attestation = Attestation::of(self.gate, self.routes, self.caller, &request.headers);
         attestation.is_selected = self.is_selected;
         attestation.plan_version = plan_version;
+        attestation.caching = caching;
         attestation.write(&mut request.headers);
         Attestation::enclose_keys(self.gate, &mut request.headers);
         request

@@ -12,6 +12,7 @@ use graticule_node_http::http1::TARGET_BYTES_MAX;
 use graticule_node_http::path;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_mesh::framing::RequestHead;
+use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_policy::policy::Content;
 use graticule_node_routing::decide::ClientTransport;
 use http::uri::PathAndQuery;
@@ -50,6 +51,39 @@ pub(super) struct RequestFacts {
     trace: TraceContext,
     /// The random ID of this node's span.
     span: u64,
+    pub(super) cache: CacheStage,
+}
+
+/// Where a request is in relation to the cache phase.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CacheStage {
+    /// It has not reached the phase, or its route has none.
+    Ahead,
+    /// Like `Ahead`, but no region is usable, so that only a cache can respond.
+    Only,
+    /// No cache responds to it.
+    Bypassed,
+    /// It is the copy with which this edge fills its cache. Its response gets no headers of the edge.
+    Fetch(EdgeCaching),
+    /// The node that contacts the backend caches.
+    InRegion,
+    /// Like `InRegion`, at nodes that have no usable backend.
+    InOutage,
+}
+
+impl CacheStage {
+    pub(super) fn is_in_region(self) -> bool {
+        matches!(self, Self::InRegion | Self::InOutage)
+    }
+
+    /// Returns what the edge tells the serving node.
+    pub(super) fn attested(self) -> Option<EdgeCaching> {
+        match self {
+            Self::Ahead | Self::Only | Self::InRegion | Self::InOutage => None,
+            Self::Bypassed => Some(EdgeCaching::ForClient),
+            Self::Fetch(purpose) => Some(purpose),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -87,6 +121,22 @@ impl RequestFacts {
         let trace = Some(self.trace);
         let request = Rc::clone(&self.request);
         LoggedHead { request, client: self.client, trace, span: self.span }
+    }
+
+    /// Returns the facts of the request with which the cache fetches the response to this one.
+    pub(super) fn for_fetch(&self, request: UpstreamRequest, purpose: EdgeCaching) -> Self {
+        Self {
+            request: Rc::new(request),
+            matched_path: self.matched_path.clone(),
+            alternatives: self.alternatives.clone(),
+            host: self.host.clone(),
+            informational: self.informational.clone().filter(|_| purpose == EdgeCaching::ForClient),
+            upgrade: None,
+            duty: None,
+            tls: self.tls.clone(),
+            cache: CacheStage::Fetch(purpose),
+            ..*self
+        }
     }
 
     pub(super) fn host(&self) -> &str {
@@ -184,6 +234,7 @@ pub(super) fn client_request(
         client: address,
         trace,
         span,
+        cache: CacheStage::Ahead,
     };
     Ok((facts, body))
 }
@@ -227,6 +278,7 @@ pub(super) fn connection(
         client: Some(addresses.source.ip()),
         trace,
         span,
+        cache: CacheStage::Ahead,
     })
 }
 

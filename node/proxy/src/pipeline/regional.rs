@@ -44,8 +44,17 @@ pub(super) struct RegionalStages<'a> {
     pub(super) edge: Option<&'a InformationalSender>,
 }
 
+/// What the cache of the node that contacts a backend does for a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CacheDuty {
+    /// With the position of the content rule that has selected the pool.
+    Serve { content_rule: Option<usize> },
+    /// The edge has handled the request, but its unsafe method concerns this node's entries too.
+    Invalidate,
+}
+
 /// What external authorizers have responded to one request.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct AuthorizerOutcome {
     /// The cookies that approvals have set, in all attempts.
     pub(super) cookies: RefCell<ApprovalCookies>,

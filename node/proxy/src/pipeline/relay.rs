@@ -12,7 +12,7 @@ use graticule_node_routing::retry::Failure;
 
 use super::edge_gate::EdgeGate;
 use super::failover::Failover;
-use super::parse::RequestFacts;
+use super::parse::{CacheStage, RequestFacts};
 use super::{AttemptResult, responses};
 use crate::body::RequestBody;
 use crate::gateway::Gateway;
@@ -49,10 +49,13 @@ impl RelayAttempt<'_> {
         let gateway = self.gateway;
         let peer = tunnel.target.id;
         self.failover.add_tried_peer(peer);
-        let attested = self
-            .gate
-            .applied()
-            .map(|gate| gate.for_tunnel(&self.facts.request, snapshot.policy.plan_version(tenant)));
+        let attested = self.gate.applied().map(|gate| {
+            gate.for_tunnel(
+                &self.facts.request,
+                snapshot.policy.plan_version(tenant),
+                self.facts.cache.attested(),
+            )
+        });
         let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
         if let Some(attested) = &attested {
             head.headers = &attested.headers;
@@ -79,13 +82,18 @@ impl RelayAttempt<'_> {
         {
             outcome.is_rejected.set(true);
         }
-        responses::add_edge_headers(gateway, snapshot, tenant, region, &mut response);
+        if !matches!(self.facts.cache, CacheStage::Fetch(_)) {
+            responses::add_edge_headers(gateway, snapshot, tenant, region, &mut response);
+        }
         Ok(response)
     }
 
     /// Returns a tunnel to a node of `region` that the request was not sent to.
     fn tunnel(&self, snapshot: &Snapshot, tenant: &Tenant, region: RegionIndex) -> Option<Rc<Tunnel>> {
         let tunnels = &self.gateway.tunnels;
+        if self.facts.cache == CacheStage::InOutage {
+            return tunnels.get(peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())?.id);
+        }
         let in_flight = |peer| tunnels.in_flight(peer);
         let random = self.gateway.random.next_u32();
         let peer =

@@ -7,12 +7,12 @@ use graticule_node_http::headers::Headers;
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::{
-    self, Attestation, CONSUMER, Caller, Denial, SUBJECT, must_authorize_again,
+    self, Attestation, CONSUMER, Caller, Denial, EdgeCaching, SUBJECT, must_authorize_again,
 };
-use graticule_node_policy::policy::{CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex};
+use graticule_node_policy::policy::{Content, CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 
-use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
+use super::regional::{AuthorizerOutcome, CacheDuty, RegionalHead, RegionalStages};
 use super::responses;
 use crate::gateway::{Authenticator, Evidence, NotAuthorized, RequestRecord};
 use crate::informational::InformationalSender;
@@ -25,6 +25,8 @@ pub(super) struct RelayedGate {
     attestation: Option<Attestation>,
     /// The routes of this node's gate, if it has one.
     routes: Option<MatchedRoutes>,
+    /// How this node's document compares with that of the edge.
+    version: Ordering,
     must_authorize: bool,
     /// Whether this node calls an external authorizer.
     has_authorizer: bool,
@@ -59,6 +61,7 @@ impl RelayedGate {
             tenant: index,
             attestation,
             routes,
+            version,
             must_authorize,
             has_authorizer,
             outcome: AuthorizerOutcome::default(),
@@ -67,6 +70,20 @@ impl RelayedGate {
 
     pub(super) fn has_authorizer(&self) -> bool {
         self.has_authorizer
+    }
+
+    /// Returns what the cache of this node does for the request, if anything.
+    pub(super) fn cache_duty(&self, snapshot: &Snapshot, content: &Content<'_>) -> Option<CacheDuty> {
+        let (gate, routes) = self.own(snapshot)?;
+        gate.cache(routes)?;
+        if self.edge_caching().is_some() {
+            return (!content.method.is_safe()).then_some(CacheDuty::Invalidate);
+        }
+        Some(CacheDuty::Serve { content_rule: snapshot.policy.tenant(self.tenant)?.content_rule(content) })
+    }
+
+    fn edge_caching(&self) -> Option<EdgeCaching> {
+        self.attestation?.caching
     }
 
     /// Authorizes the request again if the edge's attestation is not enough, and replaces that by the caller's identity.
@@ -99,6 +116,9 @@ impl RelayedGate {
             }
             None => {}
         }
+        if self.edge_caching() == Some(EdgeCaching::InBackground) {
+            record.exclude_from_usage();
+        }
         record.consumer = header_text(request, CONSUMER.name()).and_then(|name| name.parse().ok());
         if let Some(attestation) = self.attestation {
             attestation.remove_with_keys(&mut request.headers);
@@ -122,7 +142,14 @@ impl RelayedGate {
     }
 
     /// Prepares the headers of a response for the edge.
-    pub(super) fn finish(&self, response: &mut Headers) {
+    pub(super) fn finish(&self, has_consumer: bool, response: &mut Headers) {
+        if let Some(edge) = self.attestation.filter(|edge| edge.caching.is_some()) {
+            // The edge would share what only this node knows to be personal, or keep what outdated rules have made.
+            let is_personal = self.has_authorizer || has_consumer && edge.verifier.is_none();
+            if is_personal || self.version == Ordering::Less {
+                responses::mark_as_skewed(response);
+            }
+        }
         if self.outcome.is_rejected.get() {
             responses::mark_as_rejection(response);
         } else {

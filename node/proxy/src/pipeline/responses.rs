@@ -168,6 +168,17 @@ pub(super) fn is_marked_as_rejection(response: &Headers) -> bool {
     response.get(REGION.name()) == Some(REJECTION_MARK)
 }
 
+/// Tells an edge that caches not to store a response, because it was made under other rules. The mark is in the same
+/// header as that of a rejection.
+pub(super) fn mark_as_skewed(response: &mut Headers) {
+    response.insert_known(REGION, SKEW_MARK);
+}
+
+/// Returns whether a response from a tunnel has either mark.
+pub(super) fn is_marked(response: &Headers) -> bool {
+    response.contains(REGION.name())
+}
+
 /// Adds the headers of the edge to a response from `region`.
 pub(super) fn add_edge_headers(
     gateway: &Gateway,
@@ -190,5 +201,6 @@ const GRPC: &[u8] = b"application/grpc";
 const PROBLEM_BYTES_USUAL: usize = 384;
 const PROBLEM_HEADERS_USUAL: usize = 8;
 const REJECTION_MARK: &[u8] = b"(authorizer)";
+const SKEW_MARK: &[u8] = b"(skew)";
 const PROXY_STATUS: &str = "proxy-status";
 const REGION: KnownName = KnownName::new("x-graticule-region: ");

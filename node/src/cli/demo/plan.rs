@@ -23,7 +23,7 @@ pub(super) struct Tenant {
 
 pub(super) static REGIONS: [Region; 3] = [EU_CENTRAL, US_EAST, AP_SOUTHEAST];
 
-pub(super) static TENANTS: [Tenant; 5] = [
+pub(super) static TENANTS: [Tenant; 6] = [
     Tenant {
         id: "berlin",
         host: "berlin.example",
@@ -63,6 +63,14 @@ pub(super) static TENANTS: [Tenant; 5] = [
         plan: Some("free"),
         rules: "",
         pools: &[],
+    },
+    Tenant {
+        id: "catalogue",
+        host: "catalogue.example",
+        residency: "anywhere (cached)",
+        plan: None,
+        rules: "allow = [\"any\"]\n\n[cache]\ndefault_ttl = \"1m\"\nstale_if_error = \"1h\"\n",
+        pools: &["eu-central"],
     },
 ];
 

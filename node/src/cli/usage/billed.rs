@@ -20,7 +20,7 @@ impl Billed {
     /// Notes a line of the file. One whose amounts cannot be read counts as complete.
     pub(super) fn note(&mut self, id: &str, read_amounts: impl FnOnce() -> Option<Amounts>) {
         if let Some(billed) = self.0.get_mut(id) {
-            *billed = Some(read_amounts().unwrap_or([u64::MAX; 3]));
+            *billed = Some(read_amounts().unwrap_or([u64::MAX; 4]));
         }
     }
 
@@ -32,12 +32,12 @@ impl Billed {
             let billed = self.0.entry(id.clone()).or_default();
             let Some(billed) = billed else {
                 *billed = Some(rest);
-                let [requests, bytes_up, bytes_down] = rest;
-                let usage = Usage { requests, bytes_up, bytes_down, ..record.usage.clone() };
+                let [requests, bytes_up, bytes_down, cache_hits] = rest;
+                let usage = Usage { requests, bytes_up, bytes_down, cache_hits, ..record.usage.clone() };
                 return Some(UsageRecord { id, usage, ..record.clone() });
             };
             rest = std::array::from_fn(|at| rest[at].saturating_sub(billed[at]));
-            if rest == [0; 3] {
+            if rest == [0; 4] {
                 break;
             }
         }

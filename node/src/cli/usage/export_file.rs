@@ -171,7 +171,14 @@ mod tests {
     use super::*;
 
     fn record(number: usize) -> UsageRecord {
-        let usage = Usage { tenant: "acme".into(), consumer: None, requests: 1, bytes_up: 2, bytes_down: 3 };
+        let usage = Usage {
+            tenant: "acme".into(),
+            consumer: None,
+            requests: 1,
+            bytes_up: 2,
+            bytes_down: 3,
+            cache_hits: 0,
+        };
         let start = "2026-12-25T18:00:00Z".into();
         let end = "2026-12-25T19:00:00Z".into();
         UsageRecord {

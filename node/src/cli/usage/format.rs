@@ -15,8 +15,8 @@ pub(super) enum Format {
     Csv,
 }
 
-/// Requests, bytes up and bytes down.
-pub(super) type Amounts = [u64; 3];
+/// Requests, bytes up, bytes down and cache hits.
+pub(super) type Amounts = [u64; 4];
 
 /// The part of a JSON record that identifies it.
 #[derive(Deserialize)]
@@ -69,7 +69,7 @@ impl Format {
             Self::Csv => {
                 let UsageRecord { id, start, end, node, region, usage } = record;
                 let consumer = usage.consumer.as_deref().unwrap_or_default();
-                let [requests, up, down] = amounts(usage).map(|amount| amount.to_string());
+                let [requests, up, down, _] = amounts(usage).map(|amount| amount.to_string());
                 let line =
                     csv::row(&[id, node, region, &usage.tenant, consumer, &requests, &up, &down, start, end]);
                 if read_csv(line.as_bytes()).is_none() {
@@ -118,7 +118,7 @@ impl Format {
 }
 
 pub(super) fn amounts(usage: &Usage) -> Amounts {
-    [usage.requests, usage.bytes_up, usage.bytes_down]
+    [usage.requests, usage.bytes_up, usage.bytes_down, usage.cache_hits]
 }
 
 /// Returns the id and the amounts of a complete row.
@@ -131,7 +131,8 @@ fn read_csv(line: &[u8]) -> Option<(&str, Amounts)> {
     if !is_id || !end.ends_with('Z') || row.contains(['\0', '\n']) {
         return None;
     }
-    Some((id, [requests.parse().ok()?, up.parse().ok()?, down.parse().ok()?]))
+    // There is no column for cache hits, so a row never lacks any.
+    Some((id, [requests.parse().ok()?, up.parse().ok()?, down.parse().ok()?, u64::MAX]))
 }
 
 fn without_line_end(line: &[u8]) -> &[u8] {
@@ -161,6 +162,7 @@ mod tests {
                 requests: 5_210,
                 bytes_up: 48_113,
                 bytes_down: 9_921_740,
+                cache_hits: 0,
             },
         }
     }

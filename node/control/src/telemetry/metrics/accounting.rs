@@ -59,7 +59,7 @@ mod tests {
             .get_or_init(|| Arc::new(UsageQueue::new(World::system().clock, Duration::from_hours(1))));
         queue.unexported.store(7, Ordering::Relaxed);
         queue.is_failing.store(true, Ordering::Relaxed);
-        queue.lose(Amounts { requests: 1, bytes_up: 20, bytes_down: 300 });
+        queue.lose(Amounts { requests: 1, bytes_up: 20, bytes_down: 300, cache_hits: 0 });
         let expected = [
             "graticule_usage_records_unexported 7",
             "graticule_usage_writable 0",

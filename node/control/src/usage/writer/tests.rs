@@ -264,7 +264,7 @@ fn key(name: &str) -> UsageKey {
 /// 2026-12-31T22:00:00Z.
 const START_S: u64 = 1_798_754_400;
 const HOUR: Duration = Duration::from_hours(1);
-const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100 };
+const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100, cache_hits: 0 };
 
 #[test]
 fn clone_puts_the_records_of_the_original_aside() {

@@ -78,8 +78,8 @@ pub(super) fn total(key: &str, amounts: Amounts) -> Usage {
 }
 
 fn usage(tenant: String, consumer: Option<String>, amounts: Amounts) -> Usage {
-    let Amounts { requests, bytes_up, bytes_down } = amounts;
-    Usage { tenant, consumer, requests, bytes_up, bytes_down }
+    let Amounts { requests, bytes_up, bytes_down, cache_hits } = amounts;
+    Usage { tenant, consumer, requests, bytes_up, bytes_down, cache_hits }
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {

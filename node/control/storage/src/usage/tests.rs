@@ -14,7 +14,7 @@ use super::*;
 const START_S: u64 = 1_798_754_400;
 const HOUR: Duration = Duration::from_hours(1);
 const HOUR_S: u64 = HOUR.as_secs();
-const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100 };
+const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100, cache_hits: 0 };
 
 fn origin() -> Origin {
     Origin { node: "eu-1".to_owned(), region: "eu".to_owned() }

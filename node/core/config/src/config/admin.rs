@@ -40,7 +40,7 @@ settings! {
         role: AdminRole = required("\"viewer\"", one_of(ROLES));
         /// SHA-256 of the token. A slower hash is not needed, because tokens are generated randomly.
         sha256: [u8; 32] = required("\"..\"", digest);
-        /// The tenants to which a token of the role `tenants` is limited; `None` for all.
+        /// The tenants to which a token of the role `tenants` or `purger` is limited; `None` for all.
         tenants: Option<Vec<TenantId>> = optional(values(TOKEN_TENANTS_MAX, parsed));
     }
 }
@@ -57,6 +57,8 @@ impl fmt::Debug for AdminToken {
 /// A role in the admin API. Outside of the tenant API, higher roles include the permissions of lower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdminRole {
+    /// Can purge the caches of its tenants, and nothing else.
+    Purger,
     /// Can use the tenant API, and nothing else.
     Tenants,
     /// Read access.
@@ -69,6 +71,7 @@ impl AdminRole {
     /// Returns the role as written in the configuration.
     pub const fn label(self) -> &'static str {
         match self {
+            Self::Purger => "purger",
             Self::Tenants => "tenants",
             Self::Viewer => "viewer",
             Self::Operator => "operator",
@@ -115,11 +118,18 @@ fn tokens(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<AdminToken>> {
 
 fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
     let token = AdminToken::read(diagnostics, node)?;
-    if let Some(written) = node.get("tenants").filter(|_| token.role != AdminRole::Tenants) {
+    if let Some(written) = node.get("tenants").filter(|_| token.role > AdminRole::Tenants) {
         diagnostics.error_with(
             written.location,
             format!("a token of the role `{}` cannot be limited to tenants", token.role.label()),
             "write `role = \"tenants\"`, or remove `tenants`",
+        );
+    }
+    if token.role == AdminRole::Purger && node.get("tenants").is_none() {
+        diagnostics.error_with(
+            node.location,
+            "a token of the role `purger` must list its tenants",
+            "add `tenants = [\"ID\"]`",
         );
     }
     Some(token)
@@ -151,7 +161,11 @@ fn hex(text: &str) -> Option<[u8; 32]> {
     Some(bytes)
 }
 
-const ROLES: &[(&str, AdminRole)] =
-    &[("viewer", AdminRole::Viewer), ("operator", AdminRole::Operator), ("tenants", AdminRole::Tenants)];
+const ROLES: &[(&str, AdminRole)] = &[
+    ("viewer", AdminRole::Viewer),
+    ("operator", AdminRole::Operator),
+    ("tenants", AdminRole::Tenants),
+    ("purger", AdminRole::Purger),
+];
 const TOKENS_MAX: usize = 64;
 const TOKEN_TENANTS_MAX: usize = 1_000;

@@ -29,6 +29,27 @@ pub struct Attestation {
     pub is_selected: bool,
     /// The version of the tenant's plan, if it has one.
     pub plan_version: Option<DocumentVersion>,
+    /// Set if the edge caches, so that the serving node does not. One cache could refill the other during a purge.
+    pub caching: Option<EdgeCaching>,
+}
+
+/// For whom the cache of an edge sends a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EdgeCaching {
+    ForClient,
+    /// It renews a stale entry, which is not usage.
+    InBackground,
+}
+
+impl EdgeCaching {
+    const ALL: [Self; 2] = [Self::ForClient, Self::InBackground];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::ForClient => "cache",
+            Self::InBackground => "cache-refresh",
+        }
+    }
 }
 
 /// Returns whether the serving node has to authorize a relayed request again. `version` compares its version of the
@@ -65,6 +86,7 @@ impl Attestation {
             has_bearer_key: has_key_in_authorization(gate, caller, headers),
             is_selected: false,
             plan_version: None,
+            caching: None,
         }
     }
 
@@ -90,6 +112,9 @@ impl Attestation {
         }
         if let Some(DocumentVersion(version)) = self.plan_version {
             line.extend([" ", PLAN, &version.to_string()]);
+        }
+        if let Some(caching) = self.caching {
+            line.extend([" ", caching.word()]);
         }
         headers.insert_known(HEADER, line);
     }
@@ -152,6 +177,9 @@ impl Attestation {
         let ask = part()?;
         let keys = fields.next()?;
         let is_selected = fields.clone().any(|word| word == SELECTED);
+        let caching = fields
+            .clone()
+            .find_map(|word| EdgeCaching::ALL.into_iter().find(|caching| caching.word() == word));
         let plan_version = fields.find_map(|word| word.strip_prefix(PLAN)?.parse().ok()).map(DocumentVersion);
         Some(Self {
             verifier,
@@ -160,6 +188,7 @@ impl Attestation {
             has_bearer_key: keys == "bearer",
             is_selected,
             plan_version,
+            caching,
         })
     }
 }
@@ -258,7 +287,7 @@ mod tests {
         #[test]
         fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, is_selected: bool, plan: Option<u64>) {
             let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
-            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected, plan_version: plan.map(DocumentVersion) };
+            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
             let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
             attestation.write(&mut headers);
             prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));

@@ -144,7 +144,7 @@ impl Tenant {
     }
 
     /// Returns the regions that are permitted for some request.
-    pub(crate) fn permitted_regions(&self) -> RegionSet {
+    pub fn permitted_regions(&self) -> RegionSet {
         let rules = self.routes.iter().map(|route| &route.residency).chain([&self.residency]);
         rules.map(Residency::reach).fold(RegionSet::EMPTY, RegionSet::union)
     }
@@ -165,6 +165,11 @@ impl Tenant {
     /// Returns the name of the pools at `index`; `None` for the unnamed ones.
     pub fn pool_name(&self, index: PoolIndex) -> Option<&PoolName> {
         self.named.get(index.named()?).map(|named| &named.name)
+    }
+
+    /// Returns the position of the first content rule that matches a request.
+    pub fn content_rule(&self, content: &Content<'_>) -> Option<usize> {
+        self.content.iter().position(|rule| rule.condition.matches(content))
     }
 
     /// Returns the pools for a request with their shares: those of the first content rule that matches

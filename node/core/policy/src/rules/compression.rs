@@ -18,6 +18,7 @@ use crate::effect::Effect;
 mod accept_encoding;
 mod entity_tag;
 
+pub use accept_encoding::accepted_encodings;
 pub use entity_tag::restore_entity_tags;
 
 /// Which responses are compressed, and how.

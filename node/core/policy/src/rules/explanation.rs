@@ -46,6 +46,7 @@ pub(crate) enum Phase {
     Answer,
     Authorize,
     Ask,
+    Cache,
     /// The head of the request is changed for the backend.
     Prepare,
     ErrorPage,

@@ -1,7 +1,7 @@
 //! Selects the node of the chosen region to which the edge relays a request.
 
 use graticule_node_base::RegionIndex;
-use graticule_node_mesh::mesh::{PeerId, PeerState, TenantLookup};
+use graticule_node_mesh::mesh::{Condition, PeerId, PeerState, RegionState, TenantLookup};
 use graticule_node_policy::policy::TenantId;
 
 use super::{Snapshot, two_choices};
@@ -29,6 +29,11 @@ pub fn choose<'r>(
         }
     }
     two_choices::pick(able, |peer| in_flight(peer.id), random)
+}
+
+/// Returns a node of `region` that responds and is not in `tried`, whatever the state of its backends.
+pub fn live<'r>(region: &'r RegionState, tried: &[PeerId]) -> Option<&'r PeerState> {
+    region.peers.iter().find(|peer| peer.condition == Condition::Usable && !tried.contains(&peer.id))
 }
 
 #[cfg(test)]

@@ -181,7 +181,7 @@ impl PoolState {
     }
 
     /// Returns whether any backend receives requests.
-    pub(crate) fn has_usable_backend(&self) -> bool {
+    pub fn has_usable_backend(&self) -> bool {
         !self.usable.members().is_empty()
     }
 

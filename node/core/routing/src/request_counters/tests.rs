@@ -20,6 +20,7 @@ fn outcome(status: u16, total_ms: u64) -> Outcome {
         bytes_down: 5,
         complete: true,
         served_here: false,
+        cache: None,
         total: Duration::from_millis(total_ms),
     }
 }

@@ -16,6 +16,7 @@ const OUTCOME: Outcome = Outcome {
     bytes_down: 1_234_567,
     complete: false,
     served_here: false,
+    cache: None,
     total: Duration::from_micros(1_234_567),
 };
 

@@ -1,6 +1,7 @@
 //! Metrics of the requests, errors and durations of every tenant.
 
 use graticule_node_base::Reason;
+use graticule_node_base::cache_outcome::CacheResult;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_routing::request_counters::{DURATION_BOUNDS_MS, Totals};
 
@@ -59,11 +60,20 @@ fn write_reasons(series: &Series<'_>, page: &mut Exposition) {
     }
 }
 
+fn write_cache_results(series: &Series<'_>, page: &mut Exposition) {
+    let [tenant, role] = series.labels;
+    for (result, count) in
+        CacheResult::ALL.into_iter().zip(series.totals.cache).filter(|(_, count)| *count > 0)
+    {
+        page.sample(&[tenant, role, ("result", result.label())], count as f64);
+    }
+}
+
 fn write_durations(series: &Series<'_>, page: &mut Exposition) {
     page.histogram(&series.labels, &DURATION_BOUNDS_MS, &series.totals.durations, series.totals.duration_us);
 }
 
-const FAMILIES: [FamilyRow; 3] = [
+const FAMILIES: [FamilyRow; 4] = [
     (
         "graticule_requests_total",
         Kind::Counter,
@@ -81,6 +91,12 @@ const FAMILIES: [FamilyRow; 3] = [
         Kind::Histogram,
         "Time from a request's head to the end of its response.",
         write_durations,
+    ),
+    (
+        "graticule_cache_requests_total",
+        Kind::Counter,
+        "Requests that the cache of this node has handled, by result.",
+        write_cache_results,
     ),
 ];
 

@@ -102,7 +102,7 @@ mod tests {
 
     fn request(consumer: usize) -> (UsageKey, Amounts) {
         let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: format!("c{consumer}").parse().ok() };
-        (key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3 })
+        (key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3, cache_hits: 0 })
     }
 
     #[tokio::test(start_paused = true)]

@@ -59,6 +59,14 @@ impl Headers {
         is_only.then(|| line.value(&storage.text))
     }
 
+    /// Returns the name and value of each line of a kind.
+    #[inline]
+    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let text = &self.storage.text;
+        let lines = if self.may_have(kind) { &self.storage.lines[..] } else { &[] };
+        lines.iter().filter(move |line| line.kind == kind).map(|line| (line.name(text), line.value(text)))
+    }
+
     /// Returns the value of `host` if it has exactly one line.
     #[inline]
     pub fn host(&self) -> Option<&[u8]> {

@@ -5,7 +5,7 @@ use graticule_node_http::path_prefix::PathPrefix;
 
 /// The `set-cookie` lines of all approvals of one request. The client must get them whatever becomes of the request,
 /// because its old cookies may no longer be valid.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct ApprovalCookies(Option<Headers>);
 
 impl ApprovalCookies {

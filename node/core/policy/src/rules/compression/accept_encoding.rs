@@ -7,6 +7,24 @@ use super::Encoding;
 /// Returns the encoding with the highest weight, and of equal ones the first in `offered`. Returns `None`
 /// if the client accepts none of them, or prefers no encoding.
 pub(super) fn select(request: &Headers, offered: &[Encoding]) -> Option<Encoding> {
+    let weight = weights(request);
+    // Of several maximums, the last one is returned.
+    offered
+        .iter()
+        .copied()
+        .rev()
+        .max_by_key(|encoding| weight(*encoding))
+        .filter(|best| weight(*best).is_some())
+}
+
+/// Returns the encodings that the client accepts, in the default order.
+pub fn accepted_encodings(request: &Headers) -> impl Iterator<Item = Encoding> {
+    let weight = weights(request);
+    Encoding::NAMES.iter().map(|(_, encoding)| *encoding).filter(move |encoding| weight(*encoding).is_some())
+}
+
+/// Returns the weight of each encoding that the client likes at least as much as none.
+fn weights(request: &Headers) -> impl Fn(Encoding) -> Option<u16> {
     let mut named = [None; Encoding::NAMES.len()];
     let mut identity = None;
     let mut others = None;
@@ -22,10 +40,8 @@ pub(super) fn select(request: &Headers, offered: &[Encoding]) -> Option<Encoding
         // A malformed weight may have been meant as a refusal.
         slot.get_or_insert(parts.next().map_or(Some(WEIGHT_MAX), weight).unwrap_or(0));
     }
-    let weight = |encoding: Encoding| named[encoding as usize].or(others).unwrap_or(0);
-    // Of several maximums, the last one is returned.
-    let best = offered.iter().copied().rev().max_by_key(|encoding| weight(*encoding))?;
-    (weight(best) >= identity.or(others).unwrap_or(0).max(1)).then_some(best)
+    let weight_min = identity.or(others).unwrap_or(0).max(1);
+    move |encoding| named[encoding as usize].or(others).filter(|weight| *weight >= weight_min)
 }
 
 fn encoding(name: &[u8]) -> Option<Encoding> {

@@ -16,6 +16,7 @@ const OUTCOME: Outcome = Outcome {
     bytes_down: 0,
     complete: true,
     served_here: false,
+    cache: None,
     total: Duration::ZERO,
 };
 

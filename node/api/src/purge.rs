@@ -1,0 +1,45 @@
+//! Purges of the response cache.
+
+use graticule_gossip_core::NodeName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The stored responses to remove: all, or those that match one of at most 100 URLs, prefixes and tags.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewPurge {
+    /// The tenant's id.
+    pub tenant: String,
+    /// Absolute URLs. Their schemes and ports are ignored.
+    #[serde(default)]
+    pub urls: Vec<String>,
+    /// Absolute URLs without a query, which match whole segments of paths.
+    #[serde(default)]
+    pub prefixes: Vec<String>,
+    /// Values of the response headers `Surrogate-Key` and `Cache-Tag`.
+    #[serde(default)]
+    pub tags: Vec<String>,
+    /// Whether all responses of the tenant are removed.
+    #[serde(default)]
+    pub all: bool,
+}
+
+/// The result of a purge at the nodes of the tenant's regions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Purged {
+    /// The nodes that no longer serve the responses.
+    #[schemars(with = "Vec<String>")]
+    pub confirmed: Vec<NodeName>,
+    /// The nodes that may still serve them. The called node keeps trying.
+    pub unconfirmed: Vec<UnconfirmedPurge>,
+}
+
+/// A node that has not confirmed a purge.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UnconfirmedPurge {
+    /// The node's name.
+    #[schemars(with = "String")]
+    pub node: NodeName,
+    /// Why it has not.
+    pub error: String,
+}

@@ -1,0 +1,111 @@
+//! Repeats purges until their nodes confirm them, or can no longer have the responses.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use graticule_gossip_core::NodeName;
+use graticule_node_base::Moment;
+use graticule_node_cache::Purge;
+use tokio::sync::Notify;
+
+use super::order::Order;
+use crate::admin::AdminState;
+
+/// The purges that nodes have not confirmed.
+#[derive(Default)]
+pub struct PurgeRetries {
+    queues: Mutex<BTreeMap<NodeName, Queue>>,
+    added: Notify,
+}
+
+#[derive(Default)]
+struct Queue(VecDeque<Pending>);
+
+struct Pending {
+    order: Order,
+    expires: Moment,
+}
+
+impl fmt::Debug for PurgeRetries {
+    /// Omits the orders, which contain tokens.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PurgeRetries").finish_non_exhaustive()
+    }
+}
+
+impl PurgeRetries {
+    pub(super) fn add(&self, node: &NodeName, order: Order, expires: Moment) {
+        self.queues().entry(node.clone()).or_default().push(Pending { order, expires });
+        self.added.notify_one();
+    }
+
+    fn queues(&self) -> MutexGuard<'_, BTreeMap<NodeName, Queue>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Queue {
+    /// Too many purges of a tenant become one purge of everything.
+    fn push(&mut self, mut new: Pending) {
+        let is_of_tenant = |pending: &Pending| pending.order.tenant == new.order.tenant;
+        if self.0.iter().filter(|pending| is_of_tenant(pending)).count() >= TENANT_PURGES_MAX {
+            self.0.retain(|pending| !is_of_tenant(pending));
+            new.order.purge = Purge::All;
+        }
+        self.0.push_back(new);
+    }
+}
+
+/// Never ends.
+pub(in crate::admin) async fn retry(state: &AdminState) {
+    let retries = &state.purge_retries;
+    loop {
+        let nodes: Vec<_> = {
+            let mut queues = retries.queues();
+            queues.retain(|_, queue| !queue.0.is_empty());
+            state
+                .shared
+                .cache
+                .pending_purges
+                .store(queues.values().map(|queue| queue.0.len()).sum(), Ordering::Relaxed);
+            queues.keys().cloned().collect()
+        };
+        if nodes.is_empty() {
+            retries.added.notified().await;
+        } else {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            join_all(nodes.iter().map(|node| retry_at(state, node))).await;
+        }
+    }
+}
+
+/// Sends batches until one has a failure. Failed purges go to the end, so that one with a rejected token blocks no other.
+async fn retry_at(state: &AdminState, node: &NodeName) {
+    loop {
+        let batch: Vec<_> = {
+            let mut queues = state.purge_retries.queues();
+            let queue = &mut queues.entry(node.clone()).or_default().0;
+            queue.drain(..queue.len().min(BATCH_PURGES_MAX)).collect()
+        };
+        let is_last = batch.len() < BATCH_PURGES_MAX;
+        let sending = batch.into_iter().map(|pending| async move {
+            // A restart may have preceded the purge without this node knowing, so the new run gets it too.
+            let is_settled =
+                state.clock.now() >= pending.expires || pending.order.send(state, node).await.is_ok();
+            (!is_settled).then_some(pending)
+        });
+        let failed: Vec<_> = join_all(sending).await.into_iter().flatten().collect();
+        if is_last || !failed.is_empty() {
+            return state.purge_retries.queues().entry(node.clone()).or_default().0.extend(failed);
+        }
+    }
+}
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const BATCH_PURGES_MAX: usize = 16;
+/// For each node.
+const TENANT_PURGES_MAX: usize = 64;

@@ -1,0 +1,185 @@
+//! A stored response: how it is built, updated by a backend, and turned into the response to a request.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use graticule_node_base::{Moment, RegionIndex};
+use graticule_node_http::headers::{Headers, KnownName};
+use http::{Method, StatusCode};
+
+use crate::body::{Body, allocated};
+use crate::conditions;
+use crate::freshness::{Exchange, Freshness};
+use crate::purge::{self, Mark};
+use crate::secret::Digest;
+use crate::vary::Vary;
+
+/// A complete response of a backend.
+#[derive(Debug)]
+pub struct Entry {
+    pub head: Head,
+    pub body: Arc<Body>,
+}
+
+/// What is known about a response before its body.
+#[derive(Debug)]
+pub struct Head {
+    pub status: StatusCode,
+    pub freshness: Freshness,
+    /// The region that has produced it.
+    pub region: RegionIndex,
+    headers: Headers,
+    /// Whether the backend has returned the request's id, so that each client gets its own.
+    echoes_request_id: bool,
+    pub(crate) vary: Vary,
+    pub(crate) variant: Digest,
+    pub(crate) marks: Box<[Mark]>,
+}
+
+/// The response to one request.
+#[derive(Debug)]
+pub struct Reply {
+    pub status: StatusCode,
+    pub headers: Headers,
+    /// The part of the entry's body that is sent.
+    pub content: Range<usize>,
+}
+
+impl Head {
+    pub fn new(
+        exchange: &Exchange<'_>,
+        status: StatusCode,
+        response: &Headers,
+        freshness: Freshness,
+    ) -> Self {
+        let Exchange { request, profile, region, wall, .. } = *exchange;
+        let echoes_request_id = response
+            .get(REQUEST_ID.name())
+            .is_some_and(|id| request.headers.get(REQUEST_ID.name()) == Some(id));
+        let mut headers = Headers::new();
+        for (name, value) in response.iter() {
+            if !(matches!(name, b"age" | b"content-length") || echoes_request_id && name == b"x-request-id") {
+                headers.append_valid(name, value);
+            }
+        }
+        if !headers.contains("date") {
+            headers.append("date", httpdate::fmt_http_date(wall));
+        }
+        headers.set_spellings(response.spellings());
+        let vary = Vary::of(response);
+        Self {
+            status,
+            freshness,
+            region,
+            // A clone has no spare capacity.
+            headers: headers.clone(),
+            echoes_request_id,
+            variant: vary.variant(request.headers, profile.secret),
+            vary,
+            marks: purge::marks(&request, profile.key.url, response),
+        }
+    }
+
+    /// Makes a request conditional on this response. Returns `false` if that has no validator.
+    pub fn add_validators(&self, request: &mut Headers) -> bool {
+        let mut has_validator = false;
+        for (validator, condition) in [("etag", "if-none-match"), ("last-modified", "if-modified-since")] {
+            if let Some(value) = self.headers.get(validator).filter(|_| self.status.is_success()) {
+                request.insert(condition, value);
+                has_validator = true;
+            }
+        }
+        has_validator
+    }
+
+    /// Returns the headers as a response with status 304 has updated them (RFC 9111, section 3.2).
+    pub fn updated_by(&self, not_modified: &Headers) -> Headers {
+        let mut update = not_modified.copy_with_room();
+        // These describe the stored bytes.
+        update.retain(|name, _| {
+            !matches!(
+                name,
+                b"content-encoding" | b"content-range" | b"content-md5" | b"content-digest" | b"etag"
+            )
+        });
+        let mut headers = self.headers.copy_with_room();
+        headers.retain(|name, _| name != b"date" && update.iter().all(|(updated, _)| updated != name));
+        headers.append_all(&update);
+        headers
+    }
+
+    /// Returns the memory of an entry with this head and an empty body.
+    pub fn weight(&self) -> usize {
+        let text: usize =
+            self.headers.iter().map(|(name, value)| name.len() + value.len() + ": \r\n".len()).sum();
+        let parts = [
+            text,
+            self.headers.len() * LINE_BYTES,
+            self.headers.spellings().len(),
+            self.vary.names().len(),
+            size_of_val(&*self.marks),
+        ];
+        ENTRY_BYTES + parts.into_iter().map(allocated).sum::<usize>()
+    }
+}
+
+impl Entry {
+    /// Responds to `GET` or `HEAD`.
+    pub fn reply(&self, method: &Method, request: &Headers, now: Moment) -> Reply {
+        let head = &self.head;
+        let length = self.body.length();
+        let mut number = itoa::Buffer::new();
+        let mut reply =
+            Reply { status: head.status, headers: head.headers.copy_with_room(), content: 0..length };
+        reply.headers.append_known(AGE, number.format(head.freshness.age(now).as_secs()).as_bytes());
+        if head.echoes_request_id
+            && let Some(id) = request.get(REQUEST_ID.name())
+        {
+            reply.headers.append_known(REQUEST_ID, id);
+        }
+        if conditions::is_not_modified(request, head.status, &head.headers) {
+            conditions::to_not_modified(&mut reply.headers);
+            return Reply { status: StatusCode::NOT_MODIFIED, content: 0..0, ..reply };
+        }
+        if head.status == StatusCode::OK
+            && method == Method::GET
+            && let Some(range) = conditions::range(request, &head.headers, length)
+        {
+            if range.is_empty() {
+                // Without the stored headers, which would let other caches keep the error.
+                reply = Reply {
+                    status: StatusCode::RANGE_NOT_SATISFIABLE,
+                    headers: Headers::new(),
+                    content: 0..0,
+                };
+                reply.headers.insert("content-range", format!("bytes */{length}"));
+            } else {
+                reply
+                    .headers
+                    .insert("content-range", format!("bytes {}-{}/{length}", range.start, range.end - 1));
+                reply.headers.remove("content-digest");
+                reply.status = StatusCode::PARTIAL_CONTENT;
+                reply.content = range;
+            }
+        }
+        if head.status != StatusCode::NO_CONTENT {
+            reply.headers.append_known(CONTENT_LENGTH, number.format(reply.content.len()).as_bytes());
+        }
+        if method == Method::HEAD {
+            reply.content = 0..0;
+        }
+        reply
+    }
+
+    pub(crate) fn weight(&self) -> usize {
+        self.head.weight() + self.body.weight()
+    }
+}
+
+const AGE: KnownName = KnownName::new("age: ");
+const CONTENT_LENGTH: KnownName = KnownName::new("content-length: ");
+const REQUEST_ID: KnownName = KnownName::new("x-request-id: ");
+/// The allocations of fixed size that an entry consists of.
+const ENTRY_BYTES: usize = 512;
+/// The index of one header line.
+const LINE_BYTES: usize = 16;

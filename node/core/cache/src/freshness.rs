@@ -1,0 +1,177 @@
+//! Decides whether a response may be stored, for whom, and for how long (RFC 9111, sections 3 and 4.2).
+
+use std::time::{Duration, SystemTime};
+
+use graticule_node_base::cache_outcome::CacheReason;
+use graticule_node_base::{Moment, RegionIndex};
+use graticule_node_http::headers::Headers;
+use http::{Method, StatusCode};
+
+use crate::directives::{Directives, seconds};
+use crate::request::{Audience, Profile, Request};
+use crate::{date, vary};
+
+/// A request that a backend has responded to.
+#[derive(Debug, Clone, Copy)]
+pub struct Exchange<'a> {
+    pub request: Request<'a>,
+    pub profile: &'a Profile,
+    /// The region of the backend.
+    pub region: RegionIndex,
+    pub sent: Moment,
+    pub received: Moment,
+    /// Stands in for a missing `Date`. No age depends on it.
+    pub wall: SystemTime,
+}
+
+/// When and by whom a response may be used. The default permits no use.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Freshness {
+    received: Moment,
+    initial_age: Duration,
+    fresh_until: Moment,
+    while_revalidating_until: Moment,
+    if_error_until: Moment,
+    /// When it can no longer be revalidated either.
+    pub(crate) kept_until: Moment,
+    /// Requests of this audience and of lower ones may get it.
+    pub(crate) audience: Audience,
+}
+
+impl Freshness {
+    /// Fails if the response must not be stored, or would be of no use.
+    pub fn of(exchange: &Exchange<'_>, status: StatusCode, response: &Headers) -> Result<Self, CacheReason> {
+        let Exchange { request: Request { settings, .. }, profile, sent, received, .. } = *exchange;
+        let directives = Directives::of(response);
+        check_storable(exchange, status, response, &directives)?;
+
+        let explicit = directives.s_maxage.or(directives.max_age).or_else(|| {
+            let expires = response.get("expires").filter(|_| !directives.is_targeted)?;
+            let date = response.get("date").and_then(date::parse).unwrap_or(exchange.wall);
+            let expires = date::parse(expires).filter(|_| response.get_only("expires").is_some());
+            Some(expires.and_then(|expires| expires.duration_since(date).ok()).unwrap_or_default())
+        });
+        let implicit = if directives.no_cache { Some(Duration::ZERO) } else { settings.default_ttl };
+        let implicit = implicit.filter(|_| CACHEABLE_BY_DEFAULT.contains(&status.as_u16()));
+        let lifetime = explicit.or(implicit).ok_or(CacheReason::NoFreshness)?;
+        let lifetime = if directives.no_cache { Duration::ZERO } else { lifetime };
+        let is_for_shared_caches = directives.public || directives.s_maxage.is_some();
+        // A lifetime of 0 is a common way to mark a personal page.
+        let is_stated = if lifetime.is_zero() {
+            is_for_shared_caches && (explicit.is_some() || directives.no_cache)
+        } else {
+            explicit.is_some()
+        };
+        let audience = if !is_stated {
+            Audience::Anonymous
+        } else if is_for_shared_caches || directives.must_revalidate {
+            Audience::Identified
+        } else {
+            Audience::WithCookies
+        };
+        if profile.audience > audience {
+            return Err(CacheReason::Credentials);
+        }
+
+        let age =
+            response.elements("age").next().and_then(|age| seconds(age.split(|byte| *byte == b';').next()?));
+        let initial_age = age.unwrap_or_default() + received.since(sent);
+        let until =
+            |stale: Duration| received + (lifetime + stale).saturating_sub(initial_age).min(settings.ttl_max);
+        let stale_until = |stated: Option<Duration>, default: Duration| {
+            let is_forbidden =
+                directives.no_cache || directives.must_revalidate || directives.proxy_revalidate;
+            // `s-maxage` implies `proxy-revalidate`, to which only the backend can make an exception.
+            let stale = stated.or(directives.s_maxage.is_none().then_some(default));
+            until(stale.filter(|_| !is_forbidden).unwrap_or_default())
+        };
+        let while_revalidating_until =
+            stale_until(directives.stale_while_revalidate, settings.stale_while_revalidate);
+        let if_error_until = stale_until(directives.stale_if_error, settings.stale_if_error);
+        let has_validator = response.contains("etag") || response.contains("last-modified");
+        let kept_until = if has_validator {
+            received + settings.ttl_max
+        } else {
+            while_revalidating_until.max(if_error_until)
+        };
+        if kept_until <= received {
+            return Err(CacheReason::NoFreshness);
+        }
+        let fresh_until = until(Duration::ZERO);
+        Ok(Self {
+            received,
+            initial_age,
+            fresh_until,
+            while_revalidating_until,
+            if_error_until,
+            kept_until,
+            audience,
+        })
+    }
+
+    /// Returns the freshness of a response that only the client gets for which it was received.
+    pub fn single_use(received: Moment) -> Self {
+        Self { received, ..Self::default() }
+    }
+
+    pub fn is_fresh(&self, now: Moment) -> bool {
+        now < self.fresh_until
+    }
+
+    /// Returns whether the response may be served without waiting for a backend.
+    pub fn is_usable(&self, now: Moment) -> bool {
+        now < self.while_revalidating_until
+    }
+
+    pub fn is_usable_on_error(&self, now: Moment) -> bool {
+        now < self.if_error_until
+    }
+
+    pub(crate) fn age(&self, now: Moment) -> Duration {
+        self.initial_age + now.since(self.received)
+    }
+
+    /// Returns the seconds until the response is stale, which are negative if it is.
+    pub fn ttl_s(&self, now: Moment) -> i64 {
+        (self.fresh_until.as_micros().cast_signed() - now.as_micros().cast_signed()).div_euclid(1_000_000)
+    }
+}
+
+/// Returns whether `stale-if-error` applies to a status (RFC 5861, section 4).
+pub fn is_error(status: u16) -> bool {
+    matches!(status, 500 | 502..=504)
+}
+
+fn check_storable(
+    exchange: &Exchange<'_>,
+    status: StatusCode,
+    response: &Headers,
+    directives: &Directives,
+) -> Result<(), CacheReason> {
+    let is_event_stream = |kind: &[u8]| kind.to_ascii_lowercase().starts_with(b"text/event-stream");
+    Err(if exchange.request.method == Method::HEAD {
+        CacheReason::Head
+    } else if status == StatusCode::PARTIAL_CONTENT {
+        CacheReason::Range
+    } else if matches!(status.as_u16(), ..200 | 304 | 412 | 416 | 428 | 429 | 431 | 511)
+        || directives.must_understand && status.canonical_reason().is_none()
+    {
+        // These describe one request. RFC 6585 forbids storing the last four.
+        CacheReason::Status
+    } else if directives.no_store && !directives.must_understand || exchange.request.forbids_storing() {
+        CacheReason::NoStore
+    } else if directives.private && !exchange.profile.is_personal {
+        CacheReason::Private
+    } else if response.contains("set-cookie") {
+        CacheReason::SetCookie
+    } else if !vary::can_match(response) {
+        CacheReason::Vary
+    } else if response.get("content-type").is_some_and(is_event_stream) || response.contains("trailer") {
+        CacheReason::Stream
+    } else {
+        return Ok(());
+    })
+}
+
+/// RFC 9110, section 15.1.
+const CACHEABLE_BY_DEFAULT: [u16; 11] = [200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501];

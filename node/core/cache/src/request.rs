@@ -1,0 +1,169 @@
+//! Derives from a request which stored responses it may get.
+
+use graticule_node_base::RegionSet;
+use graticule_node_base::cache_outcome::CacheReason;
+use graticule_node_http::headers::{Headers, Kind, without_port};
+use graticule_node_policy::gate::{CONSUMER, SUBJECT};
+use graticule_node_policy::policy::{Ask, Cache, Consumers, PlaceKind};
+use http::Method;
+use http::uri::{Authority, PathAndQuery};
+
+use crate::purge::Mark;
+use crate::secret::{Digest, Parts, Secret};
+
+/// A request on a route with a cache, before rewrites.
+#[derive(Debug, Clone, Copy)]
+pub struct Request<'a> {
+    pub settings: &'a Cache,
+    pub method: &'a Method,
+    pub authority: &'a Authority,
+    pub target: &'a PathAndQuery,
+    /// The path in the form that rules match.
+    pub path: &'a str,
+    /// With the identity of the caller, and with what an authorizer has added.
+    pub headers: &'a Headers,
+}
+
+/// What the tenant's rules have found out about a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Caller<'a> {
+    pub is_consumer: bool,
+    /// The authorizer that has approved it.
+    pub ask: Option<&'a Ask>,
+    /// All consumers of the tenant.
+    pub consumers: &'a Consumers,
+    /// The position of the content rule that matches.
+    pub content_rule: Option<usize>,
+    /// The regions whose responses it may get.
+    pub regions: RegionSet,
+}
+
+/// What selects the responses for a request, apart from `Vary`.
+#[derive(Debug, Clone, Copy)]
+pub struct Profile {
+    pub(crate) key: Key,
+    pub(crate) audience: Audience,
+    /// Whether the key belongs to one caller.
+    pub(crate) is_personal: bool,
+    pub(crate) regions: RegionSet,
+    pub(crate) secret: Secret,
+}
+
+/// The keys of one URL are adjacent, so that an unsafe request finds all of them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) url: Mark,
+    pub(crate) digest: Digest,
+}
+
+/// How explicit a backend must be before a request shares responses with others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Audience {
+    /// `default_ttl` is enough.
+    #[default]
+    Anonymous,
+    /// The response must state its lifetime.
+    WithCookies,
+    /// It must also permit sharing (RFC 9111, section 3.5).
+    Identified,
+}
+
+impl Request<'_> {
+    pub fn profile(&self, caller: &Caller<'_>, secret: Secret) -> Profile {
+        let headers = self.headers;
+        let target = self.settings.without_ignored(self.target.as_str());
+        let mut parts = Parts::default();
+        parts.push(self.authority.as_str().as_bytes());
+        parts.push(target.as_bytes());
+        parts.push(&caller.content_rule.map_or(u16::MAX, |rule| rule as u16).to_be_bytes());
+        // The scheme, and what a trusted proxy says about the URL.
+        for (name, value) in headers.of_kind(Kind::Origin) {
+            parts.push(name);
+            parts.push(value);
+        }
+        for name in OVERRIDES {
+            if headers.contains(name) {
+                push_header(&mut parts, headers, name);
+            }
+        }
+
+        let tokens = || {
+            caller
+                .consumers
+                .places()
+                .iter()
+                .filter(|place| place.kind == PlaceKind::TokenHeader)
+                .map(|place| &*place.name)
+        };
+        let mut is_personal = false;
+        if self.settings.is_per_caller {
+            let identity = [CONSUMER.name(), SUBJECT.name()].into_iter().filter(|_| caller.is_consumer);
+            let approved = caller.ask.iter().flat_map(|ask| &ask.headers).map(|name| &**name);
+            for name in ["authorization", "cookie", API_KEY]
+                .into_iter()
+                .chain(identity)
+                .chain(approved)
+                .chain(tokens())
+            {
+                // The consumer stands for its keys, which a serving node does not see.
+                if name != API_KEY || !(caller.is_consumer && caller.consumers.has_key_consumers()) {
+                    is_personal |= push_header(&mut parts, headers, name);
+                }
+            }
+        }
+        let audience = if is_personal {
+            Audience::Anonymous
+        } else if caller.is_consumer
+            || caller.ask.is_some()
+            || headers.contains("authorization")
+            || headers.contains(API_KEY)
+            || tokens().any(|name| headers.contains(name))
+        {
+            Audience::Identified
+        } else if headers.contains("cookie") {
+            Audience::WithCookies
+        } else {
+            Audience::Anonymous
+        };
+        let key = Key {
+            url: Mark::url(without_port(self.authority), self.path, &target),
+            digest: parts.digest(secret),
+        };
+        Profile { key, audience, is_personal, regions: caller.regions, secret }
+    }
+
+    pub fn forbids_storing(&self) -> bool {
+        self.headers.has_element("cache-control", "no-store")
+    }
+}
+
+/// Returns why a request is never served from the cache, if it is not.
+pub fn bypass(method: &Method, headers: &Headers, is_upgrade: bool, has_body: bool) -> Option<CacheReason> {
+    if !matches!(*method, Method::GET | Method::HEAD) {
+        Some(CacheReason::Method)
+    } else if is_upgrade {
+        Some(CacheReason::Upgrade)
+    } else if has_body {
+        Some(CacheReason::Body)
+    } else {
+        (headers.contains("if-match") || headers.contains("if-unmodified-since"))
+            .then_some(CacheReason::Precondition)
+    }
+}
+
+/// Returns whether the header has a value that is not empty.
+fn push_header(parts: &mut Parts, headers: &Headers, name: &str) -> bool {
+    let mut has_value = false;
+    for value in headers.get_all(name) {
+        parts.push(name.as_bytes());
+        parts.push(value);
+        has_value |= !value.is_empty();
+    }
+    has_value
+}
+
+/// Backends that check keys themselves mostly read them from this header.
+const API_KEY: &str = "x-api-key";
+/// Some backends let these replace the method or the path, with which one client could poison a URL for all.
+const OVERRIDES: [&str; 5] =
+    ["x-http-method-override", "x-http-method", "x-method-override", "x-original-url", "x-rewrite-url"];

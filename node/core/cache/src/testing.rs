@@ -1,0 +1,153 @@
+//! A store with two tenants, and requests and responses written as text.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use graticule_node_base::cache_outcome::CacheReason;
+use graticule_node_base::{Moment, RegionIndex, RegionSet};
+use graticule_node_http::headers::Headers;
+use graticule_node_policy::document::testing::{loaded, tenant};
+use graticule_node_policy::policy::{Policy, Tenant};
+use http::{Method, StatusCode, Uri};
+
+use crate::{
+    Body, Caller, Entry, Exchange, Freshness, Head, Lookup, Profile, Request, Secret, Store, Sweep, Ticket,
+};
+
+pub(crate) struct Node {
+    pub(crate) store: Store<()>,
+    pub(crate) policy: Policy,
+    pub(crate) now: Moment,
+    pub(crate) wall: SystemTime,
+    /// The regions that requests permit. The first one responds.
+    pub(crate) regions: RegionSet,
+}
+
+/// A request for `a.example` or `b.example`.
+pub(crate) struct Get {
+    tenant: Arc<Tenant>,
+    url: Uri,
+    headers: Headers,
+    profile: Profile,
+}
+
+impl Node {
+    pub(crate) fn new(keys: &str) -> Self {
+        let mut store = Store::default();
+        store.set_bytes_max(BYTES_MAX);
+        let wall = httpdate::parse_http_date(NOON).unwrap();
+        Self { store, policy: policy(keys), now: Moment::from_millis(1_000), wall, regions: regions(&[0]) }
+    }
+
+    pub(crate) fn pass(&mut self, seconds: u64) {
+        self.now = self.now + Duration::from_secs(seconds);
+    }
+
+    pub(crate) fn get(&self, url: &str, lines: &str) -> Get {
+        let tenant = Arc::clone(&self.policy.tenants[usize::from(url.starts_with('b'))]);
+        let url = format!("http://{url}").parse().unwrap();
+        let headers = headers(lines);
+        let consumers = &tenant.gate.as_ref().unwrap().consumers;
+        let is_consumer = headers.contains("x-graticule-consumer");
+        let caller = Caller { is_consumer, ask: None, consumers, content_rule: None, regions: self.regions };
+        let profile = request(&tenant, &url, &headers).profile(&caller, Secret([1, 2]));
+        Get { tenant, url, headers, profile }
+    }
+
+    pub(crate) fn entry(
+        &self,
+        get: &Get,
+        status: u16,
+        lines: &str,
+        content: &[u8],
+    ) -> Result<Arc<Entry>, CacheReason> {
+        let exchange = Exchange {
+            request: request(&get.tenant, &get.url, &get.headers),
+            profile: &get.profile,
+            region: self.regions.iter().next().unwrap(),
+            sent: self.now,
+            received: self.now,
+            wall: self.wall,
+        };
+        let status = StatusCode::from_u16(status).unwrap();
+        let response = headers(lines);
+        let head = Head::new(&exchange, status, &response, Freshness::of(&exchange, status, &response)?);
+        let mut body = Body::default();
+        body.push(content);
+        body.seal();
+        Ok(Arc::new(Entry { head, body: Arc::new(body) }))
+    }
+
+    pub(crate) fn begin(&mut self, get: &Get) -> Ticket {
+        self.store.begin(
+            &get.lookup(&self.policy),
+            &self.policy,
+            self.regions.iter().next().unwrap(),
+            Some(()),
+        )
+    }
+
+    pub(crate) fn complete(&mut self, ticket: Ticket, get: &Get, response: &str, body_bytes: usize) {
+        let entry = self.entry(get, 200, response, &vec![0; body_bytes]).unwrap();
+        self.store.complete(ticket, &entry, &self.policy, self.now);
+    }
+
+    pub(crate) fn put(&mut self, url: &str, request: &str, response: &str, body_bytes: usize) {
+        let get = self.get(url, request);
+        let ticket = self.begin(&get);
+        self.complete(ticket, &get, response, body_bytes);
+    }
+
+    pub(crate) fn find(&self, url: &str, request: &str) -> Option<Arc<Entry>> {
+        self.store.find(&self.get(url, request).lookup(&self.policy), self.now).ok().cloned()
+    }
+
+    pub(crate) fn has(&self, url: &str, request: &str) -> bool {
+        self.find(url, request).is_some()
+    }
+
+    pub(crate) fn sweep(&mut self) {
+        let mut sweep = Sweep::default();
+        while self.store.sweep(&mut sweep, &self.policy, self.now) {}
+    }
+}
+
+impl Get {
+    pub(crate) fn lookup<'a>(&'a self, policy: &'a Policy) -> Lookup<'a> {
+        Lookup { tenant: &self.tenant, fleet: &policy.fleet, profile: &self.profile, headers: &self.headers }
+    }
+}
+
+fn request<'a>(tenant: &'a Tenant, url: &'a Uri, headers: &'a Headers) -> Request<'a> {
+    Request {
+        settings: &tenant.gate.as_ref().unwrap().general.cache.as_ref().unwrap().table,
+        method: &Method::GET,
+        authority: url.authority().unwrap(),
+        target: url.path_and_query().unwrap(),
+        path: url.path(),
+        headers,
+    }
+}
+
+/// Returns the tenants `a` and `b`, which both have these keys.
+pub(crate) fn policy(keys: &str) -> Policy {
+    let sources = ["a", "b"].map(|id| {
+        let mut source = tenant(id, "allow = ['any']");
+        source.text = format!("{keys}\n{}", String::from_utf8_lossy(&source.text)).into();
+        source
+    });
+    loaded(&sources).policy
+}
+
+pub(crate) fn regions(positions: &[usize]) -> RegionSet {
+    positions.iter().copied().filter_map(RegionIndex::new).collect()
+}
+
+pub(crate) fn headers(lines: &str) -> Headers {
+    lines.lines().map(|line| line.split_once(": ").unwrap()).collect()
+}
+
+pub(crate) const BYTES_MAX: usize = 1 << 20;
+pub(crate) const NOON: &str = "Fri, 01 Jan 2027 12:00:00 GMT";
+pub(crate) const FRESH: &str = "cache-control: max-age=60";
+pub(crate) const URL: &str = "a.example/x";

@@ -1,0 +1,255 @@
+//! Tests of the rules for storing, selecting and serving responses.
+
+use std::time::Duration;
+
+use graticule_node_base::cache_outcome::CacheReason::{
+    Credentials, NoFreshness, NoStore, Private, Range, SetCookie, Status, Stream, Vary,
+};
+use graticule_node_policy::document::testing::{assert_rejected, gate};
+use http::{Method, StatusCode};
+
+use crate::testing::{FRESH, NOON, Node, URL, headers};
+use crate::{Body, Mark, Purge, invalidated_urls};
+
+#[test]
+fn lifetime_comes_from_the_most_specific_source() {
+    let node = Node::new("cache = { default_ttl = '7s', ttl_max = '1h' }");
+    for (response, expected) in [
+        ("", Ok(7)),
+        ("expires: Fri, 01 Jan 2027 12:00:30 GMT", Ok(30)),
+        ("expires: MONDAY, 01-JAN-27 12:00:30 gmt", Ok(30)),
+        ("expires: 0", Err(NoFreshness)),
+        ("expires: 0\ncache-control: Max-Age=\"060\"", Ok(60)),
+        ("cache-control: max-age=60\ncache-control: s-maxage=5", Ok(5)),
+        ("cache-control: x=\"a\\\", max-age=99, private\", max-age=1", Ok(1)),
+        ("cache-control: max-age=-1", Err(NoFreshness)),
+        ("cache-control: max-age=99999999999999999999999", Ok(3_600)),
+        ("cache-control: max-age=60\nage: 20, 50", Ok(40)),
+        ("cache-control: max-age=60\nage: old", Ok(60)),
+        ("cache-control: no-cache, max-age=60\netag: \"1\"", Ok(0)),
+        ("cache-control: no-store\ncdn-cache-control: max-age=9;x, private=?0", Ok(9)),
+        ("cache-control: max-age=60\ncdn-cache-control: max-age=9, &", Ok(60)),
+        ("cache-control: max-age=60\ncdn-cache-control: no-store", Err(NoStore)),
+        ("cache-control: no-store, must-understand", Ok(7)),
+        ("cache-control: max-age=60; Private", Err(Private)),
+        ("cache-control: public\nset-cookie: a=b", Err(SetCookie)),
+        ("vary: a, *", Err(Vary)),
+        ("content-type: Text/Event-Stream; charset=utf-8", Err(Stream)),
+    ] {
+        let entry = node.entry(&node.get(URL, ""), 200, response, b"");
+        assert_eq!(entry.map(|entry| entry.head.freshness.ttl_s(node.now)), expected, "{response}");
+    }
+    let refusal = |status, response| node.entry(&node.get(URL, ""), status, response, b"").err();
+    assert_eq!([206, 304, 500].map(|status| refusal(status, FRESH)), [Some(Range), Some(Status), None]);
+    assert_eq!([404, 500].map(|status| refusal(status, "")), [None, Some(NoFreshness)]);
+}
+
+#[test]
+fn wall_clock_changes_no_age() {
+    let day = Duration::from_hours(24);
+    let mut node = Node::new("cache = true");
+    for wall in [node.wall - day, node.wall + day] {
+        node.wall = wall;
+        node.put(URL, "", &format!("date: {NOON}\nexpires: Fri, 01 Jan 2027 12:01:00 GMT"), 1);
+        node.pass(59);
+        let reply = node.find(URL, "").unwrap().reply(&Method::GET, &headers(""), node.now);
+        assert_eq!(reply.headers.get("age").unwrap(), b"59");
+        node.pass(1);
+        assert!(!node.has(URL, ""));
+    }
+}
+
+#[test]
+fn directives_limit_stale_use() {
+    let node =
+        Node::new("cache = { stale_while_revalidate = '5s', stale_if_error = '20s', ttl_max = '50s' }");
+    for (directives, expected) in [
+        ("max-age=10", [15, 30]),
+        ("max-age=10, stale-while-revalidate=0, stale-if-error=99", [10, 50]),
+        ("max-age=10, must-revalidate, stale-if-error=9", [10, 10]),
+        ("max-age=10, proxy-revalidate", [10, 10]),
+        ("s-maxage=10, stale-while-revalidate=2", [12, 10]),
+    ] {
+        let freshness = node
+            .entry(&node.get(URL, ""), 200, &format!("cache-control: {directives}"), b"")
+            .unwrap()
+            .head
+            .freshness;
+        let times = || (0..100).map(|second| node.now + Duration::from_secs(second));
+        let seconds = [
+            times().filter(|now| freshness.is_usable(*now)).count(),
+            times().filter(|now| freshness.is_usable_on_error(*now)).count(),
+        ];
+        assert_eq!(seconds, expected, "{directives}");
+    }
+}
+
+#[test]
+fn credentials_need_the_backends_consent_to_store_and_to_hit() {
+    let requests = ["", "cookie: a=b", "authorization: x", "x-api-key: x", "x-graticule-consumer: app"];
+    for (directives, sharing) in
+        [("public", 1), ("max-age=0", 1), ("max-age=9", 2), ("public, max-age=9", 5), ("s-maxage=9", 5)]
+    {
+        let mut node = Node::new("cache = { default_ttl = '1m', stale_if_error = '1m' }");
+        let response = format!("cache-control: {directives}");
+        node.put(URL, "", &response, 1);
+        for (at, request) in requests.into_iter().enumerate() {
+            assert_eq!(node.has(URL, request), at < sharing, "{request}, {directives}");
+            assert_eq!(
+                node.entry(&node.get(URL, request), 200, &response, b"").err(),
+                (at >= sharing).then_some(Credentials)
+            );
+        }
+    }
+}
+
+#[test]
+fn private_response_is_kept_for_its_caller_only() {
+    let mut node = Node::new("cache.per = 'caller'");
+    let response = "cache-control: private, max-age=60";
+    for caller in [
+        "cookie: a",
+        "cookie: b",
+        "authorization: a",
+        "x-graticule-consumer: a",
+        "x-graticule-consumer: a\nx-graticule-subject: b",
+        "x-graticule-consumer: a\nx-api-key: b",
+    ] {
+        assert!(!node.has(URL, caller), "{caller}");
+        node.put(URL, caller, response, 1);
+        assert!(node.has(URL, caller) && !node.has(URL, ""), "{caller}");
+    }
+    assert_eq!(node.entry(&node.get(URL, ""), 200, response, b"").err(), Some(Private));
+}
+
+#[test]
+fn key_has_everything_that_the_backend_sees_of_the_url() {
+    let mut node = Node::new("cache.ignore_query = ['utm']");
+    node.put("a.example/x?utm=1", "", FRESH, 1);
+    assert!(node.has(URL, "") && node.has("a.example/x?utm&utm=2", "accept: a"));
+    for url in
+        ["a.example/X", "a.example/%78", "a.example/x?", "a.example/x?utm2", "a.example:81/x", "b.example/x"]
+    {
+        assert!(!node.has(url, ""), "{url}");
+    }
+    for header in ["x-forwarded-proto: https", "x-forwarded-host: c", "x-original-url: /y"] {
+        assert!(!node.has(URL, header), "{header}");
+    }
+}
+
+#[test]
+fn variants_match_after_normalization() {
+    for (stored, other, matches) in [
+        ("a: 1, 2", "a: 1\na: 2", true),
+        ("a: 1", "b: 1", false),
+        ("a: ", "", false),
+        ("a: \"1, 2\"", "a: \"1,2\"", false),
+        ("accept-encoding: gzip, deflate, br", "accept-encoding: BR;q=0.5, gzip, zstd;q=0", true),
+        ("accept-encoding: gzip", "", false),
+    ] {
+        let mut node = Node::new("cache.default_ttl = '1m'");
+        node.put(URL, stored, "vary: A, b\ncontent-encoding: gzip", 1);
+        assert_eq!(node.has(URL, other), matches, "{stored} and {other}");
+    }
+}
+
+#[test]
+fn conditions_and_ranges_are_answered_from_the_entry() {
+    let node = Node::new("cache.default_ttl = '1m'");
+    let entry = node.entry(&node.get(URL, ""), 200, "etag: \"a,b\"", b"0123456789").unwrap();
+    for (request, status, content) in [
+        ("if-none-match: \"c\", W/\"a,b\"\nrange: bytes=0-1", 304, ""),
+        (&format!("if-modified-since: {NOON}"), 304, ""),
+        (&format!("if-none-match: \"c\"\nif-modified-since: {NOON}"), 200, "0123456789"),
+        ("range: bytes=2-4\nif-range: \"a,b\"", 206, "234"),
+        ("range: bytes=2-4\nif-range: W/\"a,b\"", 200, "0123456789"),
+        ("range: bytes=8-99999999999999999999999", 206, "89"),
+        ("range: bytes=-3", 206, "789"),
+        ("range: bytes=10-", 416, ""),
+        ("range: bytes=-0", 416, ""),
+        ("range: bytes=4-2", 200, "0123456789"),
+        ("range: bytes=0-1,4-5", 200, "0123456789"),
+    ] {
+        let reply = entry.reply(&Method::GET, &headers(request), node.now);
+        assert_eq!(
+            (reply.status.as_u16(), entry.body.read(reply.content)),
+            (status, content.into()),
+            "{request}"
+        );
+    }
+    let reply = entry.reply(&Method::HEAD, &headers("range: bytes=0-1"), node.now);
+    assert_eq!((reply.headers.get("content-length").unwrap(), reply.content.len()), (&b"10"[..], 0));
+}
+
+#[test]
+fn echoed_request_id_is_that_of_each_client() {
+    let node = Node::new("cache.default_ttl = '1m'");
+    let entry = node.entry(&node.get(URL, "x-request-id: 1"), 200, "x-request-id: 1", b"").unwrap();
+    assert_eq!(
+        entry
+            .reply(&Method::GET, &headers("x-request-id: 2"), node.now)
+            .headers
+            .get_only("x-request-id")
+            .unwrap(),
+        b"2"
+    );
+}
+
+#[test]
+fn body_reads_the_same_before_and_after_it_is_sealed() {
+    for length in [0, 1, Body::CHUNK_BYTES, 2 * Body::CHUNK_BYTES + 7] {
+        let content: Vec<_> = (0..=250).cycle().take(length).collect();
+        let mut body = Body::default();
+        content.chunks(50_001).for_each(|piece| body.push(piece));
+        for _ in 0..2 {
+            let mut read = content[..length / 3].to_vec();
+            while read.len() < length {
+                read.extend(body.read(read.len()..length));
+            }
+            assert_eq!(read, content);
+            body.seal();
+        }
+    }
+}
+
+#[test]
+fn unsafe_request_invalidates_the_urls_of_its_own_host() {
+    let gate = gate("cache = true");
+    let urls = |status, response| {
+        invalidated_urls(
+            &gate,
+            &"a.example".parse().unwrap(),
+            &"/x/y".parse().unwrap(),
+            status,
+            &headers(response),
+        )
+    };
+    let [named, own] =
+        ["https://a.example/x/z", "https://a.example/x/y"].map(|url| Mark::of_url(None, url).unwrap());
+    for response in ["location: z", "location: /x/z#top", "content-location: https://A.example/x/z"] {
+        assert_eq!(urls(StatusCode::CREATED, response), [named, own], "{response}");
+    }
+    assert_eq!(urls(StatusCode::FOUND, "location: //b.example/x/z"), [own]);
+    assert_eq!(urls(StatusCode::FORBIDDEN, "location: z"), []);
+}
+
+#[test]
+fn purge_is_read_as_it_is_written() {
+    for purge in [Purge::All, Purge::Marked(vec![Mark::ANY_TAG, Mark::of_tag(b"a")])] {
+        assert_eq!(purge.to_string().parse(), Ok(purge));
+    }
+    assert!("00".parse::<Purge>().is_err() && "000000000000000é".parse::<Purge>().is_err());
+}
+
+#[test]
+fn path_that_resembles_a_protected_route_is_not_shared() {
+    for table in ["false", "{ per = 'caller' }"] {
+        let gate = gate(&format!("cache = true\nroute = [{{ path_prefix = '/me', cache = {table} }}]"));
+        assert_eq!(
+            ["/other", "/Me"].map(|path| gate.cache(&gate.match_routes(path)).is_some()),
+            [true, false]
+        );
+    }
+    assert_rejected("cache.ignore_query = ['utm_*']", "without wildcards");
+    assert_rejected("cache = '1m'", "true, false or a table");
+}

@@ -1,0 +1,185 @@
+//! The cache phase of the node that contacts the backend, after the authorizer has agreed.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use graticule_node_base::{Reason, RegionIndex};
+use graticule_node_cache::{CacheStatus, Caller, Lookup, bypass};
+use graticule_node_http::path;
+use graticule_node_policy::gate::EdgeCaching;
+use graticule_node_policy::policy::{GateRouteIndex, PoolIndex, Tenant, TenantIndex, TrafficSplit};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::retry::Failure;
+
+use super::fetch::{Origin, Sending};
+use super::lookup;
+use super::reply::Served;
+use super::request::{CacheRequest, invalidate, view};
+use crate::body::RequestBody;
+use crate::gateway::{Gateway, RequestRecord};
+use crate::informational::InformationalSender;
+use crate::message::UpstreamRequest;
+use crate::pipeline::regional::{
+    AuthorizerOutcome, CacheDuty, RegionalHead, RegionalRequest, RegionalStages,
+};
+use crate::pipeline::{AttemptResult, authorizer, pool, responses, serve_in_region};
+
+/// A request for a pool of this region, on a route with a cache.
+#[derive(Clone, Copy)]
+pub(in crate::pipeline) struct CachedInRegion<'a> {
+    pub(in crate::pipeline) gateway: &'a Rc<Gateway>,
+    pub(in crate::pipeline) snapshot: &'a Snapshot,
+    pub(in crate::pipeline) tenant: TenantIndex,
+    pub(in crate::pipeline) pool: PoolIndex,
+    pub(in crate::pipeline) body: &'a RequestBody,
+    pub(in crate::pipeline) informational: Option<&'a InformationalSender>,
+}
+
+struct RegionOrigin<'a> {
+    request: CachedInRegion<'a>,
+    head: &'a UpstreamRequest,
+    route: GateRouteIndex,
+}
+
+/// Returns one of a request's pools in `region`, whatever the state of its backends.
+pub(in crate::pipeline) fn any_pool(
+    tenant: &Tenant,
+    split: &TrafficSplit,
+    region: RegionIndex,
+) -> Option<PoolIndex> {
+    split.shares().iter().map(|share| share.pool).find(|pool| tenant.regions_of(*pool).contains(region))
+}
+
+impl CachedInRegion<'_> {
+    /// Like [`serve_in_region`], with the cache.
+    pub(in crate::pipeline) async fn serve(
+        self,
+        head: RegionalHead<'_>,
+        duty: CacheDuty,
+        record: &mut RequestRecord,
+    ) -> AttemptResult {
+        let Self { gateway, snapshot, .. } = self;
+        let RegionalHead::Gated(head, stages) = head else { return Err(UNAVAILABLE) };
+        let tenant = snapshot.policy.tenant(self.tenant).ok_or(UNAVAILABLE)?;
+        let bypass = bypass(&head.method, &head.headers, head.is_upgrade, !self.body.is_empty());
+        let (CacheDuty::Serve { content_rule }, None) = (duty, bypass) else {
+            let original = head.clone();
+            let response = self.forward(head, stages, record).await?;
+            if !stages.outcome.is_rejected.get() {
+                invalidate(gateway, tenant, &original, &response);
+            }
+            return Ok(match bypass.filter(|_| duty != CacheDuty::Invalidate) {
+                Some(reason) => {
+                    Served { response, status: CacheStatus::Bypass(reason), region: None }.finish(record)
+                }
+                None => response,
+            });
+        };
+
+        if let Some(ask) = stages.authorizer {
+            let regional = self.regional(head, record)?;
+            if let Some(rejection) = Box::pin(authorizer::authorize(&regional, ask, stages, head))
+                .await
+                .map_err(Failure::not_sent)?
+            {
+                return Ok(responses::from_backend(rejection));
+            }
+        }
+
+        let gate = tenant.gate.as_deref().ok_or(UNAVAILABLE)?;
+        let settings = stages.route.cache.as_ref().ok_or(UNAVAILABLE)?;
+        let path = path::read(head.target.path()).map_err(Failure::not_sent)?.path;
+        let caller = Caller {
+            is_consumer: record.consumer.is_some(),
+            ask: stages.authorizer,
+            consumers: &gate.consumers,
+            content_rule,
+            // The edge has selected this region, and may permit no other.
+            regions: [snapshot.here.region].into_iter().collect(),
+        };
+        let profile = view(&settings.table, head, &path)
+            .profile(&caller, gateway.shared.cache.secret(&*gateway.world.random));
+        let lookup =
+            Lookup { tenant, fleet: &snapshot.policy.fleet, profile: &profile, headers: &head.headers };
+        if let Some(served) = Served::if_fresh(gateway, &lookup, head) {
+            return Ok(served.finish(record));
+        }
+        let origin = RegionOrigin { request: self, head, route: gate.match_routes(&path).exact };
+        let request = CacheRequest {
+            gateway: Rc::clone(gateway),
+            policy: Arc::clone(&snapshot.policy),
+            tenant: Arc::clone(tenant),
+            settings: Arc::clone(settings),
+            head: head.clone(),
+            path: path.into_owned(),
+            profile,
+        };
+        Ok(lookup::serve(request, origin, snapshot.here.region, None, record).await?.finish(record))
+    }
+
+    async fn forward(
+        &self,
+        head: &mut UpstreamRequest,
+        stages: RegionalStages<'_>,
+        record: &RequestRecord,
+    ) -> AttemptResult {
+        let eviction = record.slot().eviction();
+        let mut regional = self.regional(head, record)?;
+        if !regional.target.state.has_usable_backend() {
+            return Err(UNAVAILABLE);
+        }
+        regional.eviction = Some(&eviction);
+        Box::pin(serve_in_region(&regional, RegionalHead::Gated(head, stages), || true)).await
+    }
+
+    fn regional<'r>(
+        &'r self,
+        head: &UpstreamRequest,
+        record: &'r RequestRecord,
+    ) -> Result<RegionalRequest<'r>, Failure> {
+        let target = pool::target(self.gateway, self.snapshot, self.tenant, self.pool, &head.headers)
+            .ok_or(UNAVAILABLE)?;
+        Ok(RegionalRequest::new(self.gateway, self.snapshot, target, record, self.body, self.informational))
+    }
+}
+
+impl Origin for RegionOrigin<'_> {
+    fn head(&self) -> &UpstreamRequest {
+        self.head
+    }
+
+    fn send(self, mut head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
+        let Self {
+            request: CachedInRegion { gateway, snapshot, tenant, pool, informational, .. },
+            route,
+            ..
+        } = self;
+        let gateway = Rc::clone(gateway);
+        let snapshot = snapshot.clone();
+        let informational = informational.filter(|_| purpose == EdgeCaching::ForClient).cloned();
+        Box::pin(async move {
+            let Some(gate) = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref()) else {
+                return (Err(UNAVAILABLE), record);
+            };
+            let stages = RegionalStages {
+                route: gate.route(route),
+                authorizer: None,
+                outcome: &AuthorizerOutcome::default(),
+                edge: None,
+            };
+            let body = &RequestBody::default();
+            let request = CachedInRegion {
+                gateway: &gateway,
+                snapshot: &snapshot,
+                tenant,
+                pool,
+                body,
+                informational: informational.as_ref(),
+            };
+            let result = request.forward(&mut head, stages, &record).await;
+            (result, record)
+        })
+    }
+}
+
+const UNAVAILABLE: Failure = Failure::not_sent(Reason::NoCompliantRegion);
