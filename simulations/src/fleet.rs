@@ -150,23 +150,17 @@ impl Fleet {
 
     /// Starts a fault of the backends in some regions, for requests to `host` or for all requests. It
     /// lasts until [`Fleet::end_backend_fault`] is called with the same `id`.
-    pub(crate) fn start_backend_fault(
-        &self,
-        id: u64,
-        regions: &[String],
-        host: Option<String>,
-        how: BackendFault,
-    ) {
+    pub fn start_backend_fault(&self, id: u64, regions: &[String], host: Option<String>, how: BackendFault) {
         self.journal.begin(id, regions, host, how);
     }
 
     /// Ends a fault that [`Fleet::start_backend_fault`] started.
-    pub(crate) fn end_backend_fault(&self, id: u64) {
+    pub fn end_backend_fault(&self, id: u64) {
         self.journal.end(id);
     }
 
     /// Replaces a tenant document on a node's disk.
-    pub(crate) fn put_document(&self, node: &str, tenant: &TenantPlan, version: u64) -> io::Result<()> {
+    pub fn put_document(&self, node: &str, tenant: &TenantPlan, version: u64) -> io::Result<()> {
         let document = self.plan.tenant_document(tenant, version);
         self.machine(node)?.host().disk().put(format!("{HOME}/{}", tenant_path(&tenant.id)), document);
         Ok(())

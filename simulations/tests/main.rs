@@ -1,6 +1,7 @@
 //! The program `simulator`: tests that run nodes in simulations. They need an optimised build.
 
 mod acme;
+mod cache;
 mod cli;
 mod clients;
 mod console;

@@ -239,6 +239,7 @@ impl Backend {
         let (head, body) = request.into_parts();
         let response_bytes =
             head.headers.get(X_RESPONSE_BYTES).and_then(|value| value.to_str().ok()?.parse().ok());
+        let requested_headers = requested_headers(&head.headers);
         let receipt = self.receipt(head);
         let is_check = receipt.target == CHECK_PATH;
         let (trouble, errors) = self.journal.trouble(&self.region, &receipt.host, is_check);
@@ -255,7 +256,9 @@ impl Backend {
         if !latency.is_zero() {
             tokio::time::sleep(latency).await;
         }
-        Ok(self.response(response_bytes, errors))
+        let mut response = self.response(response_bytes, errors);
+        response.headers_mut().extend(requested_headers);
+        Ok(response)
     }
 
     /// Reads the body of a request to `target`, and counts it as it arrives. Returns its length.
@@ -316,6 +319,17 @@ impl Backend {
 pub(crate) fn filler(bytes: u32) -> Bytes {
     static ZEROS: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BODY_BYTES_MAX as usize]);
     Bytes::from_static(&ZEROS[..bytes.min(BODY_BYTES_MAX) as usize])
+}
+
+/// Returns the headers that a request asks for with `x-response-header: NAME: VALUE`.
+fn requested_headers(request: &HeaderMap) -> HeaderMap {
+    let lines =
+        request.get_all("x-response-header").iter().filter_map(|line| line.to_str().ok()?.split_once(": "));
+    lines
+        .filter_map(|(name, value)| {
+            name.parse::<header::HeaderName>().ok().zip(value.parse::<header::HeaderValue>().ok())
+        })
+        .collect()
 }
 
 fn other_headers(headers: &HeaderMap) -> Vec<(String, String)> {

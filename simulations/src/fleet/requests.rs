@@ -4,6 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::Bytes;
+use graticule_geo::Country;
 use graticule_node_api as api;
 use http::{Request, header};
 use http_body_util::Full;
@@ -20,6 +21,27 @@ impl Fleet {
         let client = self.client(machine.region())?;
         let to = machine.host().addresses().first().ok_or_else(|| absent("address of", edge))?;
         client::ask(&client.world(), SocketAddr::new(*to, HTTP_PORT), request).await
+    }
+
+    /// Like [`Fleet::send`], from an address in `country`.
+    pub async fn send_from(
+        &self,
+        country: Country,
+        edge: &str,
+        request: Request<Full<Bytes>>,
+    ) -> io::Result<Answer> {
+        let machine = self.machine(edge)?;
+        let client = self.client_in_country(machine.region(), Some(country))?;
+        let to = machine.host().addresses().first().ok_or_else(|| absent("address of", edge))?;
+        client::ask(&client.world(), SocketAddr::new(*to, HTTP_PORT), request).await
+    }
+
+    /// Purges the caches of the fleet through the admin API of `node`.
+    pub async fn purge(&self, node: &str, purge: &api::NewPurge) -> io::Result<api::Purged> {
+        let call = api::client::purge(purge);
+        let request =
+            Request::post(call.path()).header(header::HOST, "localhost").body(call.body().to_vec().into());
+        read(&self.ask_admin(node, request.map_err(io::Error::other)?).await?)
     }
 
     /// Sends a GET request for `path` on `host`, like [`Fleet::send`].
