@@ -180,7 +180,7 @@ pub fn reset_quota(query: &QuotaResetQuery) -> Call<Vec<QuotaUsage>> {
     Call::new(format!("/v1/quotas/reset?{}", encode(query))).posting()
 }
 
-/// Removes responses from the caches of all nodes. It is complete if [`Purged::unconfirmed`] is empty.
+/// Removes responses from the caches of all nodes. Check [`Purged::is_complete`].
 pub fn purge(purge: &NewPurge) -> Call<Purged> {
     Call::new("/v1/purge").with(purge)
 }

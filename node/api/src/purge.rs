@@ -1,6 +1,6 @@
 //! Purges of the response cache.
 
-use graticule_gossip_core::NodeName;
+use graticule_gossip_core::{NodeName, RegionName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,17 @@ pub struct Purged {
     pub confirmed: Vec<NodeName>,
     /// The nodes that may still serve them. The called node keeps trying.
     pub unconfirmed: Vec<UnconfirmedPurge>,
+    /// The regions that serve the tenant, but of which the called node knows no node. They are not tried again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub unknown_regions: Vec<RegionName>,
+}
+
+impl Purged {
+    /// Returns whether all nodes have confirmed.
+    pub fn is_complete(&self) -> bool {
+        self.unconfirmed.is_empty() && self.unknown_regions.is_empty()
+    }
 }
 
 /// A node that has not confirmed a purge.

@@ -136,7 +136,12 @@ pub fn watchers() -> Arc<Semaphore> {
 /// Serves the admin API until the future is dropped, with TLS if `tls` is set.
 pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, state: Arc<AdminState>) {
     let server = Server::new(router(Arc::clone(&state)), tls, LIMITS);
-    tokio::join!(server.serve(listener), tenants::publish(&state), lists::sample_rates(&state), purge::retry(&state));
+    tokio::join!(
+        server.serve(listener),
+        tenants::publish(&state),
+        lists::sample_rates(&state),
+        purge::retry(&state)
+    );
 }
 
 /// Serves only the metrics, to every caller, until the future is dropped.

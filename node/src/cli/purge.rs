@@ -46,11 +46,14 @@ pub(super) fn run(
     for UnconfirmedPurge { node, error } in &purged.unconfirmed {
         print_error(format!("{node} has not confirmed: {error}").replace(char::is_control, " "));
     }
-    if purged.unconfirmed.is_empty() {
+    for region in &purged.unknown_regions {
+        print_error(format!("no node of region {region} is known; purge again when one is back"));
+    }
+    if purged.is_complete() {
         return Ok(());
     }
     Err(Failure::with_cause(
         "some nodes may still serve the responses",
-        "the called node keeps trying while it runs; repeat the command to see whether they have confirmed",
+        "the called node keeps trying those that it knows; repeat the command to see whether they have confirmed",
     ))
 }

@@ -9,7 +9,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
-use graticule_gossip_core::{Member, MemberState};
+use graticule_gossip_core::{Member, MemberState, RegionName};
 use graticule_node_api::{NewPurge, Problem, Purged, UnconfirmedPurge};
 use graticule_node_cache::{Mark, Purge};
 use graticule_node_policy::policy::{Cache, Gate, HostPattern, Tenant, TenantId};
@@ -37,7 +37,7 @@ pub(super) async fn post(
         purge_fleet(&state, &request, access::bearer(&headers)).await
     };
     match purging.await {
-        Ok(purged) if purged.unconfirmed.is_empty() => Json(purged).into_response(),
+        Ok(purged) if purged.is_complete() => Json(purged).into_response(),
         Ok(purged) => (StatusCode::ACCEPTED, Json(purged)).into_response(),
         Err(problem) => problems::problem(problem),
     }
@@ -69,21 +69,24 @@ async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>
         order.apply(state);
         purged.confirmed.push(state.node.clone());
     }
+    let fleet = &snapshot.policy.fleet;
     let digest = snapshot.policy.digest.to_string();
     let may_store = |member: &&Member| {
         let announcement = &member.announcement;
+        let is_permitted =
+            fleet.region_by_name(&announcement.region).is_some_and(|region| regions.contains(region));
+        let has_other_documents = member.alive && announcement.policy_digest != digest;
         announcement.node != state.node
             && member.state() != MemberState::Left
             && announcement.document_format >= Cache::DOCUMENT_FORMAT
-            
-// Other documents may permit other regions.
-&& (member.alive && announcement.policy_digest != digest || snapshot
-                .policy
-                .fleet
-                .region_by_name(&announcement.region)
-                .is_some_and(|region| regions.contains(region)))
+            && (is_permitted || has_other_documents)
     };
     let view = Arc::clone(&state.view.borrow());
+    let serving = tenant.served_in().iter().filter_map(|region| Some(fleet.region(region)?.name.clone()));
+    let is_known = |region: &RegionName| {
+        *region == state.region || view.members.values().any(|member| member.announcement.region == *region)
+    };
+    purged.unknown_regions = serving.filter(|region| !is_known(region)).collect();
     let peers =
         view.members.values().filter(may_store).map(|member| &member.announcement.node).collect::<Vec<_>>();
     let results = join_all(peers.iter().map(|peer| order.send(state, peer))).await;

@@ -114,17 +114,18 @@ impl Freshness {
         Self { received, ..Self::default() }
     }
 
+    /// Another worker can have received the response after `now` was read, which must not make it younger.
     pub fn is_fresh(&self, now: Moment) -> bool {
-        now < self.fresh_until
+        now.max(self.received) < self.fresh_until
     }
 
     /// Returns whether the response may be served without waiting for a backend.
     pub fn is_usable(&self, now: Moment) -> bool {
-        now < self.while_revalidating_until
+        now.max(self.received) < self.while_revalidating_until
     }
 
     pub fn is_usable_on_error(&self, now: Moment) -> bool {
-        now < self.if_error_until
+        now.max(self.received) < self.if_error_until
     }
 
     pub(crate) fn age(&self, now: Moment) -> Duration {

@@ -60,6 +60,19 @@ fn wall_clock_changes_no_age() {
 }
 
 #[test]
+fn response_without_a_lifetime_is_stale_for_an_earlier_reading_of_the_clock() {
+    let node = Node::new("cache = true");
+    let freshness =
+        node.entry(&node.get(URL, ""), 200, "cache-control: no-cache\netag: a", b"").unwrap().head.freshness;
+    let earlier = node.now - Duration::from_millis(1);
+    assert!(
+        !freshness.is_fresh(earlier)
+            && !freshness.is_usable(earlier)
+            && !freshness.is_usable_on_error(earlier)
+    );
+}
+
+#[test]
 fn directives_limit_stale_use() {
     let node =
         Node::new("cache = { stale_while_revalidate = '5s', stale_if_error = '20s', ttl_max = '50s' }");

@@ -204,12 +204,15 @@ impl Fetch {
         stale: &Arc<Entry>,
         not_modified: &Response<ResponseBody>,
     ) -> Arc<Entry> {
-        // The body is still that of the first region, whichever has confirmed it.
-        let exchange = Exchange { region: stale.head.region, ..*exchange };
         let headers = stale.head.updated_by(not_modified.headers());
-        let freshness = assess(&exchange, stale.head.status, &headers);
+        // An entry must not combine the data of two regions.
+        let freshness = if exchange.region == stale.head.region {
+            assess(exchange, stale.head.status, &headers)
+        } else {
+            Err(CacheReason::Purged)
+        };
         let head = Head::new(
-            &exchange,
+            exchange,
             stale.head.status,
             &headers,
             freshness.unwrap_or(Freshness::single_use(exchange.received)),

@@ -109,7 +109,7 @@ fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited) -
                 return Step::Respond(entry, status, None);
             }
             stale = Some((entry, status));
-        } else if waited.has_failed && freshness.is_usable_on_error(now) {
+        } else if (waited.has_failed || waited.has_timed_out) && freshness.is_usable_on_error(now) {
             return Step::Respond(
                 entry,
                 CacheStatus::Stale { ttl_s, reason: CacheReason::StaleIfError },
