@@ -23,6 +23,8 @@ pub struct Sample {
     pub rejected: f64,
     /// Requests per second that backends serve.
     pub served: f64,
+    /// Requests per second that caches serve.
+    pub cache_hits: f64,
     /// `None` without requests.
     pub p50_ms: Option<f64>,
     pub p99_ms: Option<f64>,
@@ -62,6 +64,7 @@ impl Sample {
             sample.errors += traffic.errors_per_s;
             sample.rejected += traffic.rejected_per_s;
             sample.served += traffic.served_per_s;
+            sample.cache_hits += traffic.cache_hits_per_s;
             latencies.merge(&traffic.latencies);
         }
         Self { p50_ms: latencies.quantile_ms(0.5), p99_ms: latencies.quantile_ms(0.99), ..sample }

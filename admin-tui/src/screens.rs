@@ -230,7 +230,14 @@ fn summary(sample: Sample) -> String {
     let durations = sample.p50_ms.zip(sample.p99_ms).map_or_else(String::new, |(p50_ms, p99_ms)| {
         format!("; median {} ms, p99 {} ms", rate(p50_ms).text, rate(p99_ms).text)
     });
-    format!("{received}/s arrive ({rejected} get 4xx, {errors} get 5xx), {served}/s are served{durations}")
+    let hits = if sample.cache_hits > 0.0 {
+        format!(", {}/s are cache hits", rate(sample.cache_hits).text)
+    } else {
+        String::new()
+    };
+    format!(
+        "{received}/s arrive ({rejected} get 4xx, {errors} get 5xx), {served}/s are served{hits}{durations}"
+    )
 }
 
 /// Names the problem of a tenant in a few words.

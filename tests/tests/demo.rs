@@ -190,7 +190,7 @@ impl Demo {
             assert_eq!(nodes.iter().filter(|node| node.region == region).count(), 2, "{nodes:?}");
             assert_eq!(backends.iter().filter(|backend| backend.region == region).count(), 2, "{backends:?}");
         }
-        assert_eq!((nodes.len(), backends.len(), tenants.len()), (6, 6, 5));
+        assert_eq!((nodes.len(), backends.len(), tenants.len()), (6, 6, 6));
         assert!(nodes.iter().all(|node| node.name.starts_with(&node.region)));
         assert!(tenants.iter().all(|tenant| !tenant.hosts.is_empty() && !tenant.residency.is_empty()));
         let mut places: Vec<_> = nodes.iter().flat_map(|node| [node.http, node.https, node.admin]).collect();

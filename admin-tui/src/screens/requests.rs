@@ -45,6 +45,8 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .optional("Duration", request.duration_ms.map(|ms| format!("{} ms", rate(ms).text)))
             .field("Node", format!("{} ({}, {})", request.node, request.role, request.protocol))
             .field("Regions", request.regions.join(" to "))
+            .optional("Cache", request.cache.as_ref())
+            .optional("Cache reason", request.cache_reason.as_ref())
             .optional("Pool", request.pool.as_ref())
             .optional("Backend", request.backend.as_ref())
             .field("Attempts", request.attempts)
@@ -69,7 +71,7 @@ fn row(key: &str, Reported { item: request, .. }: &Reported<LoggedRequest>) -> R
     let outcome: &str = match reason {
         Some(reason) => reason,
         None if !complete => "aborted",
-        None => decision,
+        None => request.cache.as_ref().filter(|result| *result != "bypass").unwrap_or(decision),
     };
     let served = if request.decision == "refuse" { None } else { request.regions.last() };
     let cells = vec![

@@ -1,8 +1,10 @@
 //! Every tenant with its rules.
 
+use std::collections::BTreeMap;
+
 use graticule_node_api::{Budget, Finding, List, Tenant};
 
-use super::{Cell, Row, Screen, flag, pools, summary, titles};
+use super::{Cell, Row, Screen, flag, pools, rate, summary, titles};
 use crate::description::{Description, joined};
 use crate::fleet::Fleet;
 use crate::history::Sample;
@@ -14,6 +16,9 @@ pub(super) const SCREEN: Screen = Screen {
     summary: "rules of each tenant, and the regions that serve it",
     columns: |fleet| {
         let mut columns = titles(&["TENANT", "VERSION", "STATE", "PROBLEM", "REGIONS", "POOLS IN", "HOSTS"]);
+        if !cache_hits(fleet).is_empty() {
+            columns.insert(HITS_COLUMN, "CACHE HITS/S".into());
+        }
         if has_plans(fleet) {
             columns.insert(PLAN_COLUMN, "PLAN".into());
         }
@@ -22,7 +27,7 @@ pub(super) const SCREEN: Screen = Screen {
     prose: &["REGIONS", "POOLS IN", "HOSTS"],
     optional: &["POOLS IN", "VERSION"],
     detail_lists: DETAIL_LISTS,
-    lists: &[List::Tenants],
+    lists: &[List::Tenants, List::Traffic],
     rows,
     detail,
     ..Screen::PLAIN
@@ -41,7 +46,7 @@ pub(super) fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
                 .filter(|traffic| traffic.reporter_region.as_str() == region)
                 .map(|traffic| &traffic.item),
         );
-        (sample.received + sample.served > 0.0).then(|| (region, summary(sample)))
+        (sample.received + sample.served + sample.cache_hits > 0.0).then(|| (region, summary(sample)))
     });
     let pools = fleet.pools.items.values().filter(|pool| pools::serves(fleet, &pool.item, key)).map(|pool| {
         let backends = &pool.item.backends;
@@ -99,19 +104,29 @@ fn state(tenant: &Tenant) -> &'static str {
 fn rows(fleet: &Fleet, _: &RequestFilter) -> Vec<Row> {
     let has_plans = has_plans(fleet);
     let problems = fleet.problems_by_tenant();
+    let hits = cache_hits(fleet);
     fleet
         .tenants
         .items
         .values()
-        .map(|tenant| row(tenant, problems.get(tenant.id.as_str()).copied(), has_plans))
+        .map(|tenant| row(tenant, problems.get(tenant.id.as_str()).copied(), has_plans, &hits))
         .collect()
+}
+
+/// Returns the hits per second in the whole fleet, for the tenants that have any.
+fn cache_hits(fleet: &Fleet) -> BTreeMap<&str, f64> {
+    let mut hits = BTreeMap::new();
+    for traffic in fleet.traffic.items.values().filter(|traffic| traffic.item.cache_hits_per_s > 0.0) {
+        *hits.entry(traffic.item.tenant.as_str()).or_default() += traffic.item.cache_hits_per_s;
+    }
+    hits
 }
 
 fn has_plans(fleet: &Fleet) -> bool {
     fleet.tenants.items.values().any(|tenant| tenant.plan.is_some())
 }
 
-fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool) -> Row {
+fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool, hits: &BTreeMap<&str, f64>) -> Row {
     let regions: Vec<_> = tenant.tiers.iter().flatten().map(ToString::to_string).collect();
     let pools: Vec<_> = tenant.pools.iter().map(ToString::to_string).collect();
     let mut cells = vec![
@@ -125,6 +140,9 @@ fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool) -> Row {
             tenant.claims.iter().map(|claim| claim.trim_start_matches("host ").replace('`', "")),
         )),
     ];
+    if !hits.is_empty() {
+        cells.insert(HITS_COLUMN, Cell::optional(hits.get(tenant.id.as_str()).copied(), rate));
+    }
     if has_plans {
         cells.insert(PLAN_COLUMN, Cell::optional(tenant.plan.as_deref(), Cell::text));
     }
@@ -133,15 +151,17 @@ fn row(tenant: &Tenant, problem: Option<&Finding>, has_plans: bool) -> Row {
 
 pub(super) const DETAIL_LISTS: &[List] = &[List::Tenants, List::Traffic, List::Pools, List::Budgets];
 const PLAN_COLUMN: usize = 1;
+const HITS_COLUMN: usize = 4;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_api::{Reported, Traffic};
     use serde_json::json;
 
     use super::*;
 
     #[test]
-    fn plans_have_a_column_if_any_tenant_has_one() {
+    fn plans_and_cache_hits_have_columns_if_any_tenant_has_them() {
         let mut fleet = Fleet::default();
         assert_eq!((SCREEN.columns)(&fleet)[1], "VERSION");
         let tenant = json!({
@@ -152,5 +172,14 @@ mod tests {
         assert_eq!((SCREEN.columns)(&fleet)[1], "PLAN");
         let cells = rows(&fleet, &RequestFilter::default()).remove(0).cells;
         assert_eq!((cells[1].text.as_str(), cells[3].text.as_str()), ("pro", "suspended"));
+
+        for node in ["eu-1", "eu-2"] {
+            let item = Traffic { tenant: "acme".to_owned(), cache_hits_per_s: 20.0, ..Traffic::default() };
+            let reported =
+                Reported { reporter: node.parse().unwrap(), reporter_region: "eu".parse().unwrap(), item };
+            fleet.traffic.items.insert(node.to_owned(), reported);
+        }
+        assert_eq!((SCREEN.columns)(&fleet)[5], "CACHE HITS/S");
+        assert_eq!(rows(&fleet, &RequestFilter::default())[0].cells[5].text, "40");
     }
 }

@@ -92,6 +92,9 @@ pub struct Traffic {
     /// Received requests per second with status 4xx.
     #[serde(default)]
     pub rejected_per_s: f64,
+    /// Requests per second that the node's cache responds to.
+    #[serde(default)]
+    pub cache_hits_per_s: f64,
     /// The durations of received requests.
     #[serde(default)]
     pub latencies: Latencies,

@@ -276,6 +276,15 @@ impl Totals {
         self.classes.iter().sum()
     }
 
+    /// Returns the number of requests that the cache has responded to in place of a backend.
+    pub fn cache_hits(&self) -> u64 {
+        CacheResult::ALL
+            .into_iter()
+            .filter(|result| result.is_hit())
+            .map(|result| self.cache[result as usize])
+            .sum()
+    }
+
     /// Adds the difference between `self` and the earlier `before` to `into`. A counter that has fallen
     /// is taken to have restarted at zero.
     pub fn accumulate(&self, before: &Self, into: &mut Self) {

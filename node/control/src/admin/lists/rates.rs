@@ -74,6 +74,7 @@ impl Cumulative for Reader<'_> {
             (Counter::Errors, edge.classes[Class::ServerError as usize]),
             (Counter::Rejected, edge.classes[Class::ClientError as usize]),
             (Counter::Served, edge.served + serving.served),
+            (Counter::CacheHits, edge.cache_hits() + serving.cache_hits()),
         ];
         let refusals = Reason::ALL.into_iter().map(Counter::Refused).zip(edge.reasons);
         let received =

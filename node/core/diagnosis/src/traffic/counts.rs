@@ -11,6 +11,8 @@ pub enum Counter {
     Errors,
     /// With status 4xx.
     Rejected,
+    /// From this node's cache, in either role.
+    CacheHits,
     Refused(Reason),
     /// Answered in about this many microseconds.
     AnsweredIn(u32),
@@ -52,7 +54,7 @@ impl Counts {
 
     /// Returns at least how many requests were counted: one can be both received and served.
     pub(super) fn requests(&self) -> u64 {
-        self.get(Counter::Received).max(self.get(Counter::Served))
+        self.get(Counter::Received).max(self.get(Counter::Served) + self.get(Counter::CacheHits))
     }
 
     pub(super) fn refusals(&self) -> impl Iterator<Item = (Reason, u64)> {
@@ -70,6 +72,7 @@ impl Counts {
             received_per_s: rate(self.get(Counter::Received), seconds),
             errors_per_s: rate(self.get(Counter::Errors), seconds),
             rejected_per_s: rate(self.get(Counter::Rejected), seconds),
+            cache_hits_per_s: rate(self.get(Counter::CacheHits), seconds),
             served_per_s: rate(self.get(Counter::Served), seconds),
             latencies,
             ..Traffic::default()
