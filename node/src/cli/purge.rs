@@ -52,8 +52,6 @@ pub(super) fn run(
     if purged.is_complete() {
         return Ok(());
     }
-    Err(Failure::with_cause(
-        "some nodes may still serve the responses",
-        "the called node keeps trying those that it knows; repeat the command to see whether they have confirmed",
-    ))
+    print_error("some nodes may still serve the responses; the called node keeps trying those that it knows");
+    Err(Failure::Found)
 }

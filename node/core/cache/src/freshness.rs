@@ -51,7 +51,8 @@ impl Freshness {
             let expires = date::parse(expires).filter(|_| response.get_only("expires").is_some());
             Some(expires.and_then(|expires| expires.duration_since(date).ok()).unwrap_or_default())
         });
-        let implicit = if directives.no_cache { Some(Duration::ZERO) } else { settings.default_ttl };
+        let is_no_cache = directives.no_cache || response.has_element("pragma", "no-cache");
+        let implicit = if is_no_cache { Some(Duration::ZERO) } else { settings.default_ttl };
         let implicit = implicit.filter(|_| CACHEABLE_BY_DEFAULT.contains(&status.as_u16()));
         let lifetime = explicit.or(implicit).ok_or(CacheReason::NoFreshness)?;
         let lifetime = if directives.no_cache { Duration::ZERO } else { lifetime };

@@ -82,7 +82,7 @@ impl Request<'_> {
             parts.push(value);
         }
         for name in OVERRIDES {
-            if headers.contains(name) {
+            if headers.in_any_spelling(name).next().is_some() {
                 push_header(&mut parts, headers, name);
             }
         }
@@ -154,8 +154,8 @@ pub fn bypass(method: &Method, headers: &Headers, is_upgrade: bool, has_body: bo
 /// Returns whether the header has a value that is not empty.
 fn push_header(parts: &mut Parts, headers: &Headers, name: &str) -> bool {
     let mut has_value = false;
-    for value in headers.get_all(name) {
-        parts.push(name.as_bytes());
+    for (spelling, value) in headers.in_any_spelling(name) {
+        parts.push(spelling);
         parts.push(value);
         has_value |= !value.is_empty();
     }

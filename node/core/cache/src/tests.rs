@@ -19,6 +19,7 @@ fn lifetime_comes_from_the_most_specific_source() {
         ("expires: Fri, 01 Jan 2027 12:00:30 GMT", Ok(30)),
         ("expires: MONDAY, 01-JAN-27 12:00:30 gmt", Ok(30)),
         ("expires: 0", Err(NoFreshness)),
+        ("pragma: no-cache", Err(NoFreshness)),
         ("expires: 0\ncache-control: Max-Age=\"060\"", Ok(60)),
         ("cache-control: max-age=60\ncache-control: s-maxage=5", Ok(5)),
         ("cache-control: x=\"a\\\", max-age=99, private\", max-age=1", Ok(1)),
@@ -145,7 +146,9 @@ fn key_has_everything_that_the_backend_sees_of_the_url() {
     {
         assert!(!node.has(url, ""), "{url}");
     }
-    for header in ["x-forwarded-proto: https", "x-forwarded-host: c", "x-original-url: /y"] {
+    for header in
+        ["x-forwarded-proto: https", "x-forwarded-host: c", "x-original-url: /y", "x_original-url: /y"]
+    {
         assert!(!node.has(URL, header), "{header}");
     }
 }
@@ -156,6 +159,7 @@ fn variants_match_after_normalization() {
         ("a: 1, 2", "a: 1\na: 2", true),
         ("a: 1", "b: 1", false),
         ("a: ", "", false),
+        ("accept_encoding: gzip", "", false),
         ("a: \"1, 2\"", "a: \"1,2\"", false),
         ("accept-encoding: gzip, deflate, br", "accept-encoding: BR;q=0.5, gzip, zstd;q=0", true),
         ("accept-encoding: gzip", "", false),

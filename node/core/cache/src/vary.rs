@@ -44,6 +44,10 @@ impl Vary {
                 "authorization" | "cookie" => request.get_all(name).for_each(|line| parts.push(line)),
                 _ => members(request, name).for_each(|member| parts.push(member)),
             }
+            for (alias, value) in request.in_any_spelling(name).filter(|(other, _)| *other != name.as_bytes())
+            {
+                parts.push(&[alias, b"\r", value].concat());
+            }
             // No value contains this byte.
             parts.push(b"\r");
         }

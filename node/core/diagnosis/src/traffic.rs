@@ -194,7 +194,9 @@ impl Activity {
 /// Returns the busiest tenants, those that may have a problem, and the sum of the others.
 fn listed(mut all: Vec<(Traffic, Counts)>, seconds: f64) -> Vec<Traffic> {
     all.sort_by_cached_key(|(_, counts)| {
-        Reverse(counts.get(Counter::Received).max(counts.get(Counter::CacheHits)) + counts.get(Counter::Served))
+        Reverse(
+            counts.get(Counter::Received).max(counts.get(Counter::CacheHits)) + counts.get(Counter::Served),
+        )
     });
     // Requests without a tenant do not take the place of one.
     let busiest =

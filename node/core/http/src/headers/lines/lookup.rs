@@ -21,6 +21,17 @@ impl Headers {
             .map(|line| line.value(&self.storage.text))
     }
 
+    /// Returns the lines of a header, also those with `_` for `-` or the reverse, which CGI and WSGI backends cannot
+    /// tell apart. `name` must be in lower case, and its first and last character count exactly.
+    #[inline]
+    pub fn in_any_spelling(&self, name: &str) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let dashed = |byte: &u8| if *byte == b'_' { b'-' } else { *byte };
+        let lines = self.iter().take(if self.may_contain(name) { usize::MAX } else { 0 });
+        lines.filter(move |(other, _)| {
+            other.len() == name.len() && other.iter().map(dashed).eq(name.as_bytes().iter().map(dashed))
+        })
+    }
+
     /// Returns the non-empty elements of a comma-separated list over all its lines. `name` must be in lower case.
     #[inline]
     pub fn elements(&self, name: &str) -> impl Iterator<Item = &[u8]> {
