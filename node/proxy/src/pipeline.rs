@@ -26,7 +26,7 @@ use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate;
 use graticule_node_policy::policy::{PoolIndex, TenantIndex};
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot};
-use graticule_node_routing::retry::{Failure, Step};
+use graticule_node_routing::retry::{Alternative, Failure, Step};
 use graticule_node_runtime::pinned_in_place;
 use http::{Method, StatusCode, Version};
 use tokio::time::{Instant, timeout_at};
@@ -162,13 +162,10 @@ impl EdgeRequest {
                     // The record keeps the attempt that failed.
                     return self.refuse(self.failover.refusal(Reason::NoCompliantRegion));
                 }
-                if let Some(until) = self.failover.await_suspect_until(
-                    &self.gateway,
-                    &snapshot,
-                    &self.facts,
-                    &routed,
-                    self.deadline,
-                ) {
+                let Self { gateway, facts, failover, deadline, .. } = self;
+                if let Some(until) =
+                    failover.await_suspect_until(gateway, &snapshot, facts, &routed, *deadline)
+                {
                     Box::pin(self.gateway.snapshots.replaced(&snapshot, until)).await;
                     continue;
                 }
@@ -242,22 +239,7 @@ impl EdgeRequest {
             };
 
             // Fail over.
-            let slot = self.record.slot();
-            let body = &self.body.stream;
-            let step = self.failover.next_step(
-                &self.gateway,
-                &snapshot,
-                &self.facts,
-                body,
-                routed.decision,
-                &result,
-            );
-            if let Step::Retry { .. } = step {
-                body.end_reader();
-                if let Decision::Local { .. } = routed.decision {
-                    slot.leave_pool();
-                }
-            }
+            let step = self.next_step(&snapshot, routed.decision, &result);
             match (result, step) {
                 (Ok(mut response), _) => {
                     return match self.body.complete_upgrade(self.facts.upgrade.as_ref(), &mut response) {
@@ -272,6 +254,26 @@ impl EdgeRequest {
                 }
             }
         }
+    }
+
+    /// Returns what follows an attempt, and releases what that holds if another one does.
+    #[inline]
+    fn next_step(
+        &mut self,
+        snapshot: &Snapshot,
+        decision: Decision,
+        result: &AttemptResult,
+    ) -> Step<Alternative> {
+        let slot = self.record.slot();
+        let body = &self.body.stream;
+        let step = self.failover.next_step(&self.gateway, snapshot, &self.facts, body, decision, result);
+        if let Step::Retry { .. } = step {
+            body.end_reader();
+            if let Decision::Local { .. } = decision {
+                slot.leave_pool();
+            }
+        }
+        step
     }
 
     /// Applies the tenant's limits and budgets.

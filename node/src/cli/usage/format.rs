@@ -180,7 +180,7 @@ mod tests {
             for record in ["app", "-a1", "=sum(1,\"2\")", "\r=1"].map(record) {
                 let line = format.line(&record).unwrap();
                 assert_eq!(format.id(line.as_bytes(), 2), Ok(Some(record.id.as_str())));
-                assert_eq!(format.amounts(line.as_bytes()), Some([5_210, 48_113, 9_921_740]));
+                assert_eq!(format.amounts(line.as_bytes()).unwrap()[..3], [5_210, 48_113, 9_921_740]);
             }
         }
     }
