@@ -1,5 +1,7 @@
 """Who gets a stored response, also while backends are down."""
 
+import time
+
 from case import ONLY_EU, CacheCase, consumers
 from harness import eventually
 from origin import Request
@@ -13,6 +15,8 @@ class AtEdge(CacheCase):
         cls.add_tenant("keys", consumers("app", "web") + "cache = true")
         cls.add_tenant("callers", consumers("app", "web") + 'cache.per = "caller"')
         cls.add_tenant("defaults", 'cache = { default_ttl = "1h", stale_while_revalidate = "1h", stale_if_error = "1h" }')
+        cls.personal = cls.origin.add()
+        cls.add_tenant("routes", f'cache = true\nroute = [{{ path_prefix = "{cls.personal.path}/me", cache.per = "caller" }}]')
 
         cls.health = cls.origin.add()
         cls.checked = f'cache = true\npools.eu-central.check = {{ path = "{cls.health.path}", interval = "1s", fall = 2 }}'
@@ -63,6 +67,20 @@ class AtEdge(CacheCase):
         requests = [{"cookie": "session=1"}, {}, {}, {"cookie": "session=1"}]
         self.assertEqual("".join(self.text(path, "defaults", **headers) for headers in requests), "1223")
 
+    def test_stale_periods_of_the_tenant_do_not_share_personal_responses(self):
+        for headers in (
+            {"cache_control": "max-age=0"},
+            {"cache_control": None, "expires": "-1"},
+            {"cache_control": "max-age=60; private"},
+        ):
+            with self.subTest(headers):
+                path = self.origin.add(**headers).path
+                self.assertEqual([self.text(path, "defaults", cookie="session=1"), self.text(path, "defaults")], ["1", "2"])
+
+    def test_other_spellings_of_a_personal_route_are_not_shared(self):
+        for rest in "/me", "/Me", "/me.json":
+            self.assertNotEqual(*(self.text(self.personal.path + rest, "routes", cookie=f"session={user}") for user in "ab"))
+
     def test_cookie_of_a_revalidation_reaches_only_its_client(self):
         def respond(request):
             if request.number == 2:
@@ -82,6 +100,16 @@ class AtEdge(CacheCase):
             lenient.respond = strict.respond = failure
             self.assertEqual([self.text(lenient.path), self.text(lenient.path)], ["1", "1"])
             self.assertEqual(self.get(strict.path, "defaults").status, status)
+
+    def test_waiter_gets_the_stale_response_while_the_backend_hangs(self):
+        resource = self.origin.add(cache_control="max-age=2, stale-if-error=3600")
+        self.text(resource.path)
+        time.sleep(2)
+        with resource.held():
+            self.start(resource.path)
+            resource.until_requested(2)
+            self.assertEqual(self.text(resource.path), "1")
+            self.assertEqual(len(resource.requests), 2)
 
     def test_revoked_key_gets_401_while_all_backends_are_down(self):
         def status(path, key):

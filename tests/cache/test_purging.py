@@ -141,5 +141,16 @@ class UnreachableNode(PurgeCase):
         eventually("the purge has arrived", lambda: self.text(path, node=self.serving) != "1")
 
 
+class UnknownNode(PurgeCase):
+    def test_node_that_restarts_in_a_partition_reports_no_success(self):
+        self.serving.child.send_signal(signal.SIGSTOP)
+        self.edge.kill()
+        self.edge.start()
+        self.edge.until_ready()
+        done = self.try_command("purge", "shop", "--all")
+        self.assertEqual(done.returncode, 1, done.stdout)
+        self.assertIn(self.serving.region, done.stderr)
+
+
 def graticule(*arguments):
     return subprocess.run(["graticule", *arguments], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)

@@ -39,6 +39,32 @@ class Residency(CacheCase):
         eventually("the edge has freed the entry", lambda: stored_bytes(self.edge) < before)
 
 
+class Failover(CacheCase):
+    settings = Residency.settings
+
+    @classmethod
+    def prepare(cls):
+        cls.health = cls.origin.add()
+        check = f'pools.us-east.check = {{ path = "{cls.health.path}", interval = "1s", fall = 2 }}'
+        residency = (
+            'residency = { allow = ["any"], unknown = "refuse", client = [{ when = ["country:US"], allow = ["country:US"] }] }'
+        )
+        cls.add_tenant("split", f"cache = true\n{US_POOL}\n{check}", residency)
+
+    def test_revalidation_in_another_region_does_not_reach_restricted_clients(self):
+        def region(path, client):
+            return self.get(path, "split", x_forwarded_for=client).headers["x-graticule-region"]
+
+        resource = self.origin.add(cache_control="no-cache", etag='"a"')
+        uncached = self.origin.add(cache_control="no-store").path
+        eventually("the USA respond", lambda: region(resource.path, AMERICAN) == "us-east")
+        self.health.respond = lambda request: request.hang_up()
+        eventually("the EU takes over", lambda: region(uncached, GERMAN) == "eu-central")
+        resource.respond = lambda request: request.reply(status=304 if "if-none-match" in request.headers else 200, etag='"a"')
+        self.text(resource.path, "split", x_forwarded_for=GERMAN)
+        self.assertEqual(self.get(resource.path, "split", x_forwarded_for=AMERICAN).status, 503)
+
+
 class LostRegion(CacheCase):
     residency = ONLY_EU
 
