@@ -15,6 +15,7 @@ class AtEdge(CacheCase):
         cls.add_tenant("keys", consumers("app", "web") + "cache = true")
         cls.add_tenant("callers", consumers("app", "web") + 'cache.per = "caller"')
         cls.add_tenant("defaults", 'cache = { default_ttl = "1h", stale_while_revalidate = "1h", stale_if_error = "1h" }')
+        cls.add_tenant("limited", 'cache = true\nbudgets.all = { rate = "1/h", burst = 3, per = "address" }')
         cls.personal = cls.origin.add()
         cls.add_tenant("routes", f'cache = true\nroute = [{{ path_prefix = "{cls.personal.path}/me", cache.per = "caller" }}]')
 
@@ -61,6 +62,11 @@ class AtEdge(CacheCase):
             response = self.get(path, "ask", x_session="a", x_renew=cookie)
             self.assertEqual((response.body, response.headers.get_all("set-cookie")), (b"1", [cookie]))
         self.assertEqual(self.get(path, "ask").status, 401)
+
+    def test_hits_count_for_rate_limits(self):
+        path = self.origin.add().path
+        self.assertEqual([self.text(path, "limited") for _ in range(3)], ["1"] * 3)
+        self.assertEqual(self.get(path, "limited").status, 429)
 
     def test_default_ttl_does_not_apply_to_requests_with_cookies(self):
         path = self.origin.add(cache_control=None).path

@@ -117,7 +117,9 @@ class AtEdge(PurgeCase):
         self.assert_purges(["shop", "--all", "--token", self.purger], [{"path": path}], [{"path": path, "tenant": "other"}])
         before = self.text(path, "other")
         for command in ["purge", "other", "--all"], ["drain"]:
-            self.assertEqual(self.try_command(*command, "--token", self.purger).returncode, 1)
+            done = self.try_command(*command, "--token", self.purger)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn("Insufficient role", done.stderr)
         self.assertEqual(self.text(path, "other"), before)
         for page in "/v1/tenants", "/v1/pools", "/metrics":
             with self.assertRaisesRegex(HTTPError, "403"):
@@ -136,7 +138,7 @@ class UnreachableNode(PurgeCase):
         eventually("the edge has lost its peer", lambda: "dead" in self.try_command("status").stdout)
         done = self.try_command("purge", "shop", "--all", "--token", self.purger)
         self.serving.child.send_signal(signal.SIGCONT)
-        self.assertEqual(done.returncode, 1)
+        self.assertEqual(done.returncode, 1, done.stderr)
         self.assertIn(self.serving.name, done.stdout + done.stderr)
         eventually("the purge has arrived", lambda: self.text(path, node=self.serving) != "1")
 
