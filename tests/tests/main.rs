@@ -14,6 +14,7 @@ mod cordon;
 mod cycles;
 mod demo;
 mod destinations;
+mod discovery;
 mod failover;
 mod fairness;
 mod floods;

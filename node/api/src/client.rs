@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
 use crate::findings::Finding;
@@ -173,6 +174,11 @@ pub fn renew_domain(query: &RenewQuery) -> Call<Domain> {
 /// Gets what a tenant has used of its quotas.
 pub fn quotas(query: &QuotaQuery) -> Call<Vec<QuotaUsage>> {
     Call::new(format!("/v1/quotas?{}", encode(query)))
+}
+
+/// Returns the demand for a pool in the called node's region.
+pub fn demand(query: &DemandQuery) -> Call<Demand> {
+    Call::new(format!("/v1/demand?{}", encode(query)))
 }
 
 /// Sets what is used of a quota to 0.

@@ -8,6 +8,7 @@
 mod budgets;
 pub mod client;
 mod dns;
+mod discovery;
 mod domains;
 mod drain;
 mod findings;
@@ -31,6 +32,7 @@ mod why;
 pub use budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 pub use client::{Call, ClientError, Method};
 pub use dns::{DnsCandidate, DnsRecord, WhyDns, Zone};
+pub use discovery::{Demand, DemandQuery, PoolSource};
 pub use domains::{Domain, DomainQuery, Domains, RenewQuery};
 pub use drain::{DrainQuery, Drained};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};

@@ -6,6 +6,7 @@ use schemars::generate::SchemaGenerator;
 use schemars::{JsonSchema, Schema};
 
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use crate::discovery::{Demand, DemandQuery};
 use crate::domains::{Domain, DomainQuery, Domains, RenewQuery};
 use crate::drain::{DrainQuery, Drained};
 use crate::findings::{Finding, Refusals};
@@ -89,6 +90,8 @@ routes! {
         query: TenantTextQuery, response: Json<TenantText>;
     Pools: "/v1/pools", "The pools of this node's region",
         response: Json<Vec<Pool>>;
+    Demand: "/v1/demand", "The requests for a pool at all nodes of this region, for autoscalers",
+        query: DemandQuery, response: Json<Demand>;
     Tunnels: "/v1/tunnels", "The peers that this node keeps control tunnels to",
         response: Json<Vec<Tunnel>>;
     Reloads: "/v1/reloads", "Whether the node uses the current version of its files, and why not",

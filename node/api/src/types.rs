@@ -196,6 +196,15 @@ pub struct Pool {
     /// The limit and the queues, if tenants share the pool.
     #[serde(default)]
     pub sharing: Option<crate::PoolSharing>,
+    /// The DNS names and services that its backends come from.
+    #[serde(default)]
+    pub sources: Vec<crate::PoolSource>,
+    /// The number of requests that wait for its first backend.
+    #[serde(default)]
+    pub waiting: u32,
+    /// Whether it has `wait_for_backends`, and its registries list no backend.
+    #[serde(default)]
+    pub scaled_to_zero: bool,
 }
 
 /// A backend of a pool.
@@ -209,6 +218,7 @@ pub struct PoolBackend {
     /// Whether the backend receives requests.
     pub healthy: bool,
     /// `usable`, `failed` (its health check fails), `unchecked` (it is new and has not been checked),
+    /// `standby` (backends with a lower SRV priority are usable, so it gets only retries),
     /// `ejected` (requests to it failed) or `refused` (the node does not connect to this address).
     pub condition: String,
     /// The remaining time of the ejection in milliseconds, if the backend is ejected.

@@ -81,6 +81,9 @@ pub struct Why {
     /// reason.
     #[serde(default)]
     pub refused_backends: Vec<String>,
+    /// The first of the sources of the tenant's backends in the edge's region, those that fail first.
+    #[serde(default)]
+    pub sources: Vec<crate::PoolSource>,
     /// The tenant's plan, if it has one.
     #[serde(default)]
     pub plan: Option<String>,

@@ -26,6 +26,7 @@ mod budget_states;
 mod budgets;
 mod connection_slots;
 mod cordon;
+mod demand;
 mod domains;
 mod drain;
 mod event_stream;
@@ -174,6 +175,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Tenants => get(handlers::tenants),
         Route::Document => get(tenant_text::get),
         Route::Pools => get(handlers::pools),
+        Route::Demand => get(demand::get),
         Route::Tunnels => get(handlers::tunnels),
         Route::Reloads => get(handlers::reloads),
         Route::Why => get(handlers::why),

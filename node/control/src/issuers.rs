@@ -17,6 +17,7 @@ mod dial;
 mod fetch;
 
 pub use dial::Dialer;
+pub(crate) use dial::connect_to_any;
 pub(crate) use fetch::tls_config;
 
 /// What the tasks of all issuers share.

@@ -4,6 +4,7 @@ pub mod acme;
 pub mod admin;
 pub mod cordons;
 pub mod dns;
+pub mod discovery;
 pub mod history;
 pub mod issuers;
 pub mod leases;

@@ -18,7 +18,7 @@ use graticule_node_core::mesh::{
 use graticule_node_core::policy::{
     Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Pool, Region, Tenant, TenantIndex,
 };
-use graticule_node_core::pool::{Names, Pools};
+use graticule_node_core::pool::{Pools, Sources};
 use graticule_node_core::{Moment, Policy, RegionIndex, RegionSet, Snapshot, decide};
 use http::Method;
 
@@ -83,7 +83,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         digest: Digest([0; 32]),
     };
     let mut pools = Pools::default();
-    pools.adopt(&policy, Some(region(0)), &Names::default(), Moment::default());
+    pools.adopt(&policy, Some(region(0)), &Sources::default(), Moment::default());
     Snapshot {
         policy: Arc::new(policy),
         locator: Arc::new(Locator::default()),

@@ -567,9 +567,8 @@ async fn serve_in_region(
 
     // Enter the pool, and send.
     let outgoing = OutgoingRequest { request, body: regional.body, informational: regional.informational };
-    let mut response =
-        pool::send(regional.gateway, regional.slot, &regional.target, outgoing, may_wait, regional.eviction)
-            .await?;
+    let RegionalRequest { gateway, snapshot, slot, ref target, eviction, .. } = *regional;
+    let mut response = pool::send(gateway, snapshot, slot, target, outgoing, may_wait, eviction).await?;
 
     // Rewrite the response.
     if let Some(route) = route {

@@ -3,6 +3,7 @@
 pub mod checks;
 mod client_certificates;
 mod connections;
+mod secrets;
 #[cfg(test)]
 pub(crate) mod testing;
 mod transport;
@@ -13,4 +14,5 @@ pub(crate) use connections::BackendConnection;
 pub use connections::{
     BackendAttempt, Connections, LastAttempt, OutgoingRequest, PoolContext, PooledBody, TargetPool,
 };
+pub use secrets::Secrets;
 pub use trust::{Trust, authority_files};

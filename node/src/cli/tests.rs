@@ -162,6 +162,7 @@ fn why() -> Why {
     Why {
         dns: None,
         refused_backends: Vec::new(),
+        sources: Vec::new(),
         plan: None,
         shared_pool: None,
         shared_pool_region: None,

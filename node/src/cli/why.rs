@@ -103,11 +103,12 @@ pub(crate) fn explain(why: &Why) -> String {
     let record = if why.record_here { "may" } else { "may not" };
     let plan = why.plan.as_ref().map_or_else(String::new, |plan| format!("\n{tenant} has the plan {plan}"));
     format!(
-        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request{plan}\n\n{}{}{}{}{}",
+        "{tenant} {path} at {edge} ({edge_region}): {}\n{}; {edge} {record} record the request{plan}\n\n{}{}{}{}{}{}",
         outcome(why),
         country(why),
         stages(why),
         candidates(why),
+        sources(why),
         refused_backends(why),
         shared_pool(why),
         budgets(why)
@@ -149,6 +150,15 @@ fn candidates(why: &Why) -> String {
         ]
     };
     table(&["REGION", "TIER", "COST MS", "VERDICT"], &why.candidates.iter().map(row).collect::<Vec<_>>())
+}
+
+/// Returns the sources of backends after an empty line; nothing if there are none.
+fn sources(why: &Why) -> String {
+    if why.sources.is_empty() {
+        return String::new();
+    }
+    let lines: Vec<_> = why.sources.iter().map(ToString::to_string).collect();
+    format!("\n\nsources of backends in {}:\n{}", why.edge_region, lines.join("\n"))
 }
 
 /// Returns the refused backends after an empty line; nothing if there are none.

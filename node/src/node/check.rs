@@ -4,11 +4,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use graticule_gossip_core::RegionName;
 use graticule_node_control::acme::Authority;
+use graticule_node_control::discovery;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::{Diagnostic, DocumentCache, LoadedDocuments};
 use graticule_node_core::policy::DnsZone;
-use graticule_node_proxy::upstream::ClientCertificateStore;
+use graticule_node_core::policy::Pool;
+use graticule_node_proxy::upstream::{ClientCertificateStore, Secrets};
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
@@ -68,6 +71,7 @@ impl Check<'_> {
             .chain(certificate_warnings)
             .chain(warnings)
             .chain(unnamed)
+            .chain(discovery::file_faults(self.world, self.config))
             .collect()
     }
 
@@ -85,6 +89,7 @@ impl Check<'_> {
             let directory = self.config.backends.client_certificates.clone();
             let store = ClientCertificateStore { directory, region: identity.own().region };
             warnings.extend(store.faults(self.world, &loaded.documents));
+            warnings.extend(self.pool_faults(loaded, &store.region));
             let net = GuardedNet::new(Arc::clone(&self.world.net), self.config.destination_rules());
             let tenants = loaded.documents.tenants.iter();
             warnings.extend(tenants.flat_map(|tenant| tenant.refused_destinations(&store.region, &net)));
@@ -111,6 +116,33 @@ impl Check<'_> {
             let message = format!("`drain.delay` is below the TTL of {} s, so clients still connect to this node after it has stopped", DnsZone::TTL_S);
             places.warning("ingress.public", message, "set `delay = \"35s\"` and `deadline = \"60s\"` in `[drain]`")
         })
+    }
+
+    /// Returns the secrets and registries that the pools of `region` name, and that this node lacks.
+    fn pool_faults(&self, loaded: &LoadedDocuments, region: &RegionName) -> Vec<Diagnostic> {
+        let secrets = Secrets::new(self.config.backends.secrets.clone(), region.clone());
+        let inspect = |pool: &Pool| -> Vec<String> {
+            let unreadable = pool.secrets().filter_map(|id| secrets.read(&*self.world.disk, id).err());
+            let unknown = pool.backends.iter().filter_map(|backend| {
+                Some(format!(
+                    "`{backend}`: {}",
+                    self.config.discovery.missing(backend.host.service()?.registry)?
+                ))
+            });
+            unreadable.map(|error| error.to_string()).chain(unknown).collect()
+        };
+        let mut faults: Vec<_> =
+            loaded.documents.tenants.iter().flat_map(|tenant| tenant.pool_faults(region, inspect)).collect();
+        let fleet = &loaded.policy.fleet;
+        for shared in &fleet.pools {
+            let here = shared.pools.iter().filter(|(at, _)| Some(*at) == fleet.region_by_name(region));
+            for problem in here.flat_map(|(_, pool)| inspect(pool)) {
+                faults.push(
+                    self.config.places.error(None, format!("shared pool `{}`: {problem}", shared.name)),
+                );
+            }
+        }
+        faults
     }
 
     fn acme_fault(&self) -> Option<StartError> {

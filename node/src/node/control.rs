@@ -10,13 +10,14 @@ use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::telemetry::LogCounts;
 use graticule_node_control::usage::UsageLog;
-use graticule_node_control::{acme, dns, issuers, replication};
+use graticule_node_control::{acme, discovery, dns, issuers, replication};
 use graticule_node_core::Policy;
-use graticule_node_core::pool::MemberId;
+use graticule_node_core::pool::{MemberId, ServiceChange, ServiceReport};
 use graticule_node_core::shared::StreakEvent;
 use graticule_node_link::node_state::{DrainControl, Span, SpanCounts};
 use graticule_node_proxy::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
+use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -130,11 +131,26 @@ impl LocalTasks {
     ) -> Result<Vec<Task>, StartError> {
         let tls = resources.admin_certificates.as_ref().map(Certificates::http1_server_config).transpose();
         let tls = tls.map_err(StartError::tls)?;
-        let checking = self.health_checker(&resources);
+        let (services, service_changes) = mpsc::channel(SERVICE_CHANGES_MAX);
+        let (reports, discovered) = mpsc::channel(SERVICE_REPORTS_MAX);
+        let unguarded = World { net: resources.net.unguarded(), ..resources.world.clone() };
+        let discovery = discovery::Discovery::new(
+            unguarded,
+            resources.config.discovery.clone(),
+            Arc::clone(&self.background),
+            reports,
+        );
+        let checking = self.health_checker(&resources, services);
         let activation = self.activation(&resources);
         let Resources { world, shared, sockets, net, .. } = resources;
-        let mut tasks =
-            Vec::from(start_pool_tasks(checking, resources.failing, policies.subscribe(), activation));
+        let mut tasks = Vec::from(start_pool_tasks(
+            checking,
+            resources.failing,
+            discovered,
+            policies.subscribe(),
+            activation,
+        ));
+        tasks.push(task::spawn("discovery", discovery::run(discovery, service_changes)));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
         tasks.push(task::spawn("cache", {
             let shared = Arc::clone(&shared);
@@ -164,8 +180,13 @@ impl LocalTasks {
         Ok(tasks)
     }
 
-    fn health_checker(&self, resources: &Resources) -> HealthCheckerConfig {
+    fn health_checker(
+        &self,
+        resources: &Resources,
+        services: mpsc::Sender<Vec<ServiceChange>>,
+    ) -> HealthCheckerConfig {
         HealthCheckerConfig {
+            services,
             world: resources.world.clone(),
             region: self.admin.region.clone(),
             destinations: resources.net.clone(),
@@ -190,6 +211,7 @@ impl LocalTasks {
 fn start_pool_tasks(
     checking: HealthCheckerConfig,
     failing: mpsc::Receiver<(MemberId, StreakEvent)>,
+    discovered: mpsc::Receiver<ServiceReport>,
     policy: watch::Receiver<Arc<Policy>>,
     activation: Activation,
 ) -> [Task; 2] {
@@ -198,7 +220,7 @@ fn start_pool_tasks(
     let pools = Arc::clone(&now.pools);
     let (checked, states) = watch::channel(CheckedPolicy { policy: policy_now, pools });
     [
-        task::spawn("health checks", checks::run(checking, failing, policy, checked)),
+        task::spawn("health checks", checks::run(checking, failing, discovered, policy, checked)),
         task::spawn("activation", activate::run(activation, states)),
     ]
 }
@@ -233,5 +255,8 @@ fn start_history(
     Some(task::spawn("history", running))
 }
 
+/// The lengths of the queues between pools and discovery.
+const SERVICE_CHANGES_MAX: usize = 4;
+const SERVICE_REPORTS_MAX: usize = 256;
 /// Maximum number of queued admin calls to other nodes. Each list that is watched makes 16 at once.
 const REMOTE_CALLS_MAX: usize = 256;

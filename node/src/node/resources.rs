@@ -15,7 +15,7 @@ use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
 use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::{self, TunnelPurpose};
-use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, Trust};
+use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, Secrets, Trust};
 use graticule_node_runtime::world::{Listener, World};
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
@@ -200,6 +200,8 @@ impl Loader {
     fn trust(&self, policy: &Policy) -> Trust {
         let directory = self.config.backends.client_certificates.clone();
         let trust = Trust::new(ClientCertificateStore { directory, region: self.identity.own().region });
+        let trust = trust
+            .with_secrets(Secrets::new(self.config.backends.secrets.clone(), self.identity.own().region));
         // An unusable client certificate affects only its tenant. The first reload logs it.
         trust.adopt(&self.world, &self.config.documents, &[policy]);
         trust

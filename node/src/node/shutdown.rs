@@ -111,6 +111,12 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
     }
     // Cannot fail, because `shared` holds the sender.
     let _ = shared.readiness.outdated.subscribe().wait_for(|outdated| !outdated).await;
+    if timeout(FIRST_LIST_TIMEOUT, until(&shared, |snapshot| !snapshot.pools.awaits_registries()))
+        .await
+        .is_err()
+    {
+        tracing::warn!("ready without the endpoints of every service");
+    }
     shared.readiness.joining.send_replace(false);
     // The supervisor treats a finished task as a failure.
     std::future::pending::<()>().await;
@@ -152,6 +158,8 @@ fn unreached(snapshot: &Snapshot) -> BTreeSet<String> {
 const CORDONS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a starting node waits for regions, which can be down.
 const JOINING_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it waits for registries, which can be down.
+const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long it then waits for single nodes, which can be down.
 const EVERY_PEER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which other nodes dial this node's control endpoint and workers after it has dialled

@@ -37,8 +37,9 @@ pub(super) async fn start(
     let (phase, phases) = watch::channel(Phase::Serving);
     let has_history = resources.history.is_some();
     resources.shared.readiness.outdated.send_replace(has_history);
+    let has_services = resources.shared.snapshot().pools.awaits_registries();
     let expects_peers = expects_peers(&resources);
-    resources.shared.readiness.joining.send_replace(has_history || expects_peers);
+    resources.shared.readiness.joining.send_replace(has_history || has_services || expects_peers);
     resources.shared.readiness.lacks_cordons.send_replace(expects_peers);
     let workers = workers::start(&resources, || recording.recorders(), phases).await?;
     Started { workers, phase, recording, resources }.start_control(codec).await

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::problems::for_peer;
 use super::purge::Order;
 use super::remote::send;
-use super::{AdminState, cordon, drain, history_use, lists, problem, tenants, why};
+use super::{AdminState, cordon, demand, drain, history_use, lists, problem, tenants, why};
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
 pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAnswer {
@@ -46,6 +46,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if history_use::is_remote_call(&call.path) {
         return history_use::answer_remote(state, &call.path).await;
+    }
+    if let Some(demand) = demand::answer_remote(state, &call.path) {
+        return demand.map_or_else(|problem| for_peer(&problem), |demand| success(&demand));
     }
     if let Some(report) = lists::answer_remote(state, &call.path).await {
         return report;

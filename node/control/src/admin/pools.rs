@@ -6,7 +6,7 @@ use graticule_node_link::node_state::NodeState;
 use graticule_node_policy::policy::{Pool, PoolIndex, PoolName, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair::{self, Capacity};
-use graticule_node_routing::pool::{Condition, Fault, Member, PoolId, PoolState};
+use graticule_node_routing::pool::{Condition, Fault, Member, PoolId, PoolState, SourceStatus};
 
 /// Returns the shared pools, each once, and then those of tenants.
 pub(super) fn list(node: &NodeState, now: Moment) -> Vec<api::Pool> {
@@ -77,6 +77,27 @@ fn describe(
         connecting_max: document.limits.connecting_max,
         backends: backends(state, now),
         sharing: None,
+        sources: state.sources().iter().map(|status| source(status, now)).collect(),
+        waiting: state.counts().demand.waiting(),
+        scaled_to_zero: state.is_scaled_to_zero(),
+    }
+}
+
+/// Returns the first sources of a tenant's pools, the most outdated first.
+pub(super) fn sources_of(snapshot: &Snapshot, tenant: TenantIndex, now: Moment) -> Vec<api::PoolSource> {
+    let mut sources: Vec<_> = snapshot.pools.pools(tenant).flat_map(|pool| pool.sources()).collect();
+    sources.sort_by_key(|status| (std::cmp::Reverse(status.age(now)), &status.host));
+    sources.dedup();
+    sources.into_iter().take(SOURCES_MAX).map(|status| source(status, now)).collect()
+}
+
+fn source(status: &SourceStatus, now: Moment) -> api::PoolSource {
+    api::PoolSource {
+        source: status.to_string(),
+        state: status.state.label().to_owned(),
+        endpoints: status.endpoints.unwrap_or_default() as u32,
+        age_s: status.age(now).as_secs(),
+        last_error: status.last_error.as_deref().map(str::to_owned),
     }
 }
 
@@ -84,11 +105,15 @@ fn backends(pool: &PoolState, now: Moment) -> Vec<api::PoolBackend> {
     let backend = |(at, member): (usize, &Member)| api::PoolBackend {
         address: member.address,
         weight: member.weight,
-        healthy: pool.is_usable(at),
+        healthy: pool.is_usable(at) || member.condition == Condition::Standby,
         condition: backend_condition(member).to_owned(),
         ejected_for_ms: match member.condition {
             Condition::Ejected(until) => Some(until.since(now).as_millis() as u64),
-            Condition::Usable | Condition::Failed | Condition::Unchecked | Condition::Refused(_) => None,
+            Condition::Usable
+            | Condition::Standby
+            | Condition::Failed
+            | Condition::Unchecked
+            | Condition::Refused(_) => None,
         },
         failures: member.streak.failures(),
         last_failure: match member.refusal() {
@@ -103,9 +128,12 @@ fn backends(pool: &PoolState, now: Moment) -> Vec<api::PoolBackend> {
 pub(super) fn backend_condition(member: &Member) -> &'static str {
     match member.condition {
         Condition::Usable => "usable",
+        Condition::Standby => "standby",
         Condition::Failed => "failed",
         Condition::Unchecked => "unchecked",
         Condition::Ejected(_) => "ejected",
         Condition::Refused(_) => "refused",
     }
 }
+
+const SOURCES_MAX: usize = 16;

@@ -100,6 +100,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         stages: if is_suspended { vec![suspension()] } else { gate.stages },
         refused_backends,
         shared_pool,
+        sources: pools::sources_of(&snapshot, tenant, state.clock.now()),
         shared_pool_region,
         ..describe(&names, &decided, &request)
     })
@@ -176,6 +177,7 @@ fn describe(names: &RegionNames<'_>, decided: &ExplainedDecision, request: &Requ
         stages: Vec::new(),
         refused_backends: Vec::new(),
         dns: None,
+        sources: Vec::new(),
         plan: None,
         shared_pool: None,
         shared_pool_region: None,

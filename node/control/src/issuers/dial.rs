@@ -116,7 +116,7 @@ impl Dialer {
 }
 
 /// Connects to the first address that accepts a connection.
-async fn connect_to_any(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Stream, BodyError> {
+pub(crate) async fn connect_to_any(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Stream, BodyError> {
     let (last, others) = addresses.split_last().ok_or(NO_ADDRESS)?;
     for address in others.iter().take(OTHER_ADDRESSES_MAX) {
         if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, net.connect(*address)).await {

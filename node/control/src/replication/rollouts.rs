@@ -204,7 +204,7 @@ fn tenants(change: &ChangeRecord, snapshot: &Snapshot) -> Vec<Option<TenantIndex
 }
 
 fn tenant_report(tenant: TenantIndex, snapshot: &Snapshot) -> TenantReport {
-    let lacks_backends = snapshot.pools.is_exhausted(tenant);
+    let lacks_backends = snapshot.pools.lacks_backends(tenant);
     let mut report = TenantReport { lacks_backends, ..TenantReport::default() };
     for role in Role::ALL {
         let totals = snapshot.request_counters.totals(Some(tenant), role);

@@ -26,6 +26,7 @@ mod budgets;
 mod cache;
 mod certificates;
 mod dns;
+mod discovery;
 mod history;
 mod issuers;
 mod plans;
@@ -95,6 +96,7 @@ impl Metrics {
         activity::write_events(&self.sources.shared, &mut page);
         let queues = &self.sources.shared.capacity.fair_queues;
         shared_pools::write(&snapshot, queues, self.sources.clock.now(), &mut page);
+        discovery::write(&self.sources.shared, &snapshot, self.sources.clock.now(), &mut page);
         self.mesh(&snapshot, &mut page);
         self.components(&mut page);
         page

@@ -15,6 +15,18 @@ pub struct Resolved {
     pub failed: Option<Family>,
 }
 
+/// A server as an SRV record or a registry describes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Instance {
+    /// An address or a DNS name.
+    pub host: String,
+    pub port: u16,
+    /// Its share, relative to the other instances.
+    pub weight: u32,
+    /// Instances with a higher number are used only if all with a lower one fail.
+    pub priority: u16,
+}
+
 /// An address family. Each family is looked up separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Family {

@@ -18,6 +18,7 @@ mod acme;
 mod admin;
 mod backends;
 mod cache;
+mod discovery;
 mod drain;
 mod geo;
 mod history;
@@ -35,6 +36,7 @@ pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
 pub use cache::CacheConfig;
+pub use discovery::{DiscoveryConfig, RegistryConfig, RegistryUrl};
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;
@@ -69,6 +71,8 @@ settings! {
         mesh: MeshConfig = required(MESH_EXAMPLE, MeshConfig::read);
         /// The address and the access tokens of the admin API.
         admin: AdminConfig = section(admin::read);
+        /// The registries in which the services of pools are looked up.
+        discovery: DiscoveryConfig = section(DiscoveryConfig::read);
         /// The connections to backends.
         backends: BackendsConfig = section(BackendsConfig::read);
         /// The cache of responses.
@@ -164,6 +168,8 @@ impl NodeConfig {
             .chain(&mut self.admin.certificates)
             .chain(&mut self.admin.signing_key)
             .chain(&mut self.backends.client_certificates)
+            .chain(&mut self.backends.secrets)
+            .chain(self.discovery.paths())
             .chain(log)
             .chain(self.acme.iter_mut().flat_map(AcmeConfig::paths))
             .chain(&mut self.geo.databases)

@@ -38,6 +38,7 @@ pub use plan_limits::exceeded_plan_limits;
 pub use plans::{PlanDocument, Plans, ResolvedKey};
 pub use reload::{ReloadedDocuments, load_or_keep_previous, reload_sources};
 pub use sources::Sources;
+pub use tenant::pool::written_backends;
 pub use tenant::{AuthorityFile, ClaimedRequests, TenantBody, TenantDocument};
 pub use version_text::with_version;
 

@@ -44,11 +44,12 @@ pub use graticule_node_shared::{Quota, Rate, RateError};
 pub use mode::Mode;
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
-    Pool, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, RetryRule,
+    Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
+    SecretId, Service,
 };
 pub use receiving::Receiving;
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
-pub use signer::{Signer, SignerName};
+pub use signer::{BackendPattern, Signer, SignerName};
 pub use tenant::{NamedPools, Tenant};
 pub use tenant_matcher::{
     CredentialMatch, HeaderMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,

@@ -26,7 +26,7 @@ mod cors;
 mod deprecated;
 pub(crate) mod error_pages;
 pub(crate) mod explanation;
-mod headers;
+pub(crate) mod headers;
 pub(crate) mod limits;
 mod networks;
 pub(crate) mod redirect_host;

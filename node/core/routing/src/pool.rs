@@ -13,6 +13,7 @@ mod plan;
 mod pools;
 mod request_key;
 mod slow_start;
+mod sources;
 mod state;
 mod states;
 #[cfg(any(test, feature = "testing"))]
@@ -28,6 +29,7 @@ pub use peak_ewma::PeakEwma;
 pub use plan::{CheckTarget, Plan};
 pub use pools::{Pools, RefusedBackend};
 pub use request_key::request_key;
+pub use sources::{Endpoint, ServiceChange, ServiceReport, SourceReport, SourceState, SourceStatus, Sources};
 pub use state::{Condition, Loads, Member, MemberId, PoolCounts, PoolState, SelectionContext};
 pub use states::{Availability, PoolStates, TenantPools};
 pub(crate) use weighted_selection::scale;

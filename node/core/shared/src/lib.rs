@@ -5,6 +5,7 @@
 
 mod breaker;
 mod client_buckets;
+mod demand;
 mod drain;
 mod in_flight;
 mod quota;
@@ -22,6 +23,7 @@ mod loom_tests;
 
 pub use breaker::{Breaker, BreakerGuard};
 pub use client_buckets::ClientBuckets;
+pub use demand::{Demand, WaitingGuard};
 pub use drain::Drain;
 pub use in_flight::{InFlight, InFlightGauges, InFlightGuard};
 pub use quota::{BucketLevel, Quota, Rate, RateError};

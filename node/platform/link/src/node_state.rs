@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use graticule_node_base::Moment;
 use graticule_node_base::shared::{Drain, RejectionCounts};
 use graticule_node_http::frame_meter::FloodCounts;
+use graticule_node_policy::policy::{Pool, PoolName};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::pool::PoolEventCounts;
+use graticule_node_routing::fair;
+use graticule_node_routing::pool::{PoolEventCounts, PoolState};
 use tokio::sync::watch;
 
 use crate::tunnel::{AbortedStreamCount, Paths, ShutdownReason};
@@ -178,6 +181,18 @@ impl NodeState {
     /// Returns a receiver that changes with each published snapshot.
     pub fn published(&self) -> watch::Receiver<u64> {
         self.snapshots.published.subscribe()
+    }
+
+    /// Returns the requests that wait for a pool, and the recent peak of those and the ones in flight. `shared` has the
+    /// name and settings of a shared pool.
+    pub fn demand(&self, pool: &PoolState, shared: Option<(&PoolName, &Pool)>, now: Moment) -> (u32, u32) {
+        let queued = shared.map_or(0, |(name, pool)| {
+            self.capacity.fair_queues.status(name, fair::Capacity::of(pool), now).waiting
+        });
+        let counts = pool.counts();
+        // Requests record the demand when they begin, which may be long ago.
+        counts.record_demand(queued, now);
+        (counts.all_waiting() + queued, counts.demand.peak(now))
     }
 
     /// Returns why load balancers should not send requests to the node, as the admin API names the

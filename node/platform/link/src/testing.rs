@@ -200,7 +200,7 @@ pub fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[PeerTarge
     };
     let regions = policy.fleet.regions.iter().map(state).collect();
     let mut pools = Pools::default();
-    pools.adopt(&policy, Some(here), &pool::Names::default(), Moment::default());
+    pools.adopt(&policy, Some(here), &pool::Sources::default(), Moment::default());
     Snapshot {
         policy: Arc::new(policy),
         locator: Arc::new(Locator::default()),

@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_base::Moment;
-use graticule_node_base::resolved::Resolved;
+use graticule_node_base::resolved::{Instance, Resolved};
 use graticule_node_base::signer_key::SignedBy;
 use graticule_node_http::forward_proxy::{ForwardProxy, ForwardProxyError};
 use rand::rngs::SmallRng;
@@ -77,6 +77,11 @@ pub trait Net: Debug + Send + Sync {
     /// Binds a UDP socket for a server. In worlds with threads, several may have one address if all set `shared`.
     fn bind_datagrams(&self, address: SocketAddr, _shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
         Ok(Box::new(self.bind_udp(address)?))
+    }
+
+    /// Returns `HOST:PORT` of the Kubernetes API server that the environment names, as it does in a pod.
+    fn kubernetes_service(&self) -> Option<String> {
+        None
     }
 
     /// Returns the proxy that the environment names for HTTPS, if it names one.
@@ -302,6 +307,11 @@ pub trait Names: Debug + Send + Sync {
     /// Returns the values of a full name's own records: sorted, in lower case, and without the trailing dot.
     async fn targets(&self, _name: &str, _kind: NameRecord) -> io::Result<Vec<String>> {
         Ok(Vec::new())
+    }
+
+    /// Returns the SRV records of a name, at least one, and their time to live. Worlds without them return an error.
+    async fn lookup_srv(&self, _name: &str) -> io::Result<(Vec<Instance>, Duration)> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Waits until the sources of name resolution change, so that results of [`lookup`](Self::lookup)

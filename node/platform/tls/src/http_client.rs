@@ -86,6 +86,11 @@ impl HttpResponse {
         self.response.headers()
     }
 
+    /// Returns the next part of the body; `None` at its end.
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
+        Ok(self.response.body_mut().frame().await.transpose()?.and_then(|frame| frame.into_data().ok()))
+    }
+
     /// Reads the body and its trailers.
     pub async fn collect(self, bytes_max: usize) -> Result<Response<Collected<Bytes>>, HttpError> {
         let (parts, body) = self.response.into_parts();

@@ -39,11 +39,11 @@ pub(super) async fn authorize(
     let outgoing =
         OutgoingRequest { request: &subrequest, body: &RequestBody::default(), informational: None };
     let response =
-        pool::send(gateway, slot, &target, outgoing, || true, None).await.map_err(|failure| match failure
-            .reason
-        {
-            reason @ (Reason::Overloaded | Reason::NtlmNotSupported) => reason,
-            _ => Reason::AuthorizerUnavailable,
+        pool::send(gateway, snapshot, slot, &target, outgoing, || true, None).await.map_err(|failure| {
+            match failure.reason {
+                reason @ (Reason::Overloaded | Reason::NtlmNotSupported) => reason,
+                _ => Reason::AuthorizerUnavailable,
+            }
         })?;
     if !response.status().is_success() {
         stages.outcome.is_rejected.set(true);

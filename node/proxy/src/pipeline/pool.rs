@@ -1,5 +1,6 @@
 //! Finds a pool of this region, takes one of its slots, and sends a request to one of its backends.
 
+use std::cell::LazyCell;
 use std::time::Duration;
 
 use graticule_node_base::Reason;
@@ -14,6 +15,10 @@ use crate::body::Traffic;
 use crate::gateway::{Eviction, Gateway, Slot, UnlessEvicted};
 use crate::message::Response;
 use crate::upstream::{OutgoingRequest, PooledBody, TargetPool};
+
+mod waiting;
+
+use waiting::Waiting;
 
 /// Returns a pool of this region for a request with these headers, which are those that backends receive.
 pub(super) fn target<'s>(
@@ -40,6 +45,65 @@ pub(super) fn target<'s>(
 /// `may_wait` is called if the pool is full, and returns whether the request queues for it. `eviction` ends only
 /// the wait for the backend.
 pub(super) async fn send(
+    gateway: &Gateway,
+    snapshot: &Snapshot,
+    slot: &Slot,
+    target: &TargetPool<'_>,
+    outgoing: OutgoingRequest<'_>,
+    may_wait: impl FnOnce() -> bool,
+    eviction: Option<&Eviction>,
+) -> Result<Response<PooledBody>, Failure> {
+    if target.pool.wait_for_backends.is_some() || target.pool.headers.is_some() {
+        // Boxed, because it would enlarge the future of every request.
+        return Box::pin(send_on_demand(gateway, snapshot, slot, target, outgoing, may_wait, eviction)).await;
+    }
+    send_now(gateway, slot, target, outgoing, may_wait, eviction).await
+}
+
+/// Sends a request to a pool that may have to start a backend first, or that sets headers.
+async fn send_on_demand(
+    gateway: &Gateway,
+    snapshot: &Snapshot,
+    slot: &Slot,
+    target: &TargetPool<'_>,
+    outgoing: OutgoingRequest<'_>,
+    may_wait: impl FnOnce() -> bool,
+    eviction: Option<&Eviction>,
+) -> Result<Response<PooledBody>, Failure> {
+    let may_wait = LazyCell::new(may_wait);
+    let send_to = async |target: &TargetPool<'_>| {
+        let copy = target
+            .pool
+            .headers
+            .as_ref()
+            .map(|headers| gateway.backends.with_pool_headers(outgoing.request, headers));
+        let copy = copy.transpose().map_err(Failure::not_sent)?;
+        let outgoing = OutgoingRequest { request: copy.as_ref().unwrap_or(outgoing.request), ..outgoing };
+        send_now(gateway, slot, target, outgoing, || *may_wait, eviction).await
+    };
+    let Some(wait) = target.pool.wait_for_backends else { return send_to(target).await };
+    let waiting = Waiting::new(gateway, snapshot, target, wait);
+    if target.state.has_usable_backend() {
+        let result = send_to(target).await;
+        if !waiting.continues_after(&result, outgoing.body) {
+            return result;
+        }
+    }
+    let mut is_retry = target.state.has_usable_backend();
+    loop {
+        slot.leave_pool();
+        let (newest, tenant, index) = waiting.until_usable(is_retry).await.map_err(Failure::not_sent)?;
+        let current = self::target(gateway, &newest, tenant, index, &outgoing.request.headers)
+            .ok_or(Failure::not_sent(Reason::BackendUnreachable))?;
+        let result = send_to(&TargetPool { last_attempt: target.last_attempt, ..current }).await;
+        if !waiting.continues_after(&result, outgoing.body) {
+            return result;
+        }
+        is_retry = true;
+    }
+}
+
+async fn send_now(
     gateway: &Gateway,
     slot: &Slot,
     target: &TargetPool<'_>,

@@ -1,7 +1,8 @@
 //! Tracks the health and the addresses of backends: one driver checks them, receives reports of failing
-//! requests and looks up names, for all of a region's pools.
+//! requests and of registries, and looks up names, for all of a region's pools.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +12,10 @@ use graticule_node_base::resolved::Resolved;
 use graticule_node_base::shared::StreakEvent;
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_policy::destination::DestinationCheck;
-use graticule_node_policy::policy::Policy;
+use graticule_node_policy::policy::{BackendHost, Policy};
 use graticule_node_routing::pool::{
     CheckFailure, MemberId, NameEvent, Names, PoolEvent, PoolEventCounts, PoolStates, Pools, RefusedBackend,
+    ServiceChange, ServiceReport, SourceReport, Sources,
 };
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
@@ -44,7 +46,7 @@ impl CheckedPolicy {
     /// Returns `policy` before the first check: every backend that `pools` does not refuse is considered
     /// healthy, and names have no addresses.
     pub fn unchecked(policy: Arc<Policy>, region: &RegionName, mut pools: Pools, now: Moment) -> Self {
-        pools.adopt(&policy, policy.fleet.region_by_name(region), &Names::default(), now);
+        pools.adopt(&policy, policy.fleet.region_by_name(region), &Sources::default(), now);
         Self { pools: Arc::new(pools.states()), policy }
     }
 }
@@ -64,6 +66,8 @@ pub struct HealthCheckerConfig {
     pub events: Arc<PoolEventCounts>,
     /// Runs updates of the pools, which take long if there are many.
     pub background: Arc<Background>,
+    /// Tells discovery which services the pools name.
+    pub services: mpsc::Sender<Vec<ServiceChange>>,
 }
 
 /// Checks the backends of a region's pools until the policy's sender is dropped.
@@ -74,10 +78,11 @@ pub struct HealthCheckerConfig {
 pub async fn run(
     checking: HealthCheckerConfig,
     failing: mpsc::Receiver<(MemberId, StreakEvent)>,
+    discovered: mpsc::Receiver<ServiceReport>,
     policy: watch::Receiver<Arc<Policy>>,
     checked: watch::Sender<CheckedPolicy>,
 ) {
-    if drive(checking, failing, policy, checked).await.is_none() {
+    if drive(checking, failing, discovered, policy, checked).await.is_none() {
         tracing::error!("pool update panicked; backends are no longer checked");
     }
 }
@@ -86,6 +91,7 @@ pub async fn run(
 async fn drive(
     checking: HealthCheckerConfig,
     mut failing: mpsc::Receiver<(MemberId, StreakEvent)>,
+    mut discovered: mpsc::Receiver<ServiceReport>,
     mut policy: watch::Receiver<Arc<Policy>>,
     checked: watch::Sender<CheckedPolicy>,
 ) -> Option<()> {
@@ -101,8 +107,8 @@ async fn drive(
             biased;
             changed = policy.changed() => match changed {
                 Ok(()) => {
-                    driver.policy = Arc::clone(&policy.borrow_and_update());
-                    driver.adopt().await?;
+                    let policy = Arc::clone(&policy.borrow_and_update());
+                    driver.expect(policy).await?;
                 }
                 Err(_) => return Some(()),
             },
@@ -115,6 +121,7 @@ async fn drive(
                 sources_changed = resolution.changed();
             }
             () = driver.until_due() => driver.elapsed().await?,
+            Some(report) = discovered.recv() => driver.discovered(report, &mut discovered).await?,
         }
     }
 }
@@ -124,8 +131,8 @@ struct Driver {
     policy: Arc<Policy>,
     /// Moved to the background thread during an update, and empty here until that ends.
     state: State,
-    /// Whether a name has other addresses than the pools were built with.
-    addresses_changed: bool,
+    /// A policy that waits for the endpoints of its new services, and when it is adopted without them.
+    upcoming: Option<(Arc<Policy>, Moment)>,
     /// The earliest time at which the pools are rebuilt with changed addresses.
     rebuild_from: Moment,
     checks_in_flight: usize,
@@ -138,6 +145,7 @@ struct Driver {
 struct State {
     pools: Pools,
     names: Names,
+    sources: Sources,
     /// The refused backends, all of which have been logged.
     refused: BTreeSet<RefusedBackend>,
 }
@@ -155,7 +163,7 @@ impl Driver {
             checking,
             policy,
             state: State { pools, ..State::default() },
-            addresses_changed: false,
+            upcoming: None,
             rebuild_from: Moment::default(),
             checks_in_flight: 0,
             lookups_in_flight: 0,
@@ -168,22 +176,56 @@ impl Driver {
         self.checking.world.clock.now()
     }
 
-    /// Rebuilds the pools from the current policy and the current addresses of names, and publishes
-    /// both.
+    /// Begins to follow the services of a new policy, and adopts it unless their endpoints are still unknown. Until they
+    /// are, its pools would be empty.
+    async fn expect(&mut self, policy: Arc<Policy>) -> Option<()> {
+        let now = self.now();
+        let region = policy.fleet.region_by_name(&self.checking.region);
+        let deadline = self.upcoming.as_ref().map(|(_, deadline)| *deadline);
+        let expected = Arc::clone(&policy);
+        let added = self.compute(move |state| state.sources.expect(&expected, region, now)).await?;
+        let wait = if added.is_empty() { Duration::ZERO } else { FIRST_LIST_WAIT_MAX };
+        self.upcoming = Some((policy, deadline.unwrap_or(self.now() + wait)));
+        self.announce(added).await;
+        self.publish_if_due().await
+    }
+
+    /// Replaces the sources and the pools by those of the current policy.
     async fn adopt(&mut self) -> Option<()> {
         let policy = Arc::clone(&self.policy);
         let now = self.now();
         let region = policy.fleet.region_by_name(&self.checking.region);
-        let pools = self.compute(move |State { pools, names, refused }| {
-            names.adopt(&policy, region, now);
-            pools.adopt(&policy, region, names, now);
+        let changes = self
+            .compute(move |state| {
+                state.names.adopt(&policy, region, now);
+                state.sources.adopt(&policy, region, now)
+            })
+            .await?;
+        self.announce(changes).await;
+        self.rebuild().await
+    }
+
+    async fn announce(&self, changes: Vec<ServiceChange>) {
+        if !changes.is_empty() {
+            // The receiver ends only with the node.
+            let _ = self.checking.services.send(changes).await;
+        }
+    }
+
+    /// Rebuilds all pools from the current policy and the current endpoints, and publishes both.
+    async fn rebuild(&mut self) -> Option<()> {
+        let policy = Arc::clone(&self.policy);
+        let now = self.now();
+        let region = policy.fleet.region_by_name(&self.checking.region);
+        let pools = self.compute(move |State { pools, sources, refused, .. }| {
+            sources.take_changed();
+            pools.adopt(&policy, region, sources, now);
             let logged = std::mem::replace(refused, pools.refused().collect());
             refused.difference(&logged).for_each(log::refused);
             pools.count()
         });
         let pools = u32::try_from(pools.await?).unwrap_or(u32::MAX);
-        (self.addresses_changed, self.rebuild_from) =
-            (false, self.now() + REBUILD_INTERVAL_PER_POOL.saturating_mul(pools));
+        self.rebuild_from = self.now() + REBUILD_INTERVAL_PER_POOL.saturating_mul(pools);
         let policy = Arc::clone(&self.policy);
         let pools = Arc::new(self.state.pools.states());
         self.checked.send_replace(CheckedPolicy { policy, pools });
@@ -204,6 +246,20 @@ impl Driver {
         let (state, result) = computed.await?;
         self.state = state;
         Some(result)
+    }
+
+    /// Runs a short computation in place, because the background thread gets little time on a busy machine.
+    async fn compute_urgently(
+        &mut self,
+        is_short: bool,
+        compute: impl FnOnce(&mut State) + Send + 'static,
+    ) -> Option<()> {
+        if !is_short {
+            return self.compute(compute).await;
+        }
+        compute(&mut self.state);
+        tokio::task::yield_now().await;
+        Some(())
     }
 
     /// Updates the pools with `change`, logs the resulting events, and publishes the pools if an event
@@ -250,8 +306,9 @@ impl Driver {
         let State { pools, names, .. } = &self.state;
         let check = pools.poll_check_timeout().filter(|_| self.checks_in_flight < CHECKS_IN_FLIGHT_MAX);
         let lookup = names.poll_timeout().filter(|_| self.lookups_in_flight < LOOKUPS_IN_FLIGHT_MAX);
-        let rebuild = self.addresses_changed.then_some(self.rebuild_from);
-        match [check, lookup, rebuild, pools.poll_return_timeout()].into_iter().flatten().min() {
+        let rebuild = (!self.state.sources.changed().is_empty()).then_some(self.rebuild_from);
+        let upcoming = self.upcoming.as_ref().map(|(_, deadline)| *deadline);
+        match [check, lookup, rebuild, upcoming, pools.poll_return_timeout()].into_iter().flatten().min() {
             Some(due) => tokio::time::sleep(due.since(self.now())).await,
             None => std::future::pending().await,
         }
@@ -262,12 +319,57 @@ impl Driver {
         if self.state.pools.poll_return_timeout().is_some_and(|due| due <= now) {
             self.update(Pools::handle_timeout).await?;
         }
-        self.rebuild_if_due().await
+        self.publish_if_due().await
     }
 
-    /// Rebuilds the pools if addresses have changed, unless the last rebuild is too recent.
-    async fn rebuild_if_due(&mut self) -> Option<()> {
-        if self.addresses_changed && self.rebuild_from <= self.now() { self.adopt().await } else { Some(()) }
+    /// Publishes the upcoming policy and the changes of sources. A change of few pools takes effect at once, and one of
+    /// many unless the last rebuild is too recent.
+    async fn publish_if_due(&mut self) -> Option<()> {
+        let now = self.now();
+        let State { pools, sources, .. } = &self.state;
+        if let Some((policy, _)) =
+            self.upcoming.take_if(|(_, deadline)| *deadline <= now || !sources.has_pending_services())
+        {
+            self.policy = policy;
+            return self.adopt().await;
+        }
+        if sources.changed().is_empty() {
+            return Some(());
+        }
+        if pools.exceeds_users(sources.changed(), FOLLOWED_POOLS_MAX) {
+            return if self.rebuild_from <= now { self.rebuild().await } else { Some(()) };
+        }
+        let policy = Arc::clone(&self.policy);
+        let region = policy.fleet.region_by_name(&self.checking.region);
+        let is_short = !pools.exceeds_users(sources.changed(), 1);
+        self.compute_urgently(is_short, move |State { pools, sources, .. }| {
+            pools.follow(&policy, region, sources, now).iter().for_each(log::refused);
+        })
+        .await?;
+        let pools = Arc::new(self.state.pools.states());
+        self.checked.send_modify(|checked| checked.pools = pools);
+        Some(())
+    }
+
+    /// Handles a report of a registry and those queued behind it.
+    async fn discovered(
+        &mut self,
+        first: ServiceReport,
+        rest: &mut mpsc::Receiver<ServiceReport>,
+    ) -> Option<()> {
+        let queued = std::iter::from_fn(|| rest.try_recv().ok());
+        let reports: Vec<_> = std::iter::once(first).chain(queued).take(REPORTS_AT_ONCE_MAX).collect();
+        let now = self.now();
+        self.compute_urgently(reports.len() == 1, move |State { sources, .. }| {
+            for (service, report) in reports {
+                let host = BackendHost::Service(service);
+                if let Some(before) = sources.handle_report(&host, report, now) {
+                    log::service(&before, &sources.status(&host));
+                }
+            }
+        })
+        .await?;
+        self.publish_if_due().await
     }
 
     /// Handles a report and those queued behind it, and publishes their changes together.
@@ -295,7 +397,7 @@ impl Driver {
             };
             self.update(handle).await?;
         }
-        self.rebuild_if_due().await
+        self.publish_if_due().await
     }
 
     /// Handles the result of a lookup.
@@ -304,11 +406,17 @@ impl Driver {
         let (found, error) = found.map_or_else(|error| (None, Some(error)), |found| (Some(found), None));
         let now = self.now();
         let names = &mut self.state.names;
-        let event = names.handle_answer(name, found, now);
-        if let Some(event) = event {
-            log::name(event, name, names, error.as_ref());
-        }
-        self.addresses_changed |= event == Some(NameEvent::Moved);
+        let Some(event) = names.handle_answer(name, found, now) else { return };
+        // Without an error, the response contained no address.
+        let reason = error.map_or_else(|| "no address".to_owned(), |error| error.to_string());
+        log::name(event, name, names, &reason);
+        let report = match event {
+            NameEvent::Failed { .. } => SourceReport::failed(&reason),
+            NameEvent::Moved | NameEvent::Recovered => SourceReport::found(
+                names.addresses(name).iter().map(|address| SocketAddr::new(*address, 0).into()).collect(),
+            ),
+        };
+        self.state.sources.handle_report(&BackendHost::Name(name.into()), report, now);
     }
 }
 
@@ -317,6 +425,10 @@ const CHECKS_IN_FLIGHT_MAX: usize = 1_024;
 const LOOKUPS_IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of reports that are handled before other events.
 const REPORTS_AT_ONCE_MAX: usize = 256;
+/// The maximum number of pools that are updated one by one, instead of rebuilding all.
+const FOLLOWED_POOLS_MAX: usize = 512;
+/// How long new documents wait for the endpoints of services that no earlier one has named.
+const FIRST_LIST_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The minimum time between two rebuilds for changed addresses, per pool. It limits rebuilds to a tenth
 /// of a core if addresses change all the time.
 const REBUILD_INTERVAL_PER_POOL: Duration = Duration::from_micros(100);

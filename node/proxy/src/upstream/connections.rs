@@ -44,6 +44,7 @@ mod idle_timer;
 mod in_flight;
 mod opaque;
 mod open;
+mod pool_headers;
 mod response_body;
 mod response_timeout;
 mod retries;

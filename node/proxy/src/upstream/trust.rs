@@ -1,15 +1,16 @@
 //! The TLS configurations of pools: which authorities they trust, public ones or those in the file that
-//! `tls.ca` names, and which client certificate they present.
+//! `tls.ca` names, and which client certificate and secrets they present.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use graticule_node_policy::policy::{BackendTls, ClientCertificateId, Policy, Protocol};
+use graticule_node_policy::policy::{BackendTls, ClientCertificateId, Policy, Protocol, SecretId};
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_tls::identity::inspection::log_warnings;
 use graticule_node_tls::identity::{CertificateVerifier, Roots, WallClock, read_roots};
+use http::HeaderValue;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
@@ -17,12 +18,14 @@ use rustls::crypto::aws_lc_rs;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::client_certificates::{ClientCertificateStore, KeyPair};
+use super::secrets::Secrets;
 
 /// The TLS configurations of every pool, shared by workers and checks. Cheap to clone; clones are the same.
 #[derive(Debug, Clone, Default)]
 pub struct Trust {
     configs: Arc<ArcSwap<Configs>>,
     store: Option<Arc<ClientCertificateStore>>,
+    secrets: Option<Arc<Secrets>>,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +50,16 @@ struct Config {
 impl Trust {
     /// Creates configurations that take client certificates from `store`.
     pub fn new(store: ClientCertificateStore) -> Self {
-        Self { configs: Arc::default(), store: Some(Arc::new(store)) }
+        Self { configs: Arc::default(), store: Some(Arc::new(store)), secrets: None }
+    }
+
+    /// Adds the secrets, which are then read together with the TLS files.
+    pub fn with_secrets(self, secrets: Secrets) -> Self {
+        Self { secrets: Some(Arc::new(secrets)), ..self }
+    }
+
+    pub(super) fn secret(&self, id: &SecretId) -> Option<HeaderValue> {
+        self.secrets.as_ref()?.get(id)
     }
 
     /// Reads the CA files and client certificates that pools of `policies` name, if their contents have
@@ -76,12 +88,14 @@ impl Trust {
             }
         }
         self.configs.store(Arc::new(configs));
+        errors.extend(self.secrets.iter().flat_map(|secrets| secrets.adopt(&*world.disk, policies)));
         errors
     }
 
-    /// Returns the files of the client certificates that this node needs for `policy`.
-    pub fn client_certificate_files(&self, policy: &Policy) -> BTreeSet<PathBuf> {
-        self.store.as_ref().map(|store| store.files(policy)).unwrap_or_default()
+    /// Returns the files of the client certificates and secrets that this node needs for `policy`.
+    pub fn credential_files(&self, policy: &Policy) -> BTreeSet<PathBuf> {
+        let certificates = self.store.iter().flat_map(|store| store.files(policy));
+        certificates.chain(self.secrets.iter().flat_map(|secrets| secrets.files(policy))).collect()
     }
 
     /// Returns the configuration for connections to a pool's backends; `None` if its authorities or its

@@ -10,12 +10,16 @@ pub(super) fn summary(pools: &[Pool]) -> Option<String> {
     let mut sorted: Vec<_> = pools.iter().map(|pool| (usable(pool), pool)).collect();
     // Pools without usable backends come first, then those with some, then those with all; each group in
     // order of tenants.
-    sorted.sort_by_key(|(usable, pool)| (*usable > 0, *usable == pool.backends.len()));
+    sorted.sort_by_key(|(usable, pool)| (*usable > 0 || pool.scaled_to_zero, *usable == pool.backends.len()));
     let rows: Vec<_> = sorted.iter().take(POOLS_MAX).map(|(usable, pool)| row(*usable, pool)).collect();
     let more = match pools.len().saturating_sub(POOLS_MAX) {
         0 => String::new(),
         more => {
-            let down = sorted.iter().skip(POOLS_MAX).filter(|(usable, _)| *usable == 0).count();
+            let down = sorted
+                .iter()
+                .skip(POOLS_MAX)
+                .filter(|(usable, pool)| *usable == 0 && !pool.scaled_to_zero)
+                .count();
             format!("\nand {more} more, {down} of them down; --json lists all")
         }
     };
@@ -23,17 +27,45 @@ pub(super) fn summary(pools: &[Pool]) -> Option<String> {
     let busy = sharing.filter(|sharing| !sharing.held_back.is_empty());
     let more = busy.take(POOLS_MAX).fold(more, |text, sharing| format!("{text}\n{sharing}"));
     let headings = ["POOL", "STATE", "BACKENDS USABLE", "REQUESTS", "LAST FAILURE"];
-    (!rows.is_empty()).then(|| table(&headings, &rows) + &more)
+    (!rows.is_empty()).then(|| table(&headings, &rows) + &more + &sources(pools))
+}
+
+/// Returns the table of DNS names and services after an empty line, failing ones first; nothing if there are none.
+fn sources(pools: &[Pool]) -> String {
+    let mut sources: Vec<_> = pools.iter().flat_map(|pool| &pool.sources).collect();
+    sources.sort_by_key(|source| (!source.is_failing(), &source.source));
+    sources.dedup_by(|one, other| one.source == other.source);
+    let rows = sources.iter().take(POOLS_MAX).map(|source| {
+        vec![
+            source.source.clone(),
+            source.state.clone(),
+            source.endpoints.to_string(),
+            format!("{} s", source.age_s),
+            source.last_error.clone().unwrap_or_default(),
+        ]
+    });
+    let table = table(&["SOURCE", "STATE", "ENDPOINTS", "AGE", "LAST ERROR"], &rows.collect::<Vec<_>>());
+    match sources.len() {
+        0 => String::new(),
+        1..=POOLS_MAX => format!("\n\n{table}"),
+        all => format!("\n\n{table}\nand {} more; --json lists all", all - POOLS_MAX),
+    }
 }
 
 fn row(usable: usize, pool: &Pool) -> Vec<String> {
     let state = match usable {
+        0 if pool.waiting > 0 => "starting",
+        0 if pool.scaled_to_zero => "scaled to zero",
         0 => "down",
         _ if usable < pool.backends.len() => "partly down",
         _ => "up",
     };
     let mut failing = pool.backends.iter().filter(|backend| !backend.healthy);
     let failure = match pool.backends[..] {
+        [] if pool.scaled_to_zero => None,
+        [] if pool.sources.iter().any(|source| !source.source.starts_with("dns:")) => {
+            Some("no backend: the service has no endpoints".to_owned())
+        }
         [] => Some("no backend: host name not resolved".to_owned()),
         _ => failing
             .find_map(|backend| Some(format!("{}: {}", backend.address, backend.last_failure.as_ref()?))),
@@ -42,7 +74,11 @@ fn row(usable: usize, pool: &Pool) -> Vec<String> {
         format!("{}/{}", pool.tenant, pool.name.as_deref().unwrap_or("default")),
         state.to_owned(),
         format!("{usable}/{}", pool.backends.len()),
-        pool.requests.to_string(),
+        if pool.waiting > 0 {
+            format!("{}, {} waiting", pool.requests, pool.waiting)
+        } else {
+            pool.requests.to_string()
+        },
         failure.unwrap_or_default(),
     ]
 }
@@ -80,6 +116,9 @@ mod tests {
             connecting_max: 256,
             backends: backends.iter().enumerate().map(backend).collect(),
             sharing: None,
+            sources: Vec::new(),
+            waiting: 0,
+            scaled_to_zero: false,
         }
     }
 

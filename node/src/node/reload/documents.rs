@@ -129,7 +129,7 @@ impl DocumentFiles {
         let has_plans = shared.len() > 2;
         let directory = self.documents.directory();
         let mut named = authority_files(directory, new.unwrap_or(&self.policy));
-        named.extend(self.trust.client_certificate_files(new.unwrap_or(&self.policy)));
+        named.extend(self.trust.credential_files(new.unwrap_or(&self.policy)));
         let gate_files = self.cache.named_files().iter().map(|path| directory.join(&**path));
         if self.watcher.set_named_files(shared.into_iter().chain(gate_files).chain(named).collect())
             && (has_plans || !self.cache.named_files().is_empty())
@@ -140,7 +140,7 @@ impl DocumentFiles {
         let policies: Vec<_> = new.into_iter().chain([&*self.policy]).collect();
         let errors = self.trust.adopt(&self.world, directory, &policies);
         for error in errors.iter().filter(|error| self.log_dedup.is_new(error)) {
-            tracing::error!(%error, "cannot load a TLS file of a pool");
+            tracing::error!(%error, "cannot load a TLS file or secret of a pool");
         }
         errors
     }

@@ -123,7 +123,7 @@ mod tests {
     use graticule_node_base::shared::StreakEvent;
     use graticule_node_link::testing::{policy, tenant};
     use graticule_node_policy::policy::PoolIndex;
-    use graticule_node_routing::pool::{Names, Pools};
+    use graticule_node_routing::pool::{Pools, Sources};
 
     use super::*;
 
@@ -176,7 +176,7 @@ mod tests {
             region: region.unwrap(),
             pools: Arc::new(pools.states()),
         };
-        pools.adopt(&one, region, &Names::default(), Moment::default());
+        pools.adopt(&one, region, &Sources::default(), Moment::default());
         let first = observe(&pools, &one);
         let failing = first.pools.pool(TenantIndex(1), PoolIndex::UNNAMED).unwrap().members()[0].id;
         pools.handle_failures(failing, StreakEvent::Full, Moment::default()).unwrap();
@@ -187,7 +187,7 @@ mod tests {
             reported[0].contains(r#""subject":"beta/default/10.0.0.1:80","was":"usable","is":"ejected""#),
             "{reported:?}"
         );
-        pools.adopt(&other, region, &Names::default(), Moment::default());
+        pools.adopt(&other, region, &Sources::default(), Moment::default());
         let reported = lines(&observe(&pools, &other), &second);
         assert_eq!(reported.len(), 4, "two backends of acme are gone, two of gamma are new: {reported:?}");
         assert!(reported.iter().all(|line| !line.contains("beta/")), "{reported:?}");

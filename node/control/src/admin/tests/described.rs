@@ -85,7 +85,11 @@ fn every_response_matches_api_description() {
             }
             let content = &operation["responses"]["200"]["content"];
             let Some(schema) = content.get("application/json").map(|json| &json["schema"]) else { continue };
-            let query = if ["/v1/why", "/v1/quotas"].contains(&path.as_str()) { "?tenant=acme" } else { "" };
+            let query = if ["/v1/why", "/v1/quotas", "/v1/demand"].contains(&path.as_str()) {
+                "?tenant=acme"
+            } else {
+                ""
+            };
             let (status, answer) = server.ask(&method.to_uppercase(), &format!("{path}{query}")).await;
             assert_eq!(status, 200, "{path}");
             assert_eq!(wrong(&document, schema, &answer), None, "{path}");

@@ -15,6 +15,8 @@ settings! {
         /// The directory with the certificates that pools present to backends, as `TENANT/NAME.pem` and
         /// `TENANT/NAME.key`.
         client_certificates: Option<PathBuf> = optional(path);
+        /// The directory with the values of `secret_headers`, as `tenants/TENANT/NAME` and `fleet/NAME`.
+        secrets: Option<PathBuf> = optional(path);
         /// The link-local addresses that documents may name.
         allow_link_local: NetworkSet = default(NetworkSet::default(), network_set);
     }

@@ -212,6 +212,7 @@ impl Proposal<'_> {
             after.check_files(&tenant)?;
             self.rights
                 .check_shared_pool(&signed.key, &tenant, fleet.fleet())
+                .and_then(|()| self.rights.check_inherited_backends(&signed.key, &tenant, fleet.fleet()))
                 .map_err(|problem| format!("{}: {problem}", signed.path))?;
         }
         let changed_plans = self.plans();

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use graticule_gossip_core::MeshName;
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_policy::document::{TenantDocument, exceeded_plan_limits};
-use graticule_node_policy::policy::{BackendHost, Fleet, Signer};
+use graticule_node_policy::document::{TenantDocument, exceeded_plan_limits, written_backends};
+use graticule_node_policy::policy::{Backend, BackendHost, Fleet, Signer};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 
@@ -58,6 +58,13 @@ pub enum SignatureProblem {
         /// The first such address.
         address: SocketAddr,
     },
+    /// The document uses a backend that its signer may not name.
+    #[error("it uses `{backend}`, which is not among the `backends` of signer `{signer}`")]
+    OutsideBackends {
+        /// The name of the signer.
+        signer: String,
+        backend: String,
+    },
     /// The document has a key that a signer who is limited to plans may not write, or another plan.
     #[error("signer `{signer}` may not sign it: {problem}")]
     OutsidePlans {
@@ -93,7 +100,7 @@ impl SignatureProblem {
     /// Returns what to do if a fleet document would cause this problem for a document in force.
     pub(super) fn advice(&self) -> &'static str {
         match self {
-            Self::OutsideNetworks { .. } | Self::OutsidePlans { .. } => {
+            Self::OutsideNetworks { .. } | Self::OutsideBackends { .. } | Self::OutsidePlans { .. } => {
                 "change the document first, or publish it with another key"
             }
             _ => "keep the signer with `retired = true`, or publish the document again",
@@ -164,6 +171,12 @@ impl SignerRights {
             let problem = format!("{}:{}: {}", found.line, found.column, found.message);
             return Err(SignatureProblem::OutsidePlans { signer: signer.name.to_string(), problem });
         }
+        if signer.backends.is_some()
+            && document.path.is_tenant()
+            && let Some(source) = document.source()
+        {
+            check_backends(signer, written_backends(&source).iter())?;
+        }
         signer_networks::address_outside(signer, document).map_or(Ok(()), |address| {
             let signer = signer.name.to_string();
             Err(SignatureProblem::OutsideNetworks { signer, version: document.version, address })
@@ -181,6 +194,21 @@ impl SignerRights {
             let problem = format!("in the published version, {}", found.message);
             Err(SignatureProblem::OutsidePlans { signer: self.name(key), problem })
         })
+    }
+
+    /// Checks that a signer with `backends` does not reach others through a plan or a shared pool. The plans of a signer
+    /// may use any.
+    pub(super) fn check_inherited_backends(
+        &self,
+        key: &SignerKey,
+        tenant: &TenantDocument,
+        fleet: &Fleet,
+    ) -> Result<(), SignatureProblem> {
+        let Some(signer) = self.listed(key).filter(|signer| signer.plans.is_none()) else { return Ok(()) };
+        let shared = tenant.shared_pool().and_then(|name| fleet.shared_pool(name));
+        let shared =
+            shared.into_iter().flat_map(|shared| &*shared.pools).flat_map(|(_, pool)| &pool.backends);
+        check_backends(signer, tenant.backends().chain(shared))
     }
 
     /// Checks that a signer with `backend_networks` does not reach other backends through a shared pool. Names are
@@ -238,6 +266,18 @@ impl SignerRights {
     }
 }
 
+fn check_backends<'b>(
+    signer: &Signer,
+    mut backends: impl Iterator<Item = &'b Backend>,
+) -> Result<(), SignatureProblem> {
+    backends.find(|backend| !signer.may_name(backend)).map_or(Ok(()), |backend| {
+        Err(SignatureProblem::OutsideBackends {
+            signer: signer.name.to_string(),
+            backend: backend.to_string(),
+        })
+    })
+}
+
 /// Only root signers may sign the fleet document, because it lists the other signers. Signers for
 /// certain tenants may also sign files in directories that are named after these tenants. A plan
 /// concerns any tenant and may name any backend, so it needs a signer without limits.
@@ -245,7 +285,10 @@ fn permits(signer: &Signer, path: &DocumentPath) -> bool {
     let tenant_id = match path.kind() {
         DocumentKind::Fleet => return false,
         DocumentKind::Plan(_) => {
-            return signer.tenants.is_none() && signer.plans.is_none() && signer.backend_networks.is_none();
+            return signer.tenants.is_none()
+                && signer.plans.is_none()
+                && signer.backend_networks.is_none()
+                && signer.backends.is_none();
         }
         DocumentKind::File if signer.plans.is_some() => return false,
         DocumentKind::Tenant(id) => Some(id),

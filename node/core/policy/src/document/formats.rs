@@ -6,6 +6,7 @@ use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value, parse};
 
+use crate::policy::Registry;
 use crate::rules::POLICIES;
 use crate::rules::route_policy::{Declaration, FormatRow, Scope};
 
@@ -53,6 +54,10 @@ impl DocumentFormat {
             }
             // Format 5 has added URLs.
             Value::Text(url) if self.0 < 5 && table == "backend" && url.contains("://") => Some(url.clone()),
+            // Format 5 has added services.
+            Value::Text(name) if self.0 < 5 && table == "backend" && Registry::split(name).is_some() => {
+                Some(name.clone())
+            }
             // Format 4 has added the name of a shared pool in place of a table.
             Value::Text(name) if self.0 < 4 && table == "pools" => Some(name.clone()),
             Value::Table(_)
@@ -182,7 +187,8 @@ const KEYS: &[FormatRow] = &[
     (5, "dns", "zone name_servers"),
     (5, "tenant", "mode acme"),
     (5, "claim", "port"),
-    (5, "pool", "proxy_protocol"),
+    (5, "pool", "proxy_protocol wait_for_backends host secret_headers:free"),
+    (5, "signer", "backends"),
 ];
 
 #[cfg(test)]

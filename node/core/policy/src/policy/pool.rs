@@ -9,10 +9,14 @@ use http::HeaderName;
 
 use super::ClientCertificateId;
 
+mod function;
 mod health_check;
+mod service;
 
 pub use crate::names::{PoolIndex, PoolName, PoolNameError};
+pub use function::{PoolHeaders, SecretId};
 pub use health_check::{CheckKind, HealthCheck};
+pub use service::{Registry, Service};
 
 /// The backends of a tenant in one region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +50,10 @@ pub struct Pool {
     pub idle_timeout: Duration,
     /// Whether connections begin with a header of the PROXY protocol, version 2.
     pub proxy_protocol: bool,
+    /// How long requests wait while the pool has no backends; `None` if it is unusable then.
+    pub wait_for_backends: Option<Duration>,
+    /// The headers that the pool sets, if there are any.
+    pub headers: Option<Arc<PoolHeaders>>,
 }
 
 impl Pool {
@@ -74,7 +82,14 @@ impl Pool {
             header_case: HeaderCase::Lower,
             buffer_body_bytes_max: 0,
             proxy_protocol: false,
+            wait_for_backends: None,
+            headers: None,
         }
+    }
+
+    /// Returns the secrets that its requests need.
+    pub fn secrets(&self) -> impl Iterator<Item = &SecretId> {
+        self.headers.iter().flat_map(|headers| &headers.secrets).map(|(_, secret)| secret)
     }
 
     /// Returns the timeout for the beginning of a response.
@@ -96,6 +111,7 @@ pub enum HeaderCase {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Backend {
     pub host: BackendHost,
+    /// 0 for a service, whose registry knows the ports.
     pub port: u16,
     /// The share relative to other backends, 1 to [`Backend::WEIGHT_MAX`]; for a name, the share of each
     /// address.
@@ -107,6 +123,14 @@ pub enum BackendHost {
     Address(IpAddr),
     /// All addresses that a DNS name resolves to.
     Name(Box<str>),
+    /// All instances that a registry lists.
+    Service(Arc<Service>),
+}
+
+impl BackendHost {
+    pub fn service(&self) -> Option<&Arc<Service>> {
+        if let Self::Service(service) = self { Some(service) } else { None }
+    }
 }
 
 impl Backend {
@@ -124,6 +148,7 @@ impl fmt::Display for Backend {
         match &self.host {
             BackendHost::Address(address) => SocketAddr::new(*address, self.port).fmt(f),
             BackendHost::Name(name) => write!(f, "{name}:{}", self.port),
+            BackendHost::Service(service) => service.fmt(f),
         }
     }
 }

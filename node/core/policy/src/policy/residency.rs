@@ -18,7 +18,7 @@ pub struct Residency {
 }
 
 /// Residency rules for some of a tenant's paths.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
     /// The paths that they apply to.
     pub path_prefix: PathPrefix,

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::signer_key::{SignedBy, SignerKey};
 
-use super::{PlanName, TenantId};
+use super::{Backend, PlanName, Registry, TenantId};
 
 /// A person or program that signs documents.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,11 +21,52 @@ pub struct Signer {
     pub plans: Option<BTreeSet<PlanName>>,
     /// The networks that its documents may make nodes connect to; `None` for all.
     pub backend_networks: Option<NetworkSet>,
+    /// The backends that its documents may name; `None` for all.
+    pub backends: Option<BTreeSet<BackendPattern>>,
     /// Whether the signer can no longer publish documents. Existing ones stay valid.
     pub retired: bool,
 }
 
+/// Backends that a signer may name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BackendPattern {
+    /// This one. A service without a port or tag includes all of them.
+    One(Backend),
+    /// All services of a registry whose names begin like this.
+    Prefix(Registry, Box<str>),
+}
+
+impl BackendPattern {
+    fn matches(&self, backend: &Backend) -> bool {
+        let service = backend.host.service();
+        match self {
+            Self::Prefix(registry, prefix) => service
+                .is_some_and(|service| service.registry == *registry && service.name.starts_with(&**prefix)),
+            Self::One(one) => match one.host.service().zip(service) {
+                Some((own, other)) if own.selector.is_none() => {
+                    own.registry == other.registry && own.name == other.name
+                }
+                _ => one.host == backend.host && one.port == backend.port,
+            },
+        }
+    }
+}
+
+impl fmt::Display for BackendPattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::One(backend) => backend.fmt(f),
+            Self::Prefix(registry, prefix) => write!(f, "{}:{prefix}*", registry.label()),
+        }
+    }
+}
+
 impl Signer {
+    /// Returns whether its `backends` permit this one.
+    pub fn may_name(&self, backend: &Backend) -> bool {
+        self.backends.as_ref().is_none_or(|patterns| patterns.iter().any(|pattern| pattern.matches(backend)))
+    }
+
     /// Returns the networks that the document is confined to in a fleet with these signers; `None` for all.
     pub(crate) fn backend_networks_of<'s>(
         signed_by: &'s SignedBy,

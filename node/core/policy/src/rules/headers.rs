@@ -105,7 +105,7 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
 }
 
 /// Returns a header's name in lower case, if documents may change the header.
-pub(super) fn header_name(diagnostics: &Diagnostics, written: &str, location: Location) -> Option<Box<str>> {
+pub(crate) fn header_name(diagnostics: &Diagnostics, written: &str, location: Location) -> Option<Box<str>> {
     let Some(name) = written.parse::<HeaderName>().ok().filter(|_| written.len() <= NAME_BYTES_MAX) else {
         diagnostics.error(location, format!("expected the name of a header, found `{}`", shortened(written)));
         return None;

@@ -455,7 +455,7 @@ mod content {
     };
 
     use super::*;
-    use crate::pool::{CheckFailure, CheckTarget, Names, Pools};
+    use crate::pool::{CheckFailure, CheckTarget, Pools, Sources};
 
     const API: PoolIndex = PoolIndex(1);
 
@@ -484,7 +484,7 @@ mod content {
     fn pools_of(snapshot: &Snapshot, api_fails: bool) -> Arc<PoolStates> {
         let mut pools = Pools::default();
         let now = Moment::default();
-        pools.adopt(&snapshot.policy, Some(snapshot.here.region), &Names::default(), now);
+        pools.adopt(&snapshot.policy, Some(snapshot.here.region), &Sources::default(), now);
         if api_fails {
             let check = graticule_node_policy::policy::HealthCheck::http("/", "shop");
             let target = Arc::new(CheckTarget { address: "10.0.0.9:80".parse().unwrap(), check });

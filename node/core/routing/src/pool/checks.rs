@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::Moment;
-use graticule_node_policy::policy::CheckKind;
+use graticule_node_policy::policy::{CheckKind, HealthCheck};
 
 use super::health::HealthStatus;
+use super::plan::PlannedPool;
 use super::{CheckTarget, Health, Plan, Transition};
 
 /// The health checks of one region's backends, with their schedule, rate limit and results.
@@ -63,6 +64,21 @@ impl Checks {
         self.due = healths.iter().enumerate().filter_map(due).collect();
         self.healths = healths;
         self.plan = plan;
+    }
+
+    /// Replaces the members of one pool of the plan. New targets are checked immediately.
+    pub(super) fn replace(&mut self, at: usize, pool: PlannedPool, check: Option<&HealthCheck>, now: Moment) {
+        let changes = self.plan.replace(at, pool, check);
+        self.healths.resize(self.plan.targets().len(), Health::new(now));
+        for position in changes.removed {
+            if let Some(due) = self.healths[position].poll_timeout() {
+                self.due.remove(&(due, position));
+            }
+        }
+        for position in changes.added {
+            self.healths[position] = Health::new(now);
+            self.due.insert((now, position));
+        }
     }
 
     /// Returns when [`poll_check`](Self::poll_check) has the next check; `None` if there is nothing to

@@ -8,8 +8,8 @@ use graticule_node_base::RegionIndex;
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
 use graticule_node_policy::policy::{Backend, BackendHost, HealthCheck, Policy, Pool};
 
-use super::Names;
 use super::owner::Owner;
+use super::sources::{Endpoint, SourceStatus, Sources, hosts_of};
 
 /// A backend and a health check for it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,18 +22,25 @@ pub struct CheckTarget {
 /// The pools of one region under one policy, and the distinct targets of their checks.
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
+    /// A target keeps its position while a pool uses it.
     targets: Vec<Arc<CheckTarget>>,
+    positions: BTreeMap<SocketAddr, BTreeMap<Arc<CheckTarget>, usize>>,
+    /// The positions of targets that no pool uses any more.
+    vacant: Vec<usize>,
     pools: Vec<PlannedPool>,
     /// For each target, the positions of the pools that use it.
     checking_pools: Vec<Vec<usize>>,
+    /// For each source, the positions of the pools that use it.
+    source_users: BTreeMap<BackendHost, Vec<usize>>,
 }
 
 /// A pool of the region.
 #[derive(Debug, Clone)]
 pub(super) struct PlannedPool {
     pub(super) owner: Owner,
-    /// The backends, with host names replaced by their addresses.
+    /// The backends, with sources replaced by their endpoints.
     pub(super) members: Vec<PlannedMember>,
+    pub(super) sources: Box<[Arc<SourceStatus>]>,
 }
 
 /// One backend of one pool.
@@ -41,48 +48,114 @@ pub(super) struct PlannedPool {
 pub(super) struct PlannedMember {
     pub(super) address: SocketAddr,
     pub(super) weight: u32,
+    pub(super) priority: u16,
     /// The position of its check target; `None` if the pool has no health check, or the backend is refused.
     pub(super) target: Option<usize>,
     pub(super) refusal: Option<DestinationRefusal>,
 }
 
+/// The positions of the targets that the change of a pool has added and removed. None is in both.
+#[derive(Debug, Default)]
+pub(super) struct TargetChanges {
+    pub(super) added: Vec<usize>,
+    pub(super) removed: Vec<usize>,
+}
+
 impl Plan {
-    /// Creates the plan of `policy` for `region`, with the current addresses of host names. Backends that
+    /// Creates the plan of `policy` for `region`, with the current endpoints of sources. Backends that
     /// `destinations` refuses are not checked.
     pub fn of(
         policy: &Policy,
         region: RegionIndex,
-        names: &Names,
+        sources: &Sources,
         destinations: Option<&dyn DestinationCheck>,
     ) -> Self {
-        let mut pools = planned_pools(policy, region, names, destinations);
-        let check = |pool: &PlannedPool| pool.owner.pool(policy, region)?.check.as_ref();
-        let checking_pools = assign_targets(&mut pools, check);
-        let target = |(address, check): &(SocketAddr, &HealthCheck)| {
-            Arc::new(CheckTarget { address: *address, check: HealthCheck::clone(check) })
-        };
-        Self {
-            targets: checking_pools.keys().map(target).collect(),
-            checking_pools: checking_pools.into_values().collect(),
-            pools,
+        let mut plan = Self::default();
+        for (at, (owner, pool)) in Owner::pools(policy, region).enumerate() {
+            plan.pools.push(PlannedPool::new(policy, owner, pool, sources, destinations));
+            for host in hosts_of(pool) {
+                plan.source_users.entry(host.clone()).or_default().push(at);
+            }
         }
+        let check = |pool: &PlannedPool| pool.owner.pool(policy, region)?.check.as_ref();
+        for ((address, check), pools) in assign_targets(&mut plan.pools, check) {
+            let position = plan.add_target(CheckTarget { address, check: check.clone() });
+            plan.checking_pools[position] = pools;
+        }
+        plan
     }
 
-    /// Returns the distinct targets in sort order.
+    /// Replaces the members of the pool at position `at`, which has this check.
+    pub(super) fn replace(
+        &mut self,
+        at: usize,
+        mut pool: PlannedPool,
+        check: Option<&HealthCheck>,
+    ) -> TargetChanges {
+        let mut changes = TargetChanges::default();
+        let mut unused: BTreeSet<_> =
+            self.pools[at].members.iter().filter_map(|member| member.target).collect();
+        for member in pool.members.iter_mut().filter(|member| member.refusal.is_none()) {
+            let Some(check) = check else { break };
+            let target = CheckTarget { address: member.address, check: check.clone() };
+            let position = self.position(&target).unwrap_or_else(|| {
+                let position = self.add_target(target);
+                changes.added.push(position);
+                position
+            });
+            if !unused.remove(&position) {
+                self.checking_pools[position].push(at);
+            }
+            member.target = Some(position);
+        }
+        for position in unused {
+            self.checking_pools[position].retain(|pool| *pool != at);
+            if self.checking_pools[position].is_empty() {
+                self.remove_target(position);
+                changes.removed.push(position);
+            }
+        }
+        self.pools[at] = pool;
+        changes
+    }
+
+    fn add_target(&mut self, target: CheckTarget) -> usize {
+        let target = Arc::new(target);
+        let position = self.vacant.pop().unwrap_or(self.targets.len());
+        self.positions.entry(target.address).or_default().insert(Arc::clone(&target), position);
+        if let Some(vacant) = self.targets.get_mut(position) {
+            *vacant = target;
+        } else {
+            self.targets.push(target);
+            self.checking_pools.push(Vec::new());
+        }
+        position
+    }
+
+    fn remove_target(&mut self, position: usize) {
+        let target = &self.targets[position];
+        if let Some(at_address) = self.positions.get_mut(&target.address) {
+            at_address.remove(target);
+            if at_address.is_empty() {
+                self.positions.remove(&target.address);
+            }
+        }
+        self.vacant.push(position);
+    }
+
+    /// Returns the targets by position. In a new plan, they are sorted and none is vacant.
     pub fn targets(&self) -> &[Arc<CheckTarget>] {
         &self.targets
     }
 
     /// Returns the position of `target` in [`targets`](Self::targets).
     pub fn position(&self, target: &CheckTarget) -> Option<usize> {
-        self.targets.binary_search_by(|known| known.as_ref().cmp(target)).ok()
+        self.positions.get(&target.address)?.get(target).copied()
     }
 
     /// Returns the positions of all targets with this address, regardless of their checks.
     pub(crate) fn positions_at(&self, address: SocketAddr) -> impl Iterator<Item = usize> {
-        let first = self.targets.partition_point(|target| target.address < address);
-        let at = move |position: &usize| self.targets.get(*position).is_some_and(|t| t.address == address);
-        (first..).take_while(at)
+        self.positions.get(&address).into_iter().flat_map(BTreeMap::values).copied()
     }
 
     /// Returns the pools of the region, in the order of [`Owner::pools`].
@@ -94,23 +167,29 @@ impl Plan {
     pub(super) fn checking_pools(&self, target: usize) -> &[usize] {
         self.checking_pools.get(target).map_or(&[], |checking_pools| checking_pools)
     }
+
+    /// Returns the positions of the pools that use a source.
+    pub(super) fn source_users(&self, host: &BackendHost) -> &[usize] {
+        self.source_users.get(host).map_or(&[], |users| users)
+    }
 }
 
-/// Returns the pools of `region`, without the targets of their members.
-fn planned_pools(
-    policy: &Policy,
-    region: RegionIndex,
-    names: &Names,
-    destinations: Option<&dyn DestinationCheck>,
-) -> Vec<PlannedPool> {
-    let plan = |(owner, pool)| {
+impl PlannedPool {
+    /// Plans a pool, without the targets of its members.
+    pub(super) fn new(
+        policy: &Policy,
+        owner: Owner,
+        pool: &Pool,
+        sources: &Sources,
+        destinations: Option<&dyn DestinationCheck>,
+    ) -> Self {
         let networks = match owner {
             Owner::Fleet(_) => None,
             Owner::Tenant(tenant, _) => {
                 policy.tenant(tenant).and_then(|tenant| tenant.backend_networks.as_ref())
             }
         };
-        let mut members = members(pool, names);
+        let mut members = members(pool, sources);
         for member in &mut members {
             member.refusal = if networks.is_some_and(|networks| !networks.contains(member.address.ip())) {
                 Some(DestinationRefusal::OutsideSignerNetworks)
@@ -118,9 +197,14 @@ fn planned_pools(
                 destinations.and_then(|destinations| destinations.refusal(member.address))
             };
         }
-        PlannedPool { owner, members }
-    };
-    Owner::pools(policy, region).map(plan).collect()
+        let hosts: BTreeSet<_> = hosts_of(pool).collect();
+        Self { owner, members, sources: hosts.into_iter().map(|host| sources.status(host)).collect() }
+    }
+
+    /// Returns whether one of its services has never been listed.
+    pub(super) fn awaits_registry(&self) -> bool {
+        self.sources.iter().any(|source| source.awaits_registry())
+    }
 }
 
 /// Sets the target of each member that is checked. Returns the distinct targets, each with the positions of the pools
@@ -146,39 +230,50 @@ fn assign_targets<'p>(
     checking_pools
 }
 
-/// Returns the backends of a pool without duplicate addresses.
-fn members(pool: &Pool, names: &Names) -> Vec<PlannedMember> {
+/// Returns the backends of a pool without duplicate addresses, with weights from 1 to [`Backend::WEIGHT_MAX`].
+fn members(pool: &Pool, sources: &Sources) -> Vec<PlannedMember> {
     let mut seen = BTreeSet::new();
     let members = pool.backends.iter().flat_map(|backend| {
-        addresses(backend, names).iter().map(|address| PlannedMember {
-            address: SocketAddr::new(*address, backend.port),
-            weight: backend.weight,
-            target: None,
-            refusal: None,
+        let written = match backend.host {
+            BackendHost::Address(address) => Some(Endpoint::from(SocketAddr::new(address, backend.port))),
+            BackendHost::Name(_) | BackendHost::Service(_) => None,
+        };
+        written.into_iter().chain(sources.endpoints(&backend.host).iter().copied()).map(|mut endpoint| {
+            if backend.port != 0 {
+                endpoint.address.set_port(backend.port);
+            }
+            let weight = endpoint.weight.max(1).saturating_mul(backend.weight);
+            PlannedMember {
+                address: endpoint.address,
+                weight,
+                priority: endpoint.priority,
+                target: None,
+                refusal: None,
+            }
         })
     });
-    members.filter(|member| seen.insert(member.address)).take(Pool::BACKENDS_MAX).collect()
-}
-
-fn addresses<'a>(backend: &'a Backend, names: &'a Names) -> &'a [std::net::IpAddr] {
-    match &backend.host {
-        BackendHost::Address(address) => std::slice::from_ref(address),
-        BackendHost::Name(name) => names.addresses(name),
+    let mut members: Vec<_> =
+        members.filter(|member| seen.insert(member.address)).take(Pool::BACKENDS_MAX).collect();
+    let heaviest = members.iter().map(|member| member.weight).fold(Backend::WEIGHT_MAX, u32::max);
+    for member in &mut members {
+        member.weight =
+            (u64::from(member.weight) * u64::from(Backend::WEIGHT_MAX)).div_ceil(heaviest.into()) as u32;
     }
+    members
 }
 
 #[cfg(test)]
 mod tests {
     use graticule_node_base::Moment;
-    use graticule_node_base::resolved::Resolved;
     use graticule_node_policy::policy::{Backend, CheckKind};
     use proptest::prelude::*;
 
     use super::*;
+    use crate::pool::SourceReport;
     use crate::pool::testing::{address, check, policy, pool, region};
 
     fn plan(pools: Vec<Option<Pool>>) -> Plan {
-        Plan::of(&policy(pools), region(0), &Names::default(), None)
+        Plan::of(&policy(pools), region(0), &Sources::default(), None)
     }
 
     fn path(target: &Arc<CheckTarget>) -> &str {
@@ -209,7 +304,7 @@ mod tests {
     #[test]
     fn pools_of_other_regions_are_left_out() {
         let policy = policy(vec![Some(pool(&[1], Some(check("/"))))]);
-        let plan = Plan::of(&policy, region(1), &Names::default(), None);
+        let plan = Plan::of(&policy, region(1), &Sources::default(), None);
         assert!(plan.targets().is_empty() && plan.pools().is_empty());
     }
 
@@ -219,16 +314,14 @@ mod tests {
         let mut pool = pool(&[1], None);
         pool.backends.push(by_name);
         let policy = policy(vec![Some(pool)]);
-        let mut resolved = Names::default();
+        let mut resolved = Sources::default();
         resolved.adopt(&policy, Some(region(0)), Moment::default());
-        let weights = |names: &Names| {
+        let weights = |names: &Sources| {
             let plan = Plan::of(&policy, region(0), names, None);
             plan.pools()[0].members.iter().map(|member| (member.address, member.weight)).collect::<Vec<_>>()
         };
         assert_eq!(weights(&resolved), [(address(1), 1)]);
-        let found =
-            Resolved { addresses: vec![address(1).ip(), address(2).ip()], ttl: names_ttl(), failed: None };
-        resolved.handle_answer("b.example", Some(found), Moment::default());
+        resolve(&mut resolved, [1, 2]);
         assert_eq!(weights(&resolved), [(address(1), 1), (address(2), 3)]);
     }
 
@@ -239,11 +332,9 @@ mod tests {
         let mut policy = policy(vec![Some(pool.clone()), Some(pool)]);
         Arc::make_mut(&mut policy.tenants[0]).backend_networks =
             Some(graticule_node_base::network_set::NetworkSet::of("10.0.0.0/30"));
-        let mut names = Names::default();
+        let mut names = Sources::default();
         names.adopt(&policy, Some(region(0)), Moment::default());
-        let found =
-            Resolved { addresses: vec![address(2).ip(), address(4).ip()], ttl: names_ttl(), failed: None };
-        names.handle_answer("b.example", Some(found), Moment::default());
+        resolve(&mut names, [2, 4]);
         let plan = Plan::of(&policy, region(0), &names, None);
         let refusals =
             |at: usize| plan.pools()[at].members.iter().map(|member| member.refusal).collect::<Vec<_>>();
@@ -253,8 +344,10 @@ mod tests {
         assert_eq!(plan.pools()[0].members[2].target, None);
     }
 
-    fn names_ttl() -> std::time::Duration {
-        std::time::Duration::from_mins(1)
+    fn resolve(sources: &mut Sources, addresses: [u8; 2]) {
+        let found =
+            SourceReport::found(addresses.map(|last| SocketAddr::new(address(last).ip(), 0).into()).into());
+        sources.handle_report(&BackendHost::Name("b.example".into()), found, Moment::default());
     }
 
     fn pools() -> impl Strategy<Value = Vec<Option<Pool>>> {

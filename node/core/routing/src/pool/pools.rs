@@ -9,13 +9,13 @@ use std::time::Duration;
 use graticule_node_base::shared::StreakEvent;
 use graticule_node_base::{Moment, RegionIndex};
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
-use graticule_node_policy::policy::{Policy, Pool, PoolIndex, PoolName, Tenant, TenantIndex};
+use graticule_node_policy::policy::{BackendHost, Policy, Pool, PoolIndex, PoolName, Tenant, TenantIndex};
 
 use super::health::HealthStatus;
 use super::owner::Owner;
 use super::plan::{PlannedMember, PlannedPool};
 use super::{
-    AffectedPools, CheckFailure, CheckTarget, Checks, MemberId, Names, Plan, PoolEvent, PoolId, PoolStates,
+    AffectedPools, CheckFailure, CheckTarget, Checks, MemberId, Plan, PoolEvent, PoolId, PoolStates, Sources,
     TenantPools, Transition,
 };
 
@@ -79,18 +79,18 @@ impl Pools {
 
     /// Replaces policy and addresses. Remaining backends keep their state, and others count as new in
     /// existing pools.
-    pub fn adopt(&mut self, policy: &Policy, region: Option<RegionIndex>, names: &Names, now: Moment) {
+    pub fn adopt(&mut self, policy: &Policy, region: Option<RegionIndex>, sources: &Sources, now: Moment) {
         let plan = region.map_or_else(Plan::default, |region| {
-            Plan::of(policy, region, names, self.destinations.as_deref())
+            Plan::of(policy, region, sources, self.destinations.as_deref())
         });
         self.checks.adopt(plan, now);
-        let mut old: Vec<_> = std::mem::take(&mut self.entries).into_iter().map(Some).collect();
+        let old = std::mem::take(&mut self.entries);
         let known = std::mem::take(&mut self.ids);
         let plan = self.checks.plan().pools();
         let mut entries = Vec::with_capacity(plan.len());
         for planned in plan {
             let Some((id, pool)) = describe(policy, region, planned) else { continue };
-            let before = known.get(&id).and_then(|at| old.get_mut(*at)).and_then(Option::take);
+            let before = known.get(&id).and_then(|at| old.get(*at));
             let mut entry = Entry::new(id, pool.clone(), planned, before, &mut self.next, now);
             entry.await_checks(|target| self.checks.health_status(target));
             entry.rebuild(|target| self.checks.health_status(target), now);
@@ -98,7 +98,56 @@ impl Pools {
         }
         self.entries = entries;
         self.states = self.build_states(policy);
+        self.states.unlisted = plan.iter().filter(|pool| pool.awaits_registry()).count();
         self.index(policy);
+    }
+
+    /// Returns whether more than `pools_max` pools may use these sources. Takes at most that many steps.
+    pub fn exceeds_users(&self, hosts: &BTreeSet<BackendHost>, pools_max: usize) -> bool {
+        hosts.len() > pools_max
+            || hosts.iter().map(|host| self.checks.plan().source_users(host).len()).sum::<usize>() > pools_max
+    }
+
+    /// Updates only the pools whose sources have changed. `policy` and `region` must be those that were adopted. Returns
+    /// the new backends that are refused.
+    pub fn follow(
+        &mut self,
+        policy: &Policy,
+        region: Option<RegionIndex>,
+        sources: &mut Sources,
+        now: Moment,
+    ) -> Vec<RefusedBackend> {
+        let changed = sources.take_changed();
+        let users: BTreeSet<_> =
+            changed.iter().flat_map(|host| self.checks.plan().source_users(host)).copied().collect();
+        let mut refused = Vec::new();
+        for at in users {
+            let before = &self.checks.plan().pools()[at];
+            let Some((id, pool)) = describe(policy, region, before) else { continue };
+            let planned = PlannedPool::new(policy, before.owner, pool, sources, self.destinations.as_deref());
+            self.states.unlisted += usize::from(planned.awaits_registry());
+            self.states.unlisted -= usize::from(before.awaits_registry());
+            self.checks.replace(at, planned, pool.check.as_ref(), now);
+
+            let newest = MemberId(self.next);
+            let planned = &self.checks.plan().pools()[at];
+            let mut entry =
+                Entry::new(id.clone(), pool.clone(), planned, self.entries.get(at), &mut self.next, now);
+            entry.await_checks(|target| self.checks.health_status(target));
+            // Ejections of removed members stay in `out` until they end, and are ignored then.
+            for member in self.entries[at].members() {
+                self.members.remove(&member.id);
+            }
+            for (position, (member, planned)) in entry.members().iter().zip(&planned.members).enumerate() {
+                self.members.insert(member.id, (at, position));
+                if let Some(refusal) = planned.refusal.filter(|_| member.id > newest) {
+                    refused.push(RefusedBackend { pool: id.clone(), address: planned.address, refusal });
+                }
+            }
+            self.entries[at] = entry;
+            self.rebuild(at, now);
+        }
+        refused
     }
 
     /// Returns when to call [`handle_timeout`](Self::handle_timeout).

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::Moment;
-use graticule_node_base::shared::{Breaker, Streak};
+use graticule_node_base::shared::{Breaker, Demand, Streak};
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::{Balance, Pool};
 use smallvec::SmallVec;
 
 use super::maglev::{self, Maglev, TableMember};
+use super::sources::{SourceState, SourceStatus};
 use super::weighted_selection::{WeightedMembers, derive_random};
 use super::{peak_ewma, slow_start};
 
@@ -30,6 +31,9 @@ pub struct PoolState {
     /// Members in slow start, with the time when they became usable.
     warming: Vec<(u16, Moment)>,
     slow_start: Duration,
+    /// Whether it has no backend that passes its check, and requests wait for one.
+    awaits_backends: bool,
+    sources: Box<[Arc<SourceStatus>]>,
 }
 
 /// One backend of a pool.
@@ -58,6 +62,8 @@ pub struct MemberId(pub u64);
 pub enum Condition {
     /// The backend receives requests.
     Usable,
+    /// The backend gets only retries, because others with a lower priority are usable.
+    Standby,
     /// The backend fails its health check.
     Failed,
     /// The backend was added while others were known to be healthy, and waits for its first check.
@@ -77,9 +83,22 @@ pub struct PoolCounts {
     pub connecting: Breaker,
     /// Requests that are queued for a request slot.
     pub waiting: Breaker,
+    pub demand: Demand,
 }
 
 impl PoolCounts {
+    /// Returns the number of requests that wait for a slot or for a first backend.
+    #[inline]
+    pub fn all_waiting(&self) -> u32 {
+        self.waiting.in_flight() + self.demand.waiting()
+    }
+
+    /// Records the requests in flight and waiting, and `others` that are not counted here.
+    #[inline]
+    pub fn record_demand(&self, others: u32, now: Moment) {
+        self.demand.record(self.requests.in_flight() + self.all_waiting() + others, now);
+    }
+
     /// Returns a key that is unique among the pools of this process for as long as the pool exists.
     #[inline]
     pub fn key(&self) -> NonZeroU64 {
@@ -126,7 +145,7 @@ impl Member {
     fn receives_requests(&self, panic: bool) -> bool {
         match self.condition {
             Condition::Usable => true,
-            Condition::Failed | Condition::Unchecked | Condition::Refused(_) => false,
+            Condition::Standby | Condition::Failed | Condition::Unchecked | Condition::Refused(_) => false,
             Condition::Ejected(_) => panic,
         }
     }
@@ -157,10 +176,51 @@ impl PoolState {
             table: table.flatten(),
             warming: usable().filter_map(|(at, m)| Some((at, m.since.filter(warming)?))).collect(),
             slow_start: pool.slow_start,
+            awaits_backends: pool.wait_for_backends.is_some()
+                && members.iter().all(|member| member.condition == Condition::Failed),
+            sources: Box::default(),
             panic,
             counts,
             members,
         }
+    }
+
+    pub(super) fn with_sources(self, sources: Box<[Arc<SourceStatus>]>) -> Self {
+        Self { sources, ..self }
+    }
+
+    /// Returns the DNS names and services that its backends come from.
+    pub fn sources(&self) -> &[Arc<SourceStatus>] {
+        &self.sources
+    }
+
+    /// Returns whether no backend has been usable for as long as `wait`, so that they may not listen yet.
+    pub fn is_starting(&self, wait: Duration, now: Moment) -> bool {
+        self.members.iter().all(|member| member.since.is_some_and(|since| now.since(since) < wait))
+    }
+
+    /// Returns whether requests are routed to it.
+    #[inline]
+    pub(crate) fn takes_requests(&self) -> bool {
+        self.has_usable_backend() || self.awaits_backends
+    }
+
+    /// Returns whether it waits for backends, and its registries confirm that there are none.
+    pub fn is_scaled_to_zero(&self) -> bool {
+        self.awaits_backends
+            && self.members.is_empty()
+            && self.sources.iter().all(|source| source.state == SourceState::Current)
+    }
+
+    /// Returns whether it is empty for a reason other than its document: its services are being looked up, or have been
+    /// scaled to zero.
+    pub(super) fn is_empty_by_registry(&self) -> bool {
+        self.members.is_empty()
+            && self.sources.iter().any(|source| match source.state {
+                SourceState::Pending => source.awaits_registry(),
+                SourceState::Current => self.awaits_backends || source.was_populated,
+                SourceState::Failing => false,
+            })
     }
 
     /// Returns all backends, in the order of the document and of the addresses of host names.
@@ -279,6 +339,12 @@ impl PoolState {
     fn choose_another(&self, context: &SelectionContext<'_>, loads: &impl Loads) -> Option<usize> {
         let untried = self.usable.members().iter().filter(|member| !context.tried.contains(member));
         let untried: SmallVec<[u16; 16]> = untried.copied().collect();
+        if untried.is_empty() {
+            let is_standby = |at: &usize| self.members[*at].condition == Condition::Standby;
+            return (0..self.members.len())
+                .filter(is_standby)
+                .find(|at| !context.tried.contains(&(*at as u16)));
+        }
         let (one, other) =
             WeightedMembers::new(untried.iter().map(|member| (*member, 1))).draw_two(context.random)?;
         Some(if loads.requests(one) <= loads.requests(other) { one } else { other })

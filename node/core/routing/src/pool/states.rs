@@ -20,6 +20,8 @@ pub struct PoolStates {
     pages: Vec<Arc<Page>>,
     /// The pools that tenants share, by their positions in the fleet; `None` if this region has none of that name.
     shared: Vec<Option<Arc<PoolState>>>,
+    /// The number of pools with a service that has never been listed.
+    pub(super) unlisted: usize,
 }
 
 #[derive(Debug, Clone)]
@@ -59,7 +61,7 @@ impl PoolStates {
             let tenants: Vec<_> = tenants.by_ref().take(PAGE_TENANTS).collect();
             (!tenants.is_empty()).then(|| Arc::new(Page::new(tenants)))
         };
-        Self { pages: std::iter::from_fn(page).collect(), shared: Vec::new() }
+        Self { pages: std::iter::from_fn(page).collect(), shared: Vec::new(), unlisted: 0 }
     }
 
     pub(super) fn with_shared(self, shared: Vec<Option<Arc<PoolState>>>) -> Self {
@@ -108,6 +110,17 @@ impl PoolStates {
         are_exhausted(self.pools(tenant))
     }
 
+    /// Returns whether the tenant has no usable backend in this region, and its document may be the reason.
+    pub fn lacks_backends(&self, tenant: TenantIndex) -> bool {
+        let mut pools = self.pools(tenant).peekable();
+        pools.peek().is_some() && !pools.any(|pool| pool.has_usable_backend() || pool.is_empty_by_registry())
+    }
+
+    /// Returns whether any service has never been listed.
+    pub fn awaits_registries(&self) -> bool {
+        self.unlisted > 0
+    }
+
     fn shared_of(&self, tenant: &TenantPools) -> Option<&Arc<PoolState>> {
         self.shared.get(tenant.shared?)?.as_ref()
     }
@@ -118,7 +131,7 @@ impl PoolStates {
         let mut here = split.shares().iter().filter_map(|share| self.pool_of(pools, share.pool)).peekable();
         if here.peek().is_none() {
             Availability::NoPool
-        } else if here.any(|pool| pool.has_usable_backend()) {
+        } else if here.any(|pool| pool.takes_requests()) {
             Availability::Able
         } else {
             Availability::NoBackend
@@ -131,7 +144,7 @@ impl PoolStates {
     pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, random: u32) -> Option<PoolIndex> {
         let pools = self.of(tenant)?;
         split.draw(
-            |index| self.pool_of(pools, index).is_some_and(|pool| pool.has_usable_backend()),
+            |index| self.pool_of(pools, index).is_some_and(|pool| pool.takes_requests()),
             weighted_selection::derive_random(random),
         )
     }
@@ -139,7 +152,7 @@ impl PoolStates {
     /// Returns the tenants that have pools in this region but no usable backend, in ascending order.
     pub fn exhausted(&self) -> impl Iterator<Item = TenantIndex> {
         // Pages know nothing of shared pools, so all tenants are candidates while one of those is down.
-        let is_any_shared_down = self.shared.iter().flatten().any(|pool| !pool.has_usable_backend());
+        let is_any_shared_down = self.shared.iter().flatten().any(|pool| !pool.takes_requests());
         let candidates = self.pages.iter().enumerate().flat_map(move |(page, content)| {
             let on_page =
                 (0..PAGE_TENANTS).filter(move |at| is_any_shared_down || content.exhausted & bit(*at) != 0);
@@ -204,7 +217,7 @@ impl TenantPools {
 /// Returns whether there are pools, but none with a usable backend.
 fn are_exhausted<'p>(pools: impl Iterator<Item = &'p Arc<PoolState>>) -> bool {
     let mut pools = pools.peekable();
-    pools.peek().is_some() && !pools.any(|pool| pool.has_usable_backend())
+    pools.peek().is_some() && !pools.any(|pool| pool.takes_requests())
 }
 
 fn bit(position: usize) -> u64 {

@@ -20,6 +20,8 @@ struct Sum {
     waiting: u64,
     connecting: u64,
     panicking: u64,
+    /// Whether any of the pools should have backends now.
+    needs_backends: bool,
 }
 
 /// The counters of pools and retries, by label.
@@ -88,7 +90,7 @@ fn retries(saved: &BTreeMap<&str, u64>, counters: &PoolCounters, page: &mut Expo
 
 fn backends(pools: &PoolSums<'_>, page: &mut Exposition) {
     page.family("graticule_pool_backends", Kind::Gauge, "Backends of a pool, by condition.");
-    for ((tenant, pool), sum) in pools {
+    for ((tenant, pool), sum) in pools.iter().filter(|(_, sum)| sum.needs_backends) {
         let Sum { usable, failed, unchecked, ejected, refused, .. } = *sum;
         let conditions =
             [("usable", usable), ("failed", failed), ("unchecked", unchecked), ("ejected", ejected)];
@@ -133,12 +135,19 @@ fn idle<'s>(snapshot: &'s Snapshot, tenants: &TenantSeries) -> BTreeSet<&'s Tena
     let (down_max, others_max) = tenants.label_capacity();
     let without_label = |(tenant, _): &(&Tenant, _)| tenants.label(&tenant.id) == TenantSeries::OTHER;
     let is_down = |(tenant, known): &(&Tenant, &TenantPools)| {
-        states(tenant, known)
-            .any(|(_, state)| !state.members().iter().any(|member| member.condition == Condition::Usable))
+        states(tenant, known).any(|(_, state)| {
+            needs_backends(state)
+                && !state.members().iter().any(|member| member.condition == Condition::Usable)
+        })
     };
     let (down, others): (Vec<_>, Vec<_>) = known(snapshot).filter(without_label).partition(is_down);
     let named = down.into_iter().take(down_max).chain(others.into_iter().take(others_max));
     named.map(|(tenant, _)| &tenant.id).collect()
+}
+
+/// A pool that is scaled to zero must not look down to alerts, unless requests wait for it.
+fn needs_backends(state: &PoolState) -> bool {
+    !state.is_scaled_to_zero() || state.counts().all_waiting() > 0
 }
 
 fn known(snapshot: &Snapshot) -> impl Iterator<Item = (&Tenant, &TenantPools)> {
@@ -188,7 +197,7 @@ impl Sum {
     fn add(&mut self, state: &PoolState) {
         for member in state.members() {
             *match member.condition {
-                Condition::Usable => &mut self.usable,
+                Condition::Usable | Condition::Standby => &mut self.usable,
                 Condition::Failed => &mut self.failed,
                 Condition::Unchecked => &mut self.unchecked,
                 Condition::Ejected(_) => &mut self.ejected,
@@ -197,7 +206,8 @@ impl Sum {
         }
         let counts = state.counts();
         self.requests += u64::from(counts.requests.in_flight());
-        self.waiting += u64::from(counts.waiting.in_flight());
+        self.waiting += u64::from(counts.all_waiting());
+        self.needs_backends |= needs_backends(state);
         self.connecting += u64::from(counts.connecting.in_flight());
         self.panicking += u64::from(state.is_panic());
     }

@@ -8,7 +8,7 @@ use std::{fmt, io};
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use graticule_node_base::resolved::Resolved;
+use graticule_node_base::resolved::{Instance, Resolved};
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -96,6 +96,14 @@ impl Names for SystemNames {
         let sources = self.sources().await?.load_full();
         match self.chosen.as_ref().unwrap_or(&sources.servers) {
             Ok(servers) => servers.targets(name, kind).await,
+            Err(error) => Err(io::Error::other(format!("no DNS servers: {error}"))),
+        }
+    }
+
+    async fn lookup_srv(&self, name: &str) -> io::Result<(Vec<Instance>, Duration)> {
+        let current = self.sources().await?.load_full();
+        match self.chosen.as_ref().unwrap_or(&current.servers) {
+            Ok(servers) => servers.lookup_srv(name).await,
             Err(error) => Err(io::Error::other(format!("no DNS servers: {error}"))),
         }
     }

@@ -73,6 +73,12 @@ impl Net for SystemNet {
         Ok(Box::new(batched::BatchedSocket::new(udp_socket(address, shared)?)?))
     }
 
+    fn kubernetes_service(&self) -> Option<String> {
+        let host = std::env::var("KUBERNETES_SERVICE_HOST").ok()?;
+        let port = std::env::var("KUBERNETES_SERVICE_PORT").ok()?;
+        Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+    }
+
     fn forward_proxy(&self) -> Option<Result<ForwardProxy, ForwardProxyError>> {
         let variable = |names: [&str; 2]| {
             names

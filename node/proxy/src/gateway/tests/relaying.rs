@@ -5,7 +5,7 @@ use std::cell::Cell;
 use graticule_node_base::Moment;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_policy::policy::HealthCheck;
-use graticule_node_routing::pool::{CheckFailure, CheckTarget, Names, PoolStates, Pools};
+use graticule_node_routing::pool::{CheckFailure, CheckTarget, PoolStates, Pools, Sources};
 
 use super::*;
 
@@ -80,7 +80,7 @@ fn failed(snapshot: &Snapshot) -> PoolStates {
     let check = pool.check.insert(HealthCheck::http("/", "acme")).clone();
     let address = pool.backends[0].to_string().parse().unwrap();
     let mut pools = Pools::default();
-    pools.adopt(&policy, Some(snapshot.here.region), &Names::default(), now);
+    pools.adopt(&policy, Some(snapshot.here.region), &Sources::default(), now);
     let target = Arc::new(CheckTarget { address, check });
     pools.handle_result(&target, Err(CheckFailure::Broken), now).unwrap();
     pools.states()

@@ -1,10 +1,8 @@
-//! Logs events of backends and of their names.
-
-use std::io;
+//! Logs events of backends and of their sources.
 
 use graticule_node_policy::policy::CheckKind;
 use graticule_node_routing::pool::{
-    CheckTarget, NameEvent, Names, PoolEvent, PoolEventCounts, RefusedBackend,
+    CheckTarget, NameEvent, Names, PoolEvent, PoolEventCounts, RefusedBackend, SourceState, SourceStatus,
 };
 
 /// Counts and logs an event.
@@ -63,13 +61,11 @@ pub(super) fn refused(RefusedBackend { pool, address, refusal }: &RefusedBackend
 }
 
 /// Logs a change in the resolution of a backend's name.
-pub(super) fn name(event: NameEvent, name: &str, names: &Names, error: Option<&io::Error>) {
+pub(super) fn name(event: NameEvent, name: &str, names: &Names, reason: &str) {
     let Some(pool) = names.asker(name) else { return };
     let tenant = pool.owner();
     let pool = pool.document_name();
     let addresses = names.addresses(name);
-    // Without an error, the response contained no address.
-    let reason = error.map_or_else(|| "no address".to_owned(), ToString::to_string);
     match event {
         NameEvent::Moved => {
             tracing::info!(%tenant, pool, %name, ?addresses, "addresses of backend name changed");
@@ -89,6 +85,18 @@ pub(super) fn name(event: NameEvent, name: &str, names: &Names, error: Option<&i
                 "a backend's name cannot be resolved; it has no addresses"
             );
         }
+    }
+}
+
+/// Logs a change of a service. Failed queries are logged where they are made, once for all services that they affect.
+pub(super) fn service(before: &SourceStatus, status: &SourceStatus) {
+    if before.endpoints == status.endpoints {
+        return;
+    }
+    if status.state == SourceState::Failing && status.endpoints == Some(0) {
+        tracing::warn!(service = %status, error = status.last_error.as_deref(), "service has no endpoints");
+    } else if before.endpoints.is_some() {
+        tracing::info!(service = %status, endpoints = status.endpoints, "endpoints of service changed");
     }
 }
 

@@ -11,7 +11,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_link::testing::{Backend, MemoryNet, full};
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::{
-    Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, PoolIndex, Region, Tenant,
+    Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, PoolIndex, Region, Service, Tenant,
     TenantIndex,
 };
 use graticule_node_runtime::task::{self, Task, Threads};
@@ -90,6 +90,7 @@ struct Running {
     policy: watch::Sender<Arc<Policy>>,
     checked: watch::Receiver<CheckedPolicy>,
     failing: mpsc::Sender<(MemberId, StreakEvent)>,
+    reports: mpsc::Sender<ServiceReport>,
     _task: Task,
 }
 
@@ -111,10 +112,12 @@ impl Running {
             destinations: Arc::new(NoLinkLocal),
             trust: Trust::default(),
             events: Arc::default(),
+            services: mpsc::channel(1).0,
             background: Arc::new(Background::start("pools", Threads::This).unwrap()),
         };
-        let task = task::spawn("checks", run(checking, has_failed, policies, checked));
-        Self { policy, checked: receiver, failing, _task: task }
+        let (reports, discovered) = mpsc::channel(1);
+        let task = task::spawn("checks", run(checking, has_failed, discovered, policies, checked));
+        Self { policy, checked: receiver, failing, reports, _task: task }
     }
 
     fn healthy(&self) -> Vec<SocketAddr> {
@@ -340,9 +343,10 @@ mod names {
             destinations: Arc::new(NoLinkLocal),
             trust: Trust::default(),
             events: Arc::default(),
+            services: mpsc::channel(1).0,
             background: Arc::new(Background::start("pools", Threads::This).unwrap()),
         };
-        let _task = task::spawn("checks", run(checking, has_failed, policies, checked));
+        let _task = task::spawn("checks", run(checking, has_failed, mpsc::channel(1).1, policies, checked));
         let now = || usable(&seen.borrow().pools, 0).iter().map(ToString::to_string).collect::<Vec<_>>();
         let set = |addresses: Option<&[&str]>| {
             let parsed = addresses.map(|all| all.iter().map(|text| text.parse().unwrap()).collect());
@@ -368,4 +372,33 @@ mod names {
         tokio::time::sleep(Duration::from_secs(31)).await;
         assert_eq!(now(), ["10.0.0.9:80"]);
     }
+}
+
+#[tokio::test(flavor = "local", start_paused = true)]
+async fn policy_with_a_new_service_waits_briefly_for_its_endpoints() {
+    let net = Arc::new(MemoryNet::default());
+    let [(old, _), (new, _)] = [backend(&net), backend(&net)];
+    let running = Running::start(&net, policy(&["eu"], &[&[old.address]]));
+    let switch_to = |name| {
+        let service = Arc::new(Service::parse(name).unwrap());
+        let mut policy = Arc::into_inner(policy(&["eu"], &[&[old.address]])).unwrap();
+        let (_, pool) = &mut Arc::make_mut(&mut Arc::make_mut(&mut policy.tenants[0]).pools)[0];
+        pool.backends[0].host = BackendHost::Service(Arc::clone(&service));
+        pool.backends[0].port = 0;
+        running.policy.send_replace(Arc::new(policy));
+        service
+    };
+    let healthy_after = async |millis| {
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        running.healthy()
+    };
+    first_checks().await;
+    let service = switch_to("consul:api");
+    assert_eq!(healthy_after(500).await, [old.address]);
+    running.reports.send((service, SourceReport::found(vec![new.address.into()]))).await.unwrap();
+    assert_eq!(healthy_after(10).await, [new.address]);
+
+    switch_to("consul:silent");
+    assert_eq!(healthy_after(900).await, [new.address]);
+    assert!(healthy_after(200).await.is_empty());
 }

@@ -158,8 +158,9 @@ impl PoolHandle {
         Breaker::enter(Connecting(Rc::clone(self)), self.connecting_max)
     }
 
-    /// Records that a request is sent to a member.
+    /// Records that a request is sent to a member, before it is counted as in flight.
     pub(super) fn begin(&self, member: usize, now: Moment) {
+        self.state.counts().record_demand(1, now);
         if let Some(backend) = self.members.get(member) {
             backend.learn(|ewma| ewma.request_sent(now));
         }

@@ -75,12 +75,12 @@ impl Connections {
         member: usize,
         addresses: ConnectionAddresses,
     ) -> Result<BackendConnection, Failure> {
+        let started_at = self.world.clock.now();
+        handle.begin(member, started_at);
         let in_flight = self.enter(handle, member, target.tenant)?;
         let _waiting = handle.connecting().ok_or(Failure::not_sent(Reason::Overloaded))?;
         let address = in_flight.backend().endpoint.address;
         target.record_attempt(address);
-        let started_at = self.world.clock.now();
-        handle.begin(member, started_at);
         let connecting = async {
             let (stream, close_mode) = self.world.net.connect_resettable(address).await?;
             let socket = Socket::new(stream, close_mode);

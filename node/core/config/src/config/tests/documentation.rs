@@ -50,6 +50,9 @@ fn every_setting_is_documented() {
     for (table, key, _) in documented_settings() {
         documented.entry(table).or_default().insert(key.to_owned());
         let (parent, name) = table.rsplit_once('.').unwrap_or(("", table));
+        if !parent.is_empty() {
+            documented.entry("").or_default().insert(parent.to_owned());
+        }
         if !name.is_empty() {
             documented.entry(parent).or_default().insert(name.to_owned());
         }
@@ -64,6 +67,9 @@ fn every_setting_is_documented() {
 fn documented_defaults_are_those_of_missing_settings() {
     let text = "name = \"n\"\ndata = \"d\"\ndocuments = \".\"\n[usage]\n[otlp]\nendpoint = \"http://127.0.0.1:4318\"\n[mesh]\n\
          advertise = \"10.0.0.7:7400\"\ncertificate = \"c\"\nkey = \"k\"\nauthorities = \"a\"\n";
+    let registries =
+        "[discovery]\nkubernetes = {}\nconsul.url = 'http://c'\neureka.url = 'http://e/eureka'\n";
+    let text = &format!("{text}{registries}");
     let defaults = read(text);
     for (table, key, default) in documented_settings() {
         // The default of `mesh.advertise` is another setting. Descriptions of defaults are not quoted.

@@ -144,3 +144,36 @@ fn root_signer_is_not_confined_even_if_it_is_listed() {
     let documents = in_force(&history([listing]), &DocumentsInForce::default());
     assert_eq!(policy(&documents).tenants[0].backend_networks, None);
 }
+
+const SERVICES: &str = "backends = ['10.0.0.1:80', '10.0.0.2:80', 'kubernetes:shop/*', 'consul:api']\n";
+
+#[test]
+fn signer_with_backends_names_no_others() {
+    let catalogue = history([listing(2, SERVICES)]);
+    for inside in ["kubernetes:shop/api:http", "consul:api", "consul:api:v2"] {
+        assert_eq!(publish(&catalogue, beta(ALICE, 1, &named_pool(inside))), Ok(()), "{inside}");
+    }
+    for outside in ["kubernetes:shop2/api", "consul:api2", "eureka:api", "api.bank.svc:80", "10.0.0.1:81"] {
+        let refusal = publish(&catalogue, beta(ALICE, 1, &named_pool(outside))).unwrap_err();
+        assert!(refusal.contains("not among the `backends` of signer `alice`"), "{refusal}");
+        let forced = history([listing(2, SERVICES), beta(ALICE, 1, &named_pool(outside))]);
+        assert_eq!(in_force(&forced, &DocumentsInForce::default()).rejected.len(), 1);
+    }
+}
+
+#[test]
+fn signer_with_backends_reaches_no_others_through_a_plan_or_shared_pool() {
+    let plan = Author::new(ROOT).rewrite("plans/bank.toml", 1, |version| {
+        format!("version = {version}\npools.eu.backends = ['consul:bank']\n")
+    });
+    let catalogue =
+        history([listing(2, &format!("{SERVICES}[pools.bank.eu]\nbackends = ['consul:bank']\n")), plan]);
+    for key in ["plan", "pools"] {
+        let rules = "id = 'beta'\nmatch = [{ host = 'beta.example' }]\nresidency.allow = ['any']";
+        let beta = Author::new(ALICE).rewrite("tenants/beta.toml", 1, |version| {
+            format!("version = {version}\n{rules}\n{key} = 'bank'\n")
+        });
+        let refusal = publish(&catalogue, beta).unwrap_err();
+        assert!(refusal.contains("it uses `consul:bank`"), "{refusal}");
+    }
+}

@@ -65,7 +65,7 @@ fn description(document: &FleetDocument) -> Part {
 }
 
 fn signer(signer: &Signer) -> Part {
-    let Signer { name: _, key, tenants, plans, backend_networks: _, retired } = signer;
+    let Signer { name: _, key, tenants, plans, backend_networks: _, backends, retired } = signer;
     let tenants = tenants.as_ref().map_or_else(
         || vec!["all tenants".to_owned()],
         |tenants| tenants.iter().map(|tenant| format!("tenant {tenant}")).collect(),
@@ -73,6 +73,8 @@ fn signer(signer: &Signer) -> Part {
     Part::default()
         .with("key", value(key))
         .with("retired", value(retired))
+        .with("limit to backends", backends.as_ref().map(|_| Part::default()))
+        .with_all(backends.iter().flatten().map(|pattern| (format!("backend {pattern}"), Part::default())))
         .with("limit to plans", plans.as_ref().map(|_| Part::default()))
         .with_all(plans.iter().flatten().map(|plan| (format!("plan {plan}"), Part::default())))
         .with_all(tenants.into_iter().map(|tenant| (tenant, Part::default())))

@@ -25,7 +25,10 @@ pub(super) fn description(pool: &Pool) -> Part {
         header_case,
         buffer_body_bytes_max,
         proxy_protocol,
+        wait_for_backends,
+        headers,
     } = pool;
+    let secrets = headers.iter().flat_map(|headers| &headers.secrets);
     Part::default()
         .with_all(backends.iter().map(backend))
         .with("balance", value(method(balance)))
@@ -37,6 +40,9 @@ pub(super) fn description(pool: &Pool) -> Part {
         .with("header_case", (*header_case == HeaderCase::Preserve).then(|| value("preserve")))
         .with("buffer_body_bytes_max", (*buffer_body_bytes_max > 0).then(|| value(buffer_body_bytes_max)))
         .with("proxy_protocol", proxy_protocol.then(|| value("true")))
+        .with("wait_for_backends", wait_for_backends.map(duration))
+        .with("host", headers.as_ref().and_then(|headers| headers.host.as_ref()).map(value))
+        .with_all(secrets.map(|(header, secret)| (format!("secret header {header}"), value(secret.name()))))
         .with("idle_timeout", duration(*idle_timeout))
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
         .with("ejection", ejection.map(self::ejection))

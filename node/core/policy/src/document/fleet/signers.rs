@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use graticule_node_reader::network_readers::network_set;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::Entry;
-use graticule_node_reader::value_readers::{boolean, distinct, list, parsed};
+use graticule_node_reader::value_readers::{boolean, distinct, list, parsed, values};
 
 use crate::digest::Canonical;
 use crate::document::Documents;
+use crate::document::tenant::pool::backend_pattern;
 use crate::policy::{PlanName, Signer, TenantId};
 
 /// Reads the table of signers, ordered by name.
@@ -26,11 +27,13 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
         let plans = table.optional("plans", list(Documents::PLANS_MAX, parsed));
         let plans = plans.map(|plans| distinct(diagnostics, plans.value, PlanName::as_str));
         let backend_networks = table.optional("backend_networks", network_set).map(|networks| networks.value);
+        let backends = table.optional("backends", values(BACKENDS_MAX, backend_pattern));
+        let backends = backends.map(|patterns| patterns.value.into_iter().collect());
         let retired = table.or("retired", false, boolean);
         if !keys.insert(key.value) {
             diagnostics.error(key.location, "another signer has the same key");
         }
-        Some(Signer { name: name?, key: key.value, tenants, plans, backend_networks, retired })
+        Some(Signer { name: name?, key: key.value, tenants, plans, backend_networks, backends, retired })
     };
     written.iter().filter_map(&mut signer).collect()
 }
@@ -48,13 +51,19 @@ pub(super) fn canonical(signer: &Signer) -> Canonical {
     if let Some(plans) = &signer.plans {
         canonical = canonical.text("plans").set(plans.iter().map(|plan| Canonical::of(plan.as_str())));
     }
+    if let Some(backends) = &signer.backends {
+        canonical = canonical
+            .text("backends")
+            .set(backends.iter().map(|pattern| Canonical::of(&pattern.to_string())));
+    }
     match &signer.backend_networks {
         Some(networks) => canonical.text("backend_networks").text(&networks.to_string()),
         None => canonical,
     }
 }
 
-const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants plans backend_networks retired")];
+const KEYS: &[Key] = &[key("key", "\"ed25519:..\""), keys("tenants plans backend_networks backends retired")];
+const BACKENDS_MAX: usize = 256;
 const SIGNERS_MAX: usize = 1_000;
 const TENANTS_MAX: usize = 10_000;
 

@@ -64,6 +64,7 @@ impl TenantBody {
         };
         let gate = self.gate.as_ref().map(|written| &*written.gate);
         gate.is_some_and(|gate| gate.redirect_host.is_some() || gate.all_routes().any(redirects))
+            || self.all_pools().any(|(_, pool)| pool.value.secrets().next().is_some())
             || self
                 .all_pools()
                 .any(|(_, pool)| pool.value.tls.as_ref().is_some_and(|tls| tls.client_certificate.is_some()))

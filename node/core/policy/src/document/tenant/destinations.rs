@@ -9,7 +9,7 @@ use graticule_node_reader::diagnostics::{Diagnostic, Location};
 
 use super::TenantDocument;
 use crate::destination::DestinationCheck;
-use crate::policy::{BackendHost, Mode};
+use crate::policy::{Backend, BackendHost, Mode, Pool};
 
 /// An address in a document.
 struct Destination<'d> {
@@ -48,6 +48,26 @@ impl TenantDocument {
         diagnostics.into_diagnostics()
     }
 
+    /// Returns the backends of its own pools and of those of its plan.
+    pub fn backends(&self) -> impl Iterator<Item = &Backend> {
+        self.all_pools().flat_map(|(_, pool)| &pool.value.backends)
+    }
+
+    /// Returns the errors that `inspect` finds in the pools of `region`, with their locations.
+    pub fn pool_faults(
+        &self,
+        region: &RegionName,
+        inspect: impl Fn(&Pool) -> Vec<String>,
+    ) -> Vec<Diagnostic> {
+        let diagnostics = self.diagnostics();
+        for (_, pool) in self.all_pools().filter(|(of, _)| *of == region) {
+            for problem in inspect(&pool.value) {
+                diagnostics.error(pool.location, problem);
+            }
+        }
+        diagnostics.into_diagnostics()
+    }
+
     /// Returns the first address that is not in `networks`.
     pub fn destination_outside(&self, networks: &NetworkSet) -> Option<SocketAddr> {
         self.destinations()
@@ -61,6 +81,7 @@ impl TenantDocument {
                 let address = match &backend.host {
                     BackendHost::Address(address) => *address,
                     BackendHost::Name(name) => address_of_host(name)?,
+                    BackendHost::Service(_) => return None,
                 };
                 let address = SocketAddr::new(address, backend.port);
                 Some(Destination { address, region: Some(region), role: "backend", location: pool.location })

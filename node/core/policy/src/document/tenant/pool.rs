@@ -13,19 +13,22 @@ use graticule_node_reader::value_readers::{boolean, count, duration, one_of, par
 
 use super::mode;
 use crate::policy::{
-    Balance, Fleet, HeaderCase, Mode, NamedPools, Pool, PoolLimits, PoolName, Protocol, RetryRule, Tenant,
-    TenantId,
+    Backend, Balance, Fleet, HeaderCase, Mode, NamedPools, Pool, PoolLimits, PoolName, Protocol, RetryRule,
+    Tenant, TenantId,
 };
 
 mod backend;
 mod balance;
 mod canonical;
 mod client_certificate;
+mod function;
 mod health_check;
 mod resilience;
 mod tls;
 mod url;
 
+pub(in crate::document) use backend::backend_pattern;
+pub use backend::written_backends;
 pub(in crate::document) use canonical::canonical_by_name;
 pub(super) use canonical::canonical_by_region;
 
@@ -136,8 +139,16 @@ impl<'d> PoolReader<'d> {
         let tls = url::pool_tls(table, self.mode, &backends, tls.map(|at| at.value));
         let proxy_protocol = self.proxy_protocol(table);
         let default = Pool::of([]);
-        let transport =
-            health_check::PoolTransport { protocol, tls: tls.as_ref(), mode: self.mode, proxy_protocol };
+        let headers = function::read(table, self.tenant_id.as_ref());
+        let host =
+            headers.as_ref().and_then(|headers| headers.host.as_ref()).map(http::uri::Authority::as_str);
+        let transport = health_check::PoolTransport {
+            protocol,
+            tls: tls.as_ref(),
+            mode: self.mode,
+            proxy_protocol,
+            host,
+        };
         let balance = balance::read(table, &backends);
         let check = table.optional("check", |_, node| health_check::read(self.diagnostics, node, &transport));
         Pool {
@@ -152,6 +163,8 @@ impl<'d> PoolReader<'d> {
             response_timeout: table.optional("response_timeout", up_to(HOUR)).map(|at| at.value),
             header_case: header_case(table, protocol),
             buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, count(0..=BUFFERED_BYTES_MAX)),
+            wait_for_backends: wait_for_backends(table, &backends),
+            headers,
             backends: backends.into_iter().map(|at| at.value).collect(),
             protocol,
             tls,
@@ -199,6 +212,16 @@ fn slow_start(table: &Table<'_>, balance: &Balance) -> Duration {
     value
 }
 
+fn wait_for_backends(table: &Table<'_>, backends: &[Located<Backend>]) -> Option<Duration> {
+    let Located { value, location } = table.optional("wait_for_backends", up_to(WAIT_MAX))?;
+    if let Some(fixed) = backends.iter().find(|backend| backend.value.host.service().is_none()) {
+        let message = format!("`wait_for_backends` in a pool that always has the backend `{}`", fixed.value);
+        let help = "name only services, such as `kubernetes:shop/api`, or leave it out";
+        table.diagnostics().error_with(location, message, help);
+    }
+    Some(value)
+}
+
 fn header_case(table: &Table<'_>, protocol: Protocol) -> HeaderCase {
     let Some(Located { value, location }) = table.optional("header_case", one_of(HEADER_CASES)) else {
         return HeaderCase::Lower;
@@ -226,7 +249,9 @@ pub(in crate::document) const UNNAMED: &str = "default";
 const KEYS: &[Key] = &[
     key("backends", "[\"127.0.0.1:9001\"]"),
     keys("balance hash protocol tls connect_timeout response_timeout check ejection slow_start limits retry"),
-    keys("idle_timeout header_case buffer_body_bytes_max proxy_protocol"),
+    keys(
+        "idle_timeout header_case buffer_body_bytes_max proxy_protocol wait_for_backends host secret_headers",
+    ),
 ];
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];
@@ -238,6 +263,7 @@ const BUFFERED_BYTES_MAX: u32 = 1 << 20;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_mins(1);
+const WAIT_MAX: Duration = Duration::from_mins(10);
 const HOUR: Duration = Duration::from_hours(1);
 
 /// Returns the location for an error about two settings: that of the first one present, otherwise that

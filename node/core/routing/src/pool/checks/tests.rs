@@ -7,13 +7,13 @@ use graticule_node_policy::policy::{HealthCheck, Pool};
 use proptest::prelude::*;
 
 use super::*;
-use crate::pool::Names;
+use crate::pool::Sources;
 use crate::pool::testing::{address, check, policy, pool, region};
 
 const START: Moment = Moment::from_millis(10_000);
 
 fn plan(pools: Vec<Option<Pool>>) -> Plan {
-    Plan::of(&policy(pools), region(0), &Names::default(), None)
+    Plan::of(&policy(pools), region(0), &Sources::default(), None)
 }
 
 fn adopted(pools: Vec<Option<Pool>>) -> Checks {

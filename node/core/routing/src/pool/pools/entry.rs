@@ -12,7 +12,7 @@ use graticule_node_policy::policy::Pool;
 use super::{PlannedMember, PlannedPool, Pools};
 use crate::pool::ejection::{self, Ejection};
 use crate::pool::health::HealthStatus;
-use crate::pool::{Condition, Fault, Member, MemberId, PoolCounts, PoolId, PoolState};
+use crate::pool::{Condition, Fault, Member, MemberId, PoolCounts, PoolId, PoolState, SourceStatus};
 
 /// One pool.
 #[derive(Debug)]
@@ -21,6 +21,7 @@ pub(super) struct Entry {
     pool: Pool,
     counts: Arc<PoolCounts>,
     members: Vec<EntryMember>,
+    sources: Box<[Arc<SourceStatus>]>,
     state: Arc<PoolState>,
 }
 
@@ -32,6 +33,7 @@ pub(super) struct EntryMember {
     pub(super) ejection: Ejection,
     address: SocketAddr,
     weight: u32,
+    priority: u16,
     refusal: Option<DestinationRefusal>,
     streak: Arc<Streak>,
     /// Whether it was added while others were known to be healthy, and its first check has not ended.
@@ -48,24 +50,30 @@ impl Entry {
         id: PoolId,
         pool: Pool,
         planned: &PlannedPool,
-        before: Option<Self>,
+        before: Option<&Self>,
         next: &mut u64,
         now: Moment,
     ) -> Self {
         let existed = before.is_some();
-        let (counts, known) = before.map_or_else(Default::default, Self::into_lasting_state);
+        let (counts, known) = before.map_or_else(Default::default, Self::lasting_state);
         let member = |planned: &PlannedMember| {
             let address = planned.address;
             let fresh = || {
                 *next += 1;
                 EntryMember::new(MemberId(*next), address, existed.then_some(now))
             };
-            let member = known.get(&address).cloned().unwrap_or_else(fresh);
-            EntryMember { target: planned.target, weight: planned.weight, refusal: planned.refusal, ..member }
+            let member = known.get(&address).copied().cloned().unwrap_or_else(fresh);
+            EntryMember {
+                target: planned.target,
+                weight: planned.weight,
+                priority: planned.priority,
+                refusal: planned.refusal,
+                ..member
+            }
         };
         let members = planned.members.iter().map(member).collect();
         let state = Arc::new(PoolState::new(&pool, Vec::new(), false, Arc::clone(&counts), now));
-        let mut entry = Self { id, pool, counts, members, state };
+        let mut entry = Self { id, pool, counts, members, sources: planned.sources.clone(), state };
         if entry.pool.ejection.is_none() {
             entry.members.iter_mut().for_each(|member| member.ejection = Ejection::default());
         }
@@ -73,8 +81,8 @@ impl Entry {
     }
 
     /// Returns what outlasts a change of the pool: its counts, and its members by address.
-    fn into_lasting_state(self) -> (Arc<PoolCounts>, BTreeMap<SocketAddr, EntryMember>) {
-        (self.counts, self.members.into_iter().map(|member| (member.address, member)).collect())
+    fn lasting_state(&self) -> (Arc<PoolCounts>, BTreeMap<SocketAddr, &EntryMember>) {
+        (Arc::clone(&self.counts), self.members.iter().map(|member| (member.address, member)).collect())
     }
 
     pub(super) fn id(&self) -> &PoolId {
@@ -145,8 +153,9 @@ impl Entry {
         let out =
             self.members.iter().filter(|member| member.ejection.is_out() && member.refusal.is_none()).count();
         let count = self.members.iter().filter(|member| !member.waits && member.refusal.is_none()).count();
+        let has_standby = self.state.members().iter().any(|member| member.condition == Condition::Standby);
         let member = self.members.get_mut(member).filter(|member| !member.ejection.is_out())?;
-        if !ejection::may_eject(count, out) {
+        if !has_standby && !ejection::may_eject(count, out) {
             return None;
         }
         member.ejection.eject(&rule, now);
@@ -167,7 +176,18 @@ impl Entry {
     /// Updates the state for requests.
     pub(super) fn rebuild(&mut self, health_status: impl Fn(usize) -> HealthStatus, now: Moment) {
         let others = self.is_any_healthy(&health_status);
-        let members: Vec<_> = self.members.iter().map(|member| member.seen(&health_status, others)).collect();
+        let mut members: Vec<_> =
+            self.members.iter().map(|member| member.seen(&health_status, others)).collect();
+        let is_usable = |seen: &Member| seen.condition == Condition::Usable;
+        let usable = self.members.iter().zip(&members).filter(|(_, seen)| is_usable(seen));
+        let active = usable.map(|(member, _)| member.priority).min();
+        for (member, seen) in self.members.iter().zip(&mut members) {
+            if is_usable(seen) && Some(member.priority) > active {
+                seen.condition = Condition::Standby;
+            }
+        }
+        // Backends with a higher priority exist to replace ejected ones, which a panic would prevent.
+        let may_panic = active.is_none() || self.members.iter().all(|member| member.priority == 0);
         let count = |which: fn(Condition) -> bool| members.iter().filter(|m| which(m.condition)).count();
         let left = count(|condition| condition == Condition::Usable);
         // Backends that have not served yet, or never will, do not count as lost.
@@ -175,9 +195,11 @@ impl Entry {
         let panic = self
             .pool
             .ejection
-            .is_some_and(|rule| left < all && ejection::is_panic(all, left, rule.panic_percent));
+            .is_some_and(|rule| may_panic && left < all && ejection::is_panic(all, left, rule.panic_percent));
         let counts = Arc::clone(&self.counts);
-        self.state = Arc::new(PoolState::new(&self.pool, members, panic, counts, now));
+        self.state = Arc::new(
+            PoolState::new(&self.pool, members, panic, counts, now).with_sources(self.sources.clone()),
+        );
     }
 }
 
@@ -189,6 +211,7 @@ impl EntryMember {
             ejection: Ejection::default(),
             address,
             weight: 1,
+            priority: 0,
             refusal: None,
             streak: Arc::default(),
             waits: true,

@@ -10,6 +10,8 @@ use super::*;
 use crate::pool::testing::{address, check, policy, pool, region};
 use crate::pool::{Condition, Fault, PoolState};
 
+mod services;
+
 const START: Moment = Moment::from_millis(10_000);
 
 fn seconds(seconds: u64) -> Moment {
@@ -17,7 +19,7 @@ fn seconds(seconds: u64) -> Moment {
 }
 
 fn adopt(pools: &mut Pools, configured: Vec<Option<Pool>>, now: Moment) {
-    pools.adopt(&policy(configured), Some(region(0)), &Names::default(), now);
+    pools.adopt(&policy(configured), Some(region(0)), &Sources::default(), now);
 }
 
 fn adopted(configured: Vec<Option<Pool>>) -> Pools {
@@ -75,7 +77,7 @@ fn refused_backends_do_not_count_for_ejection_or_panic() {
     Arc::make_mut(&mut policy.tenants[0]).backend_networks =
         Some(graticule_node_base::network_set::NetworkSet::of("10.0.0.0/30"));
     let mut pools = Pools::default();
-    pools.adopt(&policy, Some(region(0)), &Names::default(), START);
+    pools.adopt(&policy, Some(region(0)), &Sources::default(), START);
     assert_eq!(pools.refused().map(|refused| refused.address).collect::<Vec<_>>(), addresses(&[4, 5, 6, 7]));
     let mut without_them = adopted(vec![Some(pool(&[1, 2, 3], None))]);
     for last in 1..=3 {
@@ -315,7 +317,7 @@ fn sharing(tenants: usize, shared: Pool) -> Policy {
 #[test]
 fn shared_pool_exists_once_and_changes_without_touching_its_tenants() {
     let mut pools = Pools::default();
-    pools.adopt(&sharing(200, pool(&[1], Some(check("/a")))), Some(region(0)), &Names::default(), START);
+    pools.adopt(&sharing(200, pool(&[1], Some(check("/a")))), Some(region(0)), &Sources::default(), START);
     assert_eq!(pools.count(), 2);
     assert!(Arc::ptr_eq(&state(&pools, 0), &state(&pools, 198)));
     assert!(pools.states().pool(TenantIndex(0), PoolIndex(1)).is_none());
@@ -333,10 +335,10 @@ fn shared_pool_exists_once_and_changes_without_touching_its_tenants() {
 #[test]
 fn shared_pool_keeps_its_state_when_tenants_come_and_go() {
     let mut pools = Pools::default();
-    pools.adopt(&sharing(2, pool(&[1, 2], None)), Some(region(0)), &Names::default(), START);
+    pools.adopt(&sharing(2, pool(&[1, 2], None)), Some(region(0)), &Sources::default(), START);
     let counts = Arc::clone(state(&pools, 0).counts());
     pools.handle_failures(id(&pools, 1), StreakEvent::Full, START).unwrap();
-    pools.adopt(&sharing(5, pool(&[1, 2], None)), Some(region(0)), &Names::default(), seconds(1));
+    pools.adopt(&sharing(5, pool(&[1, 2], None)), Some(region(0)), &Sources::default(), seconds(1));
     assert_eq!(usable(&pools, 3), addresses(&[2]));
     assert!(Arc::ptr_eq(&counts, state(&pools, 3).counts()));
 }

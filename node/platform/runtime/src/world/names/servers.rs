@@ -1,11 +1,11 @@
 //! Looks up the addresses of a name with DNS servers, trying one after the other until one answers.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use graticule_node_base::resolved::{Family, Resolved};
+use graticule_node_base::resolved::{Family, Instance, Resolved};
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::{
     ConnectionConfig, NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts,
@@ -34,8 +34,8 @@ struct Server {
     last_unanswered: Mutex<Option<Instant>>,
 }
 
-/// The addresses of one family and their time to live. The list is empty if the name has none.
-type Answer = io::Result<(Vec<IpAddr>, Duration)>;
+/// The records of one type and their time to live. The list is empty if the name has none.
+type Answer = io::Result<(Vec<RData>, Duration)>;
 
 impl Servers {
     /// Uses these servers, without search domains.
@@ -98,6 +98,32 @@ impl Servers {
         ))
     }
 
+    /// Returns the SRV records of `name`, or an error if it has none or no server has answered.
+    pub(super) async fn lookup_srv(&self, name: &str) -> io::Result<(Vec<Instance>, Duration)> {
+        let instance = |record: &RData| {
+            let RData::SRV(srv) = record else { return None };
+            Some(Instance {
+                host: srv.target.to_ascii(),
+                port: srv.port,
+                weight: srv.weight.into(),
+                priority: srv.priority,
+            })
+        };
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "no SRV record");
+        for name in self.candidates(name)? {
+            match self.ask(&name, RecordType::SRV).await {
+                Ok((records, ttl)) => {
+                    let instances: Vec<_> = records.iter().filter_map(instance).collect();
+                    if !instances.is_empty() {
+                        return Ok((instances, ttl));
+                    }
+                }
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
     /// Returns the full names that `name` may refer to, in the order in which they are tried.
     fn candidates(&self, name: &str) -> io::Result<Vec<Name>> {
         let mut whole = Name::from_str_relaxed(name).map_err(io::Error::other)?;
@@ -154,7 +180,7 @@ impl Server {
             Err(NetError::Dns(DnsError::NoRecordsFound(_))) => Ok(Vec::new()),
             Err(error) => {
                 // Some servers ignore queries for IPv6 addresses, but work otherwise.
-                if kind == RecordType::A && !matches!(error, NetError::Dns(_)) {
+                if kind != RecordType::AAAA && !matches!(error, NetError::Dns(_)) {
                     *self.last_unanswered.lock().unwrap_or_else(PoisonError::into_inner) =
                         Some(Instant::now());
                 }
@@ -176,8 +202,8 @@ fn join(ipv4: Answer, ipv6: Answer) -> io::Result<Resolved> {
     let mut failure = None;
     for (family, answer) in [(Family::Ipv4, ipv4), (Family::Ipv6, ipv6)] {
         match answer {
-            Ok((addresses, ttl)) => {
-                resolved.addresses.extend(addresses);
+            Ok((records, ttl)) => {
+                resolved.addresses.extend(records.iter().filter_map(RData::ip_addr));
                 resolved.ttl = resolved.ttl.min(ttl);
             }
             Err(error) => (resolved.failed, failure) = (Some(family), Some(error)),

@@ -118,7 +118,7 @@ slow_start = "6s"
 limits = { requests_max = 10, connecting_max = 11 }
 retry = { retries_max = 3, backoff = "30ms" }
 [pools.fr]
-backends = ["10.0.2.1:80"]
+backends = ["consul:api"]
 balance = "maglev"
 hash = "address"
 check = { kind = "grpc", service = "a.B" }
@@ -145,6 +145,8 @@ const CASES: &[(&str, &[Case])] = &[
             &["- fleet: signer ann: backend_networks [10.1.0.0/16] instead of [10.0.0.0/8]"]),
         Case("backend_networks", "backend_networks = [\"10.0.0.0/8\"], ", "",
             &["+ fleet: signer ann: backend_networks any instead of [10.0.0.0/8]"]),
+        Case("backends", "retired = false", "backends = ['consul:a*']",
+            &["fleet: signer ann: limit to backends added", "fleet: signer ann: backend consul:a* added"]),
         Case("retired", "retired = false", "retired = true",
             &["fleet: signer ann: retired true instead of false"]),
         Case("country", "country = \"GB\"", "country = \"IE\"",
@@ -252,6 +254,9 @@ const CASES: &[(&str, &[Case])] = &[
         Case("idle_timeout", "\"7s\"", "\"0s\"", &["pool in de: idle_timeout 0s instead of 7s"]),
         Case("check", "check = { kind = \"grpc\", service = \"a.B\" }", "", &["pool in fr: check removed"]),
         Case("ejection", "hash =", "ejection = false\nhash =", &["pool in fr: ejection removed"]),
+        Case("wait_for_backends", "hash =", "wait_for_backends = '9s'\nhash =", &["pool in fr: wait_for_backends 9s added"]),
+        Case("host", "slow_start", "host = 'f.example'\nslow_start", &["pool in de: host f.example added"]),
+        Case("secret_headers", "hash =", "secret_headers.x-key = 'k'\nhash =", &["pool in fr: secret header x-key k added"]),
         Case("slow_start", "slow_start = \"6s\"", "", &["pool in de: slow_start removed"]),
         Case("limits", "limits = { requests_max = 10, connecting_max = 11 }", "", &[
             "pool in de: limits.connecting_max 256 instead of 11",

@@ -1,15 +1,18 @@
-//! `backends`: addresses and names, optionally with a weight.
+//! `backends`: addresses, names and services, optionally with a weight.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
-use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::toml_tree::{Node, parse};
 use graticule_node_reader::value_readers::{count, list as list_of, mismatch, text};
 
 use super::url;
-use crate::policy::{Backend, BackendHost, HostPattern, Pool};
+use crate::policy::{Backend, BackendHost, BackendPattern, HostPattern, Pool, Registry, Service};
 
 pub(super) fn list(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Backend>>> {
     let written = list_of(Pool::BACKENDS_MAX, backend)(diagnostics, node)?;
@@ -18,7 +21,7 @@ pub(super) fn list(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located
     }
     let mut seen = BTreeSet::new();
     for Located { value, location } in &written {
-        if value.port == 0 {
+        if value.port == 0 && value.host.service().is_none() {
             diagnostics.error(*location, format!("`{value}` has the port 0"));
         } else if !seen.insert((identity(&value.host), value.port)) {
             diagnostics.error(*location, format!("`{value}` is written twice"));
@@ -27,12 +30,46 @@ pub(super) fn list(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located
     Some(written)
 }
 
-/// Returns what identifies a host among the backends: its address, or its name without a trailing dot.
-fn identity(host: &BackendHost) -> (Option<IpAddr>, &str) {
+/// Returns what identifies a host among the backends, to which the trailing dot of a name does not belong.
+fn identity(host: &BackendHost) -> BackendHost {
     match host {
-        BackendHost::Address(address) => (Some(*address), ""),
-        BackendHost::Name(name) => (None, name.strip_suffix('.').unwrap_or(name)),
+        BackendHost::Name(name) => BackendHost::Name(name.strip_suffix('.').unwrap_or(name).into()),
+        BackendHost::Address(_) | BackendHost::Service(_) => host.clone(),
     }
+}
+
+/// Returns the valid backends that a tenant's document names itself, whether or not its plan is known.
+pub fn written_backends(source: &Source) -> Vec<Backend> {
+    fn children(table: &Node) -> impl Iterator<Item = &Node> {
+        table.as_table().unwrap_or_default().iter().map(|entry| &entry.node)
+    }
+    let diagnostics = Diagnostics::new(&source.name);
+    let Some(tree) = Text::of(source, &diagnostics).and_then(|text| parse(&text, &diagnostics)) else {
+        return Vec::new();
+    };
+    let by_region = tree.get("named_pools").into_iter().flat_map(children).chain(tree.get("pools"));
+    let lists = by_region.flat_map(children).filter_map(|pool| list(&diagnostics, pool.get("backends")?));
+    lists.flatten().map(|at| at.value).collect()
+}
+
+/// Reads a backend, or the beginning of the names of services followed by `*`.
+pub(in crate::document) fn backend_pattern(diagnostics: &Diagnostics, node: &Node) -> Option<BackendPattern> {
+    let written = text(diagnostics, node)?;
+    if !written.contains('*') {
+        return place(diagnostics, node).map(BackendPattern::One);
+    }
+    let pattern = written.strip_suffix('*').and_then(|start| {
+        let example = ["x", "x/x"].into_iter().find_map(|end| Service::parse(&format!("{start}{end}")))?;
+        let prefix = example.registry.normalized(start.split_once(':')?.1);
+        // The beginning of a DNS name does not show who controls it.
+        (example.registry != Registry::Srv && example.selector.is_none())
+            .then_some(BackendPattern::Prefix(example.registry, prefix))
+    });
+    if pattern.is_none() {
+        let message = "`*` can only end the name of a service in Kubernetes, Consul or Eureka";
+        diagnostics.error_with(node.location, message, "write `kubernetes:shop/*` or `consul:shop-*`");
+    }
+    pattern
 }
 
 fn backend(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
@@ -49,9 +86,20 @@ fn backend(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
     Some(Backend { weight, ..place?.value })
 }
 
-/// Reads `ADDRESS:PORT`, `NAME:PORT` or a URL.
+/// Reads `ADDRESS:PORT`, `NAME:PORT`, a URL or a service.
 fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
-    let written = url::host_and_port(diagnostics, node.location, text(diagnostics, node)?)?;
+    let written = text(diagnostics, node)?;
+    if let Some((registry, _)) = Registry::split(&written) {
+        let Some(service) = Service::parse(&written) else {
+            diagnostics.error(
+                node.location,
+                format!("expected {}, found `{}`", registry.syntax(), shortened(&written)),
+            );
+            return None;
+        };
+        return Some(Backend { host: BackendHost::Service(Arc::new(service)), port: 0, weight: 1 });
+    }
+    let written = url::host_and_port(diagnostics, node.location, written)?;
     if let Ok(address) = written.parse::<SocketAddr>() {
         return Some(address.into());
     }

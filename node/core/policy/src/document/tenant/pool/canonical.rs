@@ -54,6 +54,19 @@ fn canonical(pool: &Pool) -> Canonical {
     if pool.header_case == HeaderCase::Preserve {
         canonical = canonical.text("header_case");
     }
+    if let Some(wait) = pool.wait_for_backends {
+        canonical = canonical.text("wait_for_backends").number(micros(wait));
+    }
+    if let Some(headers) = &pool.headers {
+        let secrets = headers
+            .secrets
+            .iter()
+            .map(|(header, secret)| Canonical::default().text(header).text(secret.name()));
+        canonical = canonical
+            .text("headers")
+            .maybe(headers.host.as_ref().map(|host| Canonical::of(host.as_str())))
+            .list(secrets);
+    }
     if pool.proxy_protocol {
         canonical = canonical.text("proxy_protocol");
     }

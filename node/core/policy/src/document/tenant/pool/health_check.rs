@@ -15,6 +15,8 @@ pub(super) struct PoolTransport<'a> {
     pub(super) protocol: Protocol,
     pub(super) tls: Option<&'a BackendTls>,
     pub(super) mode: Mode,
+    /// The `host` of the pool.
+    pub(super) host: Option<&'a str>,
     pub(super) proxy_protocol: bool,
 }
 
@@ -82,7 +84,7 @@ fn kind(table: &Table<'_>, transport: &PoolTransport<'_>) -> CheckKind {
     // Checks without a host are the same for all tenants, so that one check of a backend serves all of
     // them.
     let certified = transport.tls.map(|tls| tls.name.to_string());
-    let host = named.map(|at| at.value.name().to_owned()).or(certified);
+    let host = named.map(|at| at.value.name().to_owned()).or(transport.host.map(str::to_owned)).or(certified);
     let service = table.or("service", String::new(), service);
     // An invalid `kind` does not show which kind was meant.
     if written.is_some() || table.entry("kind").is_none() {

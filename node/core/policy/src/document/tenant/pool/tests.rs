@@ -296,3 +296,26 @@ fn grpc_without_http2_is_explained() {
         assert!(shown(&found).contains(expected), "{}", shown(&found));
     }
 }
+
+#[test]
+fn services_need_format_5_and_hosts_of_the_same_name_do_not() {
+    let unknown = |text| crate::document::DocumentFormat(4).unknown_key(&source(text));
+    assert!(unknown("backends = [{ address = 'consul:api' }]").is_some());
+    assert_eq!(unknown("backends = ['consul:8500']"), None);
+    assert_eq!(pool("backends = ['consul:8500']").backends[0].host, BackendHost::Name("consul".into()));
+}
+
+#[test]
+fn mistakes_in_services_and_function_urls_are_reported() {
+    for (text, expected) in [
+        ("backends = ['kubernetes:api']", "expected `kubernetes:NAMESPACE/SERVICE`"),
+        ("backends = ['eureka:api', 'eureka:API']", "written twice"),
+        ("backends = ['a:1']\nwait_for_backends = '1s'", "always has the backend `a:1`"),
+        ("backends = ['a:1']\nhost = 'https://a.example'", "expected a host"),
+        ("backends = ['a:1']\nsecret_headers.host = 'key'", "cannot be changed"),
+        ("backends = ['a:1']\nsecret_headers.key = '../b/key'", "not a path"),
+        ("backends = ['a:1']\nsecret_headers.key = '..'", "not a path"),
+    ] {
+        assert!(errors(text).contains(expected), "{}", errors(text));
+    }
+}

@@ -1,0 +1,90 @@
+//! Reads the values of `secret_headers` from the files of this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::PathBuf;
+
+use arc_swap::ArcSwap;
+use graticule_gossip_core::RegionName;
+use graticule_node_policy::policy::{Policy, SecretId};
+use graticule_node_runtime::world::Disk;
+use http::HeaderValue;
+
+/// The secrets of one node. It reads only those that the pools of its own region name.
+#[derive(Debug)]
+pub struct Secrets {
+    directory: Option<PathBuf>,
+    region: RegionName,
+    /// They are marked as sensitive, so `Debug` does not show them.
+    values: ArcSwap<BTreeMap<SecretId, HeaderValue>>,
+}
+
+impl Secrets {
+    pub fn new(directory: Option<PathBuf>, region: RegionName) -> Self {
+        Self { directory, region, values: ArcSwap::default() }
+    }
+
+    /// Reads one secret. The error says what to do, and contains nothing of the file.
+    pub fn read(&self, disk: &dyn Disk, id: &SecretId) -> io::Result<HeaderValue> {
+        let unusable = |kind, problem: &str| {
+            io::Error::new(kind, format!("cannot use the secret `{}`: {problem}", id.name()))
+        };
+        let Some(directory) = &self.directory else {
+            return Err(unusable(
+                io::ErrorKind::NotFound,
+                "set `backends.secrets` in the node's configuration",
+            ));
+        };
+        let file = id.file(directory);
+        let contents = disk.read(&file, SECRET_BYTES_MAX).map_err(|error| {
+            unusable(error.kind(), &format!("{}: {error}; put the header's value there", file.display()))
+        })?;
+        let value = HeaderValue::from_bytes(contents.trim_ascii())
+            .ok()
+            .filter(|value| !value.is_empty() && contents.is_ascii());
+        let mut value = value.ok_or_else(|| {
+            unusable(
+                io::ErrorKind::InvalidData,
+                &format!("{}: expected one line of ASCII text", file.display()),
+            )
+        })?;
+        value.set_sensitive(true);
+        Ok(value)
+    }
+
+    /// Reads the secrets of `policies`, and returns an error for each unusable one. Its last good value stays in use,
+    /// unless the file is deleted.
+    pub(super) fn adopt(&self, disk: &dyn Disk, policies: &[&Policy]) -> Vec<String> {
+        let known = self.values.load();
+        let mut values = BTreeMap::new();
+        let mut errors = Vec::new();
+        for id in policies.iter().flat_map(|policy| self.named(policy)).collect::<BTreeSet<_>>() {
+            let value = match self.read(disk, id) {
+                Ok(value) => Some(value),
+                Err(error) => {
+                    errors.push(error.to_string());
+                    known.get(id).filter(|_| error.kind() != io::ErrorKind::NotFound).cloned()
+                }
+            };
+            values.extend(value.map(|value| (id.clone(), value)));
+        }
+        self.values.store(values.into());
+        errors
+    }
+
+    pub(super) fn get(&self, id: &SecretId) -> Option<HeaderValue> {
+        self.values.load().get(id).cloned()
+    }
+
+    /// Returns the files that the region's pools need.
+    pub(super) fn files(&self, policy: &Policy) -> impl Iterator<Item = PathBuf> {
+        self.directory.iter().flat_map(|directory| self.named(policy).map(|id| id.file(directory)))
+    }
+
+    fn named<'p>(&self, policy: &'p Policy) -> impl Iterator<Item = &'p SecretId> + use<'p> {
+        let region = policy.fleet.region_by_name(&self.region);
+        policy.all_pools().filter(move |(at, _)| Some(*at) == region).flat_map(|(_, pool)| pool.secrets())
+    }
+}
+
+const SECRET_BYTES_MAX: usize = 8 << 10;
