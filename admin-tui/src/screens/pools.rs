@@ -1,8 +1,9 @@
-//! The backends of all regions.
+//! The backends of all regions, and the DNS names and services that they come from.
 
+use std::fmt::Display;
 use std::time::Duration;
 
-use graticule_node_api::{List, Pool, PoolBackend, Reported};
+use graticule_node_api::{List, Pool, PoolBackend, PoolSource, Reported};
 use graticule_node_diagnosis::format_duration;
 
 use super::{Cell, Row, Screen, is_within, titles};
@@ -26,7 +27,31 @@ pub(super) const SCREEN: Screen = Screen {
 };
 
 fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
-    let (reported, backend) = backends(fleet).find(|(pool, backend)| self::key(pool, backend) == key)?;
+    source_detail(fleet, key).or_else(|| backend_detail(fleet, key))
+}
+
+fn source_detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let (reported, source) = sources(fleet).find(|(pool, source)| self::key(pool, &source.source) == key)?;
+    let pool = &reported.item;
+    Some(
+        Description::default()
+            .field("Source", &source.source)
+            .field("State", &source.state)
+            .field("Age", format_duration(Duration::from_secs(source.age_s)))
+            .optional("Last error", source.last_error.as_ref())
+            .field("Endpoints", source.endpoints)
+            .field("Pool", format!("{} of {} in {}", name(pool), pool.tenant, reported.reporter_region))
+            .field("Seen by", &reported.reporter)
+            .field(
+                "Requests",
+                format!("{} in flight, {} waiting for a backend", pool.requests, pool.waiting),
+            ),
+    )
+}
+
+fn backend_detail(fleet: &Fleet, key: &str) -> Option<Description> {
+    let (reported, backend) =
+        backends(fleet).find(|(pool, backend)| self::key(pool, &backend.address) == key)?;
     let pool = &reported.item;
     Some(
         Description::default()
@@ -47,11 +72,15 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
 }
 
 fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
-    let shown = backends(fleet).filter(|(pool, _)| {
+    let shown = fleet.pools.items.values().filter(|pool| {
         is_within(scope.region.as_ref(), pool.reporter_region.as_str())
             && scope.tenant.as_ref().is_none_or(|id| serves(fleet, &pool.item, id))
     });
-    shown.map(|(pool, backend)| row(pool, backend)).collect()
+    let rows = shown.flat_map(|pool| {
+        let sources = pool.item.sources.iter().map(|source| source_row(pool, source));
+        sources.chain(pool.item.backends.iter().map(|backend| row(pool, backend)))
+    });
+    rows.collect()
 }
 
 /// Returns whether a pool is a tenant's own, or the one that it shares.
@@ -65,17 +94,50 @@ fn backends(fleet: &Fleet) -> impl Iterator<Item = (&Reported<Pool>, &PoolBacken
     fleet.pools.items.values().flat_map(|pool| pool.item.backends.iter().map(move |backend| (pool, backend)))
 }
 
+fn sources(fleet: &Fleet) -> impl Iterator<Item = (&Reported<Pool>, &PoolSource)> {
+    fleet.pools.items.values().flat_map(|pool| pool.item.sources.iter().map(move |source| (pool, source)))
+}
+
 pub(super) fn name(pool: &Pool) -> &str {
     pool.name.as_deref().unwrap_or("default")
 }
 
-fn key(pool: &Reported<Pool>, backend: &PoolBackend) -> String {
-    format!("{}/{}/{}/{}", pool.reporter_region, pool.item.tenant, name(&pool.item), backend.address)
+fn key(pool: &Reported<Pool>, backend: &impl Display) -> String {
+    format!("{}/{}/{}/{backend}", pool.reporter_region, pool.item.tenant, name(&pool.item))
+}
+
+fn source_row(pool: &Reported<Pool>, source: &PoolSource) -> Row {
+    let age = format_duration(Duration::from_secs(source.age_s));
+    let condition = match source.state.as_str() {
+        "current" if pool.item.waiting > 0 => {
+            Cell::text(format!("{} waiting", pool.item.waiting)).at(Level::Warning)
+        }
+        "current" if pool.item.scaled_to_zero => Cell::text("scaled to zero"),
+        "current" => Cell::text(format!("lists {}", source.endpoints))
+            .at_if(Level::Error, pool.item.backends.is_empty()),
+        state => Cell::text(format!("{state} {age}")).at(if source.is_failing() {
+            Level::Error
+        } else {
+            Level::Warning
+        }),
+    };
+    let cells = vec![
+        Cell::text(pool.reporter_region.as_str()),
+        Cell::text(&pool.item.tenant),
+        Cell::text(name(&pool.item)),
+        Cell::text(&source.source),
+        condition,
+        Cell::text(""),
+        Cell::text(source.last_error.as_deref().unwrap_or_default()),
+    ];
+    Row::new(key(pool, &source.source), cells)
+        .of_tenant(&pool.item.tenant)
+        .in_region(pool.reporter_region.as_str())
 }
 
 fn row(pool: &Reported<Pool>, backend: &PoolBackend) -> Row {
     let level = match backend.condition.as_str() {
-        "usable" => Level::Normal,
+        "usable" | "standby" => Level::Normal,
         "unchecked" => Level::Warning,
         _ => Level::Error,
     };
@@ -100,5 +162,31 @@ fn row(pool: &Reported<Pool>, backend: &PoolBackend) -> Row {
         Cell::number(backend.failures.into(), 0).at_if(Level::Warning, backend.failures > 0),
         Cell::text(backend.last_failure.as_deref().unwrap_or_default()),
     ];
-    Row::new(key(pool, backend), cells).of_tenant(&pool.item.tenant).in_region(pool.reporter_region.as_str())
+    Row::new(key(pool, &backend.address), cells)
+        .of_tenant(&pool.item.tenant)
+        .in_region(pool.reporter_region.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::testing;
+
+    #[test]
+    fn pool_without_backends_has_a_row_for_its_source() {
+        let mut fleet = testing::fleet();
+        let pool = &mut fleet.pools.items.values_mut().next().unwrap().item;
+        pool.backends.clear();
+        pool.sources.push(PoolSource {
+            source: "consul:api".to_owned(),
+            state: "failing".to_owned(),
+            endpoints: 0,
+            age_s: 9,
+            last_error: Some("no leader".to_owned()),
+        });
+        let row = rows(&fleet, &RequestFilter::default()).remove(0);
+        let texts: Vec<_> = row.cells[3..].iter().map(|cell| cell.text.as_str()).collect();
+        assert_eq!(texts, ["consul:api", "failing 9 s", "", "no leader"]);
+        assert!(detail(&fleet, &row.key).is_some());
+    }
 }

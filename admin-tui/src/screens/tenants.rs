@@ -50,7 +50,10 @@ pub(super) fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
     });
     let pools = fleet.pools.items.values().filter(|pool| pools::serves(fleet, &pool.item, key)).map(|pool| {
         let backends = &pool.item.backends;
-        let usable = backends.iter().filter(|backend| backend.condition == "usable").count();
+        let usable = backends
+            .iter()
+            .filter(|backend| matches!(backend.condition.as_str(), "usable" | "standby"))
+            .count();
         (
             &pool.reporter_region,
             format!("{}: {usable} of {} backends are usable", pools::name(&pool.item), backends.len()),

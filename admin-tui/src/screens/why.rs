@@ -26,7 +26,15 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Verdict", &candidate.verdict)
             .optional("Choice", candidate.tier.map(|tier| f64::from(tier) + 1.0))
             .field("Cost", format!("{:.1} ms", candidate.cost_ms))
-            .field("Decision", decision(fleet)),
+            .field("Decision", decision(fleet))
+            .section(
+                "Sources of backends",
+                why(fleet)
+                    .into_iter()
+                    .filter(|why| why.edge_region == candidate.region)
+                    .flat_map(|why| &why.sources)
+                    .map(|source| (key, source)),
+            ),
     )
 }
 

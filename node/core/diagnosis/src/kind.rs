@@ -49,6 +49,8 @@ macro_rules! kinds {
 kinds! {
     RegionDown: "region-down", "region-lost",
         "Ask a node of a third region whether it reaches this one, and remove its edges from DNS.";
+    DiscoveryFailing: "discovery-failing", "discovery-fails",
+        "Restore the registry or the node's access to it, or correct the name in the pool.";
     BackendsDown: "backends-down", "backends-down",
         "Start the backends, or correct their addresses or their health check.";
     TenantFailing: "tenant-failing", "tenant-failing",

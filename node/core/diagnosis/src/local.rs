@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use graticule_node_api::{Budget, Domain, Finding, Pool, PoolBackend, Reload};
+use graticule_node_api::{Budget, Domain, Finding, Pool, PoolBackend, PoolSource, Reload};
 
 use crate::kind::{Kind, NAMES_MAX, Severity};
 use crate::words::{format_duration, listed};
@@ -21,20 +21,24 @@ pub struct Certificate {
 
 /// Returns the problems of all pools of a region. `tenants_down` have no usable backend there.
 pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> Vec<Finding> {
-    let has_failed = |backend: &PoolBackend| !matches!(backend.condition.as_str(), "usable" | "unchecked");
+    let has_failed =
+        |backend: &PoolBackend| !matches!(backend.condition.as_str(), "usable" | "standby" | "unchecked");
     let failures = |pools: &[&Pool]| {
         let failed = pools.iter().flat_map(|pool| &pool.backends).filter(|backend| has_failed(backend));
         let failed: BTreeMap<_, _> = failed.map(|backend| (backend.address, backend)).collect();
         let Some((address, first)) = failed.first_key_value() else {
-            return "their names do not resolve".to_owned();
+            let source = pools.iter().flat_map(|pool| &pool.sources).next();
+            return source.map_or_else(|| "their names do not resolve".to_owned(), ToString::to_string);
         };
         let more = if failed.len() > 1 { format!(" and {} more", failed.len() - 1) } else { String::new() };
         format!("{}: {address}{more}", first.last_failure.as_ref().unwrap_or(&first.condition))
     };
-    let (down, mut partly): (Vec<_>, Vec<_>) =
-        pools.iter().partition(|pool| pool.backends.iter().all(has_failed));
+    let (down, mut partly): (Vec<_>, Vec<_>) = pools
+        .iter()
+        .filter(|pool| !pool.scaled_to_zero)
+        .partition(|pool| pool.backends.iter().all(has_failed));
     partly.retain(|pool| pool.backends.iter().any(has_failed));
-    let mut findings = Vec::new();
+    let mut findings = failing_sources(region, pools);
     if !down.is_empty() {
         let summary = if down.len() == pools.len() {
             format!("all backends in {region} are down")
@@ -69,6 +73,35 @@ pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> 
         });
     }
     findings.into_iter().map(|finding| Finding { region: Some(region.to_owned()), ..finding }).collect()
+}
+
+/// Returns one finding for each kind of source that fails, with the error of the oldest.
+fn failing_sources(region: &str, pools: &[Pool]) -> Vec<Finding> {
+    let mut by_kind = BTreeMap::<_, Vec<_>>::new();
+    for pool in pools {
+        for source in pool.sources.iter().filter(|source| source.is_failing()) {
+            by_kind
+                .entry(source.source.split(':').next().unwrap_or_default())
+                .or_default()
+                .push((pool, source));
+        }
+    }
+    let finding = |(kind, failing): (&str, Vec<(&Pool, &PoolSource)>)| {
+        let (_, oldest) = failing.iter().max_by_key(|(_, source)| source.age_s)?;
+        let names: BTreeSet<_> = failing.iter().map(|(_, source)| &source.source).collect();
+        let pools: Vec<_> = failing.iter().map(|(pool, _)| *pool).collect();
+        let summary = format!("discovery of {} fails in {region}", listed(&Vec::from_iter(names)));
+        let cause = format!(
+            "for {}: {}",
+            format_duration(Duration::from_secs(oldest.age_s)),
+            oldest.last_error.as_ref()?
+        );
+        let severity = Severity::critical_if(pools.iter().any(|pool| pool.backends.is_empty()));
+        let finding =
+            Kind::DiscoveryFailing.finding(severity, &format!("{kind} in {region}"), summary, cause);
+        Some(Finding { tenants: owners(&pools), ..finding })
+    };
+    by_kind.into_iter().filter_map(finding).collect()
 }
 
 fn pool_names(pools: &[&Pool]) -> String {
@@ -150,3 +183,34 @@ pub fn budgets(budgets: &[Budget]) -> Option<Finding> {
 
 /// More would hide other problems.
 const CERTIFICATES_MAX: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn problems(state: &str, conditions: &[&str]) -> Vec<String> {
+        let backend = |condition| json!({"address": "10.0.0.1:80", "weight": 1, "healthy": true, "condition": condition, "failures": 0});
+        let pool = json!({
+            "tenant": "shop", "panic": false, "requests": 0, "requests_max": 1, "connecting": 0, "connecting_max": 1,
+            "backends": conditions.iter().map(backend).collect::<Vec<_>>(),
+            "sources": [{"source": "consul:api", "state": state, "endpoints": 0, "age_s": 9, "last_error": "no leader"}],
+            "scaled_to_zero": state == "current" && conditions.is_empty(),
+        });
+        let findings = backends("eu", &[serde_json::from_value(pool).unwrap()], Vec::new());
+        assert!(findings.iter().all(|finding| finding.cause.contains("no leader")), "{findings:?}");
+        findings.iter().map(|finding| format!("{} {}", finding.severity, finding.key())).collect()
+    }
+
+    #[test]
+    fn failing_source_is_a_problem_but_scaling_to_zero_and_standby_are_not() {
+        assert_eq!(problems("failing", &["usable"]), ["warning discovery-failing/consul in eu"]);
+        assert_eq!(
+            problems("failing", &[]),
+            ["critical discovery-failing/consul in eu", "critical backends-down/eu"]
+        );
+        assert!(problems("current", &[]).is_empty());
+        assert!(problems("current", &["usable", "standby"]).is_empty());
+    }
+}
