@@ -1,7 +1,8 @@
 //! The protocols of the registries, and their failures.
 
 use serde_json::Value;
-use tokio::net::UdpSocket;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, UdpSocket};
 
 use super::*;
 
@@ -140,7 +141,7 @@ fn eureka_is_asked_for_json_and_its_404_empties_the_pool() {
     });
 }
 
-/// Responds with an SRV record for each port, with rising priorities. Without EDNS there are at most three, as in Consul.
+/// Responds with an SRV record for each port, with rising priorities. Like Consul, it never reports truncation.
 fn dns_response(query: &[u8], ports: &[u16]) -> Vec<u8> {
     let name_end = 13 + query[12..].iter().position(|byte| *byte == 0).unwrap();
     let kind = query[name_end + 1];
@@ -149,7 +150,7 @@ fn dns_response(query: &[u8], ports: &[u16]) -> Vec<u8> {
     };
     let records: Vec<_> = match kind {
         1 => vec![vec![127, 0, 0, 1]],
-        33 => (1..).zip(ports).map(srv).take(if query[11] == 0 { 3 } else { usize::MAX }).collect(),
+        33 => (1..).zip(ports).map(srv).collect(),
         _ => Vec::new(),
     };
     let mut response =
@@ -163,17 +164,29 @@ fn dns_response(query: &[u8], ports: &[u16]) -> Vec<u8> {
 }
 
 #[test]
-fn srv_uses_the_lowest_priority_that_works() {
+fn srv_finds_all_records_and_uses_the_lowest_priority_that_works() {
     run_test(LIMIT, async {
         let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL]).backends_per_region(4)).await;
         let addresses: Vec<_> = fleet.backends.iter().map(|backend| backend.address).collect();
-        let ports: Vec<_> = addresses.iter().map(SocketAddr::port).collect();
-        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let ports = [0, 1, 2, 3].map(|at| addresses[at].port());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = UdpSocket::bind(listener.local_addr().unwrap()).await.unwrap();
+        tokio::task::spawn_local(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                while let Ok(length) = stream.read_u16().await {
+                    let mut query = vec![0; usize::from(length)];
+                    stream.read_exact(&mut query).await.unwrap();
+                    let response = dns_response(&query, &ports);
+                    stream.write_u16(response.len() as u16).await.unwrap();
+                    stream.write_all(&response).await.unwrap();
+                }
+            }
+        });
         let tables = format!("[dns]\nservers = ['{}']", socket.local_addr().unwrap());
         tokio::task::spawn_local(async move {
             let mut query = [0; 512];
             while let Ok((length, node)) = socket.recv_from(&mut query).await {
-                socket.send_to(&dns_response(&query[..length], &ports), node).await.unwrap();
+                socket.send_to(&dns_response(&query[..length], &ports[..3]), node).await.unwrap();
             }
         });
         write_tenant(

@@ -8,7 +8,7 @@ use std::time::Duration;
 use graticule_node_base::resolved::{Family, Instance, Resolved};
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::{
-    ConnectionConfig, NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts,
+    ConnectionConfig, NameServerConfig, ProtocolConfig, ResolveHosts, ResolverConfig, ResolverOpts,
 };
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError, NetError};
@@ -30,6 +30,7 @@ pub(super) struct Servers {
 /// response, such as `REFUSED`, as the final answer.
 struct Server {
     resolver: TokioResolver,
+    over_tcp: TokioResolver,
     /// When the server last left a query unanswered.
     last_unanswered: Mutex<Option<Instant>>,
 }
@@ -61,7 +62,7 @@ impl Servers {
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "no address");
         for name in self.candidates(name)? {
             let (ipv4, ipv6) =
-                tokio::join!(self.addresses(&name, RecordType::A), self.addresses(&name, RecordType::AAAA));
+                tokio::join!(self.records(&name, RecordType::A), self.records(&name, RecordType::AAAA));
             match join(ipv4, ipv6) {
                 Ok(resolved) if resolved.addresses.is_empty() => {}
                 Ok(resolved) => return Ok(resolved),
@@ -89,13 +90,10 @@ impl Servers {
         Ok(targets)
     }
 
-    async fn addresses(&self, name: &Name, kind: RecordType) -> Answer {
+    async fn records(&self, name: &Name, kind: RecordType) -> Answer {
         let records = self.ask(name, kind).await?;
         let ttl = records.iter().map(|record| Duration::from_secs(record.ttl.into())).min();
-        Ok((
-            records.iter().filter_map(|record| record.data.ip_addr()).collect(),
-            ttl.unwrap_or(Duration::MAX),
-        ))
+        Ok((records.into_iter().map(|record| record.data).collect(), ttl.unwrap_or(Duration::MAX)))
     }
 
     /// Returns the SRV records of `name`, or an error if it has none or no server has answered.
@@ -111,7 +109,7 @@ impl Servers {
         };
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "no SRV record");
         for name in self.candidates(name)? {
-            match self.ask(&name, RecordType::SRV).await {
+            match self.records(&name, RecordType::SRV).await {
                 Ok((records, ttl)) => {
                     let instances: Vec<_> = records.iter().filter_map(instance).collect();
                     if !instances.is_empty() {
@@ -160,6 +158,16 @@ impl Servers {
 
 impl Server {
     fn new(config: NameServerConfig, options: &ResolverOpts) -> io::Result<Self> {
+        let mut tcp = config.clone();
+        tcp.connections.retain(|connection| matches!(connection.protocol, ProtocolConfig::Tcp));
+        Ok(Self {
+            resolver: Self::resolver(config, options)?,
+            over_tcp: Self::resolver(tcp, options)?,
+            last_unanswered: Mutex::default(),
+        })
+    }
+
+    fn resolver(config: NameServerConfig, options: &ResolverOpts) -> io::Result<TokioResolver> {
         let config = ResolverConfig::from_parts(None, Vec::new(), vec![config]);
         let mut builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
             .with_options(options.clone());
@@ -171,12 +179,22 @@ impl Server {
         options.attempts = 0;
         // Without EDNS, Consul responds with three of a name's addresses, and does not report that there are more.
         options.edns0 = true;
-        Ok(Self { resolver: builder.build().map_err(io::Error::other)?, last_unanswered: Mutex::default() })
+        builder.build().map_err(io::Error::other)
     }
 
     async fn ask(&self, name: &Name, kind: RecordType) -> io::Result<Vec<Record>> {
         match self.resolver.lookup(name.clone(), kind).await {
-            Ok(found) => Ok(found.answers().to_vec()),
+            Ok(mut found) => {
+                // Consul cuts a response to the size of a datagram without setting the truncation flag.
+                if kind == RecordType::SRV
+                    && found.answers().len() > DATAGRAM_SRV_RECORDS_MAX
+                    && let Ok(Ok(whole)) =
+                        timeout(ATTEMPT_TIMEOUT, Box::pin(self.over_tcp.lookup(name.clone(), kind))).await
+                {
+                    found = whole;
+                }
+                Ok(found.answers().to_vec())
+            }
             Err(NetError::Dns(DnsError::NoRecordsFound(_))) => Ok(Vec::new()),
             Err(error) => {
                 // Some servers ignore queries for IPv6 addresses, but work otherwise.
@@ -221,6 +239,8 @@ pub(super) fn name_server(address: SocketAddr) -> NameServerConfig {
     NameServerConfig::new(address.ip(), true, connections)
 }
 
+/// More SRV records, with their additional records, may have filled a datagram.
+const DATAGRAM_SRV_RECORDS_MAX: usize = 2;
 /// The time limit for one answer of one server.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for all servers together. It is shorter than the time that callers wait, so that a
