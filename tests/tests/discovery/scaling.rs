@@ -121,8 +121,11 @@ fn waiting_requests_are_limited_and_leave_with_their_clients() {
         let _consul = start_with(&mut fleet, &[]).await;
         let node = &fleet.nodes[0];
         let mut clients = Vec::new();
-        for _ in 0..256 {
+        for _ in 0..128 {
             clients.push(send_head(node, "").await);
+            let mut with_body = send_head(node, "content-length: 4\r\n").await;
+            with_body.write_all(b"body").await.unwrap();
+            clients.push(with_body);
         }
         until_demand(node, |demand| demand.waiting == 256).await;
         assert_eq!(get(node).await.refusal().as_deref(), Some("overloaded"));

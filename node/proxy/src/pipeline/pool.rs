@@ -92,7 +92,8 @@ async fn send_on_demand(
     let mut is_retry = target.state.has_usable_backend();
     loop {
         slot.leave_pool();
-        let (newest, tenant, index) = waiting.until_usable(is_retry).await.map_err(Failure::not_sent)?;
+        let (newest, tenant, index) =
+            waiting.until_usable(outgoing, is_retry).await.map_err(Failure::not_sent)?;
         let current = self::target(gateway, &newest, tenant, index, &outgoing.request.headers)
             .ok_or(Failure::not_sent(Reason::BackendUnreachable))?;
         let result = send_to(&TargetPool { last_attempt: target.last_attempt, ..current }).await;

@@ -1,4 +1,4 @@
-//! `wait_for_backends`: keeps a request, with its body unread, until its pool has a backend.
+//! `wait_for_backends`: keeps a request until its pool has a backend.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, SharedSnapshot};
-use crate::upstream::TargetPool;
+use crate::upstream::{OutgoingRequest, TargetPool};
 
 /// The wait of one request.
 pub(super) struct Waiting<'a> {
@@ -35,6 +35,20 @@ impl<'a> Waiting<'a> {
 
     /// Returns the first snapshot in which the pool has a usable backend, with the pool's place in it.
     pub(super) async fn until_usable(
+        &self,
+        outgoing: OutgoingRequest<'_>,
+        is_retry: bool,
+    ) -> Result<(SharedSnapshot, TenantIndex, PoolIndex), Reason> {
+        // That an HTTP/1 client has left shows only after its body.
+        let reading = outgoing.body.read_ahead(READ_AHEAD_BYTES_MAX);
+        tokio::select! {
+            biased;
+            usable = self.follow_snapshots(is_retry) => usable,
+            Err(reason) = reading, if !outgoing.request.is_upgrade => Err(reason),
+        }
+    }
+
+    async fn follow_snapshots(
         &self,
         is_retry: bool,
     ) -> Result<(SharedSnapshot, TenantIndex, PoolIndex), Reason> {
@@ -102,4 +116,5 @@ impl<'a> Waiting<'a> {
 
 /// For one pool at one node.
 const WAITING_REQUESTS_MAX: u32 = 256;
+const READ_AHEAD_BYTES_MAX: usize = 32 << 10;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);

@@ -11,8 +11,8 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_link::testing::{Backend, MemoryNet, full};
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::{
-    Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, PoolIndex, Region, Service, Tenant,
-    TenantIndex,
+    Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, PoolIndex, Region, Service,
+    Tenant, TenantIndex,
 };
 use graticule_node_runtime::task::{self, Task, Threads};
 use http::Response;
