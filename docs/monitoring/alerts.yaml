@@ -40,6 +40,15 @@ groups:
           action: Compare the serving role's durations with the edge's to tell network from backend.
   - name: graticule-pools
     rules:
+      - alert: GraticuleDiscoveryFailing
+        # One alert for each registry, however many of its services are in use.
+        expr: max by (instance, kind) (graticule_discovery_age_seconds) > 60
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot update its backends from {{ $labels.kind }}"
+          action: graticule status shows each source and its last error. The node uses the last addresses, but loses them in a restart.
       - alert: GraticulePoolDown
         # Also for a pool without any backend, such as one whose name cannot be resolved.
         expr: sum by (instance, tenant, pool) (graticule_pool_backends{condition="usable"}) == 0

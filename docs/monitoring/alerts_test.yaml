@@ -505,6 +505,21 @@ tests:
           - {labels: '{alertname="GraticuleNameServerFails",instance="a"}', value: 1}
           - {labels: '{alertname="GraticuleNameServerWithoutNodes",instance="c"}', value: 1}
 
+  - name: an API server stays down, and Consul is back after a minute
+    interval: 30s
+    input_series:
+      - series: graticule_discovery_age_seconds{instance="a",kind="kubernetes",source="kubernetes:shop/api"}
+        values: 0+30x8
+      - series: graticule_discovery_age_seconds{instance="a",kind="kubernetes",source="kubernetes:shop/web"}
+        values: 0+30x8
+      - series: graticule_discovery_age_seconds{instance="a",kind="consul",source="consul:api"}
+        values: 0 0 0 0 10 40 70 0 0
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="GraticuleDiscoveryFailing",kind="kubernetes"}', value: 1}
+
   - name: one node reaches no CA and cannot save certificates, and another is without a CA for half an hour
     interval: 5m
     input_series:

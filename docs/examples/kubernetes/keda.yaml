@@ -1,0 +1,28 @@
+# Scales the Deployment of app.yaml to one pod for every 20 concurrent requests, and to zero after five minutes without any.
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
+metadata:
+  name: api
+spec:
+  scaleTargetRef: { name: api }
+  minReplicaCount: 0
+  maxReplicaCount: 20
+  # The first request waits for up to this many seconds, and then for the pod.
+  pollingInterval: 2
+  cooldownPeriod: 300
+  triggers:
+    - type: metrics-api
+      metadata:
+        url: http://graticule-eu-central-admin.shop.svc:9901/v1/demand?tenant=shop
+        valueLocation: demand
+        targetValue: "20"
+        authMode: bearer
+      authenticationRef: { name: graticule }
+---
+apiVersion: keda.sh/v1alpha1
+kind: TriggerAuthentication
+metadata:
+  name: graticule
+spec:
+  secretTargetRef:
+    - { parameter: token, name: graticule-viewer, key: token }

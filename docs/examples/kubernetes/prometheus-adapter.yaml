@@ -1,0 +1,6 @@
+# Values for the chart of prometheus-adapter. Its Prometheus must scrape the nodes of this region, and no others.
+rules:
+  external:
+    - seriesQuery: graticule_pool_demand
+      resources: { namespaced: false }
+      metricsQuery: sum by (tenant, pool) (<<.Series>>{<<.LabelMatchers>>})
