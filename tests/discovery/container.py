@@ -1,0 +1,173 @@
+"""Runs a node as its pod specifies: arguments, variables, volumes, user, privileges and probes."""
+
+import base64
+import os
+import re
+import shlex
+import shutil
+import socket
+import tempfile
+import time
+from pathlib import Path
+from urllib.request import urlopen
+
+from cluster import ADDRESS
+from harness import Process, run, tail
+
+GATEWAY = "10.244.0.254"
+
+
+def create_bridge():
+    run("ip", "-batch", "-", stdin=f"link add pods address 02:00:00:00:00:01 up type bridge\naddress add {GATEWAY}/24 dev pods\n")
+
+
+class Container(Process):
+    """Its root has the libraries of this machine, `graticule` and the volumes."""
+
+    def __init__(self, cluster, pod, number, hosts):
+        self.cluster = cluster
+        self.spec = pod["spec"]
+        (self.container,) = self.spec["containers"]
+        self.name = pod["metadata"]["name"]
+        self.namespace = pod["metadata"]["namespace"]
+        self.address = f"10.244.0.{number}"
+        self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
+        self.fields = {"metadata.name": self.name, "metadata.namespace": self.namespace, "status.podIP": self.address}
+        self.token = cluster.token(self.namespace, self.spec["serviceAccountName"])
+        self.home = cluster.home / f"{self.name}.{number}"
+        self.root = self.home / "root"
+        self.root.mkdir(parents=True)
+        self.ready = False
+        self.deadline = None
+        self.contents = {}
+        self.update_volumes()
+        network = f"pod{number}"
+        self.create_network(network)
+        script = "\n".join(shlex.join(map(str, command)) for command in [*self.mounts(hosts), ["exec", *self.entry_point()]])
+        super().__init__(
+            self.home / "node.log", "nsenter", f"--net=/run/netns/{network}", "unshare", "--mount", "sh", "-ec", script
+        )
+        self.start()
+
+    def create_network(self, name):
+        run("ip", "netns", "add", name)
+        run("ip", "link", "add", name, "up", "master", "pods", "type", "veth", "peer", "name", "eth0", "netns", name)
+        commands = f"link set lo up\nlink set eth0 up\naddress add {self.address}/24 dev eth0\nroute add default via {GATEWAY}\n"
+        run("ip", "-netns", name, "-batch", "-", stdin=commands)
+
+    def mounts(self, hosts):
+        """Yields the commands that assemble the root."""
+        system = ["/usr", "/lib", "/lib64", "/proc", "/dev/null", "/dev/urandom", "/etc/resolv.conf"]
+        mounts = [(path, path, True) for path in system if os.path.exists(path)]
+        mounts += [(hosts, "/etc/hosts", True), (shutil.which("graticule"), "/graticule", True)]
+        volumes = {volume["name"]: self.directory(volume) for volume in self.spec["volumes"]}
+        mounts += [
+            (volumes[mount["name"]], mount["mountPath"], mount.get("readOnly")) for mount in self.container["volumeMounts"]
+        ]
+        yield "mount", "--bind", self.root, self.root
+        for source, path, _ in mounts:
+            target = f"{self.root}{path}"
+            yield ("mkdir", "-p", target) if os.path.isdir(source) else ("install", "-D", "/dev/null", target)
+            yield "mount", "--bind", source, target
+        for _, path, is_read_only in [*mounts, (self.root, "", self.container["securityContext"]["readOnlyRootFilesystem"])]:
+            if is_read_only:
+                yield "mount", "-o", "remount,bind,ro", f"{self.root}{path}"
+
+    def entry_point(self):
+        variables = {"KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": "443"}
+        for variable in self.container["env"]:
+            variables[variable["name"]] = variable.get("value") or self.fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+        security = self.spec["securityContext"] | self.container["securityContext"]
+        return [
+            *("chroot", self.root, "setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}"),
+            f"--groups={security['fsGroup']}",
+            *(f"--bounding-set=-{name.lower()}" for name in security["capabilities"]["drop"]),
+            *([] if security["allowPrivilegeEscalation"] else ["--no-new-privs"]),
+            *("env", "-i", *(f"{name}={value}" for name, value in variables.items()), "/graticule"),
+            *(re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], argument) for argument in self.container["args"]),
+        ]
+
+    def directory(self, volume):
+        claim = volume.get("persistentVolumeClaim")
+        return self.cluster.home / claim["claimName"] if claim else self.home / volume["name"]
+
+    def update_volumes(self):
+        self.updated = time.monotonic()
+        for volume in self.spec["volumes"]:
+            directory = self.directory(volume)
+            directory.mkdir(exist_ok=True)
+            os.chown(directory, 0, self.spec["securityContext"]["fsGroup"])
+            directory.chmod(0o2775)
+            (kind,) = volume.keys() - {"name"}
+            if kind == "persistentVolumeClaim":
+                continue
+            files = self.files(kind, volume[kind])
+            if files != self.contents.get(directory):
+                write_atomically(directory, files, volume[kind]["defaultMode"])
+                self.contents[directory] = files
+
+    def files(self, kind, source):
+        namespace = f"/api/v1/namespaces/{self.namespace}"
+        match kind:
+            case "configMap":
+                return self.cluster.call("GET", f"{namespace}/configmaps/{source['name']}")["data"]
+            case "secret":
+                data = self.cluster.call("GET", f"{namespace}/secrets/{source['secretName']}")["data"]
+                return {name: base64.b64decode(value).decode() for name, value in data.items()}
+            case "serviceAccountToken":
+                return {source["path"]: self.token}
+            case "downwardAPI":
+                return {item["path"]: self.fields[item["fieldRef"]["fieldPath"]] for item in source["items"]}
+            case "projected":
+                parts = [self.files(*item) for part in source["sources"] for item in part.items()]
+                return {name: text for part in parts for name, text in part.items()}
+        raise NotImplementedError(f"a volume of the kind {kind}")
+
+    def poll(self):
+        """Returns whether all probes succeed."""
+        assert self.child.poll() is None, f"{self.name} has ended:\n{tail(self.log)}"
+        if time.monotonic() > self.updated + 2:
+            self.update_volumes()
+        self.ready = all(self.probe(self.container[f"{kind}Probe"]) for kind in ("startup", "liveness", "readiness"))
+        return self.ready
+
+    def probe(self, probe):
+        try:
+            if request := probe.get("httpGet"):
+                urlopen(f"http://{self.address}:{self.ports[request['port']]}{request['path']}", timeout=10).close()
+            else:
+                socket.create_connection((self.address, self.ports[probe["tcpSocket"]["port"]]), timeout=10).close()
+        except OSError:
+            return False
+        return True
+
+    def terminate(self):
+        """Returns whether the node has ended, which it must do by itself within the grace period."""
+        self.ready = False
+        if not self.deadline:
+            self.deadline = time.monotonic() + self.spec["terminationGracePeriodSeconds"]
+            self.child.terminate()
+        status = self.child.poll()
+        assert status == 0 or (status is None and time.monotonic() < self.deadline), tail(self.log)
+        return status == 0
+
+    def close(self):
+        self.kill()
+
+    def execute(self, *arguments):
+        """Runs `graticule` in the pod's network."""
+        return run("nsenter", "--net", f"--target={self.child.pid}", "graticule", *arguments)
+
+
+def write_atomically(directory, files, mode):
+    """Writes a volume as the kubelet does: each file is a link through `..data`, which is replaced."""
+    version = Path(tempfile.mkdtemp(prefix="..", dir=directory))
+    version.chmod(0o2755)
+    for name, text in files.items():
+        (version / name).write_text(text)
+        (version / name).chmod(mode)
+    (directory / "..data_tmp").symlink_to(version.name)
+    (directory / "..data_tmp").rename(directory / "..data")
+    for name in files:
+        if not (directory / name).is_symlink():
+            (directory / name).symlink_to(f"..data/{name}")

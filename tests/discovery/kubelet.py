@@ -1,0 +1,110 @@
+"""Stands in for the scheduler, the kubelet and cluster DNS. Pods of the chart run a node, and all others an `App`."""
+
+import contextlib
+import threading
+import time
+
+from container import Container, create_bridge
+from traffic import App
+
+
+class Kubelet(contextlib.AbstractContextManager):
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.running = {}
+        self.started = 0
+        self.error = None
+        self.hosts = cluster.home / "hosts"
+        self.hosts.touch()
+        create_bridge()
+        cluster.call("POST", "/api/v1/nodes", {"metadata": {"name": "machine"}})
+        self.stopped = threading.Event()
+        self.thread = threading.Thread(target=self.run, daemon=True)
+        self.thread.start()
+
+    def __exit__(self, *_):
+        self.stopped.set()
+        self.thread.join()
+        for workload in self.running.values():
+            workload.close()
+
+    def run(self):
+        while not self.stopped.wait(0.3):
+            try:
+                pods = self.cluster.call("GET", "/api/v1/pods")["items"]
+                for pod in pods:
+                    self.reconcile(pod)
+                self.write_hosts(pods)
+            except OSError as error:
+                # Tests stop the API server.
+                if str(error) != self.error:
+                    print(f"kubelet: {error}")
+                self.error = str(error)
+
+    def reconcile(self, pod):
+        metadata = pod["metadata"]
+        path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}"
+        workload = self.running.get(metadata["uid"])
+        if "deletionTimestamp" in metadata:
+            if not workload or workload.terminate():
+                self.running.pop(metadata["uid"], None)
+                self.cluster.call("DELETE", path, {"gracePeriodSeconds": 0})
+            return
+        if "nodeName" not in pod["spec"]:
+            self.cluster.call("POST", f"{path}/binding", {"metadata": {"name": metadata["name"]}, "target": {"name": "machine"}})
+        if not workload:
+            self.started += 1
+            if pod["spec"]["containers"][0]["name"] == "graticule":
+                workload = Container(self.cluster, pod, self.started, self.hosts)
+            else:
+                workload = AppPod(pod, self.started)
+            self.running[metadata["uid"]] = workload
+        ready = workload.poll()
+        if ready != is_ready(pod) or "podIP" not in pod["status"]:
+            status = {"phase": "Running", "podIP": workload.address, "conditions": [{"type": "Ready", "status": str(ready)}]}
+            self.cluster.call("PATCH", f"{path}/status", {"status": status})
+
+    def write_hosts(self, pods):
+        """Publishes the names of headless Services from their EndpointSlices, as cluster DNS does."""
+        if not any("subdomain" in pod["spec"] for pod in pods):
+            return
+        text = ""
+        headless = "/apis/discovery.k8s.io/v1/endpointslices?labelSelector=service.kubernetes.io/headless"
+        for item in self.cluster.call("GET", headless)["items"]:
+            service = f"{item['metadata']['labels']['kubernetes.io/service-name']}.{item['metadata']['namespace']}.svc"
+            for endpoint in item["endpoints"] or []:
+                if endpoint["conditions"]["ready"]:
+                    text += f"{endpoint['addresses'][0]} {service} {endpoint['hostname']}.{service}\n"
+        if text != self.hosts.read_text():
+            self.hosts.write_text(text)
+
+    def workloads(self, kind, namespace="shop"):
+        return [each for each in list(self.running.values()) if isinstance(each, kind) and each.namespace == namespace]
+
+    def apps(self, namespace="shop"):
+        return {app.name for app in self.workloads(AppPod, namespace)}
+
+
+class AppPod(App):
+    def __init__(self, pod, number):
+        container = pod["spec"]["containers"][0]
+        self.namespace = pod["metadata"]["namespace"]
+        self.address = f"10.245.1.{number}"
+        self.pre_stop_s = container["lifecycle"]["preStop"]["sleep"]["seconds"]
+        self.deadline = None
+        super().__init__(self.address, container["ports"][0]["containerPort"])
+
+    def poll(self):
+        return True
+
+    def terminate(self):
+        """Returns whether the app has ended, which it does abruptly after `preStop`."""
+        self.deadline = self.deadline or time.monotonic() + self.pre_stop_s
+        if time.monotonic() < self.deadline:
+            return False
+        self.close()
+        return True
+
+
+def is_ready(pod):
+    return any(each["type"] == "Ready" and each["status"] == "True" for each in pod["status"].get("conditions", []))

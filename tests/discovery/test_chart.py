@@ -1,0 +1,191 @@
+"""Installs the Helm chart with the commands of the guides, and runs its pods."""
+
+import contextlib
+import json
+import re
+import ssl
+import tomllib
+from http.client import HTTPConnection
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.parse import urlsplit
+from urllib.request import Request, urlopen
+
+import tutorial
+from cluster import EXAMPLES, ROOT, Cluster, kubectl
+from container import Container
+from harness import Case, eventually, run, self_signed
+from kubelet import Kubelet
+from traffic import Load, post, receive, route_apps, send
+
+CHART = ROOT / "node/packaging/chart"
+NAME = "graticule-eu-central"
+HOST = "shop.example"
+
+
+class Chart(Case):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        route_apps()
+        cls.cluster = cls.enterClassContext(Cluster(cls.directory))
+        cls.cluster.start_controllers()
+        cls.kubelet = cls.enterClassContext(Kubelet(cls.cluster))
+        cls.shell = cls.enterClassContext(contextlib.closing(tutorial.Shell(cls.directory, ["bash"])))
+        cls.sh(f'ln -s "{ROOT}/node" "{ROOT}/docs" .; IMAGE=graticule')
+        # No load balancer has to notice that a pod terminates.
+        cls.sh('helm() { command helm "$@" --set drain.delaySeconds=4 $options; }')
+        cls.follow("kubernetes.md", "From an empty namespace to a request")
+
+    @classmethod
+    def sh(cls, commands):
+        failure, output = cls.shell.run(commands + "\n")
+        assert not failure, f"{failure}\n{commands}\n{output}"
+        return output
+
+    @classmethod
+    def follow(cls, guide, heading):
+        section = (ROOT / "docs/guides" / guide).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+        for step in tutorial.steps(section):
+            if not re.search("docker|port-forward", step.commands):
+                cls.sh(step.commands)
+
+    def nodes(self, namespace="shop"):
+        return [node for node in self.kubelet.workloads(Container, namespace) if node.ready]
+
+    def listeners(self, namespace="shop"):
+        return [f"{node.address}:{node.ports['http']}" for node in self.nodes(namespace)]
+
+    def test_guides_lead_to_two_regions_and_scale_from_zero(self):
+        self.assertEqual(len(self.listeners()), 2)
+        for listener in self.listeners():
+            self.assertIn(post(listener, HOST), self.kubelet.apps())
+        self.add_second_cluster()
+        self.upgrade_under_load()
+        self.fail_over()
+        self.scale_from_zero()
+
+    def add_second_cluster(self):
+        self.follow("kubernetes.md", "Add a second cluster")
+        for node in self.nodes() + self.nodes("shop-us"):
+            eventually("all are connected", lambda node=node: len(re.findall("alive +usable", node.execute("status"))) == 3)
+        self.assertIn(post(self.listeners("shop-us")[0], HOST), self.kubelet.apps("shop-us"))
+
+    def upgrade_under_load(self):
+        """Adds a server certificate to the upgrade of the guide, because upgrades are slow."""
+        certificate, key = self_signed(self.directory, HOST)
+        kubectl("create", "secret", "tls", "shop", f"--cert={certificate}", f"--key={key}")
+        self.sh("options='--set tlsSecrets={shop}'")
+        old = set(self.listeners())
+        with Load(self.listeners, HOST):
+            self.follow("autoscaling.md", "KEDA")
+        self.assertEqual(len(set(self.listeners()) - old), 2)
+        node = self.nodes()[0]
+        connection = HTTPConnection(node.address, node.ports["https"])
+        connection.connect()
+        connection.sock = ssl.create_default_context(cafile=certificate).wrap_socket(connection.sock, server_hostname=HOST)
+        connection.request("GET", "/", headers={"host": HOST})
+        self.assertIn(receive(connection), self.kubelet.apps())
+
+    def fail_over(self):
+        with Load(self.listeners, HOST) as load:
+            kubectl("scale", "deployment/api", "--replicas=0")
+            eventually("the other region serves", lambda: self.kubelet.apps("shop-us") & set(load.served))
+            eventually("the app has ended", lambda: not self.kubelet.apps())
+
+    def scale_from_zero(self):
+        """Does what the example tells KEDA to do."""
+        example = (EXAMPLES / "keda.yaml").read_text()
+        url = urlsplit(re.search(r"url: (\S+)", example)[1])
+        service, namespace, _ = url.hostname.split(".")
+        ports = self.cluster.call("GET", f"/api/v1/namespaces/{namespace}/services/{service}")["spec"]["ports"]
+        (port,) = [port["targetPort"] for port in ports if port["port"] == url.port]
+        admins = [f"http://{node.address}:{node.ports[port]}" for node in self.nodes()]
+        headers = {"authorization": "Bearer " + self.sh('printf %s "$token"')}
+
+        def get(url):
+            with urlopen(Request(url, headers=headers)) as response:
+                return json.load(response)
+
+        self.sh("""echo 'pools.eu-central.wait_for_backends = "90s"' >> fleet/tenants/shop.toml; publish -n shop""")
+        eventually("the pools wait", lambda: all(get(f"{admin}/v1/pools")[0]["scaled_to_zero"] for admin in admins))
+        demand = f"{admins[0]}{url.path}?{url.query}"
+        with self.assertRaisesRegex(HTTPError, "401"):
+            urlopen(demand)
+        requests = [send(listener, HOST) for listener in self.listeners()]
+        eventually("one node reports the requests of both", lambda: get(demand)["waiting"] == 2)
+        self.assertGreaterEqual(get(demand)[re.search(r"valueLocation: (\S+)", example)[1]], 2)
+        node = self.nodes()[0]
+        with urlopen(f"http://{node.address}:{node.ports['metrics']}/metrics") as response:
+            self.assertRegex(response.read().decode(), r'graticule_pool_demand\{tenant="shop",pool="default"\} [1-9]')
+        kubectl("scale", "deployment/api", "--replicas=1")
+        self.assertEqual({receive(request) for request in requests}, self.kubelet.apps())
+
+    def test_node_has_no_privileges_and_writes_to_its_volume(self):
+        node = self.nodes()[0]
+        status = Path(f"/proc/{node.child.pid}/status").read_text()
+        for line in r"Name:\tgraticule\n", r"Uid:\t10001\t", r"CapBnd:\t0+\n", r"NoNewPrivs:\t1":
+            self.assertRegex(status, line)
+        mounts = [line.split() for line in Path(f"/proc/{node.child.pid}/mounts").read_text().splitlines()]
+        self.assertEqual([mount[1] for mount in mounts if mount[3].startswith("rw")], ["/var/lib/graticule"])
+        self.assertTrue((self.cluster.home / f"data-{node.name}/generation").read_text())
+
+    def test_account_may_only_watch_the_slices_of_its_namespace(self):
+        def rules(account, namespace):
+            table = kubectl("auth", "can-i", "--list", f"--as=system:serviceaccount:shop:{account}", "-n", namespace)
+            return {" ".join(line.split()) for line in table.splitlines()}
+
+        self.assertEqual(rules(NAME, "shop") - rules("default", "shop"), {"endpointslices.discovery.k8s.io [] [] [list watch]"})
+        self.assertEqual(rules(NAME, "default"), rules("default", "default"))
+
+    def test_one_of_two_pods_may_be_evicted(self):
+        path = f"/apis/policy/v1/namespaces/shop/poddisruptionbudgets/{NAME}"
+        expected = {"expectedPods": 2, "disruptionsAllowed": 1}
+        eventually("the budget is computed", lambda: self.cluster.call("GET", path)["status"].items() >= expected.items())
+
+    def test_service_keeps_client_addresses(self):
+        self.assertEqual(kubectl("get", "service", NAME, "-o=jsonpath={.spec.externalTrafficPolicy}"), "Local")
+
+    def test_api_server_accepts_the_hpa(self):
+        self.assertIn("created", kubectl("create", "--dry-run=server", "-f", EXAMPLES / "hpa.yaml"))
+
+    def test_api_server_and_node_accept_other_values(self):
+        root = run("graticule", "signer", "new", self.directory / "root.key").strip()
+        settings = {
+            "limits": {"requests_in_flight_max": 1_000_000},
+            "geo": {"embedded": False, "overrides": {"10.0.0.0/8": "DE"}},
+        }
+        for values in (
+            {"hostNetwork": True, "discovery": {"allNamespaces": True}, "settings": settings, "nodeSelector": {"edge": "true"}},
+            {"ipv6": True, "discovery": {"namespaces": ["shop", "default"]}, "settings": {"acme": {"email": "a@shop.example"}}},
+            {"documents": {"configMap": ""}, "discovery": {"kubernetes": False}, "settings": {"history": {"root": [root]}}},
+            {"service": {"type": "ClusterIP"}, "workers": 64, "podLabels": {"team": "edge"}, "settings": {}},
+        ):
+            with self.subTest(values):
+                output = "-o=jsonpath={.data.node\\.toml}"
+                text = run("kubectl", "create", "--dry-run=server", "-f-", output, stdin=render(values))
+                self.assertLessEqual(values["settings"].items(), tomllib.loads(text).items())
+                own = 'name = "a"\n' + text.replace(
+                    "mesh = {", 'mesh = { advertise = "10.0.0.1:7400", certificate = "a", key = "b",'
+                )
+                (self.directory / "node.toml").write_text(own)
+                run("graticule", "check", "--written-only", self.directory / "node.toml")
+
+    def test_invalid_values_are_rejected(self):
+        for values, message in (
+            ({"region": ""}, "/region"),
+            ({"replicaCount": 3}, "replicaCount"),
+            ({"mesh": {"seeds": ["no-port"]}}, "/mesh/seeds"),
+            ({"drain": {"delaySeconds": 60}}, "must be more than"),
+            ({"documents": {"configMap": ""}}, "nodes need documents"),
+            ({"region": "a" * 50}, "set fullnameOverride"),
+        ):
+            with self.subTest(values), self.assertRaisesRegex(AssertionError, message):
+                render(values)
+
+    def test_default_image_has_the_version_of_the_node(self):
+        self.assertIn(f'image: "graticule:{run("graticule", "--version").split()[1]}"', render({}))
+
+
+def render(values):
+    return run("helm", "template", "other", CHART, "-f-", stdin=json.dumps({"region": "eu-west"} | values))
