@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import select
 import ssl
 import threading
 from http.client import HTTPException, HTTPSConnection
@@ -68,6 +69,9 @@ class Cluster(contextlib.ExitStack):
             self.connections.own = HTTPSConnection(ADDRESS, context=ssl.create_default_context(cafile=self.ca), timeout=TIMEOUT_S)
             self.callback(self.connections.own.close)
         connection = self.connections.own
+        # The server closes idle connections.
+        if connection.sock and select.select([connection.sock], [], [], 0)[0]:
+            connection.close()
         content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"authorization": f"Bearer {TOKEN}", "content-type": content_type}
         try:

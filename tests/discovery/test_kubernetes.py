@@ -82,7 +82,7 @@ class Kubernetes(Case):
             load.until_served_by([old.name])
             self.cluster.authorize("second")
             self.expect("restart", new)
-        self.assertEqual(source(self.node, "restart")["state"], "current")
+        eventually("the source has recovered", lambda: source(self.node, "restart")["state"] == "current")
 
     def test_only_the_named_port_is_used(self):
         other = [endpoint("10.245.3.2")]
@@ -116,11 +116,12 @@ class Kubernetes(Case):
         self.cluster.change_slice("leaving", endpoints=None)
         self.expect("leaving")
 
-    def test_dual_stack_pod_has_both_addresses(self):
+    def test_dual_stack_pod_is_one_backend(self):
         pod = {"targetRef": {"kind": "Pod", "name": "one"}}
-        self.cluster.add_slice("families-4", "families", [endpoint("10.245.7.1") | pod])
         self.cluster.add_slice("families-6", "families", [endpoint("fd00::1") | pod], addressType="IPv6")
-        self.expect("families", self.app("10.245.7.1"), self.app("fd00::1"))
+        self.expect("families", self.app("fd00::1"))
+        self.cluster.add_slice("families-4", "families", [endpoint("10.245.7.1") | pod])
+        self.expect("families", self.app("10.245.7.1"))
 
     def test_relabelled_slice_leaves_its_service(self):
         app = self.app("10.245.8.1")
@@ -151,8 +152,9 @@ class Kubernetes(Case):
         self.assertEqual([receive(request) for request in requests], [app.name] * 2)
 
     def test_clients_that_leave_stop_waiting(self):
-        requests = [send(address, "impatient.test", body) for address in self.addresses for body in ("", "body")]
-        self.until_waiting("impatient", 4)
+        requests = [send(address, "impatient.test") for address in self.addresses]
+        requests.append(send(self.edge.address, "impatient.test", "body"))
+        self.until_waiting("impatient", len(requests))
         for request in requests:
             request.close()
         self.until_waiting("impatient", 0)
