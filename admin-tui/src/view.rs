@@ -130,11 +130,11 @@ fn overview_lines(state: &State, available: u16) -> [u16; 2] {
     [problems, if map >= MAP_LINES_MIN { map } else { 0 }]
 }
 
-/// Returns the header: the connected node, the number of problems, and the age of the data if it is old.
+/// Returns the header: the number of problems, the age of the data if it is old, and the connected node.
 fn header(state: &State) -> Line<'static> {
     let theme = state.theme;
     let (text, level) = connection_text(state);
-    let mut spans = vec![Span::styled("graticule ", theme.title()), Span::styled(text, theme.text(level))];
+    let mut spans = vec![Span::styled("graticule", theme.title())];
     if let Some(worst) = state.shown().problems.items.values().map(Level::of).max() {
         spans.push(Span::styled(
             format!("  problems: {}", state.shown().problems.items.len()),
@@ -150,6 +150,8 @@ fn header(state: &State) -> Line<'static> {
     if let Some(age) = stale_age(state) {
         spans.push(Span::styled(format!("  {} old", format_duration(age)), theme.text(Level::Warning)));
     }
+    // Last, because a narrow terminal cuts it.
+    spans.push(Span::styled(format!("  {text}"), theme.text(level)));
     Line::from(spans)
 }
 
@@ -170,7 +172,10 @@ fn connection_text(state: &State) -> (String, Level) {
 
 /// Returns the age of the shown data, if it is old enough to warn about it.
 fn stale_age(state: &State) -> Option<Duration> {
-    let age = state.now.saturating_sub(state.last_message_at);
+    // Figures change all the time while there are requests. A node that is short of CPU time may send only keep-alives.
+    let has_requests = state.fleet.history.last().is_some_and(|sample| sample.received > 0.0);
+    let updated = state.fleet.status.updated.filter(|_| has_requests).unwrap_or(state.last_message_at);
+    let age = state.now.saturating_sub(updated);
     let is_stale =
         age >= STALE_AFTER || matches!(state.link, Link::Lost(..)) && age >= Duration::from_secs(1);
     (is_stale && state.shown().health.is_some()).then_some(age)

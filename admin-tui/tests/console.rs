@@ -262,7 +262,7 @@ fn operator_finds_drains_and_loses_nodes() {
 
     terminal.press("q");
     terminal.wait_for("the shell", |screen| {
-        screen.trim_end().ends_with("ready>") && !screen.contains("graticule eu")
+        screen.trim_end().ends_with("ready>") && !screen.contains("in eu-central")
     });
     let modes = terminal.tmux(&["display-message", "-p", "#{alternate_on} #{mouse_any_flag} #{cursor_flag}"]);
     assert_eq!(modes.trim(), "0 0 1", "the terminal is as it was before");

@@ -3,6 +3,7 @@
 use graticule_node_api::WhyQuery;
 
 use super::{Mode, State, Table};
+use crate::fleet::Fleet;
 use crate::keys::{Action, BINDINGS, Binding};
 use crate::screens::{Row, SCREENS, Screen};
 use crate::subscriptions::RequestFilter;
@@ -21,7 +22,7 @@ impl State {
             }
             _ => {}
         }
-        self.enter(screen, scope(&SCREENS[screen], words)?);
+        self.enter(screen, scope(&SCREENS[screen], &self.fleet, words)?);
         Ok(())
     }
 
@@ -68,10 +69,17 @@ impl State {
     }
 }
 
-/// Parses arguments such as `tenant=acme`. One without a key has the screen's first.
-fn scope<'w>(screen: &Screen, words: impl Iterator<Item = &'w str>) -> Result<RequestFilter, String> {
+/// Parses arguments such as `tenant=acme`. One without a key is a known region, or has the screen's first key.
+fn scope<'w>(
+    screen: &Screen,
+    fleet: &Fleet,
+    words: impl Iterator<Item = &'w str>,
+) -> Result<RequestFilter, String> {
     let Some(first) = screen.scope_keys.first() else { return Ok(RequestFilter::default()) };
     let with_key = |word: &str| match word.split_once('=') {
+        None if screen.scope_keys.contains(&"region") && fleet.regions.items.contains_key(word) => {
+            Ok(format!("region={word}"))
+        }
         None => Ok(format!("{first}={word}")),
         Some((key, _)) if screen.scope_keys.contains(&key) => Ok(word.to_owned()),
         Some(_) => Err(format!("invalid filter `{word}`; expected {}=", screen.scope_keys.join("=, "))),
@@ -182,6 +190,8 @@ mod tests {
         assert_eq!(keys(&state), ["eu-central-1", "eu-central-2"]);
         let _ = press(&mut state, ":no\n");
         assert_eq!(keys(&state).len(), 4);
+        let _ = press(&mut state, ":pools eu-central\n");
+        assert_eq!(keys(&state).len(), 2);
         assert!(press(&mut state, ":q\n").is_break());
     }
 

@@ -114,8 +114,9 @@ fn question_tells_what_would_happen() {
 fn old_data_and_a_pause_are_shown() {
     let mut state = testing::state("nodes");
     let _ = state.handle(Event::Key(KeyCode::Char('p').into()), Duration::from_secs(65));
+    let _ = state.handle(Event::KeepAlive, Duration::from_secs(65));
     let header = as_text(&state, (100, 10)).lines().next().unwrap().to_owned();
-    assert!(header.ends_with("paused  65 s old"), "{header}");
+    assert!(header.contains("paused  65 s old"), "{header}");
 }
 
 #[test]

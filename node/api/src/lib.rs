@@ -7,8 +7,8 @@
 
 mod budgets;
 pub mod client;
-mod dns;
 mod discovery;
+mod dns;
 mod domains;
 mod drain;
 mod findings;
@@ -31,8 +31,8 @@ mod why;
 
 pub use budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 pub use client::{Call, ClientError, Method};
-pub use dns::{DnsCandidate, DnsRecord, WhyDns, Zone};
 pub use discovery::{Demand, DemandQuery, PoolSource};
+pub use dns::{DnsCandidate, DnsRecord, WhyDns, Zone};
 pub use domains::{Domain, DomainQuery, Domains, RenewQuery};
 pub use drain::{DrainQuery, Drained};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};

@@ -3,8 +3,8 @@
 pub mod acme;
 pub mod admin;
 pub mod cordons;
-pub mod dns;
 pub mod discovery;
+pub mod dns;
 pub mod history;
 pub mod issuers;
 pub mod leases;

@@ -49,7 +49,7 @@ pub(super) fn run(options: &AdminOptions) -> Result<(), Failure> {
     print("");
     print(nodes(&status));
     if let Some(pools) = pools::summary(&status.pools) {
-        print(format_args!("\n{pools}"));
+        print(format_args!("\nin the region of this node:\n{pools}"));
     }
     status.tunnels.iter().filter_map(|tunnel| blocked_ports(&status.nodes, tunnel)).for_each(print);
     status.nodes.iter().filter_map(refused_by_peer).for_each(print);
@@ -93,7 +93,13 @@ fn regions(regions: &[Region]) -> String {
 fn nodes(status: &Status) -> String {
     let row = |node: &Node| {
         let tunnel = status.tunnels.iter().find(|tunnel| tunnel.node == node.name);
-        let state = if node.this && !node.draining { "this node" } else { &node.state };
+        let state = if node.cordoned && node.state == "alive" {
+            "cordoned"
+        } else if node.this && !node.draining {
+            "this node"
+        } else {
+            &node.state
+        };
         vec![
             node.name.to_string(),
             node.region.to_string(),

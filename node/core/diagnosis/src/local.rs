@@ -31,7 +31,9 @@ pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> 
             return source.map_or_else(|| "their names do not resolve".to_owned(), ToString::to_string);
         };
         let more = if failed.len() > 1 { format!(" and {} more", failed.len() - 1) } else { String::new() };
-        format!("{}: {address}{more}", first.last_failure.as_ref().unwrap_or(&first.condition))
+        let ejection =
+            first.ejected_for_ms.map_or_else(String::new, |ms| format!("; tried again in {} s", ms / 1_000));
+        format!("{}: {address}{more}{ejection}", first.last_failure.as_ref().unwrap_or(&first.condition))
     };
     let (down, mut partly): (Vec<_>, Vec<_>) = pools
         .iter()

@@ -57,7 +57,7 @@ fn finding(
     // One tenant shows a fault of the region only if it is faster elsewhere.
     let is_regional = slow.len() > 1 || is_slower(p50_ms, fastest_ms(tenant));
     (is_regional && slow.len() * 2 > services.len()).then(|| {
-        let cause = format!("its backends take {} ms for {tenant}, {comparison}", figure(p50_ms));
+        let cause = format!("it serves {tenant} in {} ms, {comparison}", figure(p50_ms));
         Finding {
             region: Some(region.to_owned()),
             tenants: slow.iter().map(|(_, tenant, _)| (*tenant).to_owned()).collect(),

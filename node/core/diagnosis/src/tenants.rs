@@ -159,7 +159,7 @@ impl TenantReports<'_> {
         is_slower(p50_ms, usual_ms).then(|| {
             let place = slow_backends.map_or_else(
                 || "the way to its backends is longer".to_owned(),
-                |traffic| format!("its backends in {} are slow", traffic.reporter_region),
+                |traffic| format!("slow backends in {}, or slow transfers", traffic.reporter_region),
             );
             let cause = format!("median {} ms, usually {} ms; {place}", figure(p50_ms), figure(usual_ms));
             Symptom { kind: Kind::TenantSlow, severity: Severity::Warning, state: "slower than usual", cause }

@@ -96,7 +96,8 @@ impl OwnLists {
         list.requested_at = now;
         if list.sampled.is_none() || now >= list.due {
             list.sample(state, key);
-            list.schedule(now, state.clock.now().since(now));
+            let cost_max = COST_MAX + TENANT_COST_MAX * state.shared.snapshot().policy.tenants.len() as u32;
+            list.schedule(now, state.clock.now().since(now).min(cost_max));
         }
         list.log.since(after, bytes_max)
     }
@@ -303,10 +304,13 @@ pub(super) const RECORDS_MAX: usize = 500;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// Sampling a list takes at most 1 % of a core.
 const PAUSE_BY_COST: u32 = 100;
-/// Beyond this pause it may take 10 %. On a busy machine, most of the time of a sample is spent waiting for a core, and the
-/// list must not stand still just then.
+/// Beyond this pause it may take 10 %.
 const PAUSE_LONG: Duration = Duration::from_secs(2);
 const LONG_PAUSE_BY_COST: u32 = 10;
+/// A sample that takes longer than this, plus some time for each tenant, has waited for a core. Lists must not stand still
+/// just when the machine is busy.
+const COST_MAX: Duration = Duration::from_millis(10);
+const TENANT_COST_MAX: Duration = Duration::from_micros(20);
 /// The maximum length of [`api::Status::others`].
 const OTHERS_MAX: usize = 100;
 

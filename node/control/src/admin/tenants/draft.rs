@@ -124,7 +124,7 @@ impl Proposal<'_> {
             return Ok(());
         }
         let detail = format!(
-            "`{tenant}` was published with `graticule apply`; change its file, or let an operator add `?adopt`"
+            "`{tenant}` was published with `graticule apply`; change its file, or let an operator add `?adopt` (`--adopt`)"
         );
         Err(Refusal::new(409, "not-managed", "Not managed by the API", detail))
     }
