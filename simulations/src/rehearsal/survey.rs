@@ -186,7 +186,7 @@ fn add_loads(setting: &mut Setting, nodes: &[Node], survey: &Survey) {
             }
             Some(_) => {}
             None => {
-                setting.notes.push(format!("Traffic and load of {} are unknown, and left out.", node.name))
+                setting.notes.push(format!("Traffic and load of {} are unknown, and left out.", node.name));
             }
         }
     }
