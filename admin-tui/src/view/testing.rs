@@ -172,14 +172,7 @@ pub(crate) fn events() -> Vec<Event> {
                 }),
             )],
         ),
-        answer(Answer::Why(Ok(read(json!({
-            "edge": "us-east-1", "edge_region": "us-east", "tenant": "acme", "path": "/", "client_country": "US",
-            "decision": "relay", "region": "eu-central", "reason": null, "status": null, "record_here": false,
-            "candidates": [
-                {"region": "eu-central", "tier": 0, "cost_ms": 88.4, "verdict": "chosen"},
-                {"region": "us-east", "tier": null, "cost_ms": 0.0, "verdict": "forbidden"},
-            ],
-        }))))),
+        why(),
     ]
 }
 
@@ -423,4 +416,15 @@ fn refusals() -> Event {
         ["eu-central-1", "eu-central-2"]
             .map(|node| reported(node, "eu-central", "acme/budget-exceeded", &item)),
     )
+}
+
+fn why() -> Event {
+    answer(Answer::Why(Ok(read(json!({
+        "edge": "us-east-1", "edge_region": "us-east", "tenant": "acme", "path": "/", "client_country": "US",
+        "decision": "relay", "region": "eu-central", "reason": null, "status": null, "record_here": false,
+        "candidates": [
+            {"region": "eu-central", "tier": 0, "cost_ms": 88.4, "verdict": "chosen"},
+            {"region": "us-east", "tier": null, "cost_ms": 0.0, "verdict": "forbidden"},
+        ],
+    })))))
 }

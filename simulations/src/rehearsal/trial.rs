@@ -85,6 +85,7 @@ impl Stage {
         let stand_ins = stand_ins(directory, &regions, &tenants, &calls, Limits::Lifted)?;
         validate(&stand_ins.documents).map_err(io::Error::other)?;
         let plan = FleetPlan {
+            dns: false,
             regions,
             tenants: Vec::new(),
             requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
