@@ -120,7 +120,7 @@ pub struct State {
     scope: RequestFilter,
     screen: usize,
     /// The screens to go back to.
-    history: Vec<(usize, RequestFilter)>,
+    history: Vec<(usize, RequestFilter, Table)>,
     tables: [Table; SCREENS.len()],
     lines: u16,
 }

@@ -23,7 +23,7 @@ pub(crate) const SCREEN: Screen = Screen {
 
 fn row(finding: &Finding) -> Row {
     let cells = vec![
-        Cell::text(&finding.severity).at(Level::of(finding)),
+        Cell { number: Some(finding.rank.into()), ..Cell::text(&finding.severity).at(Level::of(finding)) },
         Cell::text(&finding.summary),
         Cell::text(&finding.cause),
         Cell::text(&finding.runbook),

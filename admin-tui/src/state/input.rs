@@ -76,7 +76,8 @@ impl State {
             self.table_mut().filter = Filter::default();
         } else if !self.table().marked.is_empty() {
             self.table_mut().marked.clear();
-        } else if let Some((screen, scope)) = self.history.pop() {
+        } else if let Some((screen, scope, table)) = self.history.pop() {
+            self.tables[screen] = table;
             self.scope = scope;
             self.screen = screen;
         }
@@ -84,6 +85,7 @@ impl State {
 
     /// Describes the selected row; in its description, goes on to the first screen that it leads to.
     fn open(&mut self) {
+        self.hold_selection();
         match self.mode {
             Mode::Rows if let Some(row) = self.current_row() => self.mode = Mode::Detail(row.key, 0),
             Mode::Detail(..)
@@ -94,6 +96,11 @@ impl State {
             }
             _ => {}
         }
+    }
+
+    /// Keeps the selected row selected if the order changes. Until then, it is whichever row is first.
+    pub(super) fn hold_selection(&mut self) {
+        self.step(Step::On(0));
     }
 
     fn mark(&mut self) {

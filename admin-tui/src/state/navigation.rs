@@ -35,6 +35,7 @@ impl State {
 
     pub(super) fn drill_down(&mut self, name: &str) {
         if let Some((screen, scope)) = self.current_row().and_then(|row| self.below(&row, name)) {
+            self.hold_selection();
             // An earlier filter would hide what the operator has asked for.
             self.tables[screen] = Table::default();
             self.enter(screen, scope);
@@ -61,7 +62,7 @@ impl State {
 
     fn enter(&mut self, screen: usize, scope: RequestFilter) {
         if screen != self.screen {
-            self.history.push((self.screen, self.scope.clone()));
+            self.history.push((self.screen, self.scope.clone(), self.table().clone()));
         }
         self.screen = screen;
         self.scope = scope;
@@ -181,6 +182,15 @@ mod tests {
         assert!(keys(&state).is_empty());
         state.fleet.tenants.items.get_mut("globex").unwrap().shared_pool = Some("app".to_owned());
         assert_eq!(keys(&state).len(), 2);
+    }
+
+    #[test]
+    fn going_back_restores_the_filter_and_the_selected_row() {
+        let mut state = testing::state("pools");
+        let _ = press(&mut state, "/ejected\nlb\u{1b}\u{1b}");
+        assert_eq!(state.table().filter.text(), "ejected");
+        let _ = press(&mut state, ":tenants\n\n\u{1b}r");
+        assert_eq!(state.current_row().unwrap().key, "acme");
     }
 
     #[test]

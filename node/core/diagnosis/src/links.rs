@@ -11,7 +11,7 @@ use crate::words::{listed, percent};
 /// The tunnels between two regions, in both directions.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct RegionLink {
-    /// Whether the peer of any tunnel responds.
+    /// Whether any tunnel is open. A peer that is only suspect may have paused briefly.
     is_up: bool,
     /// The shortest round trip, in milliseconds.
     pub rtt_ms: Option<f64>,
@@ -43,9 +43,9 @@ pub fn region_links<'t>(
             continue;
         }
         let link = links.entry((from.min(to), from.max(to))).or_default();
+        link.is_up |= tunnel.condition != "unreachable";
         // The last figures of other tunnels describe a lost node, not the route to it.
         if responds(tunnel) {
-            link.is_up = true;
             link.rtt_ms = [link.rtt_ms, tunnel.rtt_ms].into_iter().flatten().reduce(f64::min);
             link.losses[usize::from(from < to)].extend(tunnel.loss);
         }

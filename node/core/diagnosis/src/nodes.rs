@@ -43,6 +43,8 @@ fn of_region(region: &Region, nodes: &[&Node]) -> Option<Finding> {
             "has no nodes",
             format!("{} left after a drain", listed(&names(nodes))),
         )
+    } else if nodes.iter().all(|node| !node.alive && node.cordoned) {
+        (Kind::RegionDown, Severity::Notice, "is cordoned and down", CORDONED.to_owned())
     } else if nodes.iter().all(|node| !node.alive) {
         (Kind::RegionDown, Severity::Critical, "is down", format!("no answer from {}", listed(&names(nodes))))
     } else if region.cordoned {
@@ -61,6 +63,9 @@ fn of_node(reports: &Reports, region: &Region, node: &Node) -> Option<Finding> {
     };
     if node.state == "left" {
         return None;
+    }
+    if !node.alive && node.cordoned {
+        return found(Kind::NodeDown, Severity::Notice, "is cordoned and down", CORDONED);
     }
     if !node.alive {
         let mut tunnels = reports.tunnels.iter().filter(|tunnel| tunnel.item.node == node.name);

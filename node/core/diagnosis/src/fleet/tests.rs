@@ -257,6 +257,18 @@ fn lost_node_does_not_hide_dead_backends_and_is_no_link_fault() {
 }
 
 #[test]
+fn maintenance_of_cordoned_nodes_is_only_a_notice() {
+    let mut reports = healthy();
+    lose(&mut reports, "eu-1");
+    lose(&mut reports, "us-1");
+    for node in &mut reports.nodes {
+        node.cordoned = !node.alive;
+    }
+    let severities: Vec<_> = diagnose(&reports).into_iter().map(|problem| problem.severity).collect();
+    assert_eq!(severities, ["notice", "notice"]);
+}
+
+#[test]
 fn links_are_judged_by_loss_and_distance() {
     let after = |regions: &[&str], loss, rtt_ms, condition: &str| {
         let mut reports = healthy();
@@ -274,6 +286,7 @@ fn links_are_judged_by_loss_and_distance() {
     assert_eq!(after(&["ap", "us"], 0.06, 150.0, "usable"), "link-lossy/ap - us");
     assert_eq!(after(&["ap", "us"], 0.0, 500.0, "usable"), "link-slow/ap - us");
     assert_eq!(after(&["ap", "us"], 0.0, 150.0, "unreachable"), "link-down/ap - us");
+    assert_eq!(after(&["ap", "us"], 0.0, 150.0, "suspect"), "");
     assert_eq!(after(&["us"], 0.0, 500.0, "usable"), "region-slow/network of us");
 }
 
