@@ -36,17 +36,25 @@ impl FleetPlan {
                 text.extend(pool_table(&name, &backends(&region.name), "shared.example"));
             }
         }
-        if self.dns {
-            let servers: Vec<_> = self.name_servers().map(|node| dns_name(&node)).collect();
-            let _ = write!(text, "\n[dns]\nzone = \"{ZONE}\"\nname_servers = {servers:?}\n");
-        }
+        text += &self.dns_table();
         text + "\n" + STARTER_SETS
+    }
+
+    /// Returns the table `[dns]` of the fleet document, or nothing without name servers.
+    fn dns_table(&self) -> String {
+        if !self.dns {
+            return String::new();
+        }
+        let servers: Vec<_> = self.name_servers().map(|node| dns_name(&node)).collect();
+        format!("\n[dns]\nzone = \"{ZONE}\"\nname_servers = {servers:?}\n")
     }
 
     /// Returns the first versions of all documents, with their paths in the directory of documents.
     pub(crate) fn documents(&self) -> Vec<(String, String)> {
         if let Some(stand_ins) = &self.stand_ins {
-            return stand_ins.documents.clone().into_iter().collect();
+            let mut documents = stand_ins.documents.clone();
+            documents.entry("fleet.toml".to_owned()).or_default().push_str(&self.dns_table());
+            return documents.into_iter().collect();
         }
         let tenants = self.tenants.iter().map(|tenant| {
             let text = self.tenant_document(tenant, FIRST_VERSION);
