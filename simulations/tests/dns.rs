@@ -71,7 +71,7 @@ fn wildcard_and_apex_get_certificates_before_they_resolve() {
 
 #[test]
 fn host_that_leads_to_the_fleet_does_not_depend_on_its_challenge_name() {
-    with_hosts(&["broken.example", "caught.example"], async |fleet| {
+    with_hosts(&["broken.example", "caught.example", "*.broken.example"], async |fleet| {
         let ca = fleet.acme().unwrap();
         ca.set_fault(Some(CaFault::Blocked(ChallengeKind::Dns)));
         fleet.simulation().alias("_acme-challenge.broken.example", CHALLENGE);
@@ -82,6 +82,8 @@ fn host_that_leads_to_the_fleet_does_not_depend_on_its_challenge_name() {
             fleet.wait_for_certificate(host, 40 * SECOND).await.unwrap();
             assert_eq!(ca.orders(host), orders, "{host}");
         }
+        let answer = fleet.admin("eu-west-1", "/v1/domains").await.unwrap();
+        assert!(answer.text().contains("port 53"), "the wildcard has no other way: {}", answer.text());
     });
 }
 

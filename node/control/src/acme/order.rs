@@ -66,6 +66,7 @@ struct Session<'o> {
     transport: Transport,
     /// What an error means at the current step.
     failure: Cell<Failure>,
+    uses_dns: Cell<bool>,
 }
 
 impl Orderer {
@@ -197,6 +198,7 @@ impl Orderer {
                 authority,
             ),
             failure: Cell::new(Failure::Unavailable),
+            uses_dns: Cell::new(false),
         })
     }
 }
@@ -285,6 +287,7 @@ impl Session<'_> {
             let delegate = delegate.filter(|_| kind == ChallengeType::Dns01);
             let mut challenge = authorization.challenge(kind).ok_or("the challenge is missing")?;
             if let Some(tenant) = delegate {
+                self.uses_dns.set(true);
                 let record =
                     published.insert(Challenge { tenant, value: challenge.key_authorization().dns_value() });
                 if !dns01::publish(mesh, &acme.region, record.clone()).await {
@@ -386,10 +389,12 @@ impl Session<'_> {
         };
         let text: String =
             error.to_string().replace(char::is_control, " ").chars().take(ERROR_CHARS_MAX).collect();
-        let help = if failure == Failure::Challenge {
-            "; the name must lead to port 443 or 80 of a node"
-        } else {
-            ""
+        let help = match failure {
+            Failure::Challenge if self.uses_dns.get() => {
+                "; check the CNAME of `_acme-challenge`, the zone's delegation, and port 53 of its name servers"
+            }
+            Failure::Challenge => "; the name must lead to port 443 or 80 of a node",
+            _ => "",
         };
         OrderError { failure, message: format!("{}: {text}{help}", self.authority.directory) }
     }
