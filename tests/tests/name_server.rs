@@ -24,7 +24,7 @@ fn answers_follow_documents_and_the_state_of_nodes() {
         assert!(why.contains("192.0.2.2 not-receiving"), "{why}");
         let domains = command(&fleet, "domains union").await;
         for part in [
-            "CNAME union.edge.test",
+            "CNAME union.edge.test unknown",
             "edge.test is delegated to this fleet",
             "warning: ns.test does not resolve",
         ] {

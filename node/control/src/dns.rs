@@ -101,12 +101,17 @@ impl Publisher {
         };
         self.update_directory();
         let directory = self.directory.borrow();
-        if before.is_none() || *self.mesh.shared().readiness.joining.borrow() {
+        let is_joining = *self.mesh.shared().readiness.joining.borrow();
+        if before.is_none() || is_joining {
             self.patient_until = Some(Instant::now() + DESCRIPTION_WAIT_MAX);
         }
-        self.patient_until.take_if(|until| {
-            Instant::now() >= *until || self.inquiries.keys().all(|node| directory.has_joined(node).is_some())
+        let ended = self.patient_until.take_if(|until| {
+            let knows_all = self.inquiries.keys().all(|node| directory.has_joined(node).is_some());
+            !is_joining && (knows_all || Instant::now() >= *until)
         });
+        if ended.is_some() && self.indexer.is_some() && directory.edges().next().is_none() {
+            tracing::warn!("no reachable node has `ingress.public`; the names of tenants get SERVFAIL");
+        }
         let unchanged = before_with_policy.filter(|before| {
             Arc::ptr_eq(&before.locator, &snapshot.locator) && directory.edges().eq(before.edges())
         });

@@ -44,6 +44,7 @@ pub(super) fn run(DomainsOptions { tenant, admin, command }: DomainsOptions) -> 
         print(states(&[domain]));
         return Ok(());
     }
+    let is_for_one = tenant.is_some();
     let domains = block_on(call_as(admin.at(), &client::domains(&DomainQuery { tenant, check: true })))??;
     if admin.json {
         return print_json(&domains);
@@ -58,7 +59,7 @@ pub(super) fn run(DomainsOptions { tenant, admin, command }: DomainsOptions) -> 
             print(format_args!("{host}: its certificate covers one label, while the match covers several"));
         }
     }
-    print_records(&domains);
+    print_records(&domains, is_for_one);
     if let Some(zone) = &domains.zone {
         print_delegation(zone);
     }
@@ -111,10 +112,10 @@ fn states(domains: &[Domain]) -> String {
     )
 }
 
-fn print_records(Domains { addresses, caa, zone, domains }: &Domains) {
+fn print_records(Domains { addresses, caa, zone, domains }: &Domains, has_states: bool) {
     let mut lists_addresses = true;
     if let Some(Zone { records, .. }) = zone {
-        let columns = if records.iter().any(|record| record.set.is_some()) { 4 } else { 3 };
+        let columns = if has_states { 4 } else { 3 };
         let row = |DnsRecord { name, value, set, .. }: &DnsRecord| {
             let state = set.map_or("unknown", |is_set| if is_set { "set" } else { "missing" });
             [name, "CNAME", value, state].map(str::to_owned)[..columns].to_vec()
@@ -124,6 +125,9 @@ fn print_records(Domains { addresses, caa, zone, domains }: &Domains) {
             &["NAME", "TYPE", "VALUE", "STATE"][..columns],
             &records.iter().map(row).collect::<Vec<_>>(),
         ));
+        if has_states && records.iter().any(|record| record.set.is_none()) {
+            print("unknown: the node's resolver gave no answer, or the record is not among the first 32.");
+        }
         if records.iter().any(|record| record.name.starts_with('_')) {
             print("_acme-challenge is needed for wildcards, and for a certificate before the host moves.");
         }

@@ -110,7 +110,8 @@ fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {
 }
 
 fn dns(table: &Table<'_>) -> Vec<SocketAddr> {
-    let written = table.or("dns", Vec::new(), list(DNS_LISTENERS_MAX, address));
+    let listener = expecting::<SocketAddr>("an address and port such as `198.51.100.4:53`");
+    let written = table.or("dns", Vec::new(), list(DNS_LISTENERS_MAX, listener));
     for at in written.iter().filter(|at| at.value.port() == 0) {
         table.diagnostics().error_with(
             at.location,

@@ -81,9 +81,7 @@ fn signer(signer: &Signer) -> Part {
 }
 
 fn zone(DnsZone { name, name_servers }: &DnsZone) -> Part {
-    Part::default()
-        .with("zone", value(name))
-        .with_all(name_servers.iter().map(|server| (format!("name server {server}"), Part::default())))
+    Part::default().with("zone", value(name)).with("name_servers", value(&name_servers.join(", ")))
 }
 
 fn region(region: &Region) -> Part {

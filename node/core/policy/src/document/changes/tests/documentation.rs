@@ -33,7 +33,7 @@ struct Case(&'static str, &'static str, &'static str, &'static [&'static str]);
 
 #[test]
 fn change_of_every_documented_setting_is_reported() {
-    let fleet = format!("{FLEET}{SIGNERS}");
+    let fleet = format!("{FLEET}{SIGNERS}{DNS}");
     let before = documents(&fleet, &[Source::new("acme.toml", ACME)]);
     let mut odd = Vec::new();
     for (section, Case(key, old, new, expected)) in cases() {
@@ -59,6 +59,8 @@ fn every_documented_key_has_a_case() {
 fn cases() -> impl Iterator<Item = (&'static str, &'static Case)> {
     CASES.iter().flat_map(|(section, cases)| cases.iter().map(move |case| (*section, case)))
 }
+
+const DNS: &str = "[dns]\nzone = 'edge.net'\nname_servers = ['ns1.net']";
 
 const SIGNERS: &str = r#"
 [signers]
@@ -134,6 +136,9 @@ const CASES: &[(&str, &[Case])] = &[
         Case("sets", "[sets]", "[sets]\nFAR = [\"JP\"]", &["fleet: set FAR added"]),
         Case("revoked", "\"eu-1\"", "\"eu-2\"",
             &["+ fleet: node eu-1 no longer revoked", "- fleet: node eu-2 revoked"]),
+        Case("dns", DNS, "", &["fleet: dns removed"]),
+        Case("zone", "edge.net", "geo.net", &["fleet: dns.zone geo.net instead of edge.net"]),
+        Case("name_servers", "ns1.net", "ns2.net", &["fleet: dns.name_servers ns2.net instead of ns1.net"]),
         Case("removals_max", "version = 3", "version = 3\nremovals_max = 5", &["fleet: removals_max 5 added"]),
         Case("signers", "[signers]", "[signers]\nbob = { key = \"ed25519:1100000000000000000000000000000000000000000000000000000000000000\" }",
             &["fleet: signer bob added"]),
