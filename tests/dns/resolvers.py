@@ -50,6 +50,8 @@ class Unbound(Process):
     directory: "{directory}"
     use-syslog: no
     log-servfail: yes
+    # Pebble opens three connections for each challenge. Near the default of 10, Unbound closes idle ones early.
+    incoming-num-tcp: 200
     local-zone: "test." nodefault
     do-not-query-localhost: no
     use-caps-for-id: yes
