@@ -118,6 +118,8 @@ pub(super) fn simulate<T: Send + 'static>(
         jitter: Duration::ZERO,
         history_voters: 0,
         acme: false,
+        dns: false,
+        stand_ins: None,
         issuers: Vec::new(),
         tenants: vec![Rules::default().tenant()],
     };
