@@ -76,7 +76,7 @@ impl Head {
             echoes_request_id,
             variant: vary.variant(request.headers, profile.secret),
             vary,
-            marks: purge::marks(&request, profile.key.url, response),
+            marks: purge::marks(request.authority, request.path, profile.key.url, response),
         }
     }
 

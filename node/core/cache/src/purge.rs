@@ -12,8 +12,6 @@ use http::uri::{Authority, PathAndQuery};
 use http::{StatusCode, Uri};
 use siphasher::sip::SipHasher13;
 
-use crate::request::Request;
-
 /// The hash of a URL, prefix or tag, which is the same on all nodes. A collision only purges too much.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(u64);
@@ -97,14 +95,14 @@ pub fn invalidated_urls(
 }
 
 /// Returns all marks by which a response can be purged.
-pub(crate) fn marks(request: &Request<'_>, url: Mark, response: &Headers) -> Box<[Mark]> {
+pub(crate) fn marks(authority: &Authority, path: &str, url: Mark, response: &Headers) -> Box<[Mark]> {
     let keys = response
         .elements("surrogate-key")
         .chain(response.elements("cache-tag"))
         .flat_map(|keys| keys.split(u8::is_ascii_whitespace));
     let mut tags = keys.filter(|key| !key.is_empty());
     let mut marks = vec![url];
-    marks.extend(prefixes(without_port(request.authority), request.path));
+    marks.extend(prefixes(without_port(authority), path));
     marks.extend(tags.by_ref().take(TAGS_MAX).map(Mark::of_tag));
     marks.extend(tags.next().map(|_| Mark::ANY_TAG));
     marks.as_slice().into()
