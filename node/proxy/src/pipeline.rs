@@ -167,6 +167,10 @@ impl EdgeRequest {
                     failover.await_suspect_until(gateway, &snapshot, facts, &routed, *deadline)
                 {
                     Box::pin(self.gateway.snapshots.replaced(&snapshot, until)).await;
+                    if !self.is_admitted {
+                        // The cache had nothing for an outage, but applies if the node is back.
+                        self.facts.cache = CacheStage::Ahead;
+                    }
                     continue;
                 }
             }
