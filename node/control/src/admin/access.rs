@@ -130,7 +130,7 @@ impl Access {
 
     /// Checks that `token` may purge the cache of `tenant`.
     pub(super) fn check_purge(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
-        match token.and_then(|token| self.known(token)).filter(|known| known.role == AdminRole::Purger) {
+        match self.purger(token) {
             None => self.check(token, AdminRole::Operator),
             Some(purger) if purger.tenants.iter().flatten().any(|listed| listed == tenant) => Ok(()),
             Some(purger) => Err(insufficient_role(purger, AdminRole::Operator)),
@@ -139,8 +139,7 @@ impl Access {
 
     /// Returns the limit for a call outside of the tenant API. Purgers have their own, because tenants hold such tokens.
     fn rate_for(&self, token: Option<&str>) -> &CallRate {
-        let purger =
-            token.and_then(|token| self.known(token)).filter(|known| known.role == AdminRole::Purger);
+        let purger = self.purger(token);
         self.tokens
             .iter()
             .position(|known| Some(known) == purger)
@@ -207,6 +206,10 @@ impl Access {
         }
     }
 
+    fn purger(&self, token: Option<&str>) -> Option<&AdminToken> {
+        self.known(token?).filter(|known| known.role == AdminRole::Purger)
+    }
+
     fn known(&self, token: &str) -> Option<&AdminToken> {
         // Compares hashes, so that the duration reveals nothing about any token.
         let hash = digest(&SHA256, token.as_bytes());
@@ -256,8 +259,8 @@ pub(super) async fn guard(State(state): State<Arc<AdminState>>, request: Request
     if route.is_some_and(Route::is_open) {
         return next.run(request).await;
     }
-    let role = if route == Some(Route::Purge) {
-        // The handler checks the rest, because the tenant is in the body.
+    let role = if route == Some(Route::Purge) && state.access.purger(bearer(request.headers())).is_some() {
+        // The handler checks the tenant, which is in the body.
         AdminRole::Purger
     } else if request.method() == Method::POST {
         AdminRole::Operator

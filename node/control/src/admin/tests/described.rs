@@ -57,6 +57,11 @@ fn every_response_matches_api_description() {
                 assert_eq!((status, &problem["title"]), (409, &"No history".into()), "{path}");
                 continue;
             }
+            if path == "/v1/purge" {
+                let (status, problem) = server.ask("POST", path).await;
+                assert_eq!((status, &problem["title"]), (400, &"Invalid purge".into()));
+                continue;
+            }
             if path.starts_with("/v1/domains") {
                 let (status, problem) = server.ask(&method.to_uppercase(), path).await;
                 assert_eq!((status, &problem["title"]), (409, &"No ACME".into()), "{path}");
