@@ -1,7 +1,6 @@
 """Runs http-cache-tests against `cache = true`. Exactly the tests in failures.toml must fail."""
 
 import json
-import os
 import tomllib
 from pathlib import Path
 
@@ -13,7 +12,7 @@ HERE = Path(__file__).parent
 
 class Conformance(Case):
     def test_only_the_listed_tests_fail(self):
-        suite = os.environ["SUITE"]
+        suite = (Path.home() / "http-cache-tests").resolve()
         settings = {"npm_config_protocol": "http", "npm_config_port": "3000", "npm_config_pidfile": self.directory / "pid"}
         origin = self.enterContext(Process(self.directory / "origin.log", "node", f"{suite}/server/server.mjs", **settings))
         origin.until_listening("127.0.0.1", 3000)
@@ -31,7 +30,7 @@ class Conformance(Case):
             unexpected = {name: result["error"] for name, result in results.items() if bool(result["error"]) != (name in listed)}
             if not unexpected:
                 break
-            print(f"unexpected results: {' '.join(unexpected)}")
+            print(f"unexpected results: {unexpected}")
 
         for kind in "required", "optimal":
             errors = [result["error"] for result in results.values() if result["kind"] == kind]
