@@ -3,7 +3,9 @@
 import http.client
 import queue
 import random
+import signal
 import threading
+import time
 
 from case import ONLY_EU, CacheCase, settle
 from harness import TIMEOUT_S, eventually
@@ -133,3 +135,21 @@ class AtEdge(CacheCase):
 class AtServingNode(AtEdge):
     residency = ONLY_EU
     caching_nodes = 1
+
+
+class StalledPeer(CacheCase):
+    def test_misses_that_wait_for_a_suspected_node_still_use_the_cache(self):
+        def responses_after_stall():
+            path = self.origin.add().path
+            self.text(f"{path}/before")
+            self.serving.child.send_signal(signal.SIGSTOP)
+            # This request gets no acknowledgement, so the edge suspects its peer.
+            self.start(f"{path}/during")
+            time.sleep(0.5)
+            clients = [self.start(path) for _ in range(10)]
+            self.serving.child.send_signal(signal.SIGCONT)
+            responses = [client.finish() for client in clients]
+            return all(response.status == 200 for response in responses) and responses
+
+        responses = eventually("the stall is too short for a refusal", responses_after_stall)
+        self.assertEqual(len({response.body for response in responses}), 1)
