@@ -58,6 +58,7 @@ fn uploads_wait_for_the_first_backend_to_listen_also_through_a_tunnel() {
         let mut consul = start_with(&mut fleet, &[]).await;
         let node = &fleet.nodes[0];
         until_pool(node, |pool| pool.scaled_to_zero).await;
+        assert_eq!(fleet.why(&node.name, "shop", None, "/").await.stages[0].stage, "wait_for_backends");
         let uploads = ["eu-central", "us-east"].map(|region| upload(fleet.edge(region)));
         until_demand(node, |demand| demand.waiting == 2).await;
 

@@ -101,7 +101,7 @@ fn of_node(state: &AdminState, query: &DemandQuery) -> Result<Demand, Problem> {
     };
     let (pool, shared) = found.ok_or_else(|| {
         let detail = format!(
-            "`{}` has no such pool; call a node of the pool's region, whose /v1/pools lists it",
+            "`{}` has no such pool; leave `pool` out for `[pools.REGION]`, and call a node of that region",
             state.region
         );
         problem(404, "unknown-pool", "Unknown pool", detail)

@@ -70,6 +70,16 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         decided.decision = Decision::Refuse(reason);
     }
     gate.locate_cache(decided.rationale.record_here);
+    if let Decision::Local { pool, .. } = decided.decision
+        && snapshot.pools.pool(tenant, pool).is_some_and(|pool| !pool.has_usable_backend())
+    {
+        gate.stages.push(WhyStage {
+            stage: "wait_for_backends".to_owned(),
+            route: None,
+            result: "applies".to_owned(),
+            detail: "the pool has no usable backend, so the request waits for one".to_owned(),
+        });
+    }
     let limiters = snapshot.budgets.of(tenant).iter();
     let leases = state.shared.leases.status();
     let limiters =

@@ -63,6 +63,9 @@ fn row(usable: usize, pool: &Pool) -> Vec<String> {
     let mut failing = pool.backends.iter().filter(|backend| !backend.healthy);
     let failure = match pool.backends[..] {
         [] if pool.scaled_to_zero => None,
+        [] if pool.sources.iter().any(|source| source.is_failing() && !source.source.starts_with("dns:")) => {
+            Some("no backend: discovery fails".to_owned())
+        }
         [] if pool.sources.iter().any(|source| !source.source.starts_with("dns:")) => {
             Some("no backend: the service has no endpoints".to_owned())
         }

@@ -154,7 +154,11 @@ fn url(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryUrl> {
     let url = RegistryUrl::parse(&text(diagnostics, node)?);
     if url.is_none() {
         let message = "expected a URL with `http://` or `https://`, and without a user or query";
-        diagnostics.error_with(node.location, message, "credentials belong into `token_file`");
+        diagnostics.error_with(
+            node.location,
+            message,
+            "write `http://HOST:PORT`; any password goes in `token_file`",
+        );
     }
     url
 }

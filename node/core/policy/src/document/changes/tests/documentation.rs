@@ -151,7 +151,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("backend_networks", "backend_networks = [\"10.0.0.0/8\"], ", "",
             &["+ fleet: signer ann: backend_networks any instead of [10.0.0.0/8]"]),
         Case("backends", "retired = false", "backends = ['consul:a*']",
-            &["fleet: signer ann: limit to backends added", "fleet: signer ann: backend consul:a* added"]),
+            &["fleet: signer ann: backend consul:a* added", "fleet: signer ann: limit to backends added"]),
         Case("retired", "retired = false", "retired = true",
             &["fleet: signer ann: retired true instead of false"]),
         Case("country", "country = \"GB\"", "country = \"IE\"",

@@ -99,6 +99,10 @@ fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Backend> {
         };
         return Some(Backend { host: BackendHost::Service(Arc::new(service)), port: 0, weight: 1 });
     }
+    if written.starts_with("k8s:") && written.contains('/') {
+        diagnostics.error(node.location, format!("expected {}", Registry::Kubernetes.syntax()));
+        return None;
+    }
     let written = url::host_and_port(diagnostics, node.location, written)?;
     if let Ok(address) = written.parse::<SocketAddr>() {
         return Some(address.into());

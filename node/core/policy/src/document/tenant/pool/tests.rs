@@ -309,6 +309,7 @@ fn services_need_format_5_and_hosts_of_the_same_name_do_not() {
 fn mistakes_in_services_and_function_urls_are_reported() {
     for (text, expected) in [
         ("backends = ['kubernetes:api']", "expected `kubernetes:NAMESPACE/SERVICE`"),
+        ("backends = ['k8s:shop/api']", "expected `kubernetes:NAMESPACE/SERVICE`"),
         ("backends = ['eureka:api', 'eureka:API']", "written twice"),
         ("backends = ['a:1']\nwait_for_backends = '1s'", "always has the backend `a:1`"),
         ("backends = ['a:1']\nhost = 'https://a.example'", "expected a host"),

@@ -28,7 +28,7 @@ pub(super) fn host_and_port(
     };
     let authority = rest.strip_suffix('/').unwrap_or(rest);
     if authority.contains(['/', '?', '#', '@']) {
-        let help = "a `[[route]]` with `rewrite` changes paths, and `headers` adds credentials";
+        let help = "a `[[route]]` with `rewrite` changes paths, and `secret_headers` adds credentials";
         diagnostics.error_with(location, "expected a URL without a path, query or user", help);
         return None;
     }
