@@ -32,7 +32,8 @@ class Consul(Case):
         # A name that does not exist is asked for less and less often, so these exist before the nodes start.
         for number in range(1, 11):
             register("ten", f"10.245.1.{number}")
-        register("many", "10.245.2.1", 8000)
+        for port in range(8000, 8100):
+            register("many", "10.245.2.1", port)
         for address, port in ("", 8081), ("fd00::1", 8080), ("10.245.3.1", 0):
             register("addresses", address, port)
         for service, weight in ("light", 1), ("heavy", 20_000):
@@ -57,10 +58,6 @@ class Consul(Case):
         cls.consul.start()
         cls.consul.until("Consul has a leader", lambda: json.loads(call("GET", "health/service/consul")))
 
-    def reload(self, config):
-        self.config.write_text(json.dumps(config))
-        call("PUT", "agent/reload")
-
     def expect(self, tenant, *apps):
         until_backends(self.node, tenant, [app.name for app in apps])
         until_served(self.edge, tenant, apps)
@@ -74,11 +71,6 @@ class Consul(Case):
         self.expect("ten-srv", *apps)
 
     def test_srv_yields_more_instances_than_fit_a_datagram(self):
-        config = json.loads(self.config.read_text())
-        self.addCleanup(self.reload, config)
-        self.reload(config | {"dns_config": {"enable_truncate": True}})
-        for port in range(8000, 8100):
-            register("many", "10.245.2.1", port)
         until_backends(self.node, "many-srv", [f"10.245.2.1:{port}" for port in range(8000, 8100)])
 
     def test_empty_and_ipv6_addresses_are_used_and_port_zero_is_not(self):

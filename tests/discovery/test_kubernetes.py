@@ -152,8 +152,7 @@ class Kubernetes(Case):
         self.assertEqual([receive(request) for request in requests], [app.name] * 2)
 
     def test_clients_that_leave_stop_waiting(self):
-        requests = [send(address, "impatient.test") for address in self.addresses]
-        requests.append(send(self.edge.address, "impatient.test", "body"))
+        requests = [send(address, "impatient.test", body) for address in self.addresses for body in ("", "body")]
         self.until_waiting("impatient", len(requests))
         for request in requests:
             request.close()
