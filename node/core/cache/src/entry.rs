@@ -63,7 +63,7 @@ impl Head {
             }
         }
         if !headers.contains("date") {
-            headers.append("date", httpdate::fmt_http_date(wall));
+            headers.append("date", httpdate::fmt_http_date(std::time::UNIX_EPOCH + wall));
         }
         headers.set_spellings(response.spellings());
         let vary = Vary::of(response);

@@ -1,6 +1,6 @@
 //! Decides whether a response may be stored, for whom, and for how long (RFC 9111, sections 3 and 4.2).
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::{Moment, RegionIndex};
@@ -20,8 +20,8 @@ pub struct Exchange<'a> {
     pub region: RegionIndex,
     pub sent: Moment,
     pub received: Moment,
-    /// Stands in for a missing `Date`. No age depends on it.
-    pub wall: SystemTime,
+    /// The time since 1970, which stands in for a missing `Date`. No age depends on it.
+    pub wall: Duration,
 }
 
 /// When and by whom a response may be used. The default permits no use.
@@ -49,7 +49,7 @@ impl Freshness {
             let expires = response.get("expires").filter(|_| !directives.is_targeted)?;
             let date = response.get("date").and_then(date::parse).unwrap_or(exchange.wall);
             let expires = date::parse(expires).filter(|_| response.get_only("expires").is_some());
-            Some(expires.and_then(|expires| expires.duration_since(date).ok()).unwrap_or_default())
+            Some(expires.and_then(|expires| expires.checked_sub(date)).unwrap_or_default())
         });
         let is_no_cache = directives.no_cache || response.has_element("pragma", "no-cache");
         let implicit = if is_no_cache { Some(Duration::ZERO) } else { settings.default_ttl };

@@ -1,7 +1,7 @@
 //! A store with two tenants, and requests and responses written as text.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::{Moment, RegionIndex, RegionSet};
@@ -18,7 +18,7 @@ pub(crate) struct Node {
     pub(crate) store: Store<()>,
     pub(crate) policy: Policy,
     pub(crate) now: Moment,
-    pub(crate) wall: SystemTime,
+    pub(crate) wall: Duration,
     /// The regions that requests permit. The first one responds.
     pub(crate) regions: RegionSet,
 }
@@ -35,7 +35,7 @@ impl Node {
     pub(crate) fn new(keys: &str) -> Self {
         let mut store = Store::default();
         store.set_bytes_max(BYTES_MAX);
-        let wall = httpdate::parse_http_date(NOON).unwrap();
+        let wall = crate::date::parse(NOON.as_bytes()).unwrap();
         Self { store, policy: policy(keys), now: Moment::from_millis(1_000), wall, regions: regions(&[0]) }
     }
 

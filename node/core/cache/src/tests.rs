@@ -49,7 +49,7 @@ fn lifetime_comes_from_the_most_specific_source() {
 fn wall_clock_changes_no_age() {
     let day = Duration::from_hours(24);
     let mut node = Node::new("cache = true");
-    for wall in [node.wall - day, node.wall + day] {
+    for wall in [node.wall.saturating_sub(day), node.wall + day] {
         node.wall = wall;
         node.put(URL, "", &format!("date: {NOON}\nexpires: Fri, 01 Jan 2027 12:01:00 GMT"), 1);
         node.pass(59);

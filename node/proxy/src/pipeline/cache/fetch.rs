@@ -234,7 +234,7 @@ impl Fetch {
             region,
             sent: self.sent,
             received: clock.now(),
-            wall: clock.wall(),
+            wall: clock.wall().duration_since(std::time::UNIX_EPOCH).unwrap_or_default(),
         }
     }
 }
