@@ -1,6 +1,7 @@
 //! What the console shows about one row: labelled values and sentences, in sections.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use graticule_node_api::Finding;
 
@@ -59,4 +60,14 @@ impl Description {
 /// Joins items with commas.
 pub(crate) fn joined(items: impl IntoIterator<Item = impl Display>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// Formats a duration with a suitable unit: `12 s`, `3 min`, `5 h`, `2 d`.
+pub(crate) fn format_duration(duration: Duration) -> String {
+    match duration.as_secs() {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
+        seconds => format!("{} d", seconds / 86_400),
+    }
 }

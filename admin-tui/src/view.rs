@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use graticule_node_api::connection_advice;
-use graticule_node_diagnosis::format_duration;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Position, Rect, Size};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear};
 
+use crate::description::format_duration;
 use crate::screens::{PROBLEMS, REGIONS, SCREENS};
 use crate::state::{Link, Mode, Prompt, State};
 use crate::theme::Level;

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_node_api::{List, Node, Reload, Reported};
-use graticule_node_diagnosis::format_duration;
 
 use super::{Cell, Row, Screen, titles};
-use crate::description::{Description, joined};
+use crate::description::{Description, format_duration, joined};
 use crate::fleet::Fleet;
 use crate::theme::Level;
 

@@ -4,10 +4,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use graticule_node_api::{List, Pool, PoolBackend, PoolSource, Reported};
-use graticule_node_diagnosis::format_duration;
 
 use super::{Cell, Row, Screen, is_within, titles};
-use crate::description::Description;
+use crate::description::{Description, format_duration};
 use crate::fleet::Fleet;
 use crate::subscriptions::RequestFilter;
 use crate::theme::Level;

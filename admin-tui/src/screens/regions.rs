@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use graticule_node_api::links::{LinkFault, RegionLink, region_links};
 use graticule_node_api::{DrainQuery, List, Region, Status};
-use graticule_node_diagnosis::links::{LinkFault, RegionLink, region_links};
 
 use super::{Cell, Row, Screen, figures, summary, titles};
 use crate::description::{Description, joined};

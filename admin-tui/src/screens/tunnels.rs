@@ -1,7 +1,7 @@
 //! Connections between nodes.
 
+use graticule_node_api::links::LOSS_WARNING;
 use graticule_node_api::{List, Reported, Tunnel};
-use graticule_node_diagnosis::links::LOSS_WARNING;
 
 use super::{Cell, Row, Screen, regions, titles};
 use crate::description::{Description, joined};

@@ -1,7 +1,7 @@
 //! Draws the regions and their links on a world map.
 
 use graticule_node_api::Region;
-use graticule_node_diagnosis::links::region_links;
+use graticule_node_api::links::region_links;
 use ratatui::Frame;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};

@@ -16,6 +16,7 @@ mod fleet;
 mod forecast;
 pub mod history;
 mod latencies;
+pub mod links;
 mod openapi;
 mod purge;
 mod reports;

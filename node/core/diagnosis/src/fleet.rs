@@ -8,7 +8,7 @@ use graticule_node_api::{Finding, Reported};
 
 use crate::kind::{Kind, NAMES_MAX, Severity};
 use crate::reports::Reports;
-use crate::words::{listed, printable};
+use crate::words::listed;
 use crate::{links, nodes, slow_regions, tenants};
 
 /// Returns the worst 200 problems of the fleet, with their ranks.
@@ -97,7 +97,7 @@ fn sanitised(mut finding: Finding) -> Finding {
     for text in
         [severity, kind, subject, summary, cause, action, runbook].into_iter().chain(tenants).chain(region)
     {
-        *text = printable(&text[..text.floor_char_boundary(TEXT_BYTES_MAX)]);
+        *text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].replace(char::is_control, " ");
     }
     finding
 }

@@ -4,7 +4,7 @@
 mod departure;
 mod fleet;
 mod kind;
-pub mod links;
+mod links;
 pub mod local;
 mod nodes;
 mod reports;
@@ -15,4 +15,3 @@ mod words;
 
 pub use fleet::diagnose;
 pub use reports::Reports;
-pub use words::{format_duration, printable};

@@ -1,20 +1,15 @@
-//! Formats lists, durations and the texts of peers for operators.
+//! Formats lists, figures and durations for operators.
 
 use std::time::Duration;
 
-/// Formats a duration with a suitable unit: `12 s`, `3 min`, `5 h`, `2 d`.
-pub fn format_duration(duration: Duration) -> String {
-    match duration.as_secs() {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} d", seconds / 86_400),
-    }
-}
-
-/// Replaces control characters, which a terminal would interpret, with spaces.
-pub fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
+/// Formats a duration in the largest unit of which it has at least two.
+pub(crate) fn format_duration(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let (length, unit) = [(86_400, "d"), (3_600, "h"), (60, "min")]
+        .into_iter()
+        .find(|(length, _)| seconds >= 2 * length)
+        .unwrap_or((1, "s"));
+    format!("{} {unit}", seconds / length)
 }
 
 /// Returns the first names, and the number of the others.
