@@ -103,10 +103,9 @@ fn check_reports_mistakes_in_settings_and_documents() {
         assert!(found.contains("the fleet has no zone") && !found.contains("drain.delay"), "{found}");
         add_zone(&fleet);
         let found = check(0).await;
-        assert!(
-            found.contains("`drain.delay` is below the TTL") && found.contains("`a_b` is no DNS label"),
-            "{found}"
-        );
+        assert!(found.contains("`drain.delay` is below the TTL"), "{found}");
+        let documents = run(["check", fleet.documents().to_str().unwrap()]).await.succeeded();
+        assert!(documents.stderr.contains("`a_b` is no DNS label"), "{}", documents.stderr);
         node.configure_also("[drain]\ndelay = '30s'\ndeadline = '60s'");
         assert!(!check(0).await.contains("drain.delay"));
         node.reconfigure("[ingress]", "[ingress]\ntcp = ['0.0.0.0:5300']");
