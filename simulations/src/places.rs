@@ -8,7 +8,7 @@ use graticule_geo::{Country, STARTER_SETS};
 
 use crate::plan::RegionPlan;
 
-/// Returns whether `place` (`country:DE`, `set:EU`, `label:x` or `any`) includes a region.
+/// Returns whether `place` (`country:DE`, `set:EU`, `label:x`, `region:NAME` or `any`) includes a region.
 pub(crate) fn includes(place: &str, region: &RegionPlan) -> bool {
     match place.split_once(':') {
         None => place == ANY,
@@ -64,10 +64,10 @@ mod tests {
 
     #[test]
     fn a_region_matches_its_country_sets_and_labels() {
-        for place in ["country:DE", "set:EU", "set:EEA", "label:west", "any"] {
+        for place in ["country:DE", "set:EU", "set:EEA", "label:west", "region:r", "any"] {
             assert!(includes(place, &region("DE")), "{place}");
         }
-        for place in ["country:DE", "set:EU", "set:NONE", "label:east", "region:r"] {
+        for place in ["country:DE", "set:EU", "set:NONE", "label:east", "region:other"] {
             assert!(!includes(place, &region("US")), "{place}");
         }
     }
