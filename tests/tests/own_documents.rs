@@ -39,9 +39,11 @@ fn rehearsal_predicts_what_killing_a_region_of_the_demo_does() {
         assert_eq!(measured["regions"][0]["nodes"], 1);
 
         let fail_exactly = async |expected: &BTreeSet<&str>| {
+            // A cache would still have the responses from before the failure.
+            let path = if expected.is_empty() { "/before" } else { "/after" };
             let mut failing = BTreeSet::new();
             for tenant in items(&demo["tenants"]) {
-                let request = TestRequest::get(text(&tenant["hosts"][0]), "/");
+                let request = TestRequest::get(text(&tenant["hosts"][0]), path);
                 if ask(text(&edge["http"]).parse().unwrap(), &request).await.status.is_server_error() {
                     failing.insert(text(&tenant["id"]));
                 }
