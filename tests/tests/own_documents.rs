@@ -319,6 +319,10 @@ const KINDS: &[(&str, &str)] = &[
         pools.de = { backends = ['https://grpc.test'], protocol = 'http2', check.kind = 'grpc' }
         pools.ie = { backends = ['10.0.0.1:443'], tls = { name = 'a.test', ca = 'ca.pem', client_certificate = 'own' } }"),
     ("h2c", "plan = 'pro'\npools = { de = { backends = ['a:1'], protocol = 'http2' }, ie.backends = ['a:1'] }"),
+    ("serverless", "plan = 'pro'
+        cache.default_ttl = '1h'
+        pools.de = { backends = ['kubernetes:shop/api:http'], wait_for_backends = '30s' }
+        pools.ie = { backends = ['https://f.test'], host = 'f.test', secret_headers.x-key = 'orders' }"),
     ("sealed", "plan = 'pro'\nresidency = { allow = ['set:HOME', 'country:IE'], receive = 'allowed' }"),
     ("metered", "plan = 'pro'\nbudgets = { rate = { rate = '9000/s', strict = true }, day.quota = '90000/day' }"),
     ("tcp", "plan = 'bare'

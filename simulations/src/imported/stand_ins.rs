@@ -155,7 +155,9 @@ impl Rewriter<'_> {
                 set(pool, "tls", toml! { name = BACKEND_NAME ca = AUTHORITY });
             }
             set(pool, "backends", backends(&written, number, region));
-            pool.remove("proxy_protocol");
+            pool.retain(|key, _| {
+                !["proxy_protocol", "host", "secret_headers", "wait_for_backends"].contains(&key)
+            });
             if let Some(check) = table(pool, "check") {
                 self.check(check);
             }
@@ -202,6 +204,8 @@ impl Rewriter<'_> {
 
     /// Rewrites the request policies of a tenant or a route. Simulated clients count as those of privileged networks.
     fn policies(self, route: &mut Table) {
+        // A stored response would hide that no backend is left.
+        replace(route, "cache", false);
         replace(route, "networks", toml! { allow = [ALL_CLIENTS] });
         if let Some(respond) = table(route, "respond") {
             replace(respond, "file", PAGE);
