@@ -69,10 +69,18 @@ impl History {
         };
         let has_rules_of =
             |node| header(receipt, "x-release") >= self.rules_at(exchange, node)[0].release as usize;
-        let is_public = request.path.starts_with("/members") || fetcher.key.is_none();
+        // Where anyone has access, a revoked key is removed, and the backend responds as it does to everybody.
+        let is_anonymous = receipt
+            .other_headers
+            .iter()
+            .all(|(name, _)| name != "x-graticule-consumer" && name != "x-api-key");
+        let is_public = request.path.starts_with("/members") || is_anonymous;
         [
             ("region", at_edge().any(|rules| rules.permit(request, &receipt.region))),
-            ("place", answer.took >= ROUND_TRIP || caching().any(|node| node == request.edge)),
+            (
+                "place",
+                answer.took >= ROUND_TRIP || at_edge().any(|rules| rules.permit(request, request.edge)),
+            ),
             ("access", at_edge().any(|rules| rules.admit(request))),
             ("caller", fetcher.path == request.path && (is_public || fetcher.key == request.key)),
             ("purge", !caching().all(is_purged_at)),
