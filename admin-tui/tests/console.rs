@@ -229,7 +229,7 @@ fn operator_finds_drains_and_loses_nodes() {
     terminal.enter(":fleet");
     terminal
         .wait_for("traffic in us-east", |screen| served(screen, "us-east").is_some_and(|rate| rate > 5.0));
-    terminal.enter("/us-east");
+    terminal.enter("/^us-east$");
     terminal.press("c");
     terminal.wait_for("a forecast", |screen| screen.contains("requests/s move from us-east"));
     terminal.press("y");
@@ -283,7 +283,7 @@ fn first_screen_of_a_small_terminal_names_six_incidents() {
     ];
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let names_all = |text: &str| INCIDENTS.iter().all(|incident| words(text).contains(&words(incident)));
-    let demo = Demo::start(&["--incident", "all"]);
+    let demo = Demo::start(&["--incident", "all", "--nodes-per-region", "1"]);
     let terminal = Terminal::open(80, 24);
     let program = env!("CARGO_BIN_EXE_graticule-tui");
     let recording = format!("{}/incidents-{}.jsonl", env!("CARGO_TARGET_TMPDIR"), std::process::id());
