@@ -176,7 +176,7 @@ fn model_notices_rules_and_purges_that_nodes_have_ignored() {
         exchange.request.key = Some("bob");
     }
     assert_eq!(
-        Vec::from_iter(history.violations().into_keys()),
+        history.violations().into_keys().collect::<Vec<_>>(),
         ["access", "caller", "place", "purge", "region", "rules"]
     );
 }
