@@ -31,10 +31,12 @@ pub(super) fn wrong(document: &Value, schema: &Value, value: &Value) -> Option<S
         return items.iter().find_map(|item| wrong(document, &schema["items"], item));
     }
     let fields = value.as_object()?;
-    let known = schema["properties"].as_object().unwrap();
     let missing = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let missing = missing.filter(|name| !fields.contains_key(*name)).map(|name| format!("no {name}")).next();
-    let field = |(name, value): (&String, &Value)| match known.get(name) {
+    let field = |(name, value): (&String, &Value)| match schema["properties"]
+        .get(name)
+        .or(schema.get("additionalProperties").filter(|values| values.is_object()))
+    {
         None => Some(format!("{name} is not described")),
         Some(schema) => wrong(document, schema, value).map(|wrong| format!("{name}: {wrong}")),
     };
@@ -90,10 +92,11 @@ fn every_response_matches_api_description() {
             }
             let content = &operation["responses"]["200"]["content"];
             let Some(schema) = content.get("application/json").map(|json| &json["schema"]) else { continue };
-            let query = if ["/v1/why", "/v1/quotas", "/v1/demand"].contains(&path.as_str()) {
-                "?tenant=acme"
-            } else {
-                ""
+            let query = match path.as_str() {
+                "/v1/why" | "/v1/quotas" | "/v1/demand" => "?tenant=acme",
+                // An earlier call has cordoned the node.
+                "/v1/ready" => "?exclude=cordoned",
+                _ => "",
             };
             let (status, answer) = server.ask(&method.to_uppercase(), &format!("{path}{query}")).await;
             assert_eq!(status, 200, "{path}");
