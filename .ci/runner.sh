@@ -8,6 +8,7 @@ main() {
     exec 9>"$cache/lock"
     flock --nonblock 9 || { echo "ci: waiting for another run that uses $cache" && flock 9; }
     enter_stable_copy
+    check_inputs
     # With --all, the steps that pass leave a file here until the whole run has passed.
     progress="$cache/progress/$tree"
     scratch="$(mktemp -d)"
@@ -92,6 +93,17 @@ enter_stable_copy() {
     unset BINARIES CARGO_BUILD_BUILD_DIR
 }
 
+# A path that has moved must not silently stop being an input, nor fail a run only when its step is reached.
+check_inputs() {
+    local name inputs input status=0
+    while read -r name inputs; do
+        for input in $inputs; do
+            git cat-file -e "$tree:$input" 2>/dev/null || { echo "ci: $input does not exist; update the inputs of $name in .ci/run" >&2 && status=2; }
+        done
+    done < <(listing=1 every_step | sed -n 's/ when these change://p')
+    return "$status"
+}
+
 always() { # NAME COMMAND...
     if is_selected "$1" always; then run_step "$@"; fi
 }
@@ -104,14 +116,10 @@ only_with_all() { # NAME COMMAND...
 # Runs a step unless it has passed with the same command, script, compiler and inputs.
 on_change() { # NAME 'INPUT...' COMMAND...
     is_selected "$1" "when these change: $2" || return 0
-    local name="$1" inputs input hashes passed
+    local name="$1" inputs hashes passed
     read -ra inputs <<<"$2 .ci/lib.sh"
     shift 2
     [[ "$1" != .ci/* ]] || inputs+=("$1")
-    # A path that has moved must not silently stop being an input.
-    for input in "${inputs[@]}"; do
-        git cat-file -e "$tree:$input" 2>/dev/null || { echo "ci: $input does not exist; update the inputs of $name in .ci/run" >&2 && exit 2; }
-    done
     hashes="$(git ls-tree -r "$tree" -- "${inputs[@]}")"
     passed="$cache/passed/$name-$(sha256sum <<<"$* $(rustc --version) ${PROVIDER_MIRROR:-} $hashes" | cut -c 1-32)"
     if [ -z "$all" ] && [ -e "$passed" ]; then
