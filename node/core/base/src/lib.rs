@@ -3,6 +3,8 @@
 pub mod cache_outcome;
 pub mod calendar;
 pub mod client_key;
+pub mod cost;
+pub mod model;
 pub mod network_set;
 pub mod outcome;
 pub mod refusal;

@@ -1,0 +1,90 @@
+//! Amounts of money, and the prices of models.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::model::Tokens;
+
+/// Billionths of the one currency in which a fleet states its prices. The text form is a decimal number.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Cost(pub u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected a number below 18 billion with at most 9 decimal places, such as \"2.50\"")]
+pub struct InvalidCost;
+
+/// What a million tokens of each kind cost.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Prices {
+    pub input: Cost,
+    pub cached_input: Cost,
+    pub cache_write: Cost,
+    pub output: Cost,
+}
+
+impl Prices {
+    /// Rounds up, so that no request is free because it is small.
+    pub fn cost(&self, tokens: &Tokens) -> Cost {
+        let uncached = tokens.input.saturating_sub(tokens.cached_input).saturating_sub(tokens.cache_write);
+        let items = [
+            (uncached, self.input),
+            (tokens.cached_input, self.cached_input),
+            (tokens.cache_write, self.cache_write),
+            (tokens.output, self.output),
+        ];
+        let products = items.into_iter().map(|(count, price)| u128::from(count) * u128::from(price.0));
+        Cost(products.fold(0, u128::saturating_add).div_ceil(1_000_000).try_into().unwrap_or(u64::MAX))
+    }
+}
+
+impl FromStr for Cost {
+    type Err = InvalidCost;
+
+    fn from_str(text: &str) -> Result<Self, InvalidCost> {
+        let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+        let is_number = |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+        if !is_number(whole) || !is_number(fraction) || fraction.len() > PLACES {
+            return Err(InvalidCost);
+        }
+        format!("{whole}{fraction:0<PLACES$}").parse().map(Self).map_err(|_| InvalidCost)
+    }
+}
+
+impl fmt::Display for Cost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = format!("{}.{:0PLACES$}", self.0 / UNIT, self.0 % UNIT);
+        f.pad(text.trim_end_matches('0').trim_end_matches('.'))
+    }
+}
+
+const PLACES: usize = 9;
+const UNIT: u64 = 1_000_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decimal_text_is_exact() {
+        for (text, billionths) in [("0", 0), ("2.5", 2_500_000_000), ("100", 100 * UNIT), ("0.000000001", 1)]
+        {
+            assert_eq!(text.parse(), Ok(Cost(billionths)));
+            assert_eq!(Cost(billionths).to_string(), text);
+        }
+        for text in ["", "-1", "+1", "1,5", "1.", "1e3", "$2", "0.0000000001", "19000000000"] {
+            assert_eq!(text.parse::<Cost>(), Err(InvalidCost), "{text}");
+        }
+    }
+
+    #[test]
+    fn each_token_is_priced_once() {
+        let [input, cached_input, cache_write, output] =
+            ["2", "0.2", "4", "10"].map(|text| text.parse().unwrap());
+        let prices = Prices { input, cached_input, cache_write, output };
+        let tokens =
+            Tokens { input: 1000, cached_input: 500, cache_write: 100, output: 10, is_estimated: false };
+        // 400 x 2 + 500 x 0.2 + 100 x 4 + 10 x 10 millionths.
+        assert_eq!(prices.cost(&tokens).to_string(), "0.0014");
+        assert_eq!(prices.cost(&Tokens { input: u64::MAX, output: u64::MAX, ..tokens }), Cost(u64::MAX));
+    }
+}
