@@ -60,7 +60,7 @@ pub use events::Subscribers;
 pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
-pub use purge::PurgeRetries;
+pub use purge::{LostNodes, PurgeRetries};
 use server::{LIMITS, Server};
 pub use survey::SourceReader;
 pub use tenant_text::DocumentDirectory;
@@ -99,6 +99,7 @@ pub struct AdminState {
     pub access: Arc<Access>,
     pub subscribers: Arc<Subscribers>,
     pub purge_retries: Arc<PurgeRetries>,
+    pub lost_nodes: Arc<LostNodes>,
     /// Lists of this node's own state.
     pub own_lists: Arc<OwnLists>,
     /// Lists that are collected from the whole fleet.
@@ -141,7 +142,8 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         server.serve(listener),
         tenants::publish(&state),
         lists::sample_rates(&state),
-        purge::retry(&state)
+        purge::retry(&state),
+        purge::remember_lost_nodes(&state)
     );
 }
 

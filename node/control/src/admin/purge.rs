@@ -16,9 +16,12 @@ use graticule_node_policy::policy::{Cache, Gate, HostPattern, Tenant, TenantId};
 
 use super::{AdminState, access, problem, problems, responses};
 
+mod lost_nodes;
 mod order;
 mod retries;
 
+pub use lost_nodes::LostNodes;
+pub(super) use lost_nodes::remember_lost_nodes;
 pub(super) use order::Order;
 pub use retries::PurgeRetries;
 pub(super) use retries::retry;
@@ -78,6 +81,7 @@ async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>
         let has_other_documents = member.alive && announcement.policy_digest != digest;
         announcement.node != state.node
             && member.state() != MemberState::Left
+            && (member.alive || !fleet.revoked.contains(&announcement.node))
             && announcement.document_format >= Cache::DOCUMENT_FORMAT
             && (is_permitted || has_other_documents)
     };
@@ -87,13 +91,22 @@ async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>
         *region == state.region || view.members.values().any(|member| member.announcement.region == *region)
     };
     purged.unknown_regions = serving.filter(|region| !is_known(region)).collect();
-    let peers =
-        view.members.values().filter(may_store).map(|member| &member.announcement.node).collect::<Vec<_>>();
+    let lost = state.lost_nodes.missing_from(&view);
+    let peers = view
+        .members
+        .values()
+        .chain(&lost)
+        .filter(may_store)
+        .map(|member| &member.announcement.node)
+        .collect::<Vec<_>>();
     let results = join_all(peers.iter().map(|peer| order.send(state, peer))).await;
     for (peer, result) in peers.into_iter().zip(results) {
         match result {
             Ok(()) => purged.confirmed.push(peer.clone()),
-            Err(error) => {
+            Err(mut error) => {
+                if view.member(peer).is_none() {
+                    LOST.clone_into(&mut error);
+                }
                 state.purge_retries.add(peer, order.clone(), expires);
                 purged.unconfirmed.push(UnconfirmedPurge { node: peer.clone(), error });
             }
@@ -161,6 +174,8 @@ fn check_host(tenant: &Tenant, url: &str) -> Result<(), Problem> {
 fn invalid(detail: &str) -> Problem {
     problem(400, "bad-purge", "Invalid purge", detail.to_owned())
 }
+
+const LOST: &str = "it has long been unreachable; if it is gone for good, add it to `revoked` in fleet.toml";
 
 /// Their hashes must fit into one call between nodes.
 const ITEMS_MAX: usize = 100;

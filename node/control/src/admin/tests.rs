@@ -103,6 +103,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         access: Arc::new(Access::new(Vec::new(), LOOPBACK.ip())),
         subscribers: Arc::default(),
         purge_retries: Arc::default(),
+        lost_nodes: Arc::default(),
         own_lists: Arc::default(),
         fleet_lists: Arc::default(),
         watchers: watchers(),

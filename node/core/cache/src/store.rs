@@ -202,6 +202,11 @@ impl<W> Store<W> {
         self.change(tenant, |partition| partition.purges.add(purge, sequence));
     }
 
+    pub fn purge_all_tenants(&mut self) {
+        let sequence = self.next_sequence();
+        self.partitions.values_mut().for_each(|partition| partition.purges.cover_all(sequence));
+    }
+
     /// Like a purge of one URL, but usually needs no sweep, because every unsafe request causes one.
     pub fn invalidate(&mut self, tenant: &TenantId, url: Mark) {
         let sequence = self.next_sequence();

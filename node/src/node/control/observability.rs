@@ -94,6 +94,7 @@ pub(super) fn admin_state(
         access: Arc::new(Access::new(config.admin.tokens.clone(), config.admin.listen.ip())),
         subscribers: Arc::default(),
         purge_retries: Arc::default(),
+        lost_nodes: Arc::default(),
         own_lists: Arc::default(),
         fleet_lists: Arc::default(),
         watchers: admin::watchers(),

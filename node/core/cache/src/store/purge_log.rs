@@ -34,6 +34,12 @@ impl PurgeLog {
         self.marks = BTreeMap::new();
     }
 
+    /// Like a purge of everything, but leaves [`bytes`](Self::bytes) as it is.
+    pub(super) fn cover_all(&mut self, sequence: u64) {
+        self.last = sequence;
+        self.all = sequence;
+    }
+
     /// Returns whether a stored entry is purged, given the beginning of its fetch.
     pub(super) fn covers(&self, marks: &[Mark], fetched: u64) -> bool {
         let is_purged = |mark| self.marks.get(mark).is_some_and(|purged| fetched < *purged);

@@ -75,6 +75,20 @@ fn removed_body_counts_while_a_client_reads_it() {
 }
 
 #[test]
+fn all_tenants_can_be_purged_at_once() {
+    let mut node = Node::new("cache = true");
+    let urls = ["a.example/x", "b.example/x"];
+    for url in urls {
+        node.put(url, "", FRESH, 1);
+    }
+    node.store.purge_all_tenants();
+    assert_eq!(urls.map(|url| node.has(url, "")), [false; 2]);
+    node.put(urls[0], "", FRESH, 1);
+    node.sweep();
+    assert_eq!(urls.map(|url| node.has(url, "")), [true, false]);
+}
+
+#[test]
 fn purge_removes_what_it_names() {
     let urls = ["a.example/x", "a.example/x?q", "a.example/x/y", "a.example/xy", "b.example/x"];
     let many = (0..65).map(|tag| tag.to_string()).collect::<Vec<_>>().join(" ");
