@@ -11,6 +11,7 @@ pub mod refusal;
 mod region_set;
 pub mod resolved;
 pub mod signer_key;
+pub mod template;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text;

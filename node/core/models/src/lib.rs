@@ -1,0 +1,22 @@
+//! Model APIs without I/O: requests, their translation, event streams and counts of tokens.
+//!
+//! [`Endpoint::of`] names what a client calls, and [`ModelRequest::parse`] checks its body. For each
+//! attempt, [`ModelRequest::for_target`] returns what to send, and a [`ResponseReader`] for the body of a
+//! 2xx response. Any other response becomes an [`ApiError`].
+
+mod endpoint;
+mod error;
+mod failover;
+mod json;
+mod redaction;
+mod request;
+mod response;
+mod sse;
+#[cfg(test)]
+mod tests;
+
+pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
+pub use error::{ApiError, ERROR_BODY_BYTES_MAX};
+pub use failover::{fails_over, retry_after};
+pub use request::{ModelRequest, ProviderRequest, Target};
+pub use response::ResponseReader;

@@ -1,0 +1,49 @@
+//! What the reader of a response knows about its request.
+
+use graticule_node_base::model::Tokens;
+
+use crate::endpoint::Endpoint;
+use crate::error::ApiError;
+
+pub(crate) struct Exchange {
+    pub(crate) client: Endpoint,
+    pub(crate) provider: Endpoint,
+    pub(crate) delivery: Delivery,
+    pub(crate) estimate: Tokens,
+    pub(crate) key: Box<str>,
+    /// Seconds since the Unix epoch, which Anthropic's format lacks.
+    pub(crate) created: u64,
+}
+
+/// The form in which the client expects the response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    Whole,
+    Stream {
+        includes_usage: bool,
+    },
+    /// `{"output": ..}`, for a prompt route.
+    Output,
+}
+
+impl Exchange {
+    pub(super) fn is_stream(&self) -> bool {
+        matches!(self.delivery, Delivery::Stream { .. })
+    }
+
+    pub(super) fn includes_usage(&self) -> bool {
+        self.delivery == Delivery::Stream { includes_usage: true }
+    }
+
+    pub(super) fn is_translated(&self) -> bool {
+        self.client != self.provider
+    }
+}
+
+pub(super) fn malformed() -> ApiError {
+    ApiError::bad_gateway("The provider's response is not in the expected format.")
+}
+
+pub(super) fn incomplete() -> ApiError {
+    ApiError::bad_gateway("The provider's response ended before it was complete.")
+}
