@@ -1,4 +1,4 @@
-//! The bodies of requests, which are streamed and never collected.
+//! The bodies of requests, which are streamed unless a policy needs them whole.
 
 use std::pin::Pin;
 
@@ -6,6 +6,7 @@ use bytes::Bytes;
 use graticule_node_base::BodyError;
 use http_body::Body;
 
+mod buffered;
 mod client;
 mod coalesced;
 mod pieces;
@@ -14,6 +15,7 @@ mod source;
 mod traffic;
 mod upgrade;
 
+pub use buffered::{BodyBuffers, BufferedBody};
 pub use client::{ClientUpload, fault, strip_unsafe_trailers};
 pub use pieces::AdaptiveBuffer;
 #[cfg(test)]

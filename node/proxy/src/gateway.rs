@@ -12,6 +12,7 @@ use graticule_node_link::node_state::NodeState;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 
+use crate::body::BodyBuffers;
 use crate::ingress::Intake;
 use crate::message::Response;
 use crate::relay::Tunnels;
@@ -47,6 +48,8 @@ pub struct GatewaySettings {
     pub name: NodeName,
     /// The maximum pause between two chunks of a request body.
     pub body_timeout: Duration,
+    /// The memory of this worker for whole request bodies.
+    pub buffered_bytes_max: usize,
     /// How long a request waits for a free stream in a tunnel.
     pub open_timeout: Duration,
     /// The maximum number of requests in flight on this worker.
@@ -83,6 +86,7 @@ pub struct Gateway {
     pub(crate) random: WorkerRandom,
     pub(crate) hosts: RecentHosts,
     pub(crate) encoders: EncoderSlots,
+    pub buffers: BodyBuffers,
     /// The ingress, once it accepts clients.
     pub(crate) intake: OnceCell<Weak<dyn Intake>>,
     dates: DateCache,
@@ -119,6 +123,7 @@ impl Gateway {
             backends,
             tunnels,
             node_headers: NodeHeaders::new(&settings.name),
+            buffers: BodyBuffers::new(settings.buffered_bytes_max),
             settings,
             slots,
             snapshots,

@@ -126,6 +126,15 @@ impl Coalesced {
         Poll::Ready(None)
     }
 
+    pub(super) fn bytes_ahead(&self) -> usize {
+        self.joined.len()
+    }
+
+    /// Takes the data that was [read ahead](Self::poll_ahead), and keeps no reference to its memory.
+    pub(super) fn take_ahead(&mut self) -> Bytes {
+        std::mem::take(&mut self.joined).take()
+    }
+
     /// Takes the whole body if it was [read ahead](Self::poll_ahead) to its end.
     pub(super) fn take_whole(&mut self) -> Option<Bytes> {
         matches!(self.next, Some(None)).then(|| self.joined.take())

@@ -15,6 +15,7 @@ use graticule_node_routing::retry::Replay;
 use http_body::{Body, SizeHint};
 use http_body_util::{BodyExt, Full};
 
+use super::buffered::Share;
 use super::client::{ClientBody, ClientUpload, fault};
 use super::source::{NextFrame, Source};
 use super::{BodyError, BoxedBody, Traffic, UpgradeBody};
@@ -172,6 +173,22 @@ impl RequestBody {
         self.0.as_ref().map_or(Some(Bytes::new()), |body| body.rest.borrow_mut().take_whole())
     }
 
+    /// Returns the body's share of the worker's buffers, and ends the current reader; `None` if the body is empty.
+    pub(super) fn share(&self, new: impl FnOnce() -> Share) -> Option<Rc<Share>> {
+        self.end_reader();
+        Some(Rc::clone(self.0.as_ref()?.share.borrow_mut().get_or_insert_with(|| Rc::new(new()))))
+    }
+
+    /// Reads to the end, and keeps everything for later readers.
+    pub(super) fn poll_whole(
+        &self,
+        share: &Share,
+        bytes_max: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Bytes, Reason>> {
+        self.0.as_ref().map_or(Poll::Ready(Ok(Bytes::new())), |body| body.poll_whole(share, bytes_max, cx))
+    }
+
     /// Records that the recipient of [`ReplayRetention::UntilAccepted`] has accepted the request, so
     /// that the rest may follow.
     pub fn accept(&self) {
@@ -186,6 +203,7 @@ impl RequestBody {
     /// Stops keeping what is read, because there is a response.
     pub(crate) fn stop_keeping(&self) {
         if let Some(body) = &self.0 {
+            body.share.take();
             body.change_rule(ReplayRetention::Nothing);
         }
     }

@@ -76,6 +76,7 @@ impl TestNode {
         let in_flight = shared.capacity.in_flight.worker(0).unwrap();
         let connections = shared.capacity.connections.worker(0).unwrap();
         let settings = GatewaySettings {
+            buffered_bytes_max: 1 << 20,
             tcp_timeout: Duration::from_secs(10),
             admin_port: 0,
             certificates: None,
@@ -104,6 +105,7 @@ impl TestNode {
             headers_max: 50,
             body_timeout,
             tcp_timeout: Duration::from_secs(10),
+            buffered_bytes_max: 1 << 20,
             upgrade_timeout: Duration::from_secs(10),
             dns_connections_max: 1,
             dns_responses_per_second_max: 0,

@@ -116,6 +116,7 @@ fn limits_with(change: impl FnOnce(&mut config::IngressLimits)) -> IngressLimits
         headers_max: 10,
         body_timeout: Duration::from_millis(300),
         tcp_timeout: Duration::from_secs(10),
+        buffered_bytes_max: 1 << 20,
         upgrade_timeout: Duration::from_secs(10),
         dns_connections_max: 1,
         dns_responses_per_second_max: 0,

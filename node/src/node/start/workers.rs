@@ -156,6 +156,7 @@ pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
     GatewaySettings {
         client_address: config.ingress.client_address.clone(),
         body_timeout: config.ingress.limits.body_timeout,
+        buffered_bytes_max: config.ingress.limits.buffered_bytes_max as usize,
         open_timeout: config.mesh.open_timeout,
         requests_in_flight_max: (config.requests_in_flight_max / workers(config) as u32).max(1),
         tcp_timeout: config.ingress.limits.tcp_timeout,

@@ -61,6 +61,8 @@ settings! {
         header_bytes_max: u32 = default(32 << 10, count(1..=1 << 20));
         /// Maximum number of headers in a request.
         headers_max: u32 = default(100, count(1..=1_000));
+        /// The memory of each worker for request bodies that are read whole, in bytes.
+        buffered_bytes_max: u32 = default(128 << 20, count(1 << 16..=u32::MAX));
         /// Timeout for the first bytes of a connection, which identify the version of HTTP.
         sniff_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
         /// Timeout for a PROXY protocol header.

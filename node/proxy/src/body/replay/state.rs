@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
+use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use http_body::{Frame, SizeHint};
 
 use super::{REPLAY_BYTES_MAX, ReplayRetention};
 use crate::body::Traffic;
+use crate::body::buffered::Share;
 use crate::body::client::fault;
 use crate::body::coalesced::{Coalesced, hint_with};
 use crate::body::source::{NextFrame, Source};
@@ -31,6 +33,8 @@ pub(super) struct State {
     /// Wakes a reader that waits until the recipient accepts the request.
     pub(super) paused: Cell<Option<Waker>>,
     pub(super) traffic: Traffic,
+    /// What the body holds of the worker's buffers, if a policy has read it.
+    pub(super) share: RefCell<Option<Rc<Share>>>,
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +56,7 @@ impl State {
             reader: Cell::default(),
             fault: Cell::default(),
             paused: Cell::default(),
+            share: RefCell::default(),
             traffic,
         }
     }
@@ -79,11 +84,55 @@ impl State {
 
     fn allows(&self, bytes: usize) -> bool {
         match self.rule.get() {
+            _ if self.share.borrow().as_ref().is_some_and(|share| share.whole.borrow().is_some()) => true,
             ReplayRetention::Repeatable => self.is_idempotent && bytes <= REPLAY_BYTES_MAX,
             ReplayRetention::UntilProcessed => bytes <= UNPROCESSED_BYTES_MAX,
             ReplayRetention::UntilAccepted => true,
             ReplayRetention::Nothing => false,
         }
+    }
+
+    pub(super) fn poll_whole(
+        &self,
+        share: &Share,
+        bytes_max: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Bytes, Reason>> {
+        if let Some(whole) = share.whole.borrow().clone() {
+            return Poll::Ready(if whole.len() > bytes_max { Err(Reason::BodyTooLarge) } else { Ok(whole) });
+        }
+        let mut kept = self.buffer.borrow_mut();
+        let Some(buffer) = &mut *kept else {
+            return Poll::Ready(Err(self.fault.get().unwrap_or(Reason::BadRequest)));
+        };
+        let mut rest = self.rest.borrow_mut();
+        let room = bytes_max.min(share.bytes_max());
+        let end = rest
+            .poll_ahead(room.saturating_sub(buffer.bytes), cx)
+            .map(|error| error.map(|error| fault(&**error)));
+        let bytes = buffer.bytes + rest.bytes_ahead();
+        share.grow_to(bytes);
+        if bytes > room {
+            return Poll::Ready(Err(if bytes > bytes_max {
+                Reason::BodyTooLarge
+            } else {
+                Reason::Overloaded
+            }));
+        }
+        if let Some(reason) = ready!(end) {
+            self.fault.set(Some(reason));
+            *kept = None;
+            return Poll::Ready(Err(reason));
+        }
+        let mut whole = rest.take_ahead();
+        if !buffer.chunks.is_empty() {
+            buffer.chunks.push(whole);
+            whole = buffer.chunks.concat().into();
+        }
+        buffer.chunks = whole.chunks(REPLAY_BYTES_MAX).map(|chunk| whole.slice_ref(chunk)).collect();
+        buffer.bytes = bytes;
+        share.whole.replace(Some(whole.clone()));
+        Poll::Ready(Ok(whole))
     }
 
     pub(super) fn change_rule(&self, rule: ReplayRetention) {

@@ -1,0 +1,191 @@
+//! Reads whole request bodies into memory, within one limit for each worker.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use graticule_node_base::Reason;
+use graticule_node_policy::policy::TenantId;
+
+use super::RequestBody;
+
+/// The memory of one worker for whole request bodies. A tenant never holds more than it leaves free, so the first
+/// can take half of the limit, the second a quarter, and so on.
+#[derive(Debug)]
+pub struct BodyBuffers(Rc<Ledger>);
+
+/// A whole request body, which counts against the worker's limit until it is dropped and the request has a response.
+#[derive(Debug, Clone, Default)]
+pub struct BufferedBody {
+    bytes: Bytes,
+    _share: Option<Rc<Share>>,
+}
+
+#[derive(Debug)]
+struct Ledger {
+    free_bytes: Cell<usize>,
+    /// Has at most one entry for each request in flight.
+    held_bytes: RefCell<BTreeMap<TenantId, usize>>,
+}
+
+/// The part of the limit that one body holds.
+#[derive(Debug)]
+pub(super) struct Share {
+    ledger: Rc<Ledger>,
+    tenant: TenantId,
+    bytes: Cell<usize>,
+    /// The body, once it has ended.
+    pub(super) whole: RefCell<Option<Bytes>>,
+}
+
+impl BodyBuffers {
+    pub fn new(bytes_max: usize) -> Self {
+        Self(Rc::new(Ledger { free_bytes: Cell::new(bytes_max), held_bytes: RefCell::default() }))
+    }
+
+    /// Reads `body` to its end. It can then be sent and read any number of times, until there is a response.
+    ///
+    /// Fails with `body-too-large` beyond `bytes_max`, and with `overloaded` beyond the tenant's share. After that, and
+    /// if the future is dropped, the body can still be sent. Other errors are the body's [fault](RequestBody::fault).
+    /// The body of a request for an upgrade never ends, and must not be read.
+    pub async fn read(
+        &self,
+        body: &RequestBody,
+        bytes_max: usize,
+        tenant: &TenantId,
+    ) -> Result<BufferedBody, Reason> {
+        if body.length().is_some_and(|bytes| bytes > bytes_max as u64) {
+            return Err(Reason::BodyTooLarge);
+        }
+        let new_share = || Share {
+            ledger: Rc::clone(&self.0),
+            tenant: tenant.clone(),
+            bytes: Cell::new(0),
+            whole: RefCell::default(),
+        };
+        let Some(share) = body.share(new_share) else { return Ok(BufferedBody::default()) };
+        let bytes = poll_fn(|cx| body.poll_whole(&share, bytes_max, cx)).await?;
+        Ok(BufferedBody { bytes, _share: Some(share) })
+    }
+}
+
+impl BufferedBody {
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+}
+
+impl Share {
+    /// Returns the length to which the body can grow now.
+    pub(super) fn bytes_max(&self) -> usize {
+        let held = self.ledger.held_bytes.borrow().get(&self.tenant).copied().unwrap_or(0);
+        self.bytes.get() + self.ledger.free_bytes.get().saturating_sub(held) / 2
+    }
+
+    /// Grows to `bytes`, or as far as it can.
+    pub(super) fn grow_to(&self, bytes: usize) {
+        let added = bytes.min(self.bytes_max()).saturating_sub(self.bytes.get());
+        if added > 0 {
+            self.bytes.update(|bytes| bytes + added);
+            self.ledger.free_bytes.update(|free| free - added);
+            *self.ledger.held_bytes.borrow_mut().entry(self.tenant.clone()).or_default() += added;
+        }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.ledger.free_bytes.update(|free| free + self.bytes.get());
+        let mut tenants = self.ledger.held_bytes.borrow_mut();
+        if let Some(held) = tenants.get_mut(&self.tenant) {
+            *held -= self.bytes.get();
+            if *held == 0 {
+                tenants.remove(&self.tenant);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use graticule_node_link::testing::{frames, run};
+    use http_body::Frame;
+    use http_body_util::BodyExt;
+
+    use super::*;
+    use crate::body::ReplayRetention;
+
+    fn text(bytes: usize) -> Vec<u8> {
+        (0..251).cycle().take(bytes).collect()
+    }
+
+    fn chunks(bytes: usize) -> Vec<Result<Frame<Bytes>, io::Error>> {
+        text(bytes).chunks(5_000).map(|chunk| Ok(Frame::data(Bytes::copy_from_slice(chunk)))).collect()
+    }
+
+    fn body(bytes: usize) -> RequestBody {
+        RequestBody::test(frames(chunks(bytes)), false)
+    }
+
+    fn id(name: &str) -> TenantId {
+        name.parse().unwrap()
+    }
+
+    async fn sent(body: &RequestBody) -> Bytes {
+        body.reader(ReplayRetention::Repeatable).unwrap().collect().await.unwrap().to_bytes()
+    }
+
+    #[test]
+    fn body_is_read_and_sent_repeatedly_also_after_a_partial_attempt() {
+        run(async {
+            let buffers = BodyBuffers::new(600_000);
+            let body = body(300_000);
+            body.reader(ReplayRetention::UntilAccepted).unwrap().frame().await.unwrap().unwrap();
+            for _ in 0..2 {
+                assert_eq!(*buffers.read(&body, 300_000, &id("a")).await.unwrap().bytes(), text(300_000));
+                assert_eq!(sent(&body).await, text(300_000));
+                body.accept();
+            }
+        });
+    }
+
+    #[test]
+    fn body_that_is_too_long_can_still_be_sent() {
+        run(async {
+            let body = body(30_000);
+            let result = BodyBuffers::new(1 << 20).read(&body, 12_000, &id("a")).await;
+            assert_eq!((result.err(), body.fault()), (Some(Reason::BodyTooLarge), None));
+            assert_eq!(sent(&body).await, text(30_000));
+        });
+    }
+
+    #[test]
+    fn broken_body_does_not_pass_for_a_whole_one() {
+        run(async {
+            let mut chunks = chunks(100);
+            chunks.push(Err(io::ErrorKind::Other.into()));
+            let body = RequestBody::test(frames(chunks), true);
+            for _ in 0..2 {
+                let result = BodyBuffers::new(1_000).read(&body, 1_000, &id("a")).await;
+                assert_eq!(result.err(), Some(Reason::BadRequest));
+            }
+        });
+    }
+
+    #[test]
+    fn tenant_leaves_room_for_others_and_gets_its_share_back() {
+        run(async {
+            let buffers = BodyBuffers::new(1_000);
+            let held = buffers.read(&body(500), 1_000, &id("a")).await.unwrap();
+            assert_eq!(buffers.read(&body(1), 1_000, &id("a")).await.err(), Some(Reason::Overloaded));
+            assert!(buffers.read(&body(250), 1_000, &id("b")).await.is_ok());
+            drop(held);
+            assert!(buffers.read(&body(500), 1_000, &id("a")).await.is_ok());
+            assert!(buffers.0.held_bytes.borrow().is_empty());
+        });
+    }
+}
