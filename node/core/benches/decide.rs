@@ -137,7 +137,7 @@ fn fleet() -> Fleet {
         labels: BTreeSet::new(),
     };
     Fleet {
-        dns: None,
+        providers: Vec::new(), dns: None,
         version: DocumentVersion(1),
         mesh: "bench".parse().unwrap(),
         regions: (0..REGIONS).map(region).collect(),

@@ -214,6 +214,18 @@ reasons! {
         label: "tenant-suspended", status: 403, grpc_status: PERMISSION_DENIED,
         proxy_error: "http_request_denied", title: "This tenant is suspended.", cause: Cause::Request,
     }
+    /// No target of the requested model may get the prompt.
+    ProviderNotPermitted {
+        label: "provider-not-permitted", status: 403, grpc_status: PERMISSION_DENIED,
+        proxy_error: "http_request_denied", title: "The tenant's rules permit no provider of this model.",
+        cause: Cause::Request,
+    }
+    /// The node has no key for the permitted targets, or cannot connect to them.
+    ProviderUnavailable {
+        label: "provider-unavailable", status: 503, grpc_status: UNAVAILABLE,
+        proxy_error: "destination_unavailable", title: "No permitted provider of this model is available.",
+        cause: Cause::Node, retry_after: SOON, unprocessed: true,
+    }
     /// The credentials are those of a consumer with `pending = true`.
     ConsumerPending {
         label: "consumer-pending", status: 403, grpc_status: PERMISSION_DENIED,
@@ -286,10 +298,11 @@ impl Reason {
             | Self::ConsumerUnknown
             | Self::ConsumerExpired
             | Self::TenantSuspended
+            | Self::ProviderNotPermitted
             | Self::ConsumerPending
             | Self::RouteRetired
             | Self::ConsumerNotPermitted => Self::NotPermitted,
-            Self::IssuerUnavailable | Self::AuthorizerUnavailable => Self::PolicySkew,
+            Self::IssuerUnavailable | Self::AuthorizerUnavailable | Self::ProviderUnavailable => Self::PolicySkew,
             known => known,
         }
     }

@@ -5,6 +5,7 @@
 //! [prepares](prepare_for_backend) the head. The edge [finishes](finish_response) every response.
 
 mod attestation;
+mod attested_providers;
 mod authorization;
 mod challenge;
 mod credential_cache;
@@ -19,6 +20,7 @@ mod token;
 mod token_kind;
 
 pub use attestation::{Attestation, EdgeCaching, must_authorize_again};
+pub use attested_providers::AttestedProviders;
 pub use authorization::{
     Caller, CertificateRefusal, Credentials, Denial, authorize, authorize_selected, verify_selection,
 };

@@ -17,6 +17,7 @@ mod dns_zone;
 mod fleet;
 mod mode;
 mod pool;
+mod provider;
 mod receiving;
 mod residency;
 mod signer;
@@ -47,6 +48,7 @@ pub use pool::{
     Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
     SecretId, Service,
 };
+pub use provider::{ModelAlias, ModelTarget, Models, Provider, ProviderName};
 pub use receiving::Receiving;
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
 pub use signer::{BackendPattern, Signer, SignerName};
@@ -68,6 +70,7 @@ pub use crate::rules::{
     MediaTypePatternError, NetworkDenial, NetworkList, Networks, OriginPattern, Page, PlaceKind,
     RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };
+pub use crate::rules::{ModelRoute, Prompt};
 pub(crate) use crate::rules::{Repeated, granted_names};
 
 // The names of earlier releases, which were easy to confuse with the claims of tokens.

@@ -28,6 +28,7 @@ pub(crate) mod error_pages;
 pub(crate) mod explanation;
 pub(crate) mod headers;
 pub(crate) mod limits;
+mod model_route;
 mod networks;
 pub(crate) mod redirect_host;
 pub(crate) mod respond;
@@ -52,6 +53,7 @@ pub use error_pages::ErrorPages;
 use explanation::{Explanation, Hypothesis, Stage};
 pub use headers::HeaderRules;
 pub use limits::RequestLimits;
+pub use model_route::{ModelRoute, Prompt};
 pub use networks::{NetworkDenial, Networks};
 pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
@@ -59,14 +61,14 @@ pub use shared::{NetworkList, Page};
 
 /// Declares [`GateRoute`] and [`POLICIES`] from one list, so that no field lacks its policy.
 macro_rules! route_policies {
-    ($($policy:ty { $($(#[$doc:meta])* $field:ident: $type:ty,)+ })+) => {
+    ($($policy:ty { $($(#[$doc:meta])* $field:ident: $type:ty,)* })+) => {
         /// The tables for the paths under one prefix. Those that a route does not have are inherited from the
         /// longest route above it that has them, or from the tenant.
         #[derive(Debug, Clone, Default)]
         pub struct GateRoute {
             /// Empty for the tenant's own tables.
             pub path_prefix: PathPrefix,
-            $($($(#[$doc])* pub $field: $type,)+)+
+            $($($(#[$doc])* pub $field: $type,)*)+
             /// Where its restrictions were last set or turned off.
             pub depths: Depths,
         }
@@ -103,6 +105,11 @@ route_policies! {
         /// The limits that replace the tenant's.
         limits: Option<Inherited<RequestLimits>>,
     }
+    ModelRoute {
+        /// `model_api` or `prompt`, which replace each other.
+        model: Option<Inherited<ModelRoute>>,
+    }
+    Prompt {}
     Deprecation { deprecated: Option<Inherited<Deprecation>>, }
     Cache { cache: Option<Inherited<Cache>>, }
 }

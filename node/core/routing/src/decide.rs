@@ -142,7 +142,11 @@ impl Stages<'_> {
         if self.is_explained {
             rationale.candidates = routing::candidates(&input, region);
         }
-        let region = region.ok_or(Reason::NoCompliantRegion)?;
+        let Some(region) = region else {
+            // A tenant that has only models has nothing at other paths.
+            let is_unknown = document.models.is_some() && !split.is_models() && document.all_pools().next().is_none();
+            return Err(if is_unknown { Reason::UnknownTenant } else { Reason::NoCompliantRegion });
+        };
         if region != snapshot.here.region {
             return Ok(Decision::Relay { tenant, region });
         }

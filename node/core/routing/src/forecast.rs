@@ -57,6 +57,9 @@ pub fn forecast(
     let before = regions(|nodes| nodes.staying + nodes.leaving > 0);
     let after = regions(|nodes| nodes.staying > 0);
     let able = |tenant: TenantIndex, document: &Tenant, open: RegionSet| -> RegionSet {
+        if document.all_pools().next().is_none() {
+            return document.served_in().intersection(open);
+        }
         let pools = document.pool_indexes().map(|index| document.regions_of(index));
         let pools = pools.fold(RegionSet::EMPTY, RegionSet::union);
         pools.intersection(open).iter().filter(|region| has_backend(tenant, *region)).collect()

@@ -5,6 +5,7 @@ pub mod decide;
 pub mod fair;
 pub mod forecast;
 pub mod pool;
+pub mod providers;
 pub mod quota;
 pub mod request_counters;
 pub mod retry;

@@ -252,7 +252,7 @@ impl Retries {
         };
         self.is_processed |= !failure.is_unprocessed();
         self.was_overloaded |= failure.reason == Reason::Overloaded;
-        if failure.fault().is_some() || failure.reason == Reason::AuthorizerUnavailable {
+        if failure.fault().is_some() || matches!(failure.reason, Reason::AuthorizerUnavailable | Reason::ProviderUnavailable) {
             self.backend_failure = Some(failure.reason);
         }
     }

@@ -1,4 +1,4 @@
-//! The fleet document: the name of the mesh, regions, sets of countries, revoked nodes, signers and shared pools.
+//! The fleet document: the name of the mesh, regions, sets of countries, revoked nodes, signers, shared pools and providers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,11 +16,14 @@ use graticule_node_reader::value_readers::{country, distinct, integer, list, par
 use super::Documents;
 use super::tenant::{AuthorityFile, ByRegion, pool};
 use crate::digest::Canonical;
-use crate::policy::{Digest, DocumentVersion, Fleet, PoolName, Region};
+use crate::policy::{Digest, DocumentVersion, Fleet, NamedPools, Pool, PoolName, ProviderName, Region};
 
 mod dns;
+mod providers;
 mod region;
 mod signers;
+
+pub(super) use providers::ProviderDocument;
 
 /// A fleet document that is valid by itself.
 #[derive(Debug, Clone)]
@@ -31,6 +34,7 @@ pub struct FleetDocument {
     removals_max: Option<u32>,
     /// The shared pools as written.
     pub(super) pools: SharedPools,
+    pub(super) providers: Vec<ProviderDocument>,
     digest: Digest,
 }
 
@@ -55,6 +59,7 @@ pub(super) struct FleetNames {
     pub(super) sets: BTreeSet<SetName>,
     pub(super) labels: BTreeSet<Label>,
     pub(super) pools: BTreeSet<PoolName>,
+    pub(super) providers: BTreeSet<ProviderName>,
 }
 
 pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
@@ -78,11 +83,17 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let removals_max = table.optional("removals_max", integer(0..=(Documents::TENANTS_MAX as u32).into()));
     let removals_max = removals_max.map(|removals_max| removals_max.value.unsigned_abs() as u32);
     let pools = pool::read_shared(table);
+    let providers = providers::read(table, &sets);
     let dns = table.optional("dns", dns::read).map(|zone| zone.value);
 
     let written = regions.iter().map(|region| (&region.name, &region.labels));
-    let names = (!diagnostics.has_syntax_errors())
-        .then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name), &pools));
+    let mut names = (!diagnostics.has_syntax_errors())
+        .then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name), &pools, &providers));
+    if let Some(names) = &mut names {
+        // An invalid provider must not cause an error in each of its tenants.
+        let written = table.entry("providers").and_then(|entry| entry.node.as_table()).unwrap_or_default();
+        names.providers.extend(written.iter().filter_map(|entry| entry.key.parse().ok()));
+    }
     if let Some(FleetNames { regions, .. }) = &names {
         let used = pools.values().flat_map(|pools| &pools.value);
         for (region, pool) in used.filter(|(region, _)| !regions.contains(*region)) {
@@ -99,12 +110,24 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
         let version = DocumentVersion(version.value.unsigned_abs());
         let mut fleet =
-            Fleet { version, mesh: mesh.value, regions, revoked, signers, pools: Vec::new(), dns };
+            Fleet { version, mesh: mesh.value, regions, revoked, signers, providers: Vec::new(), pools: Vec::new(), dns };
         fleet.pools = pool::resolved_by_name(&pools, &fleet);
-        FleetDocument::new(diagnostics.file(), fleet, sets, removals_max, pools)
+        add_providers(&mut fleet, &providers);
+        FleetDocument::new(diagnostics.file(), fleet, sets, removals_max, pools, providers)
     });
     let document = document.filter(|_| !diagnostics.has_errors()).map(Arc::new);
     FleetParseResult { document, version: version_location, names }
+}
+
+/// Adds the providers, each with a pool in every region.
+fn add_providers(fleet: &mut Fleet, providers: &[ProviderDocument]) {
+    let regions: RegionSet = (0..fleet.regions.len()).filter_map(RegionIndex::new).collect();
+    for ProviderDocument { provider, pool, .. } in providers {
+        let pools = regions.iter().map(|region| (region, Pool::clone(&pool.value))).collect();
+        fleet.pools.push(NamedPools { name: provider.pool.clone(), pools, regions });
+        fleet.providers.push(provider.clone());
+    }
+    fleet.pools.sort_by(|one, other| one.name.cmp(&other.name));
 }
 
 fn sets(table: &Table<'_>) -> CountrySets {
@@ -142,8 +165,7 @@ impl FleetDocument {
         fleet: Fleet,
         sets: CountrySets,
         removals_max: Option<u32>,
-        pools: SharedPools,
-    ) -> Self {
+        pools: SharedPools, providers: Vec<ProviderDocument>) -> Self {
         let mut canonical = canonical(&fleet, &sets);
         if let Some(removals_max) = removals_max {
             canonical = canonical.text("removals_max").number(removals_max.into());
@@ -154,7 +176,10 @@ impl FleetDocument {
         if let Some(zone) = &fleet.dns {
             canonical = dns::canonical(canonical, zone);
         }
-        Self { file: Arc::clone(file), fleet, sets, removals_max, pools, digest: canonical.digest() }
+        if !providers.is_empty() {
+            canonical = canonical.text("providers").set(providers.iter().map(|written| Canonical::default().bytes(&written.digest.0)));
+        }
+        Self { file: Arc::clone(file), fleet, sets, removals_max, pools, providers, digest: canonical.digest() }
     }
 
     /// Returns how many tenants one command may remove without being told to, if there is a limit.
@@ -171,9 +196,10 @@ impl FleetDocument {
         self.digest
     }
 
-    /// Returns the files of certificate authorities that the shared pools name.
+    /// Returns the files of certificate authorities that shared pools and providers name.
     pub fn authority_files(&self) -> Vec<AuthorityFile> {
         let pools = self.pools.values().flat_map(|pools| pools.value.values());
+        let pools = pools.chain(self.providers.iter().map(|written| &written.pool));
         pools.filter_map(|pool| AuthorityFile::of(pool, &self.file)).collect()
     }
 
@@ -184,10 +210,10 @@ impl FleetDocument {
     /// Returns the names that tenants' documents can refer to.
     pub(super) fn names(&self) -> FleetNames {
         let regions = self.fleet.regions.iter().map(|region| (&region.name, &region.labels));
-        FleetNames::of(regions, self.sets.iter().map(|(name, _)| name), &self.pools)
+        FleetNames::of(regions, self.sets.iter().map(|(name, _)| name), &self.pools, &self.providers)
     }
 
-    /// Returns the regions in `place`; `None` if the set is not defined or no region has the label.
+    /// Returns the regions in `place`; `None` if the set is not defined or nothing has the label.
     pub(super) fn regions_in(&self, place: &Place) -> Option<RegionSet> {
         if let Place::Set(name) = place {
             self.sets.get(name).ok()?;
@@ -195,8 +221,11 @@ impl FleetDocument {
         let includes =
             |region: &Region| self.sets.includes(place, region.country, &region.labels) == Ok(true);
         let regions = self.regions_where(includes);
-        let is_label = matches!(place, Place::Label(_));
-        (!(is_label && regions.is_empty())).then_some(regions)
+        let is_defined = match place {
+            Place::Label(label) if regions.is_empty() => self.fleet.providers.iter().any(|provider| provider.labels.contains(label)),
+            _ => true,
+        };
+        is_defined.then_some(regions)
     }
 
     /// Returns the countries in `place`; `None` if the set is not defined, or if `place` is a label (of
@@ -220,14 +249,14 @@ impl FleetNames {
     fn of<'f>(
         regions: impl Iterator<Item = (&'f RegionName, &'f BTreeSet<Label>)>,
         sets: impl Iterator<Item = &'f SetName>,
-        pools: &SharedPools,
+        pools: &SharedPools, providers: &[ProviderDocument],
     ) -> Self {
         let (regions, labels): (Vec<_>, Vec<_>) = regions.unzip();
         Self {
             regions: regions.into_iter().cloned().collect(),
             sets: sets.cloned().collect(),
-            labels: labels.into_iter().flatten().cloned().collect(),
-            pools: pools.keys().cloned().collect(),
+            labels: labels.into_iter().chain(providers.iter().map(|written| &written.provider.labels)).flatten().cloned().collect(),
+            pools: pools.keys().cloned().collect(), providers: providers.iter().map(|written| written.provider.name.clone()).collect(),
         }
     }
 }
@@ -254,7 +283,7 @@ const KEYS: &[Key] = &[
     key("version", "1"),
     key("mesh", "\"example\""),
     key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
-    keys("sets revoked signers removals_max pools dns"),
+    keys("sets revoked signers removals_max pools dns providers"),
 ];
 
 /// Number of possible codes.

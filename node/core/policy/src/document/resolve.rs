@@ -12,6 +12,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, listed};
 
 use super::fleet::FleetDocument;
+use super::tenant::models::ModelsDocument;
 use super::tenant::{
     ClientRule, PermissionRules, PermittedPlaces, RawContentRule, RouteRules, Rules, TenantDocument,
     UnknownClientRule, pool,
@@ -22,12 +23,13 @@ use crate::policy::{
 };
 
 mod names;
+mod providers;
 
 pub(super) use names::check_names;
 
 /// Resolves `document` in `fleet`, and reports rules that cannot be satisfied.
 pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnostics: &Diagnostics) -> Tenant {
-    let resolver = Resolver { fleet, diagnostics };
+    let resolver = Resolver { fleet, models: document.models.as_ref(), diagnostics };
     let tenant = resolver.tenant(document);
     resolver.check_inherited_routes(document, &tenant);
     resolver.check_authorizers(document, &tenant);
@@ -36,6 +38,9 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
         resolver.warn_about_missing_pools(document, &tenant);
         resolver.warn_without_receiving_region(document, &tenant);
         resolver.warn_about_unused_pools(document, tenant.permitted_regions());
+        if let Some(models) = &document.models {
+            providers::warn_about_unusable_models(models, &tenant, fleet.fleet(), diagnostics);
+        }
     }
     if let Some(zone) = fleet.fleet().dns.as_ref().filter(|_| !tenant.id.is_dns_label()) {
         let message =
@@ -48,6 +53,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
 /// Resolves the parts of one document in a fleet.
 struct Resolver<'r> {
     fleet: &'r FleetDocument,
+    models: Option<&'r ModelsDocument>,
     diagnostics: &'r Diagnostics,
 }
 
@@ -89,6 +95,7 @@ impl Resolver<'_> {
             budgets: Arc::clone(&document.budgets),
             addresses: document.addresses,
             gate: document.gate.as_ref().map(|written| confined(&written.gate, networks)),
+models: self.models.map(|models| Arc::clone(&models.aliases)),
             backend_networks: networks.cloned(),
         }
     }
@@ -117,6 +124,8 @@ impl Resolver<'_> {
             let further = rules.beyond(&tenant.residency);
             let permitted = if !further.is_empty() {
                 self.listed(further)
+} else if let Some(provider) = rules.provider_beyond(&tenant.residency) {
+format!("the provider `{provider}`")
             } else if tenant.residency.receive == Receive::Allowed && rules.receive == Receive::Any {
                 "`receive = \"any\"`".to_owned()
             } else {
@@ -169,7 +178,7 @@ impl Resolver<'_> {
         let without_pool = tenant.permitted_regions().difference(tenant.pool_regions);
         // A tenant does not choose the regions of pools that it shares or inherits.
         let has_own = document.pools.values().any(|pool| !pool.location.is_inherited());
-        if without_pool.is_empty() || !has_own && without_pool != tenant.permitted_regions() {
+        if without_pool.is_empty() || !has_own && (self.models.is_some() || without_pool != tenant.permitted_regions()) {
             return;
         }
         let message = format!("no pool in {}", self.listed(without_pool));
@@ -236,7 +245,14 @@ impl Resolver<'_> {
             PermittedPlaces::Places(places) => self.regions(places),
         });
         match (tiers.collect::<Option<Vec<RegionSet>>>(), deny) {
-            (Some(tiers), Some(deny)) => Permission::new(tiers.into_iter().map(|tier| tier.difference(deny))),
+            (Some(tiers), Some(deny)) => {
+let named = self.models.into_iter().flat_map(|models| models.providers.keys());
+let providers = named.filter_map(|name| {
+let provider = self.fleet.fleet().provider(name)?;
+Some((name.clone(), providers::tier(self.fleet, provider, rules, denied)?))
+});
+Permission { providers: providers.collect(), ..Permission::new(tiers.into_iter().map(|tier| tier.difference(deny))) }
+}
             _ => Permission::new([]),
         }
     }

@@ -82,6 +82,21 @@ pub fn policy_with_budgets(budgets: &str) -> crate::policy::Policy {
     loaded(&[tenant_with_budgets("a", budgets)]).policy
 }
 
+/// Providers for the test fleet. Only the tenant `b` may use `private`.
+pub const PROVIDERS: &str = "
+de = { api = 'openai', url = 'https://de.example/v1', countries = ['country:DE'], labels = ['sovereign'] }
+eu = { api = 'anthropic', url = 'https://eu.example', countries = ['set:EU'], key = 'eu' }
+private = { api = 'openai', url = 'http://10.0.0.3:8000/v1/', countries = ['country:DE'], tenants = ['b'] }
+us = { api = 'openai', url = 'https://us.example/v1', countries = ['country:US'], labels = ['no-retention'] }
+world = { api = 'openai', url = 'https://world.example/v1', countries = ['any'] }";
+
+/// Loads the test fleet with `providers`, and a tenant `a` that has only a host and `keys`.
+pub fn load_models(providers: &str, keys: &str) -> Result<LoadedDocuments, Vec<Diagnostic>> {
+    let fleet = Source::new("fleet.toml", format!("{FLEET}\n[providers]\n{providers}"));
+    let tenant = format!("version = 1\nid = 'a'\nmatch = [{{ host = 'a.example' }}]\n{keys}");
+    load(&fleet, &[Source::new("tenants/a.toml", tenant)])
+}
+
 /// The consumers `app`, with the API key `app-key`, and `staff`, with tokens.
 pub const CONSUMERS: &str = "consumers.app.keys = ['$app-key']
 consumers.staff = { issuer = 'https://login.example', audience = ['api'] }\n";

@@ -193,7 +193,7 @@ impl Attestation {
     }
 }
 
-const HEADER: KnownName = KnownName::new("proxy-authorization: ");
+pub(super) const HEADER: KnownName = KnownName::new("proxy-authorization: ");
 const SCHEME: &str = "Graticule";
 const SELECTED: &str = "selected";
 const PLAN: &str = "plan=";

@@ -11,6 +11,8 @@ pub struct PoolIndex(pub u8);
 
 impl PoolIndex {
     pub const UNNAMED: Self = Self(0);
+    /// Stands for the providers of models, which every region can call.
+    pub const MODELS: Self = Self(u8::MAX);
 
     /// Returns the position among the named pools; `None` for the unnamed one.
     pub fn named(self) -> Option<usize> {
@@ -28,6 +30,11 @@ pub struct PoolName(Arc<str>);
 pub struct PoolNameError(String);
 
 impl PoolName {
+    /// Returns the name of the pool of the provider with this name. No document can write it.
+    pub(crate) fn of_provider(&self) -> Self {
+        Self(format!("provider:{self}").into())
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -1,5 +1,7 @@
 //! Content rules, which select pools by the method, path, query and headers of a request.
 
+use std::sync::LazyLock;
+
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path_prefix::PathPrefix;
 use http::Method;
@@ -68,6 +70,16 @@ pub struct PoolShare {
 impl TrafficSplit {
     /// Sends all requests to the unnamed pool.
     pub const UNNAMED: &'static Self = &Self(Vec::new());
+
+    /// Sends all requests to the providers of models.
+    pub fn models() -> &'static Self {
+        static MODELS: LazyLock<TrafficSplit> = LazyLock::new(|| TrafficSplit::all_to(PoolIndex::MODELS));
+        &MODELS
+    }
+
+    pub fn is_models(&self) -> bool {
+        self.0.first().is_some_and(|share| share.pool == PoolIndex::MODELS)
+    }
 
     /// Creates a split among these pools. Those with a weight of 0 are omitted.
     pub fn new(shares: impl IntoIterator<Item = PoolShare>) -> Self {

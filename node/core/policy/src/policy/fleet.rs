@@ -6,7 +6,7 @@ use graticule_geo::{Coordinates, Country, Label};
 use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use graticule_node_base::RegionIndex;
 
-use super::{DnsZone, DocumentVersion, NamedPools, PoolName, Signer};
+use super::{DnsZone, DocumentVersion, NamedPools, PoolName, Provider, ProviderName, Signer};
 
 /// The validated fleet document.
 #[derive(Debug, Clone)]
@@ -20,8 +20,10 @@ pub struct Fleet {
     pub revoked: BTreeSet<NodeName>,
     /// Who may sign documents, apart from the root signers.
     pub signers: Vec<Signer>,
-    /// The pools that tenants share, ordered by name.
+    /// The pools that tenants share and those of providers, ordered by name.
     pub pools: Vec<NamedPools>,
+    /// Ordered by name.
+    pub providers: Vec<Provider>,
     pub dns: Option<DnsZone>,
 }
 
@@ -45,6 +47,10 @@ impl Fleet {
     /// Returns the shared pools with this name.
     pub fn shared_pool(&self, name: &PoolName) -> Option<&NamedPools> {
         self.pools.get(self.pools.binary_search_by(|pools| pools.name.cmp(name)).ok()?)
+    }
+
+    pub fn provider(&self, name: &ProviderName) -> Option<&Provider> {
+        self.providers.get(self.providers.binary_search_by(|provider| provider.name.cmp(name)).ok()?)
     }
 
     /// Returns the index of the region with this name.

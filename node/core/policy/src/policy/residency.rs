@@ -4,6 +4,8 @@ use graticule_geo::{Country, CountrySet};
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
+use super::ProviderName;
+
 /// Where a tenant's requests may be served, recorded and received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Residency {
@@ -32,6 +34,8 @@ pub struct Permission {
     pub tiers: Vec<RegionSet>,
     /// The union of all tiers.
     pub all: RegionSet,
+    /// Those of the providers of the tenant's models that are permitted, with their tiers.
+    pub providers: Box<[(ProviderName, usize)]>,
 }
 
 /// What to do with clients whose country is unknown.
@@ -73,9 +77,22 @@ impl Residency {
         named.map(further).fold(self.permission.all.difference(other.permission.all), RegionSet::union)
     }
 
+    /// Like [`beyond`](Self::beyond), for the first such provider.
+    pub(crate) fn provider_beyond(&self, other: &Self) -> Option<&ProviderName> {
+        let named = self.by_client.iter().chain(&other.by_client).flat_map(|(countries, _)| countries.iter());
+        let pairs = named.map(|country| (self.permission_for(country), other.permission_for(country)));
+        pairs.chain([(&self.permission, &other.permission)]).find_map(|(own, other)| {
+            own.providers.iter().map(|(name, _)| name).find(|name| other.provider_tier(name).is_none())
+        })
+    }
+
     pub(super) fn regions_for(&self, country: Country) -> RegionSet {
+        self.permission_for(country).all
+    }
+
+    pub fn permission_for(&self, country: Country) -> &Permission {
         let rule = self.by_client.iter().find(|(countries, _)| countries.contains(country));
-        rule.map_or(self.permission.all, |(_, permission)| permission.all)
+        rule.map_or(&self.permission, |(_, permission)| permission)
     }
 }
 
@@ -90,6 +107,11 @@ impl Permission {
             rest
         };
         let tiers = tiers.into_iter().map(disjoint).collect();
-        Self { tiers, all }
+        Self { tiers, all, providers: Box::default() }
+    }
+
+    /// Returns `None` if the provider is not permitted.
+    pub fn provider_tier(&self, provider: &ProviderName) -> Option<usize> {
+        self.providers.iter().find_map(|(name, tier)| (name == provider).then_some(*tier))
     }
 }

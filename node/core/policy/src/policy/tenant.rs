@@ -6,7 +6,7 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Mode, Permission, PlanName, Pool,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Mode, Models, Permission, PlanName, Pool,
     PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
 };
 
@@ -56,6 +56,8 @@ pub struct Tenant {
     pub addresses: AddressMask,
     /// Its request policies, if it has any.
     pub gate: Option<Arc<Gate>>,
+    /// Its aliases of models, if it has any.
+    pub models: Option<Arc<Models>>,
     /// The networks that the signer of its document is limited to; `None` for all.
     pub backend_networks: Option<NetworkSet>,
 }
@@ -86,7 +88,7 @@ impl Tenant {
             limits: RequestLimits::default(),
             budgets: Arc::default(),
             addresses: AddressMask::Network,
-            gate: None,
+            gate: None, models: None,
             backend_networks: None,
         }
     }
@@ -137,8 +139,11 @@ impl Tenant {
         pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
     }
 
-    /// Returns the regions that have a pool and are permitted for some request.
+    /// Returns the regions that have a pool or call providers, and are permitted for some request.
     pub fn served_in(&self) -> RegionSet {
+        if self.models.is_some() {
+            return self.permitted_regions();
+        }
         let pools = self.pool_indexes().map(|index| self.regions_of(index));
         self.permitted_regions().intersection(pools.fold(RegionSet::EMPTY, RegionSet::union))
     }
@@ -158,6 +163,7 @@ impl Tenant {
     pub fn regions_of(&self, index: PoolIndex) -> RegionSet {
         match index.named() {
             None => self.pool_regions,
+            Some(_) if index == PoolIndex::MODELS => self.permitted_regions(),
             Some(named) => self.named.get(named).map_or(RegionSet::EMPTY, |named| named.regions),
         }
     }
@@ -173,8 +179,11 @@ impl Tenant {
     }
 
     /// Returns the pools for a request with their shares: those of the first content rule that matches
-    /// it, otherwise the unnamed pool.
+    /// it, otherwise the unnamed pool. Routes to models use no pool.
     pub fn split_for(&self, content: &Content<'_>) -> &TrafficSplit {
+        if self.models.is_some() && self.gate.as_ref().is_some_and(|gate| gate.leads_to_models(content.path)) {
+            return TrafficSplit::models();
+        }
         let rule = self.content.iter().find(|rule| rule.condition.matches(content));
         rule.map_or(TrafficSplit::UNNAMED, |rule| &rule.split)
     }

@@ -33,7 +33,7 @@ pub fn tenant_id(id: &str) -> TenantId {
 pub fn permission(tiers: &[&[usize]]) -> Permission {
     let tiers: Vec<_> = tiers.iter().map(|tier| set(tier)).collect();
     let all = tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union);
-    Permission { tiers, all }
+    Permission { tiers, all, providers: Box::default() }
 }
 
 /// A tenant that may be served in these tiers, with a pool in every region of them.
@@ -61,7 +61,7 @@ pub fn fleet(regions: usize) -> Fleet {
         labels: BTreeSet::new(),
     };
     Fleet {
-        dns: None,
+        providers: Vec::new(), dns: None,
         version: DocumentVersion(1),
         mesh: "test".parse().unwrap(),
         regions: (0..regions).map(region).collect(),

@@ -123,7 +123,8 @@ impl Gate {
     /// Returns how a request is cached. A route without a shared cache also protects the paths that resemble its own.
     #[inline]
     pub fn cache(&self, routes: &MatchedRoutes) -> Option<&Inherited<Cache>> {
-        let exact = self.route(routes.exact).cache.as_ref()?;
+        let route = self.route(routes.exact);
+let exact = route.cache.as_ref().filter(|_| route.model.is_none())?;
         let permits = |other: &Inherited<Cache>| exact.table.is_per_caller || !other.table.is_per_caller;
         routes
             .similar

@@ -51,8 +51,7 @@ pub(super) fn permits_relayed(rules: &Residency, carried: ClientCountry, here: R
 }
 
 fn only(region: RegionIndex) -> Permission {
-    let all = RegionSet::from_iter([region]);
-    Permission { tiers: vec![all], all }
+Permission::new([RegionSet::from_iter([region])])
 }
 
 #[cfg(test)]

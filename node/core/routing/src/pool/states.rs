@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use graticule_node_base::RegionIndex;
 use graticule_node_base::shared::RetryBudget;
-use graticule_node_policy::policy::{Fleet, Pool, PoolIndex, PoolName, TenantIndex, TrafficSplit};
+use graticule_node_policy::policy::{Fleet, Pool, PoolIndex, PoolName, Provider, TenantIndex, TrafficSplit};
 
 use super::owner::Owner;
 use super::{PoolState, weighted_selection};
@@ -80,6 +80,13 @@ impl PoolStates {
         })
     }
 
+    /// Returns the settings and state of a provider's pool. `fleet` is that of this table.
+    pub fn of_provider<'s>(&'s self, fleet: &'s Fleet, provider: &Provider) -> Option<(&'s Pool, &'s Arc<PoolState>)> {
+        let at = fleet.pools.binary_search_by(|pools| pools.name.cmp(&provider.pool)).ok()?;
+        // All regions have the same settings.
+        Some((&fleet.pools[at].pools.first()?.1, self.shared.get(at)?.as_ref()?))
+    }
+
     /// Returns the tenant's pools in this region; `None` if the index is out of range.
     #[inline]
     pub fn of(&self, tenant: TenantIndex) -> Option<&TenantPools> {
@@ -130,7 +137,7 @@ impl PoolStates {
         let Some(pools) = self.of(tenant) else { return Availability::NoPool };
         let mut here = split.shares().iter().filter_map(|share| self.pool_of(pools, share.pool)).peekable();
         if here.peek().is_none() {
-            Availability::NoPool
+            if split.is_models() { Availability::Able } else { Availability::NoPool }
         } else if here.any(|pool| pool.takes_requests()) {
             Availability::Able
         } else {
@@ -146,7 +153,7 @@ impl PoolStates {
         split.draw(
             |index| self.pool_of(pools, index).is_some_and(|pool| pool.takes_requests()),
             weighted_selection::derive_random(random),
-        )
+        ).or_else(|| split.is_models().then_some(PoolIndex::MODELS))
     }
 
     /// Returns the tenants that have pools in this region but no usable backend, in ascending order.

@@ -66,6 +66,8 @@ const STEPS: &str = "
     authorizer-unavailable -     -     -        region  region  region+   region  region  region
     target-too-long       -      -     -        -       -       -         -       region  -
     tenant-suspended      -      -     -        -       -       -         -       region  -
+    provider-not-permitted -     -     -        -       -       -         -       region  -
+    provider-unavailable  -      -     -        region  region  region+   node    node    node
     consumer-pending      -      -     -        -       -       -         -       region  -
     route-retired         -      -     -        -       -       -         -       region  -
 ";

@@ -1,13 +1,15 @@
 //! Compares fleet documents.
 
 use graticule_geo::CountrySet;
+use graticule_node_base::cost::Prices;
 use graticule_node_base::network_set::NetworkSet;
 
 use super::differences::Difference;
-use super::part::{Part, value};
+use super::part::{Part, duration, value};
 use super::{Effect, pool};
 use crate::document::FleetDocument;
-use crate::policy::{DnsZone, Fleet, Region, Signer};
+use crate::document::fleet::ProviderDocument;
+use crate::policy::{DnsZone, Fleet, Provider, Region, Signer};
 
 /// Returns the differences between two fleet documents.
 ///
@@ -44,7 +46,7 @@ fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
 }
 
 fn description(document: &FleetDocument) -> Part {
-    let Fleet { version: _, mesh, regions, revoked: _, signers, pools: _, dns } = document.fleet();
+    let Fleet { version: _, mesh, regions, revoked: _, signers, providers: _, pools: _, dns } = document.fleet();
     let pools = document.pools.iter().flat_map(|(name, at)| {
         at.value
             .iter()
@@ -52,6 +54,7 @@ fn description(document: &FleetDocument) -> Part {
     });
     Part::default()
         .with_all(pools)
+.with_all(document.providers.iter().map(|at| (format!("provider {}", at.provider.name), provider(at))))
         .with("mesh", value(mesh).permission())
         .with("dns", dns.as_ref().map(zone))
         .with_all(
@@ -62,6 +65,28 @@ fn description(document: &FleetDocument) -> Part {
             document.sets().iter().map(|(name, set)| (format!("set {}", name.as_str()), countries(set))),
         )
         .with_all(signers.iter().map(|at| (format!("signer {}", at.name), signer(at))))
+}
+
+/// Its countries and labels count where a tenant's rules use them.
+fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part {
+    let Provider { api, url, countries, labels, tenants, key, key_header, prices, .. } = provider;
+    let price = |Prices { input, cached_input, cache_write, output }: &Prices| {
+        let all = [("input", input), ("cached_input", cached_input), ("cache_write", cache_write), ("output", output)];
+        Part::default().with_all(all.map(|(name, price)| (name.to_owned(), value(price))))
+    };
+    Part::default()
+        .with("api", value(api.name()))
+        .with("url", value(url).permission())
+        .with("key", key.as_ref().map(value))
+        .with("key_header", value(key_header))
+        .with("ca", pool.value.tls.as_ref().and_then(|tls| tls.authorities.as_ref()).map(value))
+        .with("response_timeout", duration(pool.value.response_timeout()))
+        .with("any country", countries.is_none().then(Part::default))
+        .with_all(countries.iter().flatten().map(|country| (country.to_string(), Part::default())))
+        .with_all(labels.iter().map(|label| (format!("label {}", label.as_str()), Part::default())))
+        .with("all tenants", tenants.is_none().then(|| Part::default().permission()))
+        .with_all(tenants.iter().flatten().map(|tenant| (format!("tenant {tenant}"), Part::default().permission())))
+        .with_all(prices.iter().map(|(model, prices)| (format!("price {model}"), price(prices))))
 }
 
 fn signer(signer: &Signer) -> Part {

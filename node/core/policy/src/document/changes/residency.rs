@@ -82,15 +82,21 @@ fn compare_resolved([before, after]: [&Residency; 2], regions: &[RegionVersions<
         (Receive::Any, Receive::Any) | (Receive::Allowed, Receive::Allowed) => {}
     }
     let clients = clients(before, after);
-    for region in regions {
-        compare_region(*region, &clients, &mut found);
+    for (name, region) in regions {
+        let tiers = |some: &Clients<'_>| (tier(&some.before, region.before()), tier(&some.after, region.after()));
+        compare_place(name.as_str(), tiers, &clients, &mut found);
+    }
+    let providers = clients.iter().flat_map(|some| some.before.providers.iter().chain(&some.after.providers));
+    for name in providers.map(|(name, _)| name).collect::<BTreeSet<_>>() {
+        let tiers = |some: &Clients<'_>| (some.before.provider_tier(name), some.after.provider_tier(name));
+        compare_place(&format!("provider {name}"), tiers, &clients, &mut found);
     }
     found
 }
 
-/// Adds what changes for one region, with the clients for whom it does unless these are all.
-fn compare_region((name, region): RegionVersions<'_>, clients: &[Clients<'_>], found: &mut Differences) {
-    let tiers = |some: &Clients<'_>| (tier(&some.before, region.before()), tier(&some.after, region.after()));
+/// Adds what changes for one region or provider, with the clients for whom it does unless these are all. `tiers` returns
+/// its old and its new tier.
+fn compare_place(name: &str, tiers: impl Fn(&Clients<'_>) -> (Option<usize>, Option<usize>), clients: &[Clients<'_>], found: &mut Differences) {
     let mut changed = BTreeMap::<_, Vec<String>>::new();
     for some in clients {
         let (old, new) = tiers(some);
@@ -103,7 +109,7 @@ fn compare_region((name, region): RegionVersions<'_>, clients: &[Clients<'_>], f
         let is_for_all = served.all(|some| tiers(some).1 == new);
         let for_clients =
             if is_for_all { String::new() } else { format!(" for clients from {}", listed("", &countries)) };
-        found.add(effect, name.as_str(), &format!("{predicate}{for_clients}"));
+        found.add(effect, name, &format!("{predicate}{for_clients}"));
     }
 }
 

@@ -76,13 +76,18 @@ fn description(document: &TenantDocument) -> Part {
             .iter()
             .map(move |(region, at)| (format!("pool {name} in {region}"), pool::description(&at.value)))
     });
+    let models = document.models.iter().flat_map(|models| models.aliases.iter()).map(|(name, alias)| {
+        let targets: Vec<_> = alias.targets.iter().map(ToString::to_string).collect();
+        let part = Part::default().with("targets", value(&targets.join(", ")));
+        (format!("model {name}"), part.with("output_tokens_max", alias.output_tokens_max.as_ref().map(value)))
+    });
     Part::default()
         .with_all(document.claims.iter().map(|claim| (requests::claim(&claim.value), Part::default())))
         .with_all(document.content.iter().map(|rule| (requests::rule(rule), requests::pools(rule))))
         .with_all(
             document.pools.iter().map(|(name, at)| (format!("pool in {name}"), pool::description(&at.value))),
         )
-        .with_all(named)
+        .with_all(named).with_all(models)
         .with("pools", document.shared_pool().map(value))
         .with("plan", document.plan().map(value))
         .with("acme", value(&document.acme))

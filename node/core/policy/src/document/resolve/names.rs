@@ -1,4 +1,4 @@
-//! Checks that the fleet defines the regions, sets, labels and shared pools that a tenant's document names.
+//! Checks that the fleet defines the regions, sets, labels, shared pools and providers that a tenant's document names.
 
 use graticule_geo::{Label, Place, SetName};
 use graticule_gossip_core::RegionName;
@@ -22,6 +22,11 @@ pub(in crate::document) fn check_names(
         }
     }
     document.all_pools().for_each(|(region, pool)| check.region(region, pool.location));
+    for (provider, location) in document.models.iter().flat_map(|models| &models.providers) {
+        if !names.providers.contains(provider) {
+            diagnostics.unknown(*location, "provider", provider.as_str(), names.providers.iter().map(PoolName::as_str));
+        }
+    }
     if let Some(pool) = document.shared_pool.as_ref().filter(|pool| !names.pools.contains(&pool.value)) {
         let known = names.pools.iter().map(PoolName::as_str);
         diagnostics.unknown(pool.location, "shared pool", pool.value.as_str(), known);

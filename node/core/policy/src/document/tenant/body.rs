@@ -8,6 +8,7 @@ use graticule_gossip_core::RegionName;
 use graticule_node_base::signer_key::SignedBy;
 use graticule_node_reader::diagnostics::{Located, Location};
 
+use super::models::ModelsDocument;
 use super::plan::PlanText;
 use super::{ByRegion, GateDocument, RawContentRule, RouteRules, Rules, budgets, pool};
 use crate::digest::Canonical;
@@ -41,6 +42,7 @@ pub struct TenantBody {
     pub(super) budget_locations: Box<[Location]>,
     pub(in crate::document) addresses: AddressMask,
     pub(in crate::document) gate: Option<GateDocument>,
+    pub(in crate::document) models: Option<ModelsDocument>,
     /// Not part of the digest.
     pub(in crate::document) signed_by: Option<SignedBy>,
     /// The files that the gate names.
@@ -111,6 +113,9 @@ impl TenantBody {
         }
         if let Some(name) = &self.shared_pool {
             canonical = canonical.text("shared_pool").text(name.value.as_str());
+        }
+        if let Some(models) = &self.models {
+            canonical = canonical.text("models").list(models.canonical());
         }
         if self.weight != 1 {
             canonical = canonical.text("weight").number(self.weight.into());

@@ -5,7 +5,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, shortened};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{intended_country, text, warn_if_unassigned};
 
-pub(super) fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Place> {
+pub(in crate::document) fn place(diagnostics: &Diagnostics, node: &Node) -> Option<Place> {
     let written = text(diagnostics, node)?;
     // `country:UK` has the form of a place, but is none.
     let suggestion = intended_place(&written);
@@ -43,4 +43,4 @@ fn intended_place(written: &str) -> Option<String> {
 }
 
 /// The word for every region.
-pub(super) const ANYWHERE: &str = "any";
+pub(in crate::document) const ANYWHERE: &str = "any";

@@ -55,7 +55,7 @@ fn merge_entries(inherited: &mut Vec<Entry>, own: Vec<Entry>, combine: fn(&mut E
 
 fn merge_key(inherited: &mut Entry, mut own: Entry) {
     match (own.key.as_str(), &mut inherited.node.value, &mut own.node.value) {
-        ("budgets" | "consumers" | "named_pools", Value::Table(named), Value::Table(more)) => {
+        ("budgets" | "consumers" | "models" | "named_pools", Value::Table(named), Value::Table(more)) => {
             merge_entries(named, std::mem::take(more), replace);
         }
         ("match", Value::List(matches), Value::List(more)) => matches.append(more),

@@ -13,7 +13,7 @@ use graticule_node_reader::value_readers::{boolean, count, integer, one_of, pars
 use super::plan::PlanText;
 use super::{
     ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
-    content, exclusive_hosts, gate, mode, pool, residency_rules, route,
+    content, exclusive_hosts, gate, mode, models, pool, residency_rules, route,
 };
 use crate::digest::Canonical;
 use crate::policy::{
@@ -71,7 +71,12 @@ pub(in crate::document) fn read(
         Some(Rules::unwritten())
     };
     let (routes, route_tables) = route::read(&table);
-    let pools = Pools::read(&table, is_read("pools"));
+    let models = models::read(&table);
+    if !origin.is_part {
+        models::check_routes(&table, &route_tables, models.as_ref());
+    }
+    let needs_pools = !origin.is_part && models.is_none();
+    let pools = Pools::read(&table, needs_pools || table.entry("pools").is_some());
     let reader = GateReader::new(diagnostics, files, pools.parts(&identity.claims));
     let gate = gate::read(&reader, &table, &route_tables);
     let files = reader.into_used_files();
@@ -106,6 +111,7 @@ pub(in crate::document) fn read(
             budgets: shared_budgets(settings.budgets, &origin.plan_budgets),
             addresses: settings.addresses,
             gate,
+ models,
             files: files.keys().cloned().collect(),
             digest: None,
         };
@@ -285,7 +291,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys("route"),
         key("pools", "{ eu-central = { backends = [\"127.0.0.1:9001\"] } }"),
         keys(
-            "mode acme plan suspended weight named_pools content expose_region redirect_http informational limits budgets record",
+            "mode acme plan suspended weight named_pools content expose_region redirect_http informational limits budgets record models",
         ),
     ];
     own.into_iter().chain(gate::tenant_keys().map(keys)).collect()

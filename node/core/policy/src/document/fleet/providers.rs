@@ -1,0 +1,214 @@
+//! `[providers.<name>]`: the model APIs that tenants can use, and where they process prompts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use graticule_geo::{Country, CountrySets, Label, Place};
+use graticule_node_base::cost::{Cost, Prices};
+use graticule_node_base::model::ModelApi;
+use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT};
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
+use graticule_node_reader::toml_tree::{Entry, Node};
+use graticule_node_reader::value_readers::{distinct, duration, file_path, list, mismatch_with, non_empty, one_of, parsed, text, values};
+use http::Uri;
+use http::uri::Authority;
+
+use super::FleetDocument;
+use crate::digest::Canonical;
+use crate::document::tenant::place::{ANYWHERE, place};
+use crate::document::tenant::TenantDocument;
+use crate::policy::{Backend, BackendHost, BackendTls, Digest, HostPattern, Pool, PoolLimits, Provider, ProviderName, SecretId, TenantId};
+use crate::rules::headers::header_name;
+use crate::rules::shared::canonical_text;
+
+/// A provider with the pool that every region has for it.
+#[derive(Debug, Clone)]
+pub(in crate::document) struct ProviderDocument {
+    pub(in crate::document) provider: Provider,
+    pub(in crate::document) pool: Located<Box<Pool>>,
+    pub(super) digest: Digest,
+}
+
+/// Returns the valid providers, ordered by name.
+pub(super) fn read(fleet: &Table<'_>, sets: &CountrySets) -> Vec<ProviderDocument> {
+    let diagnostics = fleet.diagnostics();
+    let written = at_most(diagnostics, fleet.or("providers", &[][..], entries), PROVIDERS_MAX, "providers");
+    written.iter().filter_map(|entry| provider(diagnostics, entry, sets)).collect()
+}
+
+fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Option<ProviderDocument> {
+    let name = name::<ProviderName>(diagnostics, entry);
+    let table = Table::open(diagnostics, &entry.node, KEYS)?;
+    let api = table.required("api", one_of(APIS));
+    let url = table.required("url", Url::read);
+    let is_anywhere = |node: &Node| matches!(node.as_list(), Some([only]) if only.as_text() == Some(ANYWHERE));
+    let countries = table.required("countries", |_, node| {
+        if is_anywhere(node) { Some(None) } else { countries(diagnostics, node, sets).map(Some) }
+    });
+    let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
+    let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
+    let key = table.optional("key", key_file);
+    let key_header = table.optional("key_header", |_, node| header_name(diagnostics, &text(diagnostics, node)?, node.location));
+    let prices = table.or("prices", BTreeMap::new(), prices);
+
+    let url = url?.value;
+    let pool = Located { value: Box::new(url.pool(&table)), location: entry.location };
+    let name = name?;
+    let api = api?.value;
+    let usual_header = if api == ModelApi::Anthropic { "x-api-key" } else { "authorization" };
+    let identity = Canonical::of("provider/1").text(name.as_str()).text(&url.written).digest();
+    let provider = Provider {
+        pool: name.of_provider(),
+        tag: u64::from_be_bytes(*identity.0.first_chunk()?),
+        name,
+        api,
+        url: url.written,
+        authority: url.authority,
+        base_path: url.path,
+        countries: countries?.value,
+        labels: distinct(diagnostics, labels, Label::as_str),
+        tenants: tenants.map(|at| distinct(diagnostics, at.value, TenantId::as_str)),
+        key: key.map(|at| at.value),
+        key_header: key_header.map_or_else(|| usual_header.into(), |at| at.value),
+        prices,
+    };
+    Some(ProviderDocument { provider, pool, digest: canonical_text(&entry.node).text(&entry.key).digest() })
+}
+
+struct Url {
+    written: Box<str>,
+    authority: Authority,
+    path: Box<str>,
+    backend: Backend,
+    /// The name or address in its certificate, if it has TLS.
+    server_name: Option<Box<str>>,
+}
+
+impl Url {
+    /// Errors do not quote the URL, which may have a key by mistake.
+    fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
+        let Some(url) = Self::parse(&text(diagnostics, node)?) else {
+            let message = "expected a URL with `https://` or `http://`, and without a user or query";
+            diagnostics.error_with(node.location, message, "write the base of the API, such as \"https://models.example/v1\"");
+            return None;
+        };
+        if let Some(endpoint) = ENDPOINTS.iter().find(|endpoint| url.path.ends_with(**endpoint)) {
+            diagnostics.error_with(node.location, "expected the base of the API, found one endpoint", format!("remove `{endpoint}`"));
+        }
+        Some(url)
+    }
+
+    fn parse(written: &str) -> Option<Self> {
+        let uri = written.parse::<Uri>().ok().filter(|_| !written.contains(['?', '#']))?;
+        let default_port = match uri.scheme_str()? {
+            "https" => HTTPS_PORT,
+            "http" => HTTP_PORT,
+            _ => return None,
+        };
+        let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'))?.clone();
+        let port = if authority.host() == authority.as_str() { default_port } else { authority.port_u16().filter(|port| *port != 0)? };
+        let name = authority.host().trim_matches(['[', ']']);
+        let host = match name.parse() {
+            Ok(address) => BackendHost::Address(address),
+            Err(_) => BackendHost::Name(HostPattern::resolvable(name)?.into()),
+        };
+        let server_name = (default_port == HTTPS_PORT).then(|| name.trim_end_matches('.').into());
+        // Anthropic's SDKs take the URL without a version, and nearly all servers of either format have this one.
+        let path = Some(uri.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/v1").into();
+        Some(Self { written: written.into(), authority, path, backend: Backend { host, port, weight: 1 }, server_name })
+    }
+
+    fn pool(&self, table: &Table<'_>) -> Pool {
+        let diagnostics = table.diagnostics();
+        let ca = table.optional("ca", |_, node| file_path(diagnostics, node.location, &text(diagnostics, node)?));
+        if let Some(ca) = ca.as_ref().filter(|_| self.server_name.is_none()) {
+            diagnostics.error_with(ca.location, "`ca` for a provider without TLS", "use `https://`, or leave it out");
+        }
+        let tls = |name| BackendTls { name, authorities: ca.map(|at| at.value), client_certificate: None };
+        let timeouts = Duration::from_millis(1)..=Duration::from_hours(1);
+        Pool {
+            backends: vec![self.backend.clone()],
+            tls: self.server_name.clone().map(tls),
+            connect_timeout: CONNECT_TIMEOUT,
+            response_timeout: Some(table.or("response_timeout", Duration::from_mins(10), duration(timeouts))),
+            limits: LIMITS,
+            ..Pool::of([])
+        }
+    }
+}
+
+fn countries(diagnostics: &Diagnostics, node: &Node, sets: &CountrySets) -> Option<BTreeSet<Country>> {
+    let countries_of = |diagnostics: &Diagnostics, node: &Node| match place(diagnostics, node)? {
+        Place::Country(country) => Some(vec![country]),
+        Place::Set(name) => {
+            let countries = sets.get(&name).ok().map(|countries| countries.iter().collect::<Vec<_>>());
+            match &countries {
+                None => diagnostics.unknown(node.location, "set", name.as_str(), sets.iter().map(|(name, _)| name.as_str())),
+                Some(none) if none.is_empty() => diagnostics.error(node.location, "expected a set with at least one country"),
+                Some(_) => {}
+            }
+            countries
+        }
+        Place::Label(_) => {
+            diagnostics.error_with(node.location, "expected a country or set, found a label", "put it into `labels`");
+            None
+        }
+    };
+    Some(non_empty(values(TenantDocument::PLACES_MAX, countries_of))(diagnostics, node)?.into_iter().flatten().collect())
+}
+
+/// The error does not quote the value, which may be the key itself.
+fn key_file(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let name = node.as_text().filter(|name| SecretId::new(None, name).is_some() && !name.starts_with("sk-"));
+    if name.is_none() {
+        let help = "put the key into `providers/NAME` in `backends.secrets` of the nodes; a name has 1 to 63 of a-z, 0-9, `-`, `_` and `.`";
+        diagnostics.error_with(node.location, "expected the name of a file, not a path or the key itself", help);
+    }
+    name.map(Into::into)
+}
+
+fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, Prices>> {
+    let of_model = |entry: &Entry| {
+        if let Some(rest) = entry.node.as_table().and_then(|inner| inner.iter().find(|rest| rest.node.as_table().is_some())) {
+            let help = "quote a name that has a dot: `prices.\"large-4.1\"`";
+            diagnostics.error_with(rest.location, "expected prices, found a further table", help);
+            return None;
+        }
+        let table = Table::open(diagnostics, &entry.node, PRICE_KEYS)?;
+        let input = table.required("input", price)?.value;
+        let prices = Prices {
+            input,
+            cached_input: table.or("cached_input", input, price),
+            cache_write: table.or("cache_write", input, price),
+            output: table.or("output", Cost(0), price),
+        };
+        Some((entry.key.as_str().into(), prices))
+    };
+    Some(at_most(diagnostics, entries(diagnostics, node)?, PRICES_MAX, "prices").iter().filter_map(of_model).collect())
+}
+
+fn price(diagnostics: &Diagnostics, node: &Node) -> Option<Cost> {
+    if node.as_text().is_none() {
+        mismatch_with(diagnostics, node, "a decimal number as a string", node.as_number().map(|number| format!("write \"{number}\"")));
+        return None;
+    }
+    parsed(diagnostics, node)
+}
+
+const KEYS: &[Key] = &[
+    key("api", "\"openai\""),
+    key("url", "\"https://models.example/v1\""),
+    key("countries", "[\"set:EU\"]"),
+    keys("key key_header labels tenants prices ca response_timeout"),
+];
+const PRICE_KEYS: &[Key] = &[key("input", "\"2.50\""), keys("cached_input cache_write output")];
+const APIS: &[(&str, ModelApi)] = &[("openai", ModelApi::OpenAi), ("anthropic", ModelApi::Anthropic)];
+const ENDPOINTS: &[&str] = &["/chat/completions", "/embeddings", "/responses", "/messages"];
+/// A provider may be on another continent.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Streams last for minutes, and the slots of workers already keep tenants apart.
+const LIMITS: PoolLimits = PoolLimits { requests_max: 16_384, connecting_max: 4_096 };
+const PROVIDERS_MAX: usize = 128;
+const PRICES_MAX: usize = 1_024;
+const TENANTS_MAX: usize = 10_000;

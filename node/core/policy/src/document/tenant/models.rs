@@ -1,0 +1,126 @@
+//! `[models.<alias>]`: the models that a tenant's clients can ask for, and the checks of the routes that lead to them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::toml_tree::{Entry, Node};
+use graticule_node_reader::value_readers::{count, list, non_empty, text};
+
+use super::gate::RouteTable;
+use crate::digest::Canonical;
+use crate::policy::{ModelAlias, ModelTarget, Models, ProviderName};
+
+#[derive(Debug)]
+pub(in crate::document) struct ModelsDocument {
+    pub(in crate::document) aliases: Arc<Models>,
+    /// Where each alias is written, in their order.
+    pub(in crate::document) locations: Vec<Location>,
+    /// Where each provider is first named.
+    pub(in crate::document) providers: BTreeMap<ProviderName, Location>,
+}
+
+pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
+    let diagnostics = tenant.diagnostics();
+    let written = tenant.optional("models", entries)?;
+    if written.value.is_empty() {
+        diagnostics.error_with(written.location, "no model", ALIAS_HELP);
+    }
+    let mut aliases = Models::new();
+    let mut locations = Vec::new();
+    let mut providers = BTreeMap::new();
+    for entry in at_most(diagnostics, written.value, ALIASES_MAX, "models") {
+        let Some(table) = alias_table(diagnostics, entry) else { continue };
+        let output_tokens_max = table.optional("output_tokens_max", count(1..=u32::MAX)).map(|at| at.value);
+        let mut targets = Vec::new();
+        let listed = table.required("targets", non_empty(list(TARGETS_MAX, target)));
+        for Located { value, location } in listed.into_iter().flat_map(|at| at.value) {
+            if targets.contains(&value) {
+                diagnostics.error(location, format!("`{value}` is written twice"));
+            }
+            providers.entry(value.provider.clone()).or_insert(location);
+            targets.push(value);
+        }
+        aliases.insert(entry.key.as_str().into(), ModelAlias { targets, output_tokens_max });
+        locations.push(entry.location);
+    }
+    Some(ModelsDocument { aliases: Arc::new(aliases), locations, providers })
+}
+
+fn alias_table<'d>(diagnostics: &'d Diagnostics, entry: &'d Entry) -> Option<Table<'d>> {
+    if !is_model_name(&entry.key) {
+        diagnostics.error(entry.location, format!("expected 1 to {NAME_BYTES_MAX} printable ASCII characters without spaces as the name of a model"));
+        return None;
+    }
+    if let Some(rest) = entry.node.as_table().and_then(|inner| inner.iter().find(|rest| rest.node.get("targets").is_some())) {
+        let help = "quote a name that has a dot: `[models.\"large-4.1\"]`";
+        diagnostics.error_with(rest.location, "expected `targets`, found a further table", help);
+        return None;
+    }
+    Table::open(diagnostics, &entry.node, KEYS)
+}
+
+fn target(diagnostics: &Diagnostics, node: &Node) -> Option<ModelTarget> {
+    let written = text(diagnostics, node)?;
+    let parts = written.split_once('/').filter(|(_, model)| is_model_name(model));
+    let target = parts.and_then(|(provider, model)| Some(ModelTarget { provider: provider.parse().ok()?, model: model.into() }));
+    if target.is_none() {
+        let message = format!("expected `PROVIDER/MODEL`, found `{}`", shortened(&written));
+        diagnostics.error_with(node.location, message, "name one of the `[providers]` of fleet.toml, and its model");
+    }
+    target
+}
+
+fn is_model_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+/// Reports routes that lack their models, or that anyone could use by an oversight.
+pub(super) fn check_routes(tenant: &Table<'_>, routes: &[RouteTable<'_>], models: Option<&ModelsDocument>) {
+    let diagnostics = tenant.diagnostics();
+    let mut is_used = false;
+    for RouteTable { prefix, table } in routes {
+        let enabled = |key| table.entry(key).filter(|entry| entry.node.as_boolean() != Some(false));
+        let Some(entry) = enabled("model_api").or_else(|| enabled("prompt")) else { continue };
+        is_used = true;
+        let above = routes.iter().filter(|other| other.prefix.matches(prefix.as_str())).map(|other| &other.table);
+        if above.chain([tenant]).all(|table| table.entry("access").is_none()) {
+            let help = "write `access = \"consumers\"`, or `access = \"anyone\"` if everybody may spend the tenant's tokens";
+            diagnostics.error_with(entry.location, format!("`{}` without `access`", entry.key), help);
+        }
+        for other in ["rewrite", "cache"].into_iter().filter_map(enabled) {
+            diagnostics.error_with(other.location, format!("`{}` does not apply to models", other.key), "leave it out");
+        }
+        let Some(ModelsDocument { aliases, .. }) = models else {
+            diagnostics.error_with(entry.location, format!("`{}` without models", entry.key), ALIAS_HELP);
+            continue;
+        };
+        if let Some(node) = entry.node.get("model")
+            && let Some(alias) = node.as_text().filter(|alias| !aliases.contains_key(*alias))
+        {
+            diagnostics.unknown(node.location, "model", alias, aliases.keys().map(AsRef::as_ref));
+        }
+    }
+    if let Some(entry) = tenant.entry("models").filter(|entry| !is_used && !entry.location.is_inherited()) {
+        diagnostics.warn(entry.location, "no route leads to the models", "add a `[[route]]` with `model_api = true` or `prompt`");
+    }
+}
+
+impl ModelsDocument {
+    pub(super) fn canonical(&self) -> impl Iterator<Item = Canonical> {
+        self.aliases.iter().map(|(name, ModelAlias { targets, output_tokens_max })| {
+            let targets = targets.iter().map(|target| Canonical::of(&target.to_string()));
+            Canonical::of(name).list(targets).number(output_tokens_max.unwrap_or_default().into())
+        })
+    }
+}
+
+const KEYS: &[Key] = &[key("targets", "[\"provider/model\"]"), keys("output_tokens_max")];
+const ALIAS_HELP: &str = "add `[models.<alias>]` with `targets`";
+const ALIASES_MAX: usize = 256;
+const TARGETS_MAX: usize = 8;
+const NAME_BYTES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests;

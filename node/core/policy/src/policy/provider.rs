@@ -1,0 +1,70 @@
+//! The providers of models that a fleet offers, and the aliases by which a tenant's clients choose among them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use graticule_geo::{Country, Label};
+use graticule_node_base::cost::Prices;
+use graticule_node_base::model::ModelApi;
+use http::uri::Authority;
+
+use crate::names::{PoolName, TenantId};
+
+/// Has the form of a pool's name.
+pub type ProviderName = PoolName;
+
+#[derive(Debug, Clone)]
+pub struct Provider {
+    pub name: ProviderName,
+    pub api: ModelApi,
+    /// Its URL as written.
+    pub url: Box<str>,
+    pub authority: Authority,
+    /// The path that those of endpoints are appended to, without a trailing `/`.
+    pub base_path: Box<str>,
+    /// Where it processes prompts; `None` for anywhere.
+    pub countries: Option<BTreeSet<Country>>,
+    pub labels: BTreeSet<Label>,
+    /// The tenants that may use it; `None` for all.
+    pub tenants: Option<BTreeSet<TenantId>>,
+    /// The name of the file with its key, if it needs one.
+    pub key: Option<Box<str>>,
+    /// In lower case. `authorization` gets the scheme `Bearer`.
+    pub key_header: Box<str>,
+    /// By the provider's name of the model.
+    pub prices: BTreeMap<Box<str>, Prices>,
+    /// The name of its addresses in [`Fleet::pools`](super::Fleet::pools).
+    pub pool: PoolName,
+    /// A hash of its name and URL, by which nodes with different documents recognise it.
+    pub tag: u64,
+}
+
+/// A tenant's models, by what clients send as `model`.
+pub type Models = BTreeMap<Box<str>, ModelAlias>;
+
+#[derive(Debug, Clone)]
+pub struct ModelAlias {
+    /// In order of preference.
+    pub targets: Vec<ModelTarget>,
+    pub output_tokens_max: Option<u32>,
+}
+
+/// One model of one provider.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ModelTarget {
+    pub provider: ProviderName,
+    pub model: Arc<str>,
+}
+
+impl Provider {
+    pub fn is_offered_to(&self, tenant: &TenantId) -> bool {
+        self.tenants.as_ref().is_none_or(|tenants| tenants.contains(tenant))
+    }
+}
+
+impl fmt::Display for ModelTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.provider, self.model)
+    }
+}

@@ -1,0 +1,108 @@
+//! `model_api` and `prompt`: routes whose requests go to the providers of models instead of a pool.
+
+use graticule_node_base::template::Template;
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::settings::{optional, required, settings};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{boolean, text};
+
+use super::explanation::{Explanation, Phase};
+use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::{Gate, GateRoute};
+use crate::effect::Effect;
+
+#[derive(Debug)]
+pub enum ModelRoute {
+    /// The endpoints of the OpenAI and Anthropic APIs are below the route's prefix.
+    Api,
+    Prompt(Prompt),
+}
+
+settings! {
+    /// The messages that a model gets for the variables of a request.
+    #[derive(Debug)]
+    pub struct Prompt {
+        /// An alias of the tenant.
+        model: String = required(text);
+        system: Option<Template> = optional(template);
+        user: Template = required(template);
+    }
+}
+
+impl RoutePolicy for ModelRoute {
+    const KEY: &'static str = "model_api";
+    const SCOPE: Scope = Scope::Routes;
+    const FORMAT: u32 = 5;
+    const INNER_KEYS: &'static [FormatRow] = &[];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        section.replace(&mut route.model, Self::KEY, |node| boolean(section.diagnostics(), node).map(|_| Self::Api));
+    }
+
+    /// Requests go to other recipients, whether the key is added or removed.
+    fn effect(_: Comparison<'_>) -> Effect {
+        Effect::Widens
+    }
+
+    fn restriction(_: &Node) -> Restriction {
+        Restriction::None
+    }
+
+    fn explain(explanation: &mut Explanation<'_>) {
+        let written = explanation.route().model.as_ref().filter(|written| matches!(written.table, Self::Api));
+        explanation.applies(Phase::Prepare, Self::KEY, written, |_| "the request's `model` selects the providers".to_owned());
+    }
+}
+
+impl RoutePolicy for Prompt {
+    const KEY: &'static str = "prompt";
+    const SCOPE: Scope = Scope::Routes;
+    const FORMAT: u32 = 5;
+    const INNER_KEYS: &'static [FormatRow] = &[(5, "prompt", "model system user")];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        let diagnostics = section.diagnostics();
+        let enabled = |key| section.table.entry(key).filter(|entry| entry.node.as_boolean() != Some(false));
+        if enabled(ModelRoute::KEY).is_none() {
+            section.replace(&mut route.model, Self::KEY, |node| Self::read(diagnostics, node).map(ModelRoute::Prompt));
+        } else if let Some(entry) = enabled(Self::KEY) {
+            diagnostics.error_with(entry.location, "`model_api` and `prompt` in one route", "give each a path of its own");
+        }
+    }
+
+    /// Other messages permit nothing, and the providers of other models are compared with the residency rules.
+    fn effect(change: Comparison<'_>) -> Effect {
+        if change.old.prompt().is_some() && change.new.prompt().is_some() { Effect::Neutral } else { Effect::Widens }
+    }
+
+    fn restriction(_: &Node) -> Restriction {
+        Restriction::None
+    }
+
+    fn explain(explanation: &mut Explanation<'_>) {
+        let route = explanation.route();
+        if let Some(prompt) = route.prompt() {
+            explanation.applies(Phase::Prepare, Self::KEY, route.model.as_ref(), |_| format!("asks the model `{}`", prompt.model));
+        }
+    }
+}
+
+impl GateRoute {
+    pub fn prompt(&self) -> Option<&Prompt> {
+        match &self.model.as_ref()?.table {
+            ModelRoute::Api => None,
+            ModelRoute::Prompt(prompt) => Some(prompt),
+        }
+    }
+}
+
+impl Gate {
+    #[inline(never)]
+    pub(crate) fn leads_to_models(&self, path: &str) -> bool {
+        self.route(self.match_routes(path).exact).model.is_some()
+    }
+}
+
+fn template(diagnostics: &Diagnostics, node: &Node) -> Option<Template> {
+    Template::parse(&text(diagnostics, node)?).map_err(|error| diagnostics.error(node.location, error.to_string())).ok()
+}

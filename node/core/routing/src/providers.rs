@@ -1,0 +1,81 @@
+//! Which providers may get the prompt of a request, and in which order they are tried.
+
+use graticule_geo::Country;
+use graticule_node_policy::policy::{ClientCountry, Fleet, ModelAlias, ModelTarget, Permission, Provider, Tenant, UnknownLocation};
+
+/// The residency rules of one request, as they apply to providers.
+#[derive(Debug, Clone, Copy)]
+pub struct ProviderRules<'a> {
+    fleet: &'a Fleet,
+    tenant: &'a Tenant,
+    /// `None` if nothing is permitted.
+    permission: Option<&'a Permission>,
+    /// The only permitted country, for a client that is served at home because its own is unknown.
+    home: Option<Country>,
+}
+
+/// Why a provider must not get a prompt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Exclusion {
+    /// The fleet no longer has it.
+    Unknown,
+    /// Its `tenants` leave the tenant out.
+    NotOffered,
+    Forbidden,
+}
+
+/// A target that may get a prompt.
+#[derive(Debug, Clone, Copy)]
+pub struct PermittedTarget<'a> {
+    pub target: &'a ModelTarget,
+    pub provider: &'a Provider,
+    /// 0 for `allow`, and more for `fallback`.
+    pub tier: usize,
+}
+
+impl<'a> ProviderRules<'a> {
+    pub fn of(fleet: &'a Fleet, tenant: &'a Tenant, path: &str, client: ClientCountry) -> Self {
+        let rules = tenant.residency_for(path);
+        let mut home = None;
+        let permission = match (client, rules.unknown) {
+            _ if rules.by_client.is_empty() => Some(&rules.permission),
+            (ClientCountry::Known(country), _) => Some(rules.permission_for(country)),
+            (ClientCountry::Unknown, UnknownLocation::Home(region)) => {
+                home = fleet.region(region).map(|region| region.country);
+                home.map(|_| &rules.permission)
+            }
+            (ClientCountry::Unknown | ClientCountry::NotAsked, _) => None,
+        };
+        Self { fleet, tenant, permission: permission.filter(|_| !tenant.suspended), home }
+    }
+
+    /// Returns the permitted targets by tier, and within a tier as they are written.
+    pub fn targets(self, alias: &'a ModelAlias) -> Vec<PermittedTarget<'a>> {
+        let mut targets: Vec<_> = alias.targets.iter().filter_map(|target| self.check(target).ok()).collect();
+        targets.sort_by_key(|permitted| permitted.tier);
+        targets
+    }
+
+    pub fn check(self, target: &'a ModelTarget) -> Result<PermittedTarget<'a>, Exclusion> {
+        let provider = self.fleet.provider(&target.provider).ok_or(Exclusion::Unknown)?;
+        Ok(PermittedTarget { target, provider, tier: self.tier(provider)? })
+    }
+
+    /// Returns the permitted providers of all the tenant's models.
+    pub fn providers(self) -> impl Iterator<Item = &'a Provider> {
+        let named = self.permission.into_iter().flat_map(|permission| &permission.providers);
+        named.filter_map(move |(name, _)| self.fleet.provider(name).filter(|provider| self.tier(provider).is_ok()))
+    }
+
+    fn tier(self, provider: &Provider) -> Result<usize, Exclusion> {
+        if !provider.is_offered_to(&self.tenant.id) {
+            return Err(Exclusion::NotOffered);
+        }
+        let is_only_in = |home| provider.countries.as_ref().is_some_and(|countries| countries.iter().eq([&home]));
+        let permission = self.permission.filter(|_| self.home.is_none_or(is_only_in));
+        permission.and_then(|permission| permission.provider_tier(&provider.name)).ok_or(Exclusion::Forbidden)
+    }
+}
+
+#[cfg(test)]
+mod tests;
