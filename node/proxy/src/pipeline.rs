@@ -10,6 +10,8 @@
 //! serve_in_region: authorize externally -> cache -> rewrite request -> pool -> rewrite response
 //! ```
 //!
+//! On routes to models, [`ModelStage`] takes the place of `serve_in_region`.
+//!
 //! This file has the order of the phases, and the modules below it have their details. What outlives a request
 //! belongs to the [`Gateway`].
 
@@ -51,6 +53,7 @@ mod edge_quotas;
 mod failover;
 mod handler;
 mod immediate;
+mod models;
 mod parse;
 mod pool;
 mod regional;
@@ -66,6 +69,7 @@ use edge_budgets::{BudgetStop, Charging, EdgeBudgets};
 use edge_gate::{EdgeGate, GateStop};
 use failover::Failover;
 use immediate::{FutureResponse, respond_now};
+use models::ModelStage;
 use parse::{CacheStage, EdgeDuty, RequestFacts};
 use regional::{RegionalHead, RegionalRequest};
 use relay::RelayAttempt;
@@ -358,6 +362,7 @@ impl EdgeRequest {
             Decision::Respond { answer, .. } => {
                 self.gate.own_response(answer, &self.facts).ok_or(Failure::not_sent(Reason::UnknownTenant))
             }
+            Decision::Local { tenant, pool: PoolIndex::MODELS } => Box::pin(self.ask_model(snapshot, tenant)).await,
             Decision::Local { tenant, pool }
                 if self.facts.cache.is_in_region()
                     && self.gate.applied().is_some_and(|gate| gate.cache().is_some()) =>
@@ -408,6 +413,16 @@ impl EdgeRequest {
             && !matches!(self.facts.cache, CacheStage::Fetch(_))
         {
             responses::add_edge_headers(&self.gateway, snapshot, tenant, snapshot.here.region, &mut response);
+        }
+        Ok(response)
+    }
+
+    async fn ask_model(&self, snapshot: &Snapshot, tenant: TenantIndex) -> AttemptResult {
+        let Self { gateway, facts, record, body, .. } = self;
+        let stage = ModelStage { gateway, snapshot, tenant, record, body: &body.stream, address: facts.client, attested: None };
+        let mut response = stage.serve(self.gate.regional_head(&facts.request, &mut None)).await?;
+        if let Some(tenant) = snapshot.policy.tenant(tenant) {
+            responses::add_edge_headers(gateway, snapshot, tenant, snapshot.here.region, &mut response);
         }
         Ok(response)
     }
@@ -479,9 +494,7 @@ impl RelayHandler for Gateway {
         async move {
             let result = 'served: {
                 let snapshot: &Snapshot = &snapshot;
-                let Some(target) = pool::target(&self, snapshot, tenant, pool, &request.headers) else {
-                    break 'served Err(Reason::NoCompliantRegion);
-                };
+                let target = pool::target(&self, snapshot, tenant, pool, &request.headers);
 
                 // Authenticate.
                 let head = match &gate {
@@ -497,6 +510,15 @@ impl RelayHandler for Gateway {
                         gate.regional_head(snapshot, request, informational.as_ref())
                     }
                 };
+
+                if pool == PoolIndex::MODELS {
+                    let attested = gate.as_ref().and_then(|gate| gate.attested_providers());
+                    let stage = ModelStage { gateway: &self, snapshot, tenant, record: &record, body: &body, address: client, attested };
+                    let result = record.slot().eviction().unless_evicted(Box::pin(stage.serve(head))).await;
+                    let result = result.map_or(Err(Reason::RequestTimeout), |result| result.map_err(|failure| failure.reason));
+                    break 'served result.inspect(|response| models::errors::record_refusal(&mut record, response.headers()));
+                }
+                let Some(target) = target else { break 'served Err(Reason::NoCompliantRegion) };
 
                 // Serve in this region. The request has nowhere else to go, so it may wait for the pool.
                 let informational = informational
@@ -556,7 +578,7 @@ async fn serve_in_region(
         RegionalHead::Gated(request, stages) => {
             // Authorize externally. Boxed, because it would enlarge the future of every request.
             if let Some(ask) = stages.authorizer
-                && let Some(rejection) = Box::pin(authorizer::authorize(regional, ask, stages, request))
+                && let Some(rejection) = Box::pin(authorizer::authorize(regional.scope(), ask, stages, request))
                     .await
                     .map_err(Failure::not_sent)?
             {

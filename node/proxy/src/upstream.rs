@@ -3,6 +3,7 @@
 pub mod checks;
 mod client_certificates;
 mod connections;
+mod provider_keys;
 mod secrets;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -14,5 +15,6 @@ pub(crate) use connections::BackendConnection;
 pub use connections::{
     BackendAttempt, Connections, LastAttempt, OutgoingRequest, PoolContext, PooledBody, TargetPool,
 };
+pub use provider_keys::ProviderKeyFiles;
 pub use secrets::Secrets;
 pub use trust::{Trust, authority_files};

@@ -15,7 +15,7 @@ use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
 use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::{self, TunnelPurpose};
-use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, Secrets, Trust};
+use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, ProviderKeyFiles, Secrets, Trust};
 use graticule_node_runtime::world::{Listener, World};
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
@@ -109,7 +109,7 @@ impl Resources {
             load_certificates(world, config, &read.files.loaded, &loader.identity.own().region)?;
         let admin_certificates = load_admin_certificates(world, config, certificates.as_ref())?;
         let (reports, failing) = mpsc::channel(FAILING_MAX);
-        let pools = PoolContext { failing: reports, trust: loader.trust(&read.files.loaded.policy) };
+        let pools = PoolContext { failing: reports, trust: loader.trust(&read.files.loaded.policy, &shared) };
         let Loader { world, net, config, identity, threads } = loader;
         let files = ReloadSetup {
             world: world.clone(),
@@ -197,11 +197,11 @@ impl Loader {
     }
 
     /// Loads the TLS files of the pools of `policy`.
-    fn trust(&self, policy: &Policy) -> Trust {
+    fn trust(&self, policy: &Policy, shared: &NodeState) -> Trust {
         let directory = self.config.backends.client_certificates.clone();
         let trust = Trust::new(ClientCertificateStore { directory, region: self.identity.own().region });
         let trust = trust
-            .with_secrets(Secrets::new(self.config.backends.secrets.clone(), self.identity.own().region));
+            .with_secrets(Secrets::new(self.config.backends.secrets.clone(), self.identity.own().region)).with_provider_keys(ProviderKeyFiles { directory: self.config.backends.secrets.clone(), disk: Arc::clone(&self.world.disk), keys: Arc::clone(&shared.models.keys) });
         // An unusable client certificate affects only its tenant. The first reload logs it.
         trust.adopt(&self.world, &self.config.documents, &[policy]);
         trust

@@ -15,6 +15,8 @@ use tokio::sync::watch;
 
 use crate::tunnel::{AbortedStreamCount, Paths, ShutdownReason};
 
+use crate::models::ModelState;
+
 mod access_log_buffer;
 mod accounting;
 mod capacity;
@@ -69,6 +71,7 @@ pub struct NodeState {
     pub issuers: IssuerKeys,
     pub name_server: NameServer,
     pub cache: ResponseCache,
+    pub models: ModelState,
     /// Whether the node announces that it can order certificates.
     pub orders_certificates: AtomicBool,
     /// The request tunnels of all workers.
@@ -142,7 +145,7 @@ impl NodeState {
             quotas: QuotaControl::default(),
             issuers: IssuerKeys::default(),
             name_server: NameServer::default(),
-            cache: ResponseCache::default(),
+            cache: ResponseCache::default(), models: ModelState::default(),
             orders_certificates: AtomicBool::new(false),
             paths: Arc::default(),
             liveness: WorkerLiveness::new(workers),

@@ -15,7 +15,7 @@ use graticule_node_http::path;
 use graticule_node_link::node_state::{Span, parent_span};
 use graticule_node_policy::gate::Denial;
 use graticule_node_policy::policy::{
-    AddressMask, ClientCountry, ConsumerName, Gate, PoolName, Region, Tenant, TenantIndex,
+    AddressMask, ClientCountry, ConsumerName, Gate, PoolIndex, PoolName, Region, Tenant, TenantIndex,
 };
 use graticule_node_routing::budget::Permits;
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot};
@@ -193,6 +193,11 @@ impl RequestRecord {
         self.outcome.status = Some(reason.row().status);
         // A response that this node generates is complete.
         self.outcome.complete = true;
+    }
+
+    /// Returns the client's country according to the last decision.
+    pub(crate) fn client_country(&self) -> ClientCountry {
+        self.decision.as_ref().map_or(ClientCountry::NotAsked, |(_, summary)| summary.client)
     }
 
     pub(crate) fn refusal(&self) -> Option<Reason> {
@@ -416,7 +421,8 @@ impl RequestRecord {
 
     fn last_backend<'a>(&self, tenant: &'a Tenant) -> Option<LastBackend<'a>> {
         let BackendAttempt { pool, backend: address, attempts } = self.last_attempt.get()?;
-        let pool = tenant.pool_name(pool).map_or("default", PoolName::as_str);
+        let unnamed = if pool == PoolIndex::MODELS { "(models)" } else { "default" };
+let pool = tenant.pool_name(pool).map_or(unnamed, PoolName::as_str);
         Some(LastBackend { pool, address, attempts })
     }
 

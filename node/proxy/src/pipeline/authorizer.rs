@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Limited};
 use tokio::time::timeout;
 
 use super::pool;
-use super::regional::{RegionalRequest, RegionalStages};
+use super::regional::{RegionalScope, RegionalStages};
 use crate::body::RequestBody;
 use crate::informational::InformationalResponse;
 use crate::message::{Response, UpstreamRequest};
@@ -20,12 +20,12 @@ use crate::upstream::{OutgoingRequest, PooledBody};
 
 /// Returns the authorizer's response if it rejects the request. An approval may add headers to `request`.
 pub(super) async fn authorize(
-    regional: &RegionalRequest<'_>,
+    scope: RegionalScope<'_>,
     ask: &Ask,
     stages: RegionalStages<'_>,
     request: &mut UpstreamRequest,
 ) -> Result<Option<Response<PooledBody>>, Reason> {
-    let RegionalRequest { gateway, snapshot, slot, .. } = *regional;
+    let RegionalScope { gateway, snapshot, tenant, slot } = scope;
     let subrequest = UpstreamRequest {
         method: Method::GET,
         target: ask.target.clone(),
@@ -34,7 +34,7 @@ pub(super) async fn authorize(
         is_upgrade: false,
         upgrade_body: Bytes::new(),
     };
-    let target = pool::target(gateway, snapshot, regional.target.tenant, ask.pool, &subrequest.headers)
+    let target = pool::target(gateway, snapshot, tenant, ask.pool, &subrequest.headers)
         .ok_or(Reason::AuthorizerUnavailable)?;
     let outgoing =
         OutgoingRequest { request: &subrequest, body: &RequestBody::default(), informational: None };

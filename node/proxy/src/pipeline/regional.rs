@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use graticule_node_policy::gate::ask::ApprovalCookies;
-use graticule_node_policy::policy::{Ask, GateRoute};
+use graticule_node_policy::policy::{Ask, GateRoute, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 
 use crate::body::RequestBody;
@@ -23,6 +23,15 @@ pub(super) struct RegionalRequest<'a> {
     pub(super) informational: Option<&'a InformationalSender>,
     /// Ends the wait for the backend if the request is evicted; `None` if the caller watches for that itself.
     pub(super) eviction: Option<&'a Eviction>,
+}
+
+/// What the stages need that do not depend on the pool of a request.
+#[derive(Clone, Copy)]
+pub(super) struct RegionalScope<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) tenant: TenantIndex,
+    pub(super) slot: &'a Slot,
 }
 
 /// The head of a request that is served in this region.
@@ -63,6 +72,10 @@ pub(super) struct AuthorizerOutcome {
 }
 
 impl<'a> RegionalRequest<'a> {
+    pub(super) fn scope(&self) -> RegionalScope<'a> {
+        RegionalScope { gateway: self.gateway, snapshot: self.snapshot, tenant: self.target.tenant, slot: self.slot }
+    }
+
     /// Creates a request whose attempts are noted in `record`.
     #[inline]
     pub(super) fn new(

@@ -6,8 +6,10 @@ use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_mesh::framing::{BodyLength, RequestHeadRef};
 use graticule_node_mesh::mesh::PeerId;
+use graticule_node_policy::gate::AttestedProviders;
 use graticule_node_policy::policy::{ClientCountry, Tenant};
 use graticule_node_routing::decide::{Rationale, Snapshot, peers};
+use graticule_node_routing::providers::ProviderRules;
 use graticule_node_routing::retry::Failure;
 
 use super::edge_gate::EdgeGate;
@@ -50,11 +52,16 @@ impl RelayAttempt<'_> {
         let peer = tunnel.target.id;
         self.failover.add_tried_peer(peer);
         let attested = self.gate.applied().map(|gate| {
-            gate.for_tunnel(
+let mut request =             gate.for_tunnel(
                 &self.facts.request,
                 snapshot.policy.plan_version(tenant),
                 self.facts.cache.attested(),
-            )
+            );
+            if gate.route().model.is_some() {
+                let rules = ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
+                AttestedProviders::write(rules.providers(), &mut request.headers);
+            }
+            request
         });
         let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
         if let Some(attested) = &attested {
@@ -97,7 +104,12 @@ impl RelayAttempt<'_> {
         let in_flight = |peer| tunnels.in_flight(peer);
         let random = self.gateway.random.next_u32();
         let peer =
-            peers::choose(snapshot, region, &tenant.id, self.failover.tried_peers(), in_flight, random)?;
+            peers::choose(snapshot, region, &tenant.id, self.failover.tried_peers(), in_flight, random);
+        let peer = peer.or_else(|| {
+            // A node calls providers whatever the state of the tenant's backends is.
+            self.gate.applied()?.route().model.as_ref()?;
+            peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())
+        })?;
         tunnels.get(peer.id)
     }
 

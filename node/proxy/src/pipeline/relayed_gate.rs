@@ -7,7 +7,7 @@ use graticule_node_http::headers::Headers;
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::{
-    self, Attestation, CONSUMER, Caller, Denial, EdgeCaching, SUBJECT, must_authorize_again,
+    self, Attestation, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching, SUBJECT, must_authorize_again,
 };
 use graticule_node_policy::policy::{Content, CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
@@ -31,6 +31,8 @@ pub(super) struct RelayedGate {
     /// Whether this node calls an external authorizer.
     has_authorizer: bool,
     outcome: AuthorizerOutcome,
+    /// The providers that the edge permits, unless this node has newer documents or calls none.
+    providers: Option<AttestedProviders>,
 }
 
 impl RelayedGate {
@@ -57,6 +59,16 @@ impl RelayedGate {
         let version = tenant.version.0.cmp(&head.tenant_version).then(plan.unwrap_or(Ordering::Equal));
         let must_authorize = must_authorize_again(attestation, version, ask)?;
         let has_authorizer = ask.is_some();
+        let calls_providers = gate.zip(routes.as_ref()).is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
+        let versions = [version, plan.unwrap_or(Ordering::Equal), snapshot.policy.fleet.version.0.cmp(&head.fleet_version)];
+        let is_behind = versions.contains(&Ordering::Less);
+        let mut providers = None;
+        if is_behind || calls_providers && !versions.contains(&Ordering::Greater) {
+            providers = AttestedProviders::read(&head.headers);
+            if providers.is_some() != calls_providers {
+                return Err(Reason::PolicySkew);
+            }
+        }
         Ok(Some(Box::new(Self {
             tenant: index,
             attestation,
@@ -64,8 +76,12 @@ impl RelayedGate {
             version,
             must_authorize,
             has_authorizer,
-            outcome: AuthorizerOutcome::default(),
+            outcome: AuthorizerOutcome::default(), providers,
         })))
+    }
+
+    pub(super) fn attested_providers(&self) -> Option<&AttestedProviders> {
+        self.providers.as_ref()
     }
 
     pub(super) fn has_authorizer(&self) -> bool {

@@ -55,6 +55,12 @@ pub(super) fn refusal(
     response
 }
 
+/// Returns the reason of a response that [`refusal`] has made.
+pub(super) fn refusal_in(response: &Headers) -> Option<Reason> {
+    let label = response.get(PROXY_STATUS)?.rsplit(|byte| *byte == b'"').nth(1)?;
+    Reason::ALL.into_iter().find(|reason| reason.row().label.as_bytes() == label)
+}
+
 /// Returns a problem document (RFC 9457), with `Retry-After` if a retry may help.
 fn problem(reason: Reason, request_id: Option<&[u8]>) -> Response<ResponseBody> {
     let row = reason.row();

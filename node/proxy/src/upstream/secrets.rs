@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use arc_swap::ArcSwap;
 use graticule_gossip_core::RegionName;
 use graticule_node_policy::policy::{Policy, SecretId};
+use graticule_node_reader::encoding::decode;
 use graticule_node_runtime::world::Disk;
 use http::HeaderValue;
 
@@ -35,21 +36,7 @@ impl Secrets {
                 "set `backends.secrets` in the node's configuration",
             ));
         };
-        let file = id.file(directory);
-        let contents = disk.read(&file, SECRET_BYTES_MAX).map_err(|error| {
-            unusable(error.kind(), &format!("{}: {error}; put the header's value there", file.display()))
-        })?;
-        let value = HeaderValue::from_bytes(contents.trim_ascii())
-            .ok()
-            .filter(|value| !value.is_empty() && contents.is_ascii());
-        let mut value = value.ok_or_else(|| {
-            unusable(
-                io::ErrorKind::InvalidData,
-                &format!("{}: expected one line of ASCII text", file.display()),
-            )
-        })?;
-        value.set_sensitive(true);
-        Ok(value)
+        read_value(disk, &id.file(directory)).map_err(|error| unusable(error.kind(), &error.to_string()))
     }
 
     /// Reads the secrets of `policies`, and returns an error for each unusable one. Its last good value stays in use,
@@ -85,6 +72,19 @@ impl Secrets {
         let region = policy.fleet.region_by_name(&self.region);
         policy.all_pools().filter(move |(at, _)| Some(*at) == region).flat_map(|(_, pool)| pool.secrets())
     }
+}
+
+/// Reads a file with one secret. The error names the file, and contains nothing of it.
+pub(super) fn read_value(disk: &dyn Disk, file: &Path) -> io::Result<HeaderValue> {
+    let unusable = |kind, problem: &str| io::Error::new(kind, format!("{}: {problem}", file.display()));
+    let contents = disk.read(file, SECRET_BYTES_MAX).map_err(|error| unusable(error.kind(), &format!("{error}; put the header's value there")))?;
+    let value = decode(&contents).ok().and_then(|text| {
+        let line = Some(text.trim()).filter(|line| !line.is_empty() && line.is_ascii())?;
+        HeaderValue::from_str(line).ok()
+    });
+    let mut value = value.ok_or_else(|| unusable(io::ErrorKind::InvalidData, "expected one line of ASCII text"))?;
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 const SECRET_BYTES_MAX: usize = 8 << 10;

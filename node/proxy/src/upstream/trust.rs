@@ -18,6 +18,7 @@ use rustls::crypto::aws_lc_rs;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::client_certificates::{ClientCertificateStore, KeyPair};
+use super::provider_keys::ProviderKeyFiles;
 use super::secrets::Secrets;
 
 /// The TLS configurations of every pool, shared by workers and checks. Cheap to clone; clones are the same.
@@ -26,6 +27,7 @@ pub struct Trust {
     configs: Arc<ArcSwap<Configs>>,
     store: Option<Arc<ClientCertificateStore>>,
     secrets: Option<Arc<Secrets>>,
+    provider_keys: Option<Arc<ProviderKeyFiles>>,
 }
 
 #[derive(Debug, Default)]
@@ -50,12 +52,17 @@ struct Config {
 impl Trust {
     /// Creates configurations that take client certificates from `store`.
     pub fn new(store: ClientCertificateStore) -> Self {
-        Self { configs: Arc::default(), store: Some(Arc::new(store)), secrets: None }
+        Self { store: Some(Arc::new(store)), ..Self::default() }
     }
 
     /// Adds the secrets, which are then read together with the TLS files.
     pub fn with_secrets(self, secrets: Secrets) -> Self {
         Self { secrets: Some(Arc::new(secrets)), ..self }
+    }
+
+    /// Adds the keys of providers, which are then read in the same way.
+    pub fn with_provider_keys(self, files: ProviderKeyFiles) -> Self {
+        Self { provider_keys: Some(Arc::new(files)), ..self }
     }
 
     pub(super) fn secret(&self, id: &SecretId) -> Option<HeaderValue> {
@@ -89,13 +96,15 @@ impl Trust {
         }
         self.configs.store(Arc::new(configs));
         errors.extend(self.secrets.iter().flat_map(|secrets| secrets.adopt(&*world.disk, policies)));
+errors.extend(self.provider_keys.iter().flat_map(|files| files.adopt(policies)));
         errors
     }
 
     /// Returns the files of the client certificates and secrets that this node needs for `policy`.
     pub fn credential_files(&self, policy: &Policy) -> BTreeSet<PathBuf> {
         let certificates = self.store.iter().flat_map(|store| store.files(policy));
-        certificates.chain(self.secrets.iter().flat_map(|secrets| secrets.files(policy))).collect()
+let keys = self.provider_keys.iter().flat_map(|files| files.files(policy));
+certificates.chain(keys).chain(self.secrets.iter().flat_map(|secrets| secrets.files(policy))).collect()
     }
 
     /// Returns the configuration for connections to a pool's backends; `None` if its authorities or its

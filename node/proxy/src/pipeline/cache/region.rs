@@ -78,7 +78,7 @@ impl CachedInRegion<'_> {
 
         if let Some(ask) = stages.authorizer {
             let regional = self.regional(head, record)?;
-            if let Some(rejection) = Box::pin(authorizer::authorize(&regional, ask, stages, head))
+            if let Some(rejection) = Box::pin(authorizer::authorize(regional.scope(), ask, stages, head))
                 .await
                 .map_err(Failure::not_sent)?
             {

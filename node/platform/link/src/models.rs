@@ -1,0 +1,18 @@
+//! What a node knows about the providers of models: its keys for them, which of them rest, and their traffic.
+
+use std::sync::Arc;
+
+mod keys;
+mod meters;
+mod rests;
+
+pub use keys::{KeyTable, MissingKey, ProviderKeys};
+pub use meters::{ModelMeter, ModelMeters};
+pub use rests::{Rest, RestCause, RestId, Rests};
+
+#[derive(Debug, Default)]
+pub struct ModelState {
+    pub keys: Arc<ProviderKeys>,
+    pub rests: Rests,
+    pub meters: ModelMeters,
+}

@@ -1,0 +1,115 @@
+//! Counts requests, tokens and cost by tenant and target, for metrics and the console.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use graticule_node_base::cost::Cost;
+use graticule_node_base::model::Tokens;
+use graticule_node_policy::policy::{ModelTarget, TenantId};
+
+#[derive(Debug, Default)]
+pub struct ModelMeters(ArcSwap<BTreeMap<MeterKey, Arc<ModelMeter>>>);
+
+/// The tenant is `None` for all those beyond the limit.
+type MeterKey = (Option<TenantId>, ModelTarget);
+
+#[derive(Debug, Default)]
+pub struct ModelMeter {
+    /// All attempts, including `failures`.
+    pub requests: AtomicU64,
+    pub failures: AtomicU64,
+    pub input_tokens: AtomicU64,
+    pub cached_input_tokens: AtomicU64,
+    pub output_tokens: AtomicU64,
+    /// In the unit of [`Cost`].
+    pub cost: AtomicU64,
+    /// The number of streams in each bucket, and of those above the last bound.
+    pub first_token_counts: [AtomicU64; Self::FIRST_TOKEN_BOUNDS_MS.len() + 1],
+    pub first_token_sum_us: AtomicU64,
+    /// In this node's words, because those of a provider may quote the prompt or the key.
+    pub last_failure: ArcSwapOption<String>,
+}
+
+impl ModelMeters {
+    pub fn get(&self, tenant: &TenantId, target: &ModelTarget) -> Arc<ModelMeter> {
+        let meters = self.0.load();
+        let mut key = (Some(tenant.clone()), target.clone());
+        if meters.len() >= METERS_MAX && !meters.contains_key(&key) {
+            key.0 = None;
+        }
+        // Tenants choose the names of models.
+        if meters.len() >= 2 * METERS_MAX && !meters.contains_key(&key) {
+            key.1.model = OTHER.into();
+        }
+        meters.get(&key).cloned().unwrap_or_else(|| {
+            let mut meter = Arc::default();
+            self.0.rcu(|meters| {
+                let mut meters = BTreeMap::clone(meters);
+                meter = Arc::clone(meters.entry(key.clone()).or_default());
+                meters
+            });
+            meter
+        })
+    }
+
+    /// Calls `visit` with the tenant and target of each meter.
+    pub fn for_each(&self, mut visit: impl FnMut(&str, &ModelTarget, &ModelMeter)) {
+        for ((tenant, target), meter) in &*self.0.load_full() {
+            visit(tenant.as_ref().map_or(OTHER, TenantId::as_str), target, meter);
+        }
+    }
+}
+
+impl ModelMeter {
+    pub const FIRST_TOKEN_BOUNDS_MS: [u64; 10] = [50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000];
+
+    pub fn count_request(&self) {
+        add(&self.requests, 1);
+    }
+
+    /// Returns whether to log it, which becomes rarer as failures add up.
+    pub fn count_failure(&self, cause: &str) -> bool {
+        self.last_failure.store(Some(Arc::new(cause.to_owned())));
+        (self.failures.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
+    }
+
+    pub fn count_tokens(&self, tokens: &Tokens, cost: Option<Cost>) {
+        add(&self.input_tokens, tokens.input);
+        add(&self.cached_input_tokens, tokens.cached_input);
+        add(&self.output_tokens, tokens.output);
+        add(&self.cost, cost.unwrap_or_default().0);
+    }
+
+    pub fn count_first_token(&self, after: Duration) {
+        let bucket = Self::FIRST_TOKEN_BOUNDS_MS.partition_point(|bound| Duration::from_millis(*bound) < after);
+        add(&self.first_token_counts[bucket], 1);
+        add(&self.first_token_sum_us, after.as_micros() as u64);
+    }
+}
+
+fn add(counter: &AtomicU64, amount: u64) {
+    counter.fetch_add(amount, Ordering::Relaxed);
+}
+
+const METERS_MAX: usize = 1_000;
+const OTHER: &str = "(other)";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_beyond_the_limit_are_counted_together() {
+        let meters = ModelMeters::default();
+        for number in 0..2 * METERS_MAX + 50 {
+            let target = ModelTarget { provider: "p".parse().unwrap(), model: number.to_string().into() };
+            meters.get(&"a".parse().unwrap(), &target).count_request();
+        }
+        let mut counts = Vec::new();
+        meters.for_each(|_, _, meter| counts.push(meter.requests.load(Ordering::Relaxed) as usize));
+        assert_eq!((counts.len(), counts.iter().sum()), (2 * METERS_MAX + 1, 2 * METERS_MAX + 50));
+    }
+}

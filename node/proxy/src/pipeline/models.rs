@@ -1,0 +1,145 @@
+//! Serves the routes with `model_api` or `prompt`, on a node that the request's residency rules permit.
+//!
+//! ```text
+//! authorize externally -> read -> select targets -> reserve tokens -> call, and fail over -> stream -> settle
+//! ```
+
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use graticule_node_base::Reason;
+use graticule_node_http::path::{self, NormalizedPath};
+use graticule_node_models::{ApiError, Endpoint, ModelRequest, model_body, model_list_body};
+use graticule_node_policy::gate::{AttestedProviders, SUBJECT};
+use graticule_node_policy::policy::{ClientCountry, Content, GateRoute, ModelAlias, Tenant, TenantIndex};
+use graticule_node_routing::budget::BudgetRequest;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
+use graticule_node_routing::retry::Failure;
+use http::{Method, StatusCode};
+
+use super::regional::{RegionalHead, RegionalScope};
+use super::token_account::TokenAccount;
+use super::{AttemptResult, authorizer, responses};
+use crate::body::RequestBody;
+use crate::gateway::{Gateway, RequestRecord};
+use crate::message::{Response, UpstreamRequest};
+use crate::response_body::ResponseBody;
+
+mod bill;
+mod call;
+pub(super) mod errors;
+mod stream;
+mod targets;
+
+use bill::Bill;
+use errors::Stop;
+use targets::Targets;
+
+/// An authenticated and admitted request to a model, of a client or of another node, without its head.
+pub(super) struct ModelStage<'a> {
+    pub(super) gateway: &'a Rc<Gateway>,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) tenant: TenantIndex,
+    pub(super) record: &'a RequestRecord,
+    pub(super) body: &'a RequestBody,
+    pub(super) address: Option<IpAddr>,
+    /// What the edge permits, if its documents may be newer.
+    pub(super) attested: Option<&'a AttestedProviders>,
+}
+
+impl ModelStage<'_> {
+    pub(super) async fn serve(self, head: RegionalHead<'_>) -> AttemptResult {
+        let Self { gateway, snapshot, tenant, record, .. } = self;
+        let RegionalHead::Gated(head, stages) = head else { return Err(Failure::not_sent(Reason::PolicySkew)) };
+        let scope = RegionalScope { gateway, snapshot, tenant, slot: record.slot() };
+        if let Some(ask) = stages.authorizer
+            && let Some(rejection) = authorizer::authorize(scope, ask, stages, head).await.map_err(Failure::not_sent)?
+        {
+            return Ok(responses::from_backend(rejection));
+        }
+        let path = path::read(head.target.path()).map_err(Failure::not_sent)?;
+        let result = self.respond(stages.route, head, &path).await;
+        result.or_else(|stop| stop.into_result(&gateway.settings, errors::format(stages.route, &path.path), head))
+    }
+
+    async fn respond(&self, route: &GateRoute, head: &UpstreamRequest, path: &NormalizedPath<'_>) -> Result<Response<ResponseBody>, Stop> {
+        let tenant = self.snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
+        let models = tenant.models.as_ref().ok_or(Reason::PolicySkew)?;
+        let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
+        let below = errors::below_route(route, &path.path);
+        let endpoint = match route.prompt() {
+            None => Endpoint::of(&head.method, below)?,
+            Some(_) if !matches!(below, "" | "/") => return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_url", "Unknown path.").into()),
+            Some(_) if head.method != Method::POST => return Err(ApiError::method_not_allowed(&Method::POST).into()),
+            Some(_) => Endpoint::ChatCompletions,
+        };
+        if endpoint == Endpoint::Models {
+            return Ok(errors::json(StatusCode::OK, model_list_body(models.keys().map(AsRef::as_ref))));
+        }
+        if endpoint == Endpoint::Model {
+            let alias = Endpoint::alias_in(below).replace("%2F", "/");
+            return Ok(find(&alias).map(|_| errors::json(StatusCode::OK, model_body(&alias)))?);
+        }
+
+        let buffered;
+        // Java's client offers an upgrade to HTTP/2 with every request.
+        let body = if head.is_upgrade {
+            &head.upgrade_body
+        } else {
+            let limits = route.limits.as_ref().map_or(tenant.limits, |limits| limits.table);
+            let bytes_max = limits.body_bytes_max.map_or(BODY_BYTES_MAX, |bytes| bytes as usize);
+            buffered = self.gateway.buffers.read(self.body, bytes_max, &tenant.id).await?;
+            buffered.bytes()
+        };
+        let request = match route.prompt() {
+            None => ModelRequest::parse(endpoint, body)?,
+            Some(prompt) => ModelRequest::prompt(&prompt.model, prompt.system.as_ref(), &prompt.user, body)?,
+        };
+
+        let alias = find(request.alias())?;
+        let client = self.record.client_country();
+        let permitted = self.select(tenant, alias, endpoint, &path.path, client)?;
+        let output_tokens_max = alias.output_tokens_max.map(u64::from);
+        let estimate = request.estimate(output_tokens_max);
+        let prices = permitted.iter().find_map(|permitted| permitted.provider.prices.get(&*permitted.target.model));
+        let cost = prices.map(|prices| prices.cost(&estimate));
+        let account = TokenAccount::reserve(self.gateway, self.snapshot, self.tenant, &self.budget_request(head, path), estimate.total(), cost).await.map_err(Stop::Budget)?;
+
+        let Self { gateway, snapshot, record, .. } = *self;
+        let scope = RegionalScope { gateway, snapshot, tenant: self.tenant, slot: record.slot() };
+        let targets = Targets { scope, tenant, record, head, path: &path.path, request: &request, output_tokens_max };
+        targets.try_in_turn(permitted, Bill::new(account)).await
+    }
+
+    /// Returns the targets that may get the prompt, at least one.
+    fn select<'t>(&'t self, tenant: &'t Tenant, alias: &'t ModelAlias, endpoint: Endpoint, path: &str, client: ClientCountry) -> Result<Vec<PermittedTarget<'t>>, Stop> {
+        // Vectors of different models cannot be compared, and nothing would tell the client.
+        if endpoint == Endpoint::Embeddings && alias.targets.windows(2).any(|pair| pair[0].model != pair[1].model) {
+            let error = ApiError::new(StatusCode::BAD_REQUEST, "unsupported_parameter", "Embeddings need a `model` whose targets all have the same model name.");
+            return Err(ApiError { param: Some("model".to_owned()), ..error }.into());
+        }
+        let mut permitted = ProviderRules::of(&self.snapshot.policy.fleet, tenant, path, client).targets(alias);
+        if permitted.is_empty() {
+            return Err(Reason::ProviderNotPermitted.into());
+        }
+        permitted.retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider)));
+        if permitted.is_empty() { Err(Reason::PolicySkew.into()) } else { Ok(permitted) }
+    }
+
+    fn budget_request<'r>(&'r self, head: &'r UpstreamRequest, path: &'r NormalizedPath<'_>) -> BudgetRequest<'r> {
+        let UpstreamRequest { method, target, headers, .. } = head;
+        BudgetRequest {
+            content: Content { method, path: &path.path, query: target.query().unwrap_or_default(), headers },
+            alternatives: &path.alternatives,
+            client: self.record.slot().client(),
+            address: self.address,
+            consumer: self.record.consumer.as_ref(),
+            subject: headers.get(SUBJECT.name()).and_then(|subject| str::from_utf8(subject).ok()),
+            now: self.gateway.world.clock.now(),
+        }
+    }
+}
+
+/// Unless `limits.body_bytes_max` is set.
+const BODY_BYTES_MAX: usize = 16 << 20;

@@ -1,0 +1,72 @@
+//! Charges a request for what providers have done, however it ends.
+
+use std::sync::Arc;
+
+use graticule_node_base::cost::{Cost, Prices};
+use graticule_node_base::model::Tokens;
+use graticule_node_http::headers::Headers;
+use graticule_node_link::models::ModelMeter;
+use graticule_node_models::ResponseReader;
+use graticule_node_policy::policy::ModelTarget;
+
+use crate::pipeline::token_account::TokenAccount;
+
+/// Dropping it charges the attempt in progress, such as that of a client that has disconnected. Without one, the reservation
+/// is refunded.
+pub(super) struct Bill {
+    account: Option<TokenAccount>,
+    pub(super) attempt: Option<Attempt>,
+}
+
+/// A request that one target is working on.
+pub(super) struct Attempt {
+    pub(super) target: ModelTarget,
+    /// As of the beginning of the request.
+    pub(super) prices: Option<Prices>,
+    pub(super) meter: Arc<ModelMeter>,
+    pub(super) reader: ResponseReader,
+}
+
+impl Bill {
+    pub(super) fn new(account: TokenAccount) -> Self {
+        Self { account: Some(account), attempt: None }
+    }
+
+    pub(super) fn add_budget_headers(&self, response: &mut Headers) {
+        if let Some(account) = &self.account {
+            response.append_all(account.headers());
+        }
+    }
+
+    /// Ends an attempt of which the client gets nothing. It is free unless the provider has generated something.
+    pub(super) fn abandon(&mut self, has_answered: bool) {
+        if let Some((attempt, account)) = self.attempt.take().filter(|_| has_answered).zip(self.account.as_ref())
+            && let tokens = attempt.reader.tokens()
+            && (tokens.output > 0 || !tokens.is_estimated)
+        {
+            account.charge_attempt(attempt.target.provider.as_str(), &attempt.target.model, &tokens, attempt.count(&tokens));
+        }
+    }
+
+    pub(super) fn settle(&mut self) {
+        if let Some((attempt, account)) = self.attempt.take().zip(self.account.take()) {
+            let tokens = attempt.reader.tokens();
+            account.settle(attempt.target.provider.as_str(), &attempt.target.model, &tokens, attempt.count(&tokens));
+        }
+    }
+}
+
+impl Drop for Bill {
+    fn drop(&mut self) {
+        self.settle();
+    }
+}
+
+impl Attempt {
+    /// Adds the tokens to the metrics, and returns their cost.
+    fn count(&self, tokens: &Tokens) -> Option<Cost> {
+        let cost = self.prices.map(|prices| prices.cost(tokens));
+        self.meter.count_tokens(tokens, cost);
+        cost
+    }
+}
