@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_api::history::HistoryChange;
 use graticule_node_api::{
     Budget, Domain, Drained, Event, Finding, Forecast, ForecastQuery, Health, List, ListUpdate,
-    LoggedRequest, Node, Pool, Refusals, Region, Reload, Reported, Session, Status, Tenant, TenantText,
+    LoggedRequest, ModelTraffic, Node, Pool, Refusals, Region, Reload, Reported, Session, Status, Tenant, TenantText,
     Traffic, Tunnel, Update, Why,
 };
 use serde::{Deserialize, Serialize};
@@ -89,6 +89,8 @@ pub struct Fleet {
     pub reloads: KeyedList<Reported<Reload>>,
     /// The request rates of each node, by tenant.
     pub traffic: KeyedList<Reported<Traffic>>,
+    /// What each node has sent to models.
+    pub models: KeyedList<Reported<ModelTraffic>>,
     /// The refusals of each node, by tenant and reason.
     pub refusals: KeyedList<Reported<Refusals>>,
     /// What is wrong in the fleet.
@@ -176,6 +178,7 @@ impl Fleet {
             ListUpdate::Problems(update) => self.problems.apply(update, now),
             // The problems include them.
             ListUpdate::Findings(_) => {}
+ListUpdate::Models(update) => self.models.apply(update, now),
             ListUpdate::Budgets(update) => self.budgets.apply(update, now),
             ListUpdate::Events(update) => self.events.apply(update, now, |event| event.item.time_ms),
             ListUpdate::Requests(update) => {
@@ -204,6 +207,7 @@ impl Fleet {
             List::Refusals => self.refusals.updated,
             List::Problems => self.problems.updated,
             List::Findings => None,
+List::Models => self.models.updated,
             List::Budgets => self.budgets.updated,
             List::Events => self.events.updated,
             List::Requests => self.requests.updated,

@@ -16,6 +16,7 @@ mod budgets;
 mod certificates;
 mod documents;
 mod events;
+mod models;
 mod nodes;
 mod partitions;
 mod pools;
@@ -34,7 +35,7 @@ pub(crate) use problems::SCREEN as PROBLEMS;
 pub(crate) use regions::{SCREEN as REGIONS, link_level, state as region_state};
 
 /// All screens, in the order in which help shows them.
-pub const SCREENS: [Screen; 18] = [
+pub const SCREENS: [Screen; 19] = [
     problems::SCREEN,
     regions::SCREEN,
     nodes::SCREEN,
@@ -50,6 +51,7 @@ pub const SCREENS: [Screen; 18] = [
     documents::SCREEN,
     toml::SCREEN,
     rollouts::SCREEN,
+    models::SCREEN,
     certificates::SCREEN,
     events::SCREEN,
     why::SCREEN,

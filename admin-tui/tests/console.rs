@@ -201,6 +201,7 @@ fn operator_finds_drains_and_loses_nodes() {
         "requests",
         "documents",
         "rollouts",
+        "models",
         "certificates",
         "events",
         "why",

@@ -155,6 +155,7 @@ pub(crate) fn events() -> Vec<Event> {
         ),
         budgets(),
         problems(),
+        models(),
         refusals(),
         answer(Answer::Document(
             "acme".to_owned(),
@@ -238,6 +239,7 @@ pub(crate) fn large() -> Vec<Event> {
         list(List::Requests, (1..=900).map(request)),
         list(List::Events, []),
         problems(),
+        models(),
         refusals(),
     ]
 }
@@ -404,6 +406,14 @@ fn problems() -> Event {
         List::Problems,
         [("region-down/ap-south".to_owned(), region), ("tenant-failing/globex".to_owned(), tenant)],
     )
+}
+
+fn models() -> Event {
+    let item = json!({
+        "tenant": "acme", "provider": "azure-eu", "model": "large", "requests": 120, "failures": 2, "input_tokens": 48_000,
+        "output_tokens": 9_000, "cost": "0.21", "streams": 100, "first_token_sum_ms": 31_000, "last_failure": "status 429",
+    });
+    list(List::Models, ["eu-central-1", "eu-central-2"].map(|node| reported(node, "eu-central", "acme/azure-eu/large", &item)))
 }
 
 fn refusals() -> Event {

@@ -10,6 +10,7 @@ use crate::budgets::Budget;
 use crate::domains::Domain;
 use crate::findings::{Finding, Refusals};
 use crate::history::HistoryChange;
+use crate::models::ModelTraffic;
 use crate::reports::{Event, LoggedRequest, Reported, Status, Traffic};
 use crate::types::{Node, Pool, Region, Reload, Tenant, Tunnel};
 
@@ -42,6 +43,8 @@ pub enum List {
     Requests,
     /// [`Domain`]s, as the called node knows them.
     Domains,
+    /// The [`ModelTraffic`] of every node.
+    Models,
     /// The [`Refusals`] of every node.
     Refusals,
     /// The [`Finding`]s of every node about itself and its backends.
@@ -52,7 +55,7 @@ pub enum List {
 
 impl List {
     /// All lists.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Nodes,
         Self::Regions,
         Self::Tenants,
@@ -66,6 +69,7 @@ impl List {
         Self::Events,
         Self::Requests,
         Self::Domains,
+Self::Models,
         Self::Refusals,
         Self::Findings,
         Self::Problems,
@@ -87,6 +91,7 @@ impl List {
             Self::Events => "events",
             Self::Requests => "requests",
             Self::Domains => "domains",
+Self::Models => "models",
             Self::Refusals => "refusals",
             Self::Findings => "findings",
             Self::Problems => "problems",
@@ -111,6 +116,7 @@ impl List {
             Self::Budgets => checked::<Budget>(item),
             Self::Events => checked::<Event>(item),
             Self::Requests => checked::<LoggedRequest>(item),
+Self::Models => checked::<ModelTraffic>(item),
             Self::Refusals => checked::<Refusals>(item),
             Self::Findings => checked::<Finding>(item),
             Self::Problems | Self::Nodes | Self::Regions | Self::Tenants | Self::Domains | Self::Rollouts => {
@@ -185,6 +191,7 @@ pub enum ListUpdate {
     Requests(Update<Reported<LoggedRequest>>),
     Domains(Update<Domain>),
     Refusals(Update<Reported<Refusals>>),
+    Models(Update<Reported<ModelTraffic>>),
     Findings(Update<Reported<Finding>>),
     Problems(Update<Finding>),
 }
@@ -205,6 +212,7 @@ impl ListUpdate {
             List::Budgets => Self::Budgets(serde_json::from_slice(data)?),
             List::Events => Self::Events(serde_json::from_slice(data)?),
             List::Domains => Self::Domains(serde_json::from_slice(data)?),
+List::Models => Self::Models(serde_json::from_slice(data)?),
             List::Refusals => Self::Refusals(serde_json::from_slice(data)?),
             List::Findings => Self::Findings(serde_json::from_slice(data)?),
             List::Problems => Self::Problems(serde_json::from_slice(data)?),

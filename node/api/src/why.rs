@@ -36,6 +36,9 @@ pub struct WhyQuery {
     /// The claims of the consumer's token, as a JSON object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claims: Option<String>,
+    /// An alias of a model. Its targets become stages, and `path` and `method` default to a request for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub model: Option<String>,
 }
 
 /// The response to `GET /v1/why`: a routing decision that is not carried out, with all candidate

@@ -40,6 +40,7 @@ mod host;
 mod lists;
 mod metrics_page;
 mod paced;
+mod models;
 mod peer_calls;
 mod pools;
 mod problems;
@@ -54,6 +55,7 @@ mod tenants;
 mod usage;
 mod why;
 mod why_gate;
+mod why_model;
 
 pub use access::Access;
 pub use events::Subscribers;

@@ -38,15 +38,18 @@ pub(super) struct WhyOptions {
     /// A claim of the consumer's token; can be repeated
     #[arg(long, value_name = "NAME=VALUE", requires = "consumer", value_parser = claim)]
     claim: Vec<(String, Value)>,
+    /// The alias of a model, whose targets are listed with their verdicts
+    #[arg(long, value_name = "ALIAS")]
+    model: Option<String>,
     #[command(flatten)]
     admin: AdminOptions,
 }
 
 pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
-    let WhyOptions { tenant, ip, edge, path, method, consumer, scope, claim, admin } = options;
+    let WhyOptions { tenant, ip, edge, path, method, consumer, scope, claim, model, admin } = options;
     let scope = (!scope.is_empty()).then(|| scope.join(" "));
     let claims = (!claim.is_empty()).then(|| Value::from_iter(claim).to_string());
-    let query = WhyQuery { tenant, ip, edge, path, method, consumer, scope, claims };
+    let query = WhyQuery { tenant, ip, edge, path, method, consumer, scope, claims, model };
     let why = block_on(call_as(admin.at(), &client::why(&query)))??;
     if admin.json {
         return print_json(&why);

@@ -9,6 +9,7 @@ use graticule_node_policy::policy::{ClientCountry, TenantIndex};
 use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot, explain};
 
 use super::why_gate::{self, Request};
+use super::why_model::{self, ModelQuestion};
 use super::{AdminState, budget_states, pools, problem, problems, remote, responses};
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
@@ -59,13 +60,18 @@ async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why
 fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let snapshot = state.shared.snapshot();
     let tenant = responses::find_tenant(&snapshot, &query.tenant)?;
+    let document = snapshot.policy.tenant(tenant).ok_or_else(problems::panicked)?;
+    let query = &why_model::complete(query, document).map_err(problems::bad_query)?;
     let request = Request::read(query).map_err(bad_query)?;
     let mut decided =
         explain(&snapshot, tenant, &request.method, &request.path, request.query_string(), query.ip);
     let routed = decided.decision;
-    let gate = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref());
+    let gate = document.gate.as_deref();
     let mut gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
-    if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal, decided.decision)
+    let question = ModelQuestion { snapshot: &snapshot, tenant: document, path: &request.path.path, client: decided.rationale.client,
+        state: matches!(routed, Decision::Local { .. }).then_some(&state.shared.models), now: state.clock.now() };
+    let without_target = question.explain(query.model.as_deref(), &mut gate.stages).map_err(problems::bad_query)?;
+    if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal.or(without_target), decided.decision)
     {
         decided.decision = Decision::Refuse(reason);
     }
@@ -96,13 +102,13 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
             && decided.rationale.record_here;
     let shared_pool =
         pools::shared_by(&state.shared, &snapshot, tenant, state.clock.now()).filter(|_| is_for_own_pool);
-    let has_shared_pool = snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.shared_pool.is_some());
+    let has_shared_pool = document.shared_pool.is_some();
     let shared_pool_region = match routed {
         Decision::Relay { region, .. } if has_shared_pool => Some(names.name(region)),
         _ => None,
     };
     let is_suspended = matches!(routed, Decision::Refuse(Reason::TenantSuspended));
-    let plan = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.plan.as_ref());
+    let plan = document.plan.as_ref();
     Ok(Why {
         dns: crate::dns::explain(&state.shared.name_server, &query.tenant, query.ip).map(Box::new),
         plan: plan.map(ToString::to_string),

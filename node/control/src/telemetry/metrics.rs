@@ -29,6 +29,7 @@ mod discovery;
 mod dns;
 mod history;
 mod issuers;
+mod models;
 mod plans;
 mod quotas;
 mod reloads;
@@ -115,6 +116,7 @@ impl Metrics {
         let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
         write_requests(tenants, &unknown_tenant, page);
         write_pools(snapshot, tenants, pools, page);
+        models::write(&self.sources.shared.models.meters, page);
         cache::write(&self.sources.shared.cache, page);
         plans::write(&snapshot.policy, tenants, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
