@@ -51,7 +51,7 @@ pub(super) enum CallError {
 impl Call<'_> {
     pub(super) async fn send(&self, path: &str, body: Vec<u8>, reader: &mut ResponseReader) -> Result<Answer, CallError> {
         let gateway = self.scope.gateway;
-        let prepared = self.pool().zip(self.head(path, body.len()));
+        let prepared = self.pool().zip(self.head(path));
         let (pool, head) = prepared.ok_or(CallError::NoResponse(Failure::not_sent(Reason::BackendUnreachable)))?;
         let requested_at = Instant::now();
         let outgoing = OutgoingRequest { request: &head, body: &RequestBody::whole(body.into(), false), informational: None };
@@ -79,10 +79,9 @@ impl Call<'_> {
         Some(TargetPool { tenant, index: PoolIndex::MODELS, pool, state, budget, shared: Some(&snapshot.policy), client: None, last_attempt: Some(self.last_attempt) })
     }
 
-    fn head(&self, path: &str, body_bytes: usize) -> Option<UpstreamRequest> {
+    fn head(&self, path: &str) -> Option<UpstreamRequest> {
         let Provider { api, authority, base_path, key_header, .. } = self.provider;
         let mut headers: Headers = [("host", authority.as_str())].into_iter().chain(FIXED_HEADERS).collect();
-        headers.append("content-length", body_bytes.to_string());
         if *api == ModelApi::Anthropic {
             headers.append("anthropic-version", ANTHROPIC_VERSION);
             for features in self.client_headers.get_all(ANTHROPIC_BETA) {

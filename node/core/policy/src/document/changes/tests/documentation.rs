@@ -33,7 +33,7 @@ struct Case(&'static str, &'static str, &'static str, &'static [&'static str]);
 
 #[test]
 fn change_of_every_documented_setting_is_reported() {
-    let fleet = format!("{FLEET}{SIGNERS}{DNS}");
+    let fleet = format!("{FLEET}{SIGNERS}{PROVIDER}{DNS}");
     let before = documents(&fleet, &[Source::new("acme.toml", ACME)]);
     let mut odd = Vec::new();
     for (section, Case(key, old, new, expected)) in cases() {
@@ -59,6 +59,8 @@ fn every_documented_key_has_a_case() {
 fn cases() -> impl Iterator<Item = (&'static str, &'static Case)> {
     CASES.iter().flat_map(|(section, cases)| cases.iter().map(move |case| (*section, case)))
 }
+
+const PROVIDER: &str = "[providers.p]\napi = 'openai'\nurl = 'http://p.example'\ncountries = ['country:JP']\n";
 
 const DNS: &str = "[dns]\nzone = 'edge.net'\nname_servers = ['ns1.net']";
 
@@ -136,6 +138,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("sets", "[sets]", "[sets]\nFAR = [\"JP\"]", &["fleet: set FAR added"]),
         Case("revoked", "\"eu-1\"", "\"eu-2\"",
             &["+ fleet: node eu-1 no longer revoked", "- fleet: node eu-2 revoked"]),
+        Case("providers", "p.example", "q.example", &["+ fleet: provider p: url http://q.example instead of http://p.example"]),
         Case("dns", DNS, "", &["fleet: dns removed"]),
         Case("zone", "edge.net", "geo.net", &["fleet: dns.zone geo.net instead of edge.net"]),
         Case("name_servers", "ns1.net", "ns2.net", &["fleet: dns.name_servers ns2.net instead of ns1.net"]),
@@ -178,6 +181,7 @@ const CASES: &[(&str, &[Case])] = &[
             "route /near removed",
         ]),
         Case("pools", "[pools.fr]", "[pools.us]", &["pool in us added", "pool in fr removed"]),
+        Case("models", "record = {", "models.chat.targets = ['p/large']\nrecord = {", &["model chat added"]),
         Case("named_pools", "[named_pools.canary.de]",
             "[named_pools.canary.us]\nbackends = [\"a:1\"]\n[named_pools.canary.de]",
             &["pool canary in us added"]),
