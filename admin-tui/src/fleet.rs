@@ -7,8 +7,8 @@ use std::time::Duration;
 use graticule_node_api::history::HistoryChange;
 use graticule_node_api::{
     Budget, Domain, Drained, Event, Finding, Forecast, ForecastQuery, Health, List, ListUpdate,
-    LoggedRequest, ModelTraffic, Node, Pool, Refusals, Region, Reload, Reported, Session, Status, Tenant, TenantText,
-    Traffic, Tunnel, Update, Why,
+    LoggedRequest, ModelTraffic, Node, Pool, Refusals, Region, Reload, Reported, Session, Status, Tenant,
+    TenantText, Traffic, Tunnel, Update, Why,
 };
 use serde::{Deserialize, Serialize};
 
@@ -178,7 +178,7 @@ impl Fleet {
             ListUpdate::Problems(update) => self.problems.apply(update, now),
             // The problems include them.
             ListUpdate::Findings(_) => {}
-ListUpdate::Models(update) => self.models.apply(update, now),
+            ListUpdate::Models(update) => self.models.apply(update, now),
             ListUpdate::Budgets(update) => self.budgets.apply(update, now),
             ListUpdate::Events(update) => self.events.apply(update, now, |event| event.item.time_ms),
             ListUpdate::Requests(update) => {
@@ -207,7 +207,7 @@ ListUpdate::Models(update) => self.models.apply(update, now),
             List::Refusals => self.refusals.updated,
             List::Problems => self.problems.updated,
             List::Findings => None,
-List::Models => self.models.updated,
+            List::Models => self.models.updated,
             List::Budgets => self.budgets.updated,
             List::Events => self.events.updated,
             List::Requests => self.requests.updated,

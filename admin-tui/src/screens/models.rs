@@ -13,7 +13,19 @@ use crate::theme::Level;
 pub(super) const SCREEN: Screen = Screen {
     name: "models",
     summary: "requests, tokens and cost by tenant and model, since each node started",
-    columns: |_| titles(&["TENANT", "TARGET", "REQUESTS", "FAILED", "TOKENS IN", "TOKENS OUT", "COST", "FIRST TOKEN MS", "LAST FAILURE"]),
+    columns: |_| {
+        titles(&[
+            "TENANT",
+            "TARGET",
+            "REQUESTS",
+            "FAILED",
+            "TOKENS IN",
+            "TOKENS OUT",
+            "COST",
+            "FIRST TOKEN MS",
+            "LAST FAILURE",
+        ])
+    },
     prose: &["LAST FAILURE"],
     optional: &["LAST FAILURE", "FIRST TOKEN MS"],
     scope_keys: &["tenant"],
@@ -34,7 +46,8 @@ fn rows(fleet: &Fleet, scope: &RequestFilter) -> Vec<Row> {
 
 fn row(of_nodes: &[&ModelTraffic]) -> Option<Row> {
     let first = of_nodes.first()?;
-    let sum = |count: fn(&ModelTraffic) -> u64| of_nodes.iter().map(|traffic| count(traffic) as f64).sum::<f64>();
+    let sum =
+        |count: fn(&ModelTraffic) -> u64| of_nodes.iter().map(|traffic| count(traffic) as f64).sum::<f64>();
     let costs = of_nodes.iter().filter_map(|traffic| traffic.cost.as_ref()?.parse::<f64>().ok());
     let failures = sum(|traffic| traffic.failures);
     let cells = vec![
@@ -70,7 +83,10 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Tenant", &first.tenant)
             .field("Provider", &first.provider)
             .field("Model", &first.model)
-            .optional("First token", mean_first_token_ms(&of_nodes).map(|ms| format!("after {ms:.0} ms on average")))
+            .optional(
+                "First token",
+                mean_first_token_ms(&of_nodes).map(|ms| format!("after {ms:.0} ms on average")),
+            )
             .section("Nodes that have called it", nodes),
     )
 }

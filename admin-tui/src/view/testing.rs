@@ -413,7 +413,11 @@ fn models() -> Event {
         "tenant": "acme", "provider": "azure-eu", "model": "large", "requests": 120, "failures": 2, "input_tokens": 48_000,
         "output_tokens": 9_000, "cost": "0.21", "streams": 100, "first_token_sum_ms": 31_000, "last_failure": "status 429",
     });
-    list(List::Models, ["eu-central-1", "eu-central-2"].map(|node| reported(node, "eu-central", "acme/azure-eu/large", &item)))
+    list(
+        List::Models,
+        ["eu-central-1", "eu-central-2"]
+            .map(|node| reported(node, "eu-central", "acme/azure-eu/large", &item)),
+    )
 }
 
 fn refusals() -> Event {

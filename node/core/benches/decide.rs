@@ -137,7 +137,8 @@ fn fleet() -> Fleet {
         labels: BTreeSet::new(),
     };
     Fleet {
-        providers: Vec::new(), dns: None,
+        providers: Vec::new(),
+        dns: None,
         version: DocumentVersion(1),
         mesh: "bench".parse().unwrap(),
         regions: (0..REGIONS).map(region).collect(),

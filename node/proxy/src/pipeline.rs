@@ -362,7 +362,9 @@ impl EdgeRequest {
             Decision::Respond { answer, .. } => {
                 self.gate.own_response(answer, &self.facts).ok_or(Failure::not_sent(Reason::UnknownTenant))
             }
-            Decision::Local { tenant, pool: PoolIndex::MODELS } => Box::pin(self.ask_model(snapshot, tenant)).await,
+            Decision::Local { tenant, pool: PoolIndex::MODELS } => {
+                Box::pin(self.ask_model(snapshot, tenant)).await
+            }
             Decision::Local { tenant, pool }
                 if self.facts.cache.is_in_region()
                     && self.gate.applied().is_some_and(|gate| gate.cache().is_some()) =>
@@ -419,7 +421,15 @@ impl EdgeRequest {
 
     async fn ask_model(&self, snapshot: &Snapshot, tenant: TenantIndex) -> AttemptResult {
         let Self { gateway, facts, record, body, .. } = self;
-        let stage = ModelStage { gateway, snapshot, tenant, record, body: &body.stream, address: facts.client, attested: None };
+        let stage = ModelStage {
+            gateway,
+            snapshot,
+            tenant,
+            record,
+            body: &body.stream,
+            address: facts.client,
+            attested: None,
+        };
         let mut response = stage.serve(self.gate.regional_head(&facts.request, &mut None)).await?;
         if let Some(tenant) = snapshot.policy.tenant(tenant) {
             responses::add_edge_headers(gateway, snapshot, tenant, snapshot.here.region, &mut response);
@@ -513,10 +523,21 @@ impl RelayHandler for Gateway {
 
                 if pool == PoolIndex::MODELS {
                     let attested = gate.as_ref().and_then(|gate| gate.attested_providers());
-                    let stage = ModelStage { gateway: &self, snapshot, tenant, record: &record, body: &body, address: client, attested };
+                    let stage = ModelStage {
+                        gateway: &self,
+                        snapshot,
+                        tenant,
+                        record: &record,
+                        body: &body,
+                        address: client,
+                        attested,
+                    };
                     let result = record.slot().eviction().unless_evicted(Box::pin(stage.serve(head))).await;
-                    let result = result.map_or(Err(Reason::RequestTimeout), |result| result.map_err(|failure| failure.reason));
-                    break 'served result.inspect(|response| models::errors::record_refusal(&mut record, response.headers()));
+                    let result = result.map_or(Err(Reason::RequestTimeout), |result| {
+                        result.map_err(|failure| failure.reason)
+                    });
+                    break 'served result
+                        .inspect(|response| models::errors::record_refusal(&mut record, response.headers()));
                 }
                 let Some(target) = target else { break 'served Err(Reason::NoCompliantRegion) };
 
@@ -578,9 +599,10 @@ async fn serve_in_region(
         RegionalHead::Gated(request, stages) => {
             // Authorize externally. Boxed, because it would enlarge the future of every request.
             if let Some(ask) = stages.authorizer
-                && let Some(rejection) = Box::pin(authorizer::authorize(regional.scope(), ask, stages, request))
-                    .await
-                    .map_err(Failure::not_sent)?
+                && let Some(rejection) =
+                    Box::pin(authorizer::authorize(regional.scope(), ask, stages, request))
+                        .await
+                        .map_err(Failure::not_sent)?
             {
                 return Ok(responses::from_backend(rejection));
             }

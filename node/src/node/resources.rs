@@ -201,7 +201,12 @@ impl Loader {
         let directory = self.config.backends.client_certificates.clone();
         let trust = Trust::new(ClientCertificateStore { directory, region: self.identity.own().region });
         let trust = trust
-            .with_secrets(Secrets::new(self.config.backends.secrets.clone(), self.identity.own().region)).with_provider_keys(ProviderKeyFiles { directory: self.config.backends.secrets.clone(), disk: Arc::clone(&self.world.disk), keys: Arc::clone(&shared.models.keys) });
+            .with_secrets(Secrets::new(self.config.backends.secrets.clone(), self.identity.own().region))
+            .with_provider_keys(ProviderKeyFiles {
+                directory: self.config.backends.secrets.clone(),
+                disk: Arc::clone(&self.world.disk),
+                keys: Arc::clone(&shared.models.keys),
+            });
         // An unusable client certificate affects only its tenant. The first reload logs it.
         trust.adopt(&self.world, &self.config.documents, &[policy]);
         trust

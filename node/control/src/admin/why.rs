@@ -68,10 +68,18 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let routed = decided.decision;
     let gate = document.gate.as_deref();
     let mut gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
-    let question = ModelQuestion { snapshot: &snapshot, tenant: document, path: &request.path.path, client: decided.rationale.client,
-        state: matches!(routed, Decision::Local { .. }).then_some(&state.shared.models), now: state.clock.now() };
-    let without_target = question.explain(query.model.as_deref(), &mut gate.stages).map_err(problems::bad_query)?;
-    if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) = (gate.refusal.or(without_target), decided.decision)
+    let question = ModelQuestion {
+        snapshot: &snapshot,
+        tenant: document,
+        path: &request.path.path,
+        client: decided.rationale.client,
+        state: matches!(routed, Decision::Local { .. }).then_some(&state.shared.models),
+        now: state.clock.now(),
+    };
+    let without_target =
+        question.explain(query.model.as_deref(), &mut gate.stages).map_err(problems::bad_query)?;
+    if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) =
+        (gate.refusal.or(without_target), decided.decision)
     {
         decided.decision = Decision::Refuse(reason);
     }

@@ -15,11 +15,16 @@ pub(super) fn complete(query: &WhyQuery, tenant: &Tenant) -> Result<WhyQuery, St
     let Some(alias) = &query.model else { return Ok(query) };
     let models = tenant.models.as_ref().ok_or_else(|| format!("`{}` has no models", tenant.id))?;
     if !models.contains_key(alias.as_str()) {
-        return Err(format!("unknown model; `{}` has {}", tenant.id, listed(models.keys().map(AsRef::as_ref))));
+        return Err(format!(
+            "unknown model; `{}` has {}",
+            tenant.id,
+            listed(models.keys().map(AsRef::as_ref))
+        ));
     }
     if query.path.is_none() {
         let routes = tenant.gate.iter().flat_map(|gate| gate.routes.iter().rev());
-        let route = routes.filter(|route| leads_to(route, alias)).min_by_key(|route| route.prompt().is_some());
+        let route =
+            routes.filter(|route| leads_to(route, alias)).min_by_key(|route| route.prompt().is_some());
         let route = route.ok_or("no route leads to this model; add one with `model_api = true`")?;
         query.path = Some(match route.prompt() {
             Some(_) => route.path_prefix.as_path().to_owned(),
@@ -47,16 +52,27 @@ pub(super) struct ModelQuestion<'q> {
 
 impl ModelQuestion<'_> {
     /// Adds a stage for each target of `alias`, or of the route's prompt. Returns the refusal if none is left.
-    pub(super) fn explain(&self, alias: Option<&str>, stages: &mut Vec<WhyStage>) -> Result<Option<Reason>, String> {
+    pub(super) fn explain(
+        &self,
+        alias: Option<&str>,
+        stages: &mut Vec<WhyStage>,
+    ) -> Result<Option<Reason>, String> {
         let route = self.tenant.gate.as_ref().map(|gate| gate.route(gate.match_routes(self.path).exact));
         if alias.is_some_and(|alias| !route.is_some_and(|route| leads_to(route, alias))) {
             return Err("this path does not lead to the model; leave `path` out".to_owned());
         }
         let name = alias.or_else(|| Some(&route?.prompt()?.model));
-        let Some(alias) = name.and_then(|name| self.tenant.models.as_ref()?.get(name)) else { return Ok(None) };
+        let Some(alias) = name.and_then(|name| self.tenant.models.as_ref()?.get(name)) else {
+            return Ok(None);
+        };
         let rules = ProviderRules::of(&self.snapshot.policy.fleet, self.tenant, self.path, self.client);
         let mut add = |target: &ModelTarget, result: &str, detail: &str| {
-            stages.push(WhyStage { stage: "target".to_owned(), route: None, result: result.to_owned(), detail: format!("{target}: {detail}") });
+            stages.push(WhyStage {
+                stage: "target".to_owned(),
+                route: None,
+                result: result.to_owned(),
+                detail: format!("{target}: {detail}"),
+            });
         };
         let permitted = rules.targets(alias);
         let mut choices = 0;
@@ -66,40 +82,68 @@ impl ModelQuestion<'_> {
                 continue;
             }
             choices += 1;
-            let caveat = if self.state.is_none() { "; the serving node knows whether it is usable" } else { "" };
-            add(permitted.target, "permitted", &format!("choice {choices}, {}{caveat}", place(permitted.provider)));
+            let caveat =
+                if self.state.is_none() { "; the serving node knows whether it is usable" } else { "" };
+            add(
+                permitted.target,
+                "permitted",
+                &format!("choice {choices}, {}{caveat}", place(permitted.provider)),
+            );
         }
         for target in &alias.targets {
             let detail = match (rules.check(target), self.snapshot.policy.fleet.provider(&target.provider)) {
                 (Ok(_), _) => continue,
-                (Err(Exclusion::Forbidden), Some(provider)) => format!("the residency rules do not permit it; {}", place(provider)),
+                (Err(Exclusion::Forbidden), Some(provider)) => {
+                    format!("the residency rules do not permit it; {}", place(provider))
+                }
                 (Err(Exclusion::NotOffered), _) => "the provider's `tenants` leave this one out".to_owned(),
                 (Err(_), _) => "the fleet has no such provider".to_owned(),
             };
             add(target, "forbidden", &detail);
         }
-        Ok((choices == 0).then_some(if permitted.is_empty() { Reason::ProviderNotPermitted } else { Reason::ProviderUnavailable }))
+        Ok((choices == 0).then_some(if permitted.is_empty() {
+            Reason::ProviderNotPermitted
+        } else {
+            Reason::ProviderUnavailable
+        }))
     }
 
     fn obstacle(&self, permitted: PermittedTarget<'_>) -> Option<String> {
         let state = self.state?;
         let provider = permitted.provider;
         let Ok(key) = state.keys.get(&self.tenant.id, provider) else {
-            return Some(format!("this node has no usable key `providers/{}` in `backends.secrets`", provider.key.as_ref()?));
+            return Some(format!(
+                "this node has no usable key `providers/{}` in `backends.secrets`",
+                provider.key.as_ref()?
+            ));
         };
         let (_, pool) = self.snapshot.pools.of_provider(&self.snapshot.policy.fleet, provider)?;
         if !pool.has_usable_backend() {
             let refusal = pool.members().iter().find_map(Member::refusal);
-            return Some(refusal.map_or_else(|| format!("`{}` does not resolve", provider.authority.host()), |refusal| refusal.to_string()));
+            return Some(refusal.map_or_else(
+                || format!("`{}` does not resolve", provider.authority.host()),
+                |refusal| refusal.to_string(),
+            ));
         }
-        let rest = state.rests.get(RestId::of(permitted, key.as_ref()), self.now).filter(|rest| rest.cause != RestCause::Silent)?;
-        Some(format!("it rests for another {} s, as its Retry-After asks", rest.until.since(self.now).as_secs() + 1))
+        let rest = state
+            .rests
+            .get(RestId::of(permitted, key.as_ref()), self.now)
+            .filter(|rest| rest.cause != RestCause::Silent)?;
+        Some(format!(
+            "it rests for another {} s, as its Retry-After asks",
+            rest.until.since(self.now).as_secs() + 1
+        ))
     }
 }
 
 fn place(provider: &Provider) -> String {
     provider.countries.as_ref().map_or_else(
         || "processes prompts anywhere".to_owned(),
-        |countries| format!("processes prompts in {}", countries.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")),
+        |countries| {
+            format!(
+                "processes prompts in {}",
+                countries.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+            )
+        },
     )
 }

@@ -302,7 +302,9 @@ impl Reason {
             | Self::ConsumerPending
             | Self::RouteRetired
             | Self::ConsumerNotPermitted => Self::NotPermitted,
-            Self::IssuerUnavailable | Self::AuthorizerUnavailable | Self::ProviderUnavailable => Self::PolicySkew,
+            Self::IssuerUnavailable | Self::AuthorizerUnavailable | Self::ProviderUnavailable => {
+                Self::PolicySkew
+            }
             known => known,
         }
     }

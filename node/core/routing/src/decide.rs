@@ -144,7 +144,8 @@ impl Stages<'_> {
         }
         let Some(region) = region else {
             // A tenant that has only models has nothing at other paths.
-            let is_unknown = document.models.is_some() && !split.is_models() && document.all_pools().next().is_none();
+            let is_unknown =
+                document.models.is_some() && !split.is_models() && document.all_pools().next().is_none();
             return Err(if is_unknown { Reason::UnknownTenant } else { Reason::NoCompliantRegion });
         };
         if region != snapshot.here.region {

@@ -1,7 +1,9 @@
 //! Which providers may get the prompt of a request, and in which order they are tried.
 
 use graticule_geo::Country;
-use graticule_node_policy::policy::{ClientCountry, Fleet, ModelAlias, ModelTarget, Permission, Provider, Tenant, UnknownLocation};
+use graticule_node_policy::policy::{
+    ClientCountry, Fleet, ModelAlias, ModelTarget, Permission, Provider, Tenant, UnknownLocation,
+};
 
 /// The residency rules of one request, as they apply to providers.
 #[derive(Debug, Clone, Copy)]
@@ -64,14 +66,17 @@ impl<'a> ProviderRules<'a> {
     /// Returns the permitted providers of all the tenant's models.
     pub fn providers(self) -> impl Iterator<Item = &'a Provider> {
         let named = self.permission.into_iter().flat_map(|permission| &permission.providers);
-        named.filter_map(move |(name, _)| self.fleet.provider(name).filter(|provider| self.tier(provider).is_ok()))
+        named.filter_map(move |(name, _)| {
+            self.fleet.provider(name).filter(|provider| self.tier(provider).is_ok())
+        })
     }
 
     fn tier(self, provider: &Provider) -> Result<usize, Exclusion> {
         if !provider.is_offered_to(&self.tenant.id) {
             return Err(Exclusion::NotOffered);
         }
-        let is_only_in = |home| provider.countries.as_ref().is_some_and(|countries| countries.iter().eq([&home]));
+        let is_only_in =
+            |home| provider.countries.as_ref().is_some_and(|countries| countries.iter().eq([&home]));
         let permission = self.permission.filter(|_| self.home.is_none_or(is_only_in));
         permission.and_then(|permission| permission.provider_tier(&provider.name)).ok_or(Exclusion::Forbidden)
     }

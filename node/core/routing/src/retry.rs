@@ -252,7 +252,9 @@ impl Retries {
         };
         self.is_processed |= !failure.is_unprocessed();
         self.was_overloaded |= failure.reason == Reason::Overloaded;
-        if failure.fault().is_some() || matches!(failure.reason, Reason::AuthorizerUnavailable | Reason::ProviderUnavailable) {
+        if failure.fault().is_some()
+            || matches!(failure.reason, Reason::AuthorizerUnavailable | Reason::ProviderUnavailable)
+        {
             self.backend_failure = Some(failure.reason);
         }
     }

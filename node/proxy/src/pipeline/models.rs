@@ -51,27 +51,41 @@ pub(super) struct ModelStage<'a> {
 impl ModelStage<'_> {
     pub(super) async fn serve(self, head: RegionalHead<'_>) -> AttemptResult {
         let Self { gateway, snapshot, tenant, record, .. } = self;
-        let RegionalHead::Gated(head, stages) = head else { return Err(Failure::not_sent(Reason::PolicySkew)) };
+        let RegionalHead::Gated(head, stages) = head else {
+            return Err(Failure::not_sent(Reason::PolicySkew));
+        };
         let scope = RegionalScope { gateway, snapshot, tenant, slot: record.slot() };
         if let Some(ask) = stages.authorizer
-            && let Some(rejection) = authorizer::authorize(scope, ask, stages, head).await.map_err(Failure::not_sent)?
+            && let Some(rejection) =
+                authorizer::authorize(scope, ask, stages, head).await.map_err(Failure::not_sent)?
         {
             return Ok(responses::from_backend(rejection));
         }
         let path = path::read(head.target.path()).map_err(Failure::not_sent)?;
         let result = self.respond(stages.route, head, &path).await;
-        result.or_else(|stop| stop.into_result(&gateway.settings, errors::format(stages.route, &path.path), head))
+        result.or_else(|stop| {
+            stop.into_result(&gateway.settings, errors::format(stages.route, &path.path), head)
+        })
     }
 
-    async fn respond(&self, route: &GateRoute, head: &UpstreamRequest, path: &NormalizedPath<'_>) -> Result<Response<ResponseBody>, Stop> {
+    async fn respond(
+        &self,
+        route: &GateRoute,
+        head: &UpstreamRequest,
+        path: &NormalizedPath<'_>,
+    ) -> Result<Response<ResponseBody>, Stop> {
         let tenant = self.snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
         let models = tenant.models.as_ref().ok_or(Reason::PolicySkew)?;
         let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
         let below = errors::below_route(route, &path.path);
         let endpoint = match route.prompt() {
             None => Endpoint::of(&head.method, below)?,
-            Some(_) if !matches!(below, "" | "/") => return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_url", "Unknown path.").into()),
-            Some(_) if head.method != Method::POST => return Err(ApiError::method_not_allowed(&Method::POST).into()),
+            Some(_) if !matches!(below, "" | "/") => {
+                return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_url", "Unknown path.").into());
+            }
+            Some(_) if head.method != Method::POST => {
+                return Err(ApiError::method_not_allowed(&Method::POST).into());
+            }
             Some(_) => Endpoint::ChatCompletions,
         };
         if endpoint == Endpoint::Models {
@@ -102,32 +116,62 @@ impl ModelStage<'_> {
         let permitted = self.select(tenant, alias, endpoint, &path.path, client)?;
         let output_tokens_max = alias.output_tokens_max.map(u64::from);
         let estimate = request.estimate(output_tokens_max);
-        let prices = permitted.iter().find_map(|permitted| permitted.provider.prices.get(&*permitted.target.model));
+        let prices =
+            permitted.iter().find_map(|permitted| permitted.provider.prices.get(&*permitted.target.model));
         let cost = prices.map(|prices| prices.cost(&estimate));
-        let account = TokenAccount::reserve(self.gateway, self.snapshot, self.tenant, &self.budget_request(head, path), estimate.total(), cost).await.map_err(Stop::Budget)?;
+        let account = TokenAccount::reserve(
+            self.gateway,
+            self.snapshot,
+            self.tenant,
+            &self.budget_request(head, path),
+            estimate.total(),
+            cost,
+        )
+        .await
+        .map_err(Stop::Budget)?;
 
         let Self { gateway, snapshot, record, .. } = *self;
         let scope = RegionalScope { gateway, snapshot, tenant: self.tenant, slot: record.slot() };
-        let targets = Targets { scope, tenant, record, head, path: &path.path, request: &request, output_tokens_max };
+        let targets =
+            Targets { scope, tenant, record, head, path: &path.path, request: &request, output_tokens_max };
         targets.try_in_turn(permitted, Bill::new(account)).await
     }
 
     /// Returns the targets that may get the prompt, at least one.
-    fn select<'t>(&'t self, tenant: &'t Tenant, alias: &'t ModelAlias, endpoint: Endpoint, path: &str, client: ClientCountry) -> Result<Vec<PermittedTarget<'t>>, Stop> {
+    fn select<'t>(
+        &'t self,
+        tenant: &'t Tenant,
+        alias: &'t ModelAlias,
+        endpoint: Endpoint,
+        path: &str,
+        client: ClientCountry,
+    ) -> Result<Vec<PermittedTarget<'t>>, Stop> {
         // Vectors of different models cannot be compared, and nothing would tell the client.
-        if endpoint == Endpoint::Embeddings && alias.targets.windows(2).any(|pair| pair[0].model != pair[1].model) {
-            let error = ApiError::new(StatusCode::BAD_REQUEST, "unsupported_parameter", "Embeddings need a `model` whose targets all have the same model name.");
+        if endpoint == Endpoint::Embeddings
+            && alias.targets.windows(2).any(|pair| pair[0].model != pair[1].model)
+        {
+            let error = ApiError::new(
+                StatusCode::BAD_REQUEST,
+                "unsupported_parameter",
+                "Embeddings need a `model` whose targets all have the same model name.",
+            );
             return Err(ApiError { param: Some("model".to_owned()), ..error }.into());
         }
-        let mut permitted = ProviderRules::of(&self.snapshot.policy.fleet, tenant, path, client).targets(alias);
+        let mut permitted =
+            ProviderRules::of(&self.snapshot.policy.fleet, tenant, path, client).targets(alias);
         if permitted.is_empty() {
             return Err(Reason::ProviderNotPermitted.into());
         }
-        permitted.retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider)));
+        permitted
+            .retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider)));
         if permitted.is_empty() { Err(Reason::PolicySkew.into()) } else { Ok(permitted) }
     }
 
-    fn budget_request<'r>(&'r self, head: &'r UpstreamRequest, path: &'r NormalizedPath<'_>) -> BudgetRequest<'r> {
+    fn budget_request<'r>(
+        &'r self,
+        head: &'r UpstreamRequest,
+        path: &'r NormalizedPath<'_>,
+    ) -> BudgetRequest<'r> {
         let UpstreamRequest { method, target, headers, .. } = head;
         BudgetRequest {
             content: Content { method, path: &path.path, query: target.query().unwrap_or_default(), headers },

@@ -73,7 +73,12 @@ pub(super) struct AuthorizerOutcome {
 
 impl<'a> RegionalRequest<'a> {
     pub(super) fn scope(&self) -> RegionalScope<'a> {
-        RegionalScope { gateway: self.gateway, snapshot: self.snapshot, tenant: self.target.tenant, slot: self.slot }
+        RegionalScope {
+            gateway: self.gateway,
+            snapshot: self.snapshot,
+            tenant: self.target.tenant,
+            slot: self.slot,
+        }
     }
 
     /// Creates a request whose attempts are noted in `record`.

@@ -52,13 +52,14 @@ impl RelayAttempt<'_> {
         let peer = tunnel.target.id;
         self.failover.add_tried_peer(peer);
         let attested = self.gate.applied().map(|gate| {
-let mut request =             gate.for_tunnel(
+            let mut request = gate.for_tunnel(
                 &self.facts.request,
                 snapshot.policy.plan_version(tenant),
                 self.facts.cache.attested(),
             );
             if gate.route().model.is_some() {
-                let rules = ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
+                let rules =
+                    ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
                 AttestedProviders::write(rules.providers(), &mut request.headers);
             }
             request

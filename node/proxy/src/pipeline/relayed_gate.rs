@@ -7,7 +7,8 @@ use graticule_node_http::headers::Headers;
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::{
-    self, Attestation, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching, SUBJECT, must_authorize_again,
+    self, Attestation, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching, SUBJECT,
+    must_authorize_again,
 };
 use graticule_node_policy::policy::{Content, CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
@@ -59,8 +60,13 @@ impl RelayedGate {
         let version = tenant.version.0.cmp(&head.tenant_version).then(plan.unwrap_or(Ordering::Equal));
         let must_authorize = must_authorize_again(attestation, version, ask)?;
         let has_authorizer = ask.is_some();
-        let calls_providers = gate.zip(routes.as_ref()).is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
-        let versions = [version, plan.unwrap_or(Ordering::Equal), snapshot.policy.fleet.version.0.cmp(&head.fleet_version)];
+        let calls_providers =
+            gate.zip(routes.as_ref()).is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
+        let versions = [
+            version,
+            plan.unwrap_or(Ordering::Equal),
+            snapshot.policy.fleet.version.0.cmp(&head.fleet_version),
+        ];
         let is_behind = versions.contains(&Ordering::Less);
         let mut providers = None;
         if is_behind || calls_providers && !versions.contains(&Ordering::Greater) {
@@ -76,7 +82,8 @@ impl RelayedGate {
             version,
             must_authorize,
             has_authorizer,
-            outcome: AuthorizerOutcome::default(), providers,
+            outcome: AuthorizerOutcome::default(),
+            providers,
         })))
     }
 

@@ -39,11 +39,16 @@ impl ProviderKeyFiles {
             let key = self.platform_file(name).and_then(|file| read(&file, last)).flatten();
             if key.is_none() && last.is_none_or(Option::is_some) {
                 let file = format!("providers/{name}");
-                tracing::warn!(file, "no provider key in `backends.secrets`; its targets are skipped for tenants without their own");
+                tracing::warn!(
+                    file,
+                    "no provider key in `backends.secrets`; its targets are skipped for tenants without their own"
+                );
             }
             table.platform.insert(name.into(), key);
         }
-        for (tenant, name, file) in policies.iter().flat_map(|policy| self.tenant_files(policy)).collect::<BTreeSet<_>>() {
+        for (tenant, name, file) in
+            policies.iter().flat_map(|policy| self.tenant_files(policy)).collect::<BTreeSet<_>>()
+        {
             if let Some(key) = read(&file, known.tenants.get(tenant).and_then(|keys| keys.get(name))) {
                 table.tenants.entry(tenant.clone()).or_default().insert(name.into(), key);
             }
@@ -72,14 +77,27 @@ impl ProviderKeyFiles {
 
     /// Returns the files that tenants with a directory may have, with the names of the keys.
     fn tenant_files<'p>(&self, policy: &'p Policy) -> Vec<(&'p TenantId, &'p str, PathBuf)> {
-        let may_exist = |path: &PathBuf| !self.disk.stamp(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        let may_exist = |path: &PathBuf| {
+            !self.disk.stamp(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        };
         let mut files = Vec::new();
-        let Some((secrets, tenants)) = self.directory.as_ref().zip(self.tenants_directory().filter(may_exist)) else { return files };
+        let Some((secrets, tenants)) =
+            self.directory.as_ref().zip(self.tenants_directory().filter(may_exist))
+        else {
+            return files;
+        };
         for tenant in &policy.tenants {
-            let Some(models) = tenant.models.as_ref().filter(|_| may_exist(&tenants.join(tenant.id.as_str()))) else { continue };
+            let Some(models) =
+                tenant.models.as_ref().filter(|_| may_exist(&tenants.join(tenant.id.as_str())))
+            else {
+                continue;
+            };
             let targets = models.values().flat_map(|alias| &alias.targets);
             for name in targets.filter_map(|target| policy.fleet.provider(&target.provider)?.key.as_deref()) {
-                files.extend(SecretId::new(Some(tenant.id.clone()), name).map(|id| (&tenant.id, name, id.file(secrets))));
+                files.extend(
+                    SecretId::new(Some(tenant.id.clone()), name)
+                        .map(|id| (&tenant.id, name, id.file(secrets))),
+                );
             }
         }
         files

@@ -77,12 +77,15 @@ impl Secrets {
 /// Reads a file with one secret. The error names the file, and contains nothing of it.
 pub(super) fn read_value(disk: &dyn Disk, file: &Path) -> io::Result<HeaderValue> {
     let unusable = |kind, problem: &str| io::Error::new(kind, format!("{}: {problem}", file.display()));
-    let contents = disk.read(file, SECRET_BYTES_MAX).map_err(|error| unusable(error.kind(), &format!("{error}; put the header's value there")))?;
+    let contents = disk
+        .read(file, SECRET_BYTES_MAX)
+        .map_err(|error| unusable(error.kind(), &format!("{error}; put the header's value there")))?;
     let value = decode(&contents).ok().and_then(|text| {
         let line = Some(text.trim()).filter(|line| !line.is_empty() && line.is_ascii())?;
         HeaderValue::from_str(line).ok()
     });
-    let mut value = value.ok_or_else(|| unusable(io::ErrorKind::InvalidData, "expected one line of ASCII text"))?;
+    let mut value =
+        value.ok_or_else(|| unusable(io::ErrorKind::InvalidData, "expected one line of ASCII text"))?;
     value.set_sensitive(true);
     Ok(value)
 }

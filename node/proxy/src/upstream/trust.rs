@@ -96,15 +96,18 @@ impl Trust {
         }
         self.configs.store(Arc::new(configs));
         errors.extend(self.secrets.iter().flat_map(|secrets| secrets.adopt(&*world.disk, policies)));
-errors.extend(self.provider_keys.iter().flat_map(|files| files.adopt(policies)));
+        errors.extend(self.provider_keys.iter().flat_map(|files| files.adopt(policies)));
         errors
     }
 
     /// Returns the files of the client certificates and secrets that this node needs for `policy`.
     pub fn credential_files(&self, policy: &Policy) -> BTreeSet<PathBuf> {
         let certificates = self.store.iter().flat_map(|store| store.files(policy));
-let keys = self.provider_keys.iter().flat_map(|files| files.files(policy));
-certificates.chain(keys).chain(self.secrets.iter().flat_map(|secrets| secrets.files(policy))).collect()
+        let keys = self.provider_keys.iter().flat_map(|files| files.files(policy));
+        certificates
+            .chain(keys)
+            .chain(self.secrets.iter().flat_map(|secrets| secrets.files(policy)))
+            .collect()
     }
 
     /// Returns the configuration for connections to a pool's backends; `None` if its authorities or its

@@ -196,7 +196,9 @@ fn items(state: &AdminState, key: &ListKey) -> BTreeMap<String, String> {
         List::Pools => by_key(crate::admin::pools::list(&state.shared, now), |pool| {
             format!("{}/{}", pool.tenant, pool.name.as_deref().unwrap_or_default())
         }),
-        List::Models => by_key(crate::admin::models::list(&state.shared.models.meters), api::ModelTraffic::key),
+        List::Models => {
+            by_key(crate::admin::models::list(&state.shared.models.meters), api::ModelTraffic::key)
+        }
         List::Reloads => by_key(responses::reloads(state), |reload| reload.what.clone()),
         List::Traffic => by_key(traffic(state), |traffic| traffic.tenant.clone()),
         List::Refusals => by_key(&state.own_lists.rates.report().refusals, |refusals| {

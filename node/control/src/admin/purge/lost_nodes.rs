@@ -64,7 +64,8 @@ mod tests {
 
     fn view(generation: u64, alive: bool, draining: bool) -> View {
         let mesh = MeshAddress { base: ([192, 0, 2, 1], 4400).into(), workers: 1 };
-        let started = Announcement::new("eu-1".parse().unwrap(), "eu".parse().unwrap(), Generation(generation), mesh);
+        let started =
+            Announcement::new("eu-1".parse().unwrap(), "eu".parse().unwrap(), Generation(generation), mesh);
         let announcement = Announcement { draining, ..started };
         View { members: [(announcement.node.clone(), Member { announcement, alive })].into() }
     }

@@ -109,8 +109,16 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let version_location = version.as_ref().map(|version| version.location);
     let document = version.zip(mesh).zip(complete).map(|((version, mesh), regions)| {
         let version = DocumentVersion(version.value.unsigned_abs());
-        let mut fleet =
-            Fleet { version, mesh: mesh.value, regions, revoked, signers, providers: Vec::new(), pools: Vec::new(), dns };
+        let mut fleet = Fleet {
+            version,
+            mesh: mesh.value,
+            regions,
+            revoked,
+            signers,
+            providers: Vec::new(),
+            pools: Vec::new(),
+            dns,
+        };
         fleet.pools = pool::resolved_by_name(&pools, &fleet);
         add_providers(&mut fleet, &providers);
         FleetDocument::new(diagnostics.file(), fleet, sets, removals_max, pools, providers)
@@ -165,7 +173,9 @@ impl FleetDocument {
         fleet: Fleet,
         sets: CountrySets,
         removals_max: Option<u32>,
-        pools: SharedPools, providers: Vec<ProviderDocument>) -> Self {
+        pools: SharedPools,
+        providers: Vec<ProviderDocument>,
+    ) -> Self {
         let mut canonical = canonical(&fleet, &sets);
         if let Some(removals_max) = removals_max {
             canonical = canonical.text("removals_max").number(removals_max.into());
@@ -177,9 +187,19 @@ impl FleetDocument {
             canonical = dns::canonical(canonical, zone);
         }
         if !providers.is_empty() {
-            canonical = canonical.text("providers").set(providers.iter().map(|written| Canonical::default().bytes(&written.digest.0)));
+            canonical = canonical
+                .text("providers")
+                .set(providers.iter().map(|written| Canonical::default().bytes(&written.digest.0)));
         }
-        Self { file: Arc::clone(file), fleet, sets, removals_max, pools, providers, digest: canonical.digest() }
+        Self {
+            file: Arc::clone(file),
+            fleet,
+            sets,
+            removals_max,
+            pools,
+            providers,
+            digest: canonical.digest(),
+        }
     }
 
     /// Returns how many tenants one command may remove without being told to, if there is a limit.
@@ -222,7 +242,9 @@ impl FleetDocument {
             |region: &Region| self.sets.includes(place, region.country, &region.labels) == Ok(true);
         let regions = self.regions_where(includes);
         let is_defined = match place {
-            Place::Label(label) if regions.is_empty() => self.fleet.providers.iter().any(|provider| provider.labels.contains(label)),
+            Place::Label(label) if regions.is_empty() => {
+                self.fleet.providers.iter().any(|provider| provider.labels.contains(label))
+            }
             _ => true,
         };
         is_defined.then_some(regions)
@@ -249,14 +271,21 @@ impl FleetNames {
     fn of<'f>(
         regions: impl Iterator<Item = (&'f RegionName, &'f BTreeSet<Label>)>,
         sets: impl Iterator<Item = &'f SetName>,
-        pools: &SharedPools, providers: &[ProviderDocument],
+        pools: &SharedPools,
+        providers: &[ProviderDocument],
     ) -> Self {
         let (regions, labels): (Vec<_>, Vec<_>) = regions.unzip();
         Self {
             regions: regions.into_iter().cloned().collect(),
             sets: sets.cloned().collect(),
-            labels: labels.into_iter().chain(providers.iter().map(|written| &written.provider.labels)).flatten().cloned().collect(),
-            pools: pools.keys().cloned().collect(), providers: providers.iter().map(|written| written.provider.name.clone()).collect(),
+            labels: labels
+                .into_iter()
+                .chain(providers.iter().map(|written| &written.provider.labels))
+                .flatten()
+                .cloned()
+                .collect(),
+            pools: pools.keys().cloned().collect(),
+            providers: providers.iter().map(|written| written.provider.name.clone()).collect(),
         }
     }
 }

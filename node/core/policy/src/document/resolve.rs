@@ -95,7 +95,7 @@ impl Resolver<'_> {
             budgets: Arc::clone(&document.budgets),
             addresses: document.addresses,
             gate: document.gate.as_ref().map(|written| confined(&written.gate, networks)),
-models: self.models.map(|models| Arc::clone(&models.aliases)),
+            models: self.models.map(|models| Arc::clone(&models.aliases)),
             backend_networks: networks.cloned(),
         }
     }
@@ -124,8 +124,8 @@ models: self.models.map(|models| Arc::clone(&models.aliases)),
             let further = rules.beyond(&tenant.residency);
             let permitted = if !further.is_empty() {
                 self.listed(further)
-} else if let Some(provider) = rules.provider_beyond(&tenant.residency) {
-format!("the provider `{provider}`")
+            } else if let Some(provider) = rules.provider_beyond(&tenant.residency) {
+                format!("the provider `{provider}`")
             } else if tenant.residency.receive == Receive::Allowed && rules.receive == Receive::Any {
                 "`receive = \"any\"`".to_owned()
             } else {
@@ -178,7 +178,9 @@ format!("the provider `{provider}`")
         let without_pool = tenant.permitted_regions().difference(tenant.pool_regions);
         // A tenant does not choose the regions of pools that it shares or inherits.
         let has_own = document.pools.values().any(|pool| !pool.location.is_inherited());
-        if without_pool.is_empty() || !has_own && (self.models.is_some() || without_pool != tenant.permitted_regions()) {
+        if without_pool.is_empty()
+            || !has_own && (self.models.is_some() || without_pool != tenant.permitted_regions())
+        {
             return;
         }
         let message = format!("no pool in {}", self.listed(without_pool));
@@ -246,13 +248,16 @@ format!("the provider `{provider}`")
         });
         match (tiers.collect::<Option<Vec<RegionSet>>>(), deny) {
             (Some(tiers), Some(deny)) => {
-let named = self.models.into_iter().flat_map(|models| models.providers.keys());
-let providers = named.filter_map(|name| {
-let provider = self.fleet.fleet().provider(name)?;
-Some((name.clone(), providers::tier(self.fleet, provider, rules, denied)?))
-});
-Permission { providers: providers.collect(), ..Permission::new(tiers.into_iter().map(|tier| tier.difference(deny))) }
-}
+                let named = self.models.into_iter().flat_map(|models| models.providers.keys());
+                let providers = named.filter_map(|name| {
+                    let provider = self.fleet.fleet().provider(name)?;
+                    Some((name.clone(), providers::tier(self.fleet, provider, rules, denied)?))
+                });
+                Permission {
+                    providers: providers.collect(),
+                    ..Permission::new(tiers.into_iter().map(|tier| tier.difference(deny)))
+                }
+            }
             _ => Permission::new([]),
         }
     }

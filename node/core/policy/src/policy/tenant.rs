@@ -6,8 +6,8 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Mode, Models, Permission, PlanName, Pool,
-    PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Mode, Models, Permission, PlanName,
+    Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
 };
 
 /// The validated document of one tenant.
@@ -88,7 +88,8 @@ impl Tenant {
             limits: RequestLimits::default(),
             budgets: Arc::default(),
             addresses: AddressMask::Network,
-            gate: None, models: None,
+            gate: None,
+            models: None,
             backend_networks: None,
         }
     }
@@ -181,7 +182,8 @@ impl Tenant {
     /// Returns the pools for a request with their shares: those of the first content rule that matches
     /// it, otherwise the unnamed pool. Routes to models use no pool.
     pub fn split_for(&self, content: &Content<'_>) -> &TrafficSplit {
-        if self.models.is_some() && self.gate.as_ref().is_some_and(|gate| gate.leads_to_models(content.path)) {
+        if self.models.is_some() && self.gate.as_ref().is_some_and(|gate| gate.leads_to_models(content.path))
+        {
             return TrafficSplit::models();
         }
         let rule = self.content.iter().find(|rule| rule.condition.matches(content));

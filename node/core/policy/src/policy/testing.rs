@@ -61,7 +61,8 @@ pub fn fleet(regions: usize) -> Fleet {
         labels: BTreeSet::new(),
     };
     Fleet {
-        providers: Vec::new(), dns: None,
+        providers: Vec::new(),
+        dns: None,
         version: DocumentVersion(1),
         mesh: "test".parse().unwrap(),
         regions: (0..regions).map(region).collect(),

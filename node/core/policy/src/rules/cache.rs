@@ -124,7 +124,7 @@ impl Gate {
     #[inline]
     pub fn cache(&self, routes: &MatchedRoutes) -> Option<&Inherited<Cache>> {
         let route = self.route(routes.exact);
-let exact = route.cache.as_ref().filter(|_| route.model.is_none())?;
+        let exact = route.cache.as_ref().filter(|_| route.model.is_none())?;
         let permits = |other: &Inherited<Cache>| exact.table.is_per_caller || !other.table.is_per_caller;
         routes
             .similar

@@ -13,7 +13,7 @@ use crate::effect::Effect;
 
 #[derive(Debug)]
 pub enum ModelRoute {
-    /// The endpoints of the OpenAI and Anthropic APIs are below the route's prefix.
+    /// The endpoints of both formats are below the route's prefix.
     Api,
     Prompt(Prompt),
 }
@@ -23,9 +23,9 @@ settings! {
     #[derive(Debug)]
     pub struct Prompt {
         /// An alias of the tenant.
-        model: String = required(text);
+        model: String = required("\"chat\"", text);
         system: Option<Template> = optional(template);
-        user: Template = required(template);
+        user: Template = required("\"{{text}}\"", template);
     }
 }
 
@@ -36,7 +36,9 @@ impl RoutePolicy for ModelRoute {
     const INNER_KEYS: &'static [FormatRow] = &[];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
-        section.replace(&mut route.model, Self::KEY, |node| boolean(section.diagnostics(), node).map(|_| Self::Api));
+        section.replace(&mut route.model, Self::KEY, |node| {
+            boolean(section.diagnostics(), node).map(|_| Self::Api)
+        });
     }
 
     /// Requests go to other recipients, whether the key is added or removed.
@@ -50,7 +52,9 @@ impl RoutePolicy for ModelRoute {
 
     fn explain(explanation: &mut Explanation<'_>) {
         let written = explanation.route().model.as_ref().filter(|written| matches!(written.table, Self::Api));
-        explanation.applies(Phase::Prepare, Self::KEY, written, |_| "the request's `model` selects the providers".to_owned());
+        explanation.applies(Phase::Prepare, Self::KEY, written, |_| {
+            "the request's `model` selects the providers".to_owned()
+        });
     }
 }
 
@@ -64,15 +68,25 @@ impl RoutePolicy for Prompt {
         let diagnostics = section.diagnostics();
         let enabled = |key| section.table.entry(key).filter(|entry| entry.node.as_boolean() != Some(false));
         if enabled(ModelRoute::KEY).is_none() {
-            section.replace(&mut route.model, Self::KEY, |node| Self::read(diagnostics, node).map(ModelRoute::Prompt));
+            section.replace(&mut route.model, Self::KEY, |node| {
+                Self::read(diagnostics, node).map(ModelRoute::Prompt)
+            });
         } else if let Some(entry) = enabled(Self::KEY) {
-            diagnostics.error_with(entry.location, "`model_api` and `prompt` in one route", "give each a path of its own");
+            diagnostics.error_with(
+                entry.location,
+                "`model_api` and `prompt` in one route",
+                "give each a path of its own",
+            );
         }
     }
 
     /// Other messages permit nothing, and the providers of other models are compared with the residency rules.
     fn effect(change: Comparison<'_>) -> Effect {
-        if change.old.prompt().is_some() && change.new.prompt().is_some() { Effect::Neutral } else { Effect::Widens }
+        if change.old.prompt().is_some() && change.new.prompt().is_some() {
+            Effect::Neutral
+        } else {
+            Effect::Widens
+        }
     }
 
     fn restriction(_: &Node) -> Restriction {
@@ -82,7 +96,9 @@ impl RoutePolicy for Prompt {
     fn explain(explanation: &mut Explanation<'_>) {
         let route = explanation.route();
         if let Some(prompt) = route.prompt() {
-            explanation.applies(Phase::Prepare, Self::KEY, route.model.as_ref(), |_| format!("asks the model `{}`", prompt.model));
+            explanation.applies(Phase::Prepare, Self::KEY, route.model.as_ref(), |_| {
+                format!("asks the model `{}`", prompt.model)
+            });
         }
     }
 }
@@ -104,5 +120,7 @@ impl Gate {
 }
 
 fn template(diagnostics: &Diagnostics, node: &Node) -> Option<Template> {
-    Template::parse(&text(diagnostics, node)?).map_err(|error| diagnostics.error(node.location, error.to_string())).ok()
+    Template::parse(&text(diagnostics, node)?)
+        .map_err(|error| diagnostics.error(node.location, error.to_string()))
+        .ok()
 }

@@ -51,7 +51,7 @@ pub(super) fn permits_relayed(rules: &Residency, carried: ClientCountry, here: R
 }
 
 fn only(region: RegionIndex) -> Permission {
-Permission::new([RegionSet::from_iter([region])])
+    Permission::new([RegionSet::from_iter([region])])
 }
 
 #[cfg(test)]

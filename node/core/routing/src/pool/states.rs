@@ -81,7 +81,11 @@ impl PoolStates {
     }
 
     /// Returns the settings and state of a provider's pool. `fleet` is that of this table.
-    pub fn of_provider<'s>(&'s self, fleet: &'s Fleet, provider: &Provider) -> Option<(&'s Pool, &'s Arc<PoolState>)> {
+    pub fn of_provider<'s>(
+        &'s self,
+        fleet: &'s Fleet,
+        provider: &Provider,
+    ) -> Option<(&'s Pool, &'s Arc<PoolState>)> {
         let at = fleet.pools.binary_search_by(|pools| pools.name.cmp(&provider.pool)).ok()?;
         // All regions have the same settings.
         Some((&fleet.pools[at].pools.first()?.1, self.shared.get(at)?.as_ref()?))
@@ -150,10 +154,12 @@ impl PoolStates {
     #[inline]
     pub fn draw(&self, tenant: TenantIndex, split: &TrafficSplit, random: u32) -> Option<PoolIndex> {
         let pools = self.of(tenant)?;
-        split.draw(
-            |index| self.pool_of(pools, index).is_some_and(|pool| pool.takes_requests()),
-            weighted_selection::derive_random(random),
-        ).or_else(|| split.is_models().then_some(PoolIndex::MODELS))
+        split
+            .draw(
+                |index| self.pool_of(pools, index).is_some_and(|pool| pool.takes_requests()),
+                weighted_selection::derive_random(random),
+            )
+            .or_else(|| split.is_models().then_some(PoolIndex::MODELS))
     }
 
     /// Returns the tenants that have pools in this region but no usable backend, in ascending order.

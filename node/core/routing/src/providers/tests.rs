@@ -12,7 +12,8 @@ fn tried(residency: &str, client: ClientCountry) -> String {
     );
     let policy = load_models(PROVIDERS, &keys).unwrap().policy;
     let tenant = &policy.tenants[0];
-    let targets = ProviderRules::of(&policy.fleet, tenant, "/v1", client).targets(&tenant.models.as_ref().unwrap()["chat"]);
+    let targets = ProviderRules::of(&policy.fleet, tenant, "/v1", client)
+        .targets(&tenant.models.as_ref().unwrap()["chat"]);
     targets.iter().map(|permitted| permitted.provider.name.as_str()).collect::<Vec<_>>().join(" ")
 }
 

@@ -64,7 +64,8 @@ impl ModelMeters {
 }
 
 impl ModelMeter {
-    pub const FIRST_TOKEN_BOUNDS_MS: [u64; 10] = [50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000];
+    pub const FIRST_TOKEN_BOUNDS_MS: [u64; 10] =
+        [50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000];
 
     pub fn count_request(&self) {
         add(&self.requests, 1);
@@ -84,7 +85,8 @@ impl ModelMeter {
     }
 
     pub fn count_first_token(&self, after: Duration) {
-        let bucket = Self::FIRST_TOKEN_BOUNDS_MS.partition_point(|bound| Duration::from_millis(*bound) < after);
+        let bucket =
+            Self::FIRST_TOKEN_BOUNDS_MS.partition_point(|bound| Duration::from_millis(*bound) < after);
         add(&self.first_token_counts[bucket], 1);
         add(&self.first_token_sum_us, after.as_micros() as u64);
     }

@@ -40,18 +40,29 @@ impl Bill {
 
     /// Ends an attempt of which the client gets nothing. It is free unless the provider has generated something.
     pub(super) fn abandon(&mut self, has_answered: bool) {
-        if let Some((attempt, account)) = self.attempt.take().filter(|_| has_answered).zip(self.account.as_ref())
+        if let Some((attempt, account)) =
+            self.attempt.take().filter(|_| has_answered).zip(self.account.as_ref())
             && let tokens = attempt.reader.tokens()
             && (tokens.output > 0 || !tokens.is_estimated)
         {
-            account.charge_attempt(attempt.target.provider.as_str(), &attempt.target.model, &tokens, attempt.count(&tokens));
+            account.charge_attempt(
+                attempt.target.provider.as_str(),
+                &attempt.target.model,
+                &tokens,
+                attempt.count(&tokens),
+            );
         }
     }
 
     pub(super) fn settle(&mut self) {
         if let Some((attempt, account)) = self.attempt.take().zip(self.account.take()) {
             let tokens = attempt.reader.tokens();
-            account.settle(attempt.target.provider.as_str(), &attempt.target.model, &tokens, attempt.count(&tokens));
+            account.settle(
+                attempt.target.provider.as_str(),
+                &attempt.target.model,
+                &tokens,
+                attempt.count(&tokens),
+            );
         }
     }
 }

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::Headers;
-use graticule_node_models::{ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, ResponseReader, fails_over, retry_after};
+use graticule_node_models::{
+    ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, ResponseReader, fails_over, retry_after,
+};
 use graticule_node_policy::policy::{PoolIndex, Provider};
 use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
@@ -43,19 +45,37 @@ pub(super) struct Answer {
 /// Its text has nothing of the provider's, and may be logged.
 pub(super) enum CallError {
     NoResponse(Failure),
-    Status { status: StatusCode, error: ApiError, retry_after: Option<Duration> },
+    Status {
+        status: StatusCode,
+        error: ApiError,
+        retry_after: Option<Duration>,
+    },
     /// The status was 2xx, but the body failed before there was any output.
     InBody(ApiError),
 }
 
 impl Call<'_> {
-    pub(super) async fn send(&self, path: &str, body: Vec<u8>, reader: &mut ResponseReader) -> Result<Answer, CallError> {
+    pub(super) async fn send(
+        &self,
+        path: &str,
+        body: Vec<u8>,
+        reader: &mut ResponseReader,
+    ) -> Result<Answer, CallError> {
         let gateway = self.scope.gateway;
         let prepared = self.pool().zip(self.head(path));
-        let (pool, head) = prepared.ok_or(CallError::NoResponse(Failure::not_sent(Reason::BackendUnreachable)))?;
+        let (pool, head) =
+            prepared.ok_or(CallError::NoResponse(Failure::not_sent(Reason::BackendUnreachable)))?;
         let requested_at = Instant::now();
-        let outgoing = OutgoingRequest { request: &head, body: &RequestBody::whole(body.into(), false), informational: None };
-        let response = gateway.backends.send(&pool, gateway.random.next_u32(), outgoing).await.map_err(CallError::NoResponse)?;
+        let outgoing = OutgoingRequest {
+            request: &head,
+            body: &RequestBody::whole(body.into(), false),
+            informational: None,
+        };
+        let response = gateway
+            .backends
+            .send(&pool, gateway.random.next_u32(), outgoing)
+            .await
+            .map_err(CallError::NoResponse)?;
         if !response.status().is_success() {
             return Err(self.read_error(response).await);
         }
@@ -76,7 +96,16 @@ impl Call<'_> {
         let RegionalScope { snapshot, tenant, .. } = self.scope;
         let (pool, state) = snapshot.pools.of_provider(&snapshot.policy.fleet, self.provider)?;
         let budget = &snapshot.pools.of(tenant)?.budget;
-        Some(TargetPool { tenant, index: PoolIndex::MODELS, pool, state, budget, shared: Some(&snapshot.policy), client: None, last_attempt: Some(self.last_attempt) })
+        Some(TargetPool {
+            tenant,
+            index: PoolIndex::MODELS,
+            pool,
+            state,
+            budget,
+            shared: Some(&snapshot.policy),
+            client: None,
+            last_attempt: Some(self.last_attempt),
+        })
     }
 
     fn head(&self, path: &str) -> Option<UpstreamRequest> {
@@ -89,24 +118,39 @@ impl Call<'_> {
             }
         }
         if !self.key.is_empty() {
-            let scheme = if **key_header == *"authorization" && !self.key.contains(' ') { "Bearer " } else { "" };
+            let scheme =
+                if **key_header == *"authorization" && !self.key.contains(' ') { "Bearer " } else { "" };
             headers.insert(key_header, [scheme, self.key].concat());
         }
-        Some(UpstreamRequest { method: Method::POST, target: [base_path, path].concat().try_into().ok()?, authority: authority.clone(), headers, is_upgrade: false, upgrade_body: Bytes::new() })
+        Some(UpstreamRequest {
+            method: Method::POST,
+            target: [base_path, path].concat().try_into().ok()?,
+            authority: authority.clone(),
+            headers,
+            is_upgrade: false,
+            upgrade_body: Bytes::new(),
+        })
     }
 
     async fn read_error(&self, response: Response<PooledBody>) -> CallError {
         let status = response.status();
         let headers = response.headers();
-        let retry_after = retry_after(headers.get("retry-after-ms"), headers.get("retry-after"), self.unix_time);
-        let body = timeout(ERROR_BODY_TIMEOUT, Limited::new(response.into_body(), ERROR_BODY_BYTES_MAX).collect()).await;
+        let retry_after =
+            retry_after(headers.get("retry-after-ms"), headers.get("retry-after"), self.unix_time);
+        let body =
+            timeout(ERROR_BODY_TIMEOUT, Limited::new(response.into_body(), ERROR_BODY_BYTES_MAX).collect())
+                .await;
         let body = body.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default();
         CallError::Status { status, error: ApiError::from_provider(status, &body, self.key), retry_after }
     }
 }
 
 /// Reads until there is output, and returns the body unless it has ended.
-async fn read_beginning(mut body: PooledBody, reader: &mut ResponseReader, output: &mut Vec<u8>) -> Result<Option<PooledBody>, ApiError> {
+async fn read_beginning(
+    mut body: PooledBody,
+    reader: &mut ResponseReader,
+    output: &mut Vec<u8>,
+) -> Result<Option<PooledBody>, ApiError> {
     while !reader.has_begun() {
         let Some(frame) = body.frame().await else { return reader.finish(output).map(|()| None) };
         let frame = frame.map_err(|_| ApiError::from_reason(Reason::BackendFailed))?;

@@ -39,11 +39,21 @@ impl From<ApiError> for Stop {
 
 impl Stop {
     /// The refusal of a budget is a response, because refusals cross tunnels without headers.
-    pub(super) fn into_result(self, settings: &GatewaySettings, api: ModelApi, head: &UpstreamRequest) -> Result<Response<ResponseBody>, Failure> {
+    pub(super) fn into_result(
+        self,
+        settings: &GatewaySettings,
+        api: ModelApi,
+        head: &UpstreamRequest,
+    ) -> Result<Response<ResponseBody>, Failure> {
         match self {
             Self::Failed(failure) => Err(failure),
             Self::Budget(TokenRefusal { reason, headers }) => {
-                let mut response = responses::refusal(settings, ErrorFormat::Http, reason, head.headers.get(X_REQUEST_ID.as_str()));
+                let mut response = responses::refusal(
+                    settings,
+                    ErrorFormat::Http,
+                    reason,
+                    head.headers.get(X_REQUEST_ID.as_str()),
+                );
                 response.headers_mut().append_all(&headers);
                 set_refusal_body(&mut response, reason, api);
                 Ok(response)
@@ -51,7 +61,9 @@ impl Stop {
             Self::Error(error, retry_after) => {
                 let mut response = json(error.status, error.body(api));
                 if let Some(wait) = retry_after {
-                    response.headers_mut().insert("retry-after", wait.as_millis().div_ceil(1_000).max(1).to_string());
+                    response
+                        .headers_mut()
+                        .insert("retry-after", wait.as_millis().div_ceil(1_000).max(1).to_string());
                 }
                 Ok(response)
             }
@@ -60,9 +72,17 @@ impl Stop {
 }
 
 /// Completes any response on a route to models at the edge. SDKs show the id of the request in their exceptions.
-pub(in crate::pipeline) fn finish(route: &GateRoute, path: &str, request_id: Option<&[u8]>, record: &mut RequestRecord, response: &mut Response<ResponseBody>) {
+pub(in crate::pipeline) fn finish(
+    route: &GateRoute,
+    path: &str,
+    request_id: Option<&[u8]>,
+    record: &mut RequestRecord,
+    response: &mut Response<ResponseBody>,
+) {
     match record.refusal() {
-        Some(reason) if !response.status().is_success() => set_refusal_body(response, reason, format(route, path)),
+        Some(reason) if !response.status().is_success() => {
+            set_refusal_body(response, reason, format(route, path))
+        }
         _ => record_refusal(record, response.headers()),
     }
     if let Some(id) = request_id {
@@ -83,7 +103,11 @@ fn set_refusal_body(response: &mut Response<ResponseBody>, reason: Reason, api: 
 }
 
 pub(super) fn json(status: StatusCode, body: Vec<u8>) -> Response<ResponseBody> {
-    Response::from_parts(status, [("content-type", JSON)].into_iter().collect(), ResponseBody::own(body.into()))
+    Response::from_parts(
+        status,
+        [("content-type", JSON)].into_iter().collect(),
+        ResponseBody::own(body.into()),
+    )
 }
 
 pub(super) fn format(route: &GateRoute, path: &str) -> ModelApi {

@@ -44,7 +44,9 @@ impl EventStream {
         }
         self.is_waiting = false;
         let continues = self.bill.attempt.as_mut().is_some_and(|attempt| match frame {
-            Poll::Ready(Some(Ok(frame))) => attempt.reader.push(&frame.into_data().unwrap_or_default(), output).is_ok(),
+            Poll::Ready(Some(Ok(frame))) => {
+                attempt.reader.push(&frame.into_data().unwrap_or_default(), output).is_ok()
+            }
             Poll::Ready(None) => {
                 // The output has the error, if there is one.
                 let _ = attempt.reader.finish(output);
@@ -83,9 +85,15 @@ impl Body for EventStream {
     type Data = Bytes;
     type Error = BodyError;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let stream = self.get_mut();
-        while stream.answer.remainder.is_some() && stream.answer.output.len() < BATCH_BYTES && stream.poll_provider(cx).is_ready() {}
+        while stream.answer.remainder.is_some()
+            && stream.answer.output.len() < BATCH_BYTES
+            && stream.poll_provider(cx).is_ready()
+        {}
         match std::mem::take(&mut stream.answer.output) {
             output if !output.is_empty() => Poll::Ready(Some(Ok(Frame::data(output.into())))),
             _ if stream.answer.remainder.is_some() => Poll::Pending,

@@ -46,7 +46,11 @@ struct Misses {
 }
 
 impl Targets<'_> {
-    pub(super) async fn try_in_turn(&self, mut permitted: Vec<PermittedTarget<'_>>, mut bill: Bill) -> Result<Response<ResponseBody>, Stop> {
+    pub(super) async fn try_in_turn(
+        &self,
+        mut permitted: Vec<PermittedTarget<'_>>,
+        mut bill: Bill,
+    ) -> Result<Response<ResponseBody>, Stop> {
         let mut misses = Misses::default();
         permitted.sort_by_key(|permitted| self.is_silent(*permitted));
         for permitted in permitted {
@@ -58,7 +62,11 @@ impl Targets<'_> {
         }
         let resting = misses.rest.map(|Rest { until, cause }| {
             let error = if cause == RestCause::RateLimited {
-                ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate_limit_exceeded", "The providers of this model are at their rate limits.")
+                ApiError::new(
+                    StatusCode::TOO_MANY_REQUESTS,
+                    "rate_limit_exceeded",
+                    "The providers of this model are at their rate limits.",
+                )
             } else {
                 ApiError::from_reason(Reason::ProviderUnavailable)
             };
@@ -70,7 +78,12 @@ impl Targets<'_> {
     }
 
     /// Returns `None` if the next target is to be tried.
-    async fn try_one(&self, permitted: PermittedTarget<'_>, bill: &mut Bill, misses: &mut Misses) -> Result<Option<Answer>, Stop> {
+    async fn try_one(
+        &self,
+        permitted: PermittedTarget<'_>,
+        bill: &mut Bill,
+        misses: &mut Misses,
+    ) -> Result<Option<Answer>, Stop> {
         let PermittedTarget { target, provider, .. } = permitted;
         let clock = &self.scope.gateway.world.clock;
         let state = &self.scope.gateway.shared.models;
@@ -78,7 +91,12 @@ impl Targets<'_> {
         let key = found.as_ref().ok().and_then(Option::as_ref);
         let key_text = key.map(HeaderValue::to_str).and_then(Result::ok).unwrap_or_default();
 
-        let settings = Target { api: provider.api, model: &target.model, output_tokens_max: self.output_tokens_max, key: key_text };
+        let settings = Target {
+            api: provider.api,
+            model: &target.model,
+            output_tokens_max: self.output_tokens_max,
+            key: key_text,
+        };
         let unix_time = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let ProviderRequest { path, body, reader } = match self.request.for_target(&settings, unix_time) {
             Ok(translated) => translated,
@@ -88,7 +106,9 @@ impl Targets<'_> {
             }
         };
         let rest_id = RestId::of(permitted, key);
-        if let Some(rest) = state.rests.get(rest_id, clock.now()).filter(|rest| rest.cause != RestCause::Silent) {
+        if let Some(rest) =
+            state.rests.get(rest_id, clock.now()).filter(|rest| rest.cause != RestCause::Silent)
+        {
             misses.rest = misses.rest.into_iter().chain([rest]).min_by_key(|rest| rest.until);
             return Ok(None);
         }
@@ -101,8 +121,20 @@ impl Targets<'_> {
         }
 
         let prices = provider.prices.get(&*target.model).copied();
-        let attempt = bill.attempt.insert(Attempt { target: target.clone(), prices, meter: Arc::clone(&meter), reader });
-        let call = Call { scope: self.scope, last_attempt: self.record.last_attempt(), provider, key: key_text, client_headers: &self.head.headers, unix_time };
+        let attempt = bill.attempt.insert(Attempt {
+            target: target.clone(),
+            prices,
+            meter: Arc::clone(&meter),
+            reader,
+        });
+        let call = Call {
+            scope: self.scope,
+            last_attempt: self.record.last_attempt(),
+            provider,
+            key: key_text,
+            client_headers: &self.head.headers,
+            unix_time,
+        };
         let started = Instant::now();
         let error = match call.send(path, body, &mut attempt.reader).await {
             Ok(answer) => return Ok(Some(answer)),
@@ -129,7 +161,8 @@ impl Targets<'_> {
     fn is_silent(&self, permitted: PermittedTarget<'_>) -> bool {
         let gateway = self.scope.gateway;
         let key = gateway.shared.models.keys.get(&self.tenant.id, permitted.provider).ok().flatten();
-        let rest = gateway.shared.models.rests.get(RestId::of(permitted, key.as_ref()), gateway.world.clock.now());
+        let rest =
+            gateway.shared.models.rests.get(RestId::of(permitted, key.as_ref()), gateway.world.clock.now());
         rest.is_some_and(|rest| rest.cause == RestCause::Silent)
     }
 
@@ -138,20 +171,28 @@ impl Targets<'_> {
         let newest = self.scope.gateway.snapshot();
         let policy = &newest.policy;
         Arc::ptr_eq(policy, &self.scope.snapshot.policy)
-            || policy.tenant_by_id(&self.tenant.id).and_then(|index| policy.tenant(index)).is_some_and(|tenant| {
-                let rules = ProviderRules::of(&policy.fleet, tenant, self.path, self.record.client_country());
-                rules.check(permitted.target).is_ok_and(|now| now.provider.tag == permitted.provider.tag)
-            })
+            || policy.tenant_by_id(&self.tenant.id).and_then(|index| policy.tenant(index)).is_some_and(
+                |tenant| {
+                    let rules =
+                        ProviderRules::of(&policy.fleet, tenant, self.path, self.record.client_country());
+                    rules.check(permitted.target).is_ok_and(|now| now.provider.tag == permitted.provider.tag)
+                },
+            )
     }
 
     /// Has no header of the provider, because those describe the platform's account.
     fn response(&self, permitted: PermittedTarget<'_>, answer: Answer, bill: Bill) -> Response<ResponseBody> {
-        let mut headers: Headers = [("content-type", answer.content_type), ("cache-control", "no-store")].into_iter().collect();
+        let mut headers: Headers =
+            [("content-type", answer.content_type), ("cache-control", "no-store")].into_iter().collect();
         if self.tenant.expose_region {
             headers.append("x-graticule-target", permitted.target.to_string());
         }
         bill.add_budget_headers(&mut headers);
-        let body = if self.request.is_stream() { ResponseBody::boxed(EventStream::new(answer, bill)) } else { ResponseBody::own(answer.output.into()) };
+        let body = if self.request.is_stream() {
+            ResponseBody::boxed(EventStream::new(answer, bill))
+        } else {
+            ResponseBody::own(answer.output.into())
+        };
         Response::from_parts(StatusCode::OK, headers, body)
     }
 }
@@ -159,9 +200,13 @@ impl Targets<'_> {
 /// Returns why and how long a target is avoided after an attempt that has taken `elapsed`.
 fn rest_after(error: &CallError, elapsed: Duration) -> Option<(RestCause, Duration)> {
     match error {
-        CallError::Status { status: StatusCode::TOO_MANY_REQUESTS, retry_after, .. } => Some((RestCause::RateLimited, (*retry_after)?)),
+        CallError::Status { status: StatusCode::TOO_MANY_REQUESTS, retry_after, .. } => {
+            Some((RestCause::RateLimited, (*retry_after)?))
+        }
         CallError::Status { retry_after, .. } => Some((RestCause::Unavailable, (*retry_after)?)),
-        CallError::NoResponse(failure) if failure.is_unprocessed() && elapsed >= SILENCE_MIN => Some((RestCause::Silent, SILENT_REST)),
+        CallError::NoResponse(failure) if failure.is_unprocessed() && elapsed >= SILENCE_MIN => {
+            Some((RestCause::Silent, SILENT_REST))
+        }
         CallError::NoResponse(_) | CallError::InBody(_) => None,
     }
 }

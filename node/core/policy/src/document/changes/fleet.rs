@@ -46,7 +46,8 @@ fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
 }
 
 fn description(document: &FleetDocument) -> Part {
-    let Fleet { version: _, mesh, regions, revoked: _, signers, providers: _, pools: _, dns } = document.fleet();
+    let Fleet { version: _, mesh, regions, revoked: _, signers, providers: _, pools: _, dns } =
+        document.fleet();
     let pools = document.pools.iter().flat_map(|(name, at)| {
         at.value
             .iter()
@@ -54,7 +55,9 @@ fn description(document: &FleetDocument) -> Part {
     });
     Part::default()
         .with_all(pools)
-.with_all(document.providers.iter().map(|at| (format!("provider {}", at.provider.name), provider(at))))
+        .with_all(
+            document.providers.iter().map(|at| (format!("provider {}", at.provider.name), provider(at))),
+        )
         .with("mesh", value(mesh).permission())
         .with("dns", dns.as_ref().map(zone))
         .with_all(
@@ -71,7 +74,12 @@ fn description(document: &FleetDocument) -> Part {
 fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part {
     let Provider { api, url, countries, labels, tenants, key, key_header, prices, .. } = provider;
     let price = |Prices { input, cached_input, cache_write, output }: &Prices| {
-        let all = [("input", input), ("cached_input", cached_input), ("cache_write", cache_write), ("output", output)];
+        let all = [
+            ("input", input),
+            ("cached_input", cached_input),
+            ("cache_write", cache_write),
+            ("output", output),
+        ];
         Part::default().with_all(all.map(|(name, price)| (name.to_owned(), value(price))))
     };
     Part::default()
@@ -85,7 +93,9 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
         .with_all(countries.iter().flatten().map(|country| (country.to_string(), Part::default())))
         .with_all(labels.iter().map(|label| (format!("label {}", label.as_str()), Part::default())))
         .with("all tenants", tenants.is_none().then(|| Part::default().permission()))
-        .with_all(tenants.iter().flatten().map(|tenant| (format!("tenant {tenant}"), Part::default().permission())))
+        .with_all(
+            tenants.iter().flatten().map(|tenant| (format!("tenant {tenant}"), Part::default().permission())),
+        )
         .with_all(prices.iter().map(|(model, prices)| (format!("price {model}"), price(prices))))
 }
 

@@ -83,7 +83,8 @@ fn compare_resolved([before, after]: [&Residency; 2], regions: &[RegionVersions<
     }
     let clients = clients(before, after);
     for (name, region) in regions {
-        let tiers = |some: &Clients<'_>| (tier(&some.before, region.before()), tier(&some.after, region.after()));
+        let tiers =
+            |some: &Clients<'_>| (tier(&some.before, region.before()), tier(&some.after, region.after()));
         compare_place(name.as_str(), tiers, &clients, &mut found);
     }
     let providers = clients.iter().flat_map(|some| some.before.providers.iter().chain(&some.after.providers));
@@ -96,7 +97,12 @@ fn compare_resolved([before, after]: [&Residency; 2], regions: &[RegionVersions<
 
 /// Adds what changes for one region or provider, with the clients for whom it does unless these are all. `tiers` returns
 /// its old and its new tier.
-fn compare_place(name: &str, tiers: impl Fn(&Clients<'_>) -> (Option<usize>, Option<usize>), clients: &[Clients<'_>], found: &mut Differences) {
+fn compare_place(
+    name: &str,
+    tiers: impl Fn(&Clients<'_>) -> (Option<usize>, Option<usize>),
+    clients: &[Clients<'_>],
+    found: &mut Differences,
+) {
     let mut changed = BTreeMap::<_, Vec<String>>::new();
     for some in clients {
         let (old, new) = tiers(some);

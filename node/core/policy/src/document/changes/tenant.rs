@@ -87,7 +87,8 @@ fn description(document: &TenantDocument) -> Part {
         .with_all(
             document.pools.iter().map(|(name, at)| (format!("pool in {name}"), pool::description(&at.value))),
         )
-        .with_all(named).with_all(models)
+        .with_all(named)
+        .with_all(models)
         .with("pools", document.shared_pool().map(value))
         .with("plan", document.plan().map(value))
         .with("acme", value(&document.acme))

@@ -10,15 +10,20 @@ use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT};
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{distinct, duration, file_path, list, mismatch_with, non_empty, one_of, parsed, text, values};
+use graticule_node_reader::value_readers::{
+    distinct, duration, file_path, list, mismatch_with, non_empty, one_of, parsed, text, values,
+};
 use http::Uri;
 use http::uri::Authority;
 
 use super::FleetDocument;
 use crate::digest::Canonical;
-use crate::document::tenant::place::{ANYWHERE, place};
 use crate::document::tenant::TenantDocument;
-use crate::policy::{Backend, BackendHost, BackendTls, Digest, HostPattern, Pool, PoolLimits, Provider, ProviderName, SecretId, TenantId};
+use crate::document::tenant::place::{ANYWHERE, place};
+use crate::policy::{
+    Backend, BackendHost, BackendTls, Digest, HostPattern, Pool, PoolLimits, Provider, ProviderName,
+    SecretId, TenantId,
+};
 use crate::rules::headers::header_name;
 use crate::rules::shared::canonical_text;
 
@@ -42,14 +47,16 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let api = table.required("api", one_of(APIS));
     let url = table.required("url", Url::read);
-    let is_anywhere = |node: &Node| matches!(node.as_list(), Some([only]) if only.as_text() == Some(ANYWHERE));
+    let is_anywhere =
+        |node: &Node| matches!(node.as_list().as_deref(), Some([only]) if only.as_text() == Some(ANYWHERE));
     let countries = table.required("countries", |_, node| {
         if is_anywhere(node) { Some(None) } else { countries(diagnostics, node, sets).map(Some) }
     });
     let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
     let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
     let key = table.optional("key", key_file);
-    let key_header = table.optional("key_header", |_, node| header_name(diagnostics, &text(diagnostics, node)?, node.location));
+    let key_header = table
+        .optional("key_header", |_, node| header_name(diagnostics, &text(diagnostics, node)?, node.location));
     let prices = table.or("prices", BTreeMap::new(), prices);
 
     let url = url?.value;
@@ -90,11 +97,19 @@ impl Url {
     fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
         let Some(url) = Self::parse(&text(diagnostics, node)?) else {
             let message = "expected a URL with `https://` or `http://`, and without a user or query";
-            diagnostics.error_with(node.location, message, "write the base of the API, such as \"https://models.example/v1\"");
+            diagnostics.error_with(
+                node.location,
+                message,
+                "write the base of the API, such as \"https://models.example/v1\"",
+            );
             return None;
         };
         if let Some(endpoint) = ENDPOINTS.iter().find(|endpoint| url.path.ends_with(**endpoint)) {
-            diagnostics.error_with(node.location, "expected the base of the API, found one endpoint", format!("remove `{endpoint}`"));
+            diagnostics.error_with(
+                node.location,
+                "expected the base of the API, found one endpoint",
+                format!("remove `{endpoint}`"),
+            );
         }
         Some(url)
     }
@@ -107,7 +122,11 @@ impl Url {
             _ => return None,
         };
         let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'))?.clone();
-        let port = if authority.host() == authority.as_str() { default_port } else { authority.port_u16().filter(|port| *port != 0)? };
+        let port = if authority.host() == authority.as_str() {
+            default_port
+        } else {
+            authority.port_u16().filter(|port| *port != 0)?
+        };
         let name = authority.host().trim_matches(['[', ']']);
         let host = match name.parse() {
             Ok(address) => BackendHost::Address(address),
@@ -115,15 +134,27 @@ impl Url {
         };
         let server_name = (default_port == HTTPS_PORT).then(|| name.trim_end_matches('.').into());
         // Anthropic's SDKs take the URL without a version, and nearly all servers of either format have this one.
-        let path = Some(uri.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/v1").into();
-        Some(Self { written: written.into(), authority, path, backend: Backend { host, port, weight: 1 }, server_name })
+        let path =
+            Some(uri.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/v1").into();
+        Some(Self {
+            written: written.into(),
+            authority,
+            path,
+            backend: Backend { host, port, weight: 1 },
+            server_name,
+        })
     }
 
     fn pool(&self, table: &Table<'_>) -> Pool {
         let diagnostics = table.diagnostics();
-        let ca = table.optional("ca", |_, node| file_path(diagnostics, node.location, &text(diagnostics, node)?));
+        let ca =
+            table.optional("ca", |_, node| file_path(diagnostics, node.location, &text(diagnostics, node)?));
         if let Some(ca) = ca.as_ref().filter(|_| self.server_name.is_none()) {
-            diagnostics.error_with(ca.location, "`ca` for a provider without TLS", "use `https://`, or leave it out");
+            diagnostics.error_with(
+                ca.location,
+                "`ca` for a provider without TLS",
+                "use `https://`, or leave it out",
+            );
         }
         let tls = |name| BackendTls { name, authorities: ca.map(|at| at.value), client_certificate: None };
         let timeouts = Duration::from_millis(1)..=Duration::from_hours(1);
@@ -144,18 +175,34 @@ fn countries(diagnostics: &Diagnostics, node: &Node, sets: &CountrySets) -> Opti
         Place::Set(name) => {
             let countries = sets.get(&name).ok().map(|countries| countries.iter().collect::<Vec<_>>());
             match &countries {
-                None => diagnostics.unknown(node.location, "set", name.as_str(), sets.iter().map(|(name, _)| name.as_str())),
-                Some(none) if none.is_empty() => diagnostics.error(node.location, "expected a set with at least one country"),
+                None => diagnostics.unknown(
+                    node.location,
+                    "set",
+                    name.as_str(),
+                    sets.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().into_iter(),
+                ),
+                Some(members) if members.is_empty() => {
+                    diagnostics.error(node.location, "expected a set with at least one country");
+                }
                 Some(_) => {}
             }
             countries
         }
         Place::Label(_) => {
-            diagnostics.error_with(node.location, "expected a country or set, found a label", "put it into `labels`");
+            diagnostics.error_with(
+                node.location,
+                "expected a country or set, found a label",
+                "put it into `labels`",
+            );
             None
         }
     };
-    Some(non_empty(values(TenantDocument::PLACES_MAX, countries_of))(diagnostics, node)?.into_iter().flatten().collect())
+    Some(
+        non_empty(values(TenantDocument::PLACES_MAX, countries_of))(diagnostics, node)?
+            .into_iter()
+            .flatten()
+            .collect(),
+    )
 }
 
 /// The error does not quote the value, which may be the key itself.
@@ -163,14 +210,20 @@ fn key_file(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let name = node.as_text().filter(|name| SecretId::new(None, name).is_some() && !name.starts_with("sk-"));
     if name.is_none() {
         let help = "put the key into `providers/NAME` in `backends.secrets` of the nodes; a name has 1 to 63 of a-z, 0-9, `-`, `_` and `.`";
-        diagnostics.error_with(node.location, "expected the name of a file, not a path or the key itself", help);
+        diagnostics.error_with(
+            node.location,
+            "expected the name of a file, not a path or the key itself",
+            help,
+        );
     }
     name.map(Into::into)
 }
 
 fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, Prices>> {
     let of_model = |entry: &Entry| {
-        if let Some(rest) = entry.node.as_table().and_then(|inner| inner.iter().find(|rest| rest.node.as_table().is_some())) {
+        if let Some(rest) =
+            entry.node.as_table().and_then(|inner| inner.iter().find(|rest| rest.node.as_table().is_some()))
+        {
             let help = "quote a name that has a dot: `prices.\"large-4.1\"`";
             diagnostics.error_with(rest.location, "expected prices, found a further table", help);
             return None;
@@ -185,12 +238,22 @@ fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, P
         };
         Some((entry.key.as_str().into(), prices))
     };
-    Some(at_most(diagnostics, entries(diagnostics, node)?, PRICES_MAX, "prices").iter().filter_map(of_model).collect())
+    Some(
+        at_most(diagnostics, entries(diagnostics, node)?, PRICES_MAX, "prices")
+            .iter()
+            .filter_map(of_model)
+            .collect(),
+    )
 }
 
 fn price(diagnostics: &Diagnostics, node: &Node) -> Option<Cost> {
     if node.as_text().is_none() {
-        mismatch_with(diagnostics, node, "a decimal number as a string", node.as_number().map(|number| format!("write \"{number}\"")));
+        mismatch_with(
+            diagnostics,
+            node,
+            "a decimal number as a string",
+            node.as_number().map(|number| format!("write \"{number}\"")),
+        );
         return None;
     }
     parsed(diagnostics, node)

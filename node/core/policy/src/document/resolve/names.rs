@@ -24,7 +24,12 @@ pub(in crate::document) fn check_names(
     document.all_pools().for_each(|(region, pool)| check.region(region, pool.location));
     for (provider, location) in document.models.iter().flat_map(|models| &models.providers) {
         if !names.providers.contains(provider) {
-            diagnostics.unknown(*location, "provider", provider.as_str(), names.providers.iter().map(PoolName::as_str));
+            diagnostics.unknown(
+                *location,
+                "provider",
+                provider.as_str(),
+                names.providers.iter().map(PoolName::as_str),
+            );
         }
     }
     if let Some(pool) = document.shared_pool.as_ref().filter(|pool| !names.pools.contains(&pool.value)) {

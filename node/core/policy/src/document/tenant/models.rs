@@ -53,7 +53,9 @@ fn alias_table<'d>(diagnostics: &'d Diagnostics, entry: &'d Entry) -> Option<Tab
         diagnostics.error(entry.location, format!("expected 1 to {NAME_BYTES_MAX} printable ASCII characters without spaces as the name of a model"));
         return None;
     }
-    if let Some(rest) = entry.node.as_table().and_then(|inner| inner.iter().find(|rest| rest.node.get("targets").is_some())) {
+    if let Some(rest) =
+        entry.node.as_table().and_then(|inner| inner.iter().find(|rest| rest.node.get("targets").is_some()))
+    {
         let help = "quote a name that has a dot: `[models.\"large-4.1\"]`";
         diagnostics.error_with(rest.location, "expected `targets`, found a further table", help);
         return None;
@@ -64,10 +66,16 @@ fn alias_table<'d>(diagnostics: &'d Diagnostics, entry: &'d Entry) -> Option<Tab
 fn target(diagnostics: &Diagnostics, node: &Node) -> Option<ModelTarget> {
     let written = text(diagnostics, node)?;
     let parts = written.split_once('/').filter(|(_, model)| is_model_name(model));
-    let target = parts.and_then(|(provider, model)| Some(ModelTarget { provider: provider.parse().ok()?, model: model.into() }));
+    let target = parts.and_then(|(provider, model)| {
+        Some(ModelTarget { provider: provider.parse().ok()?, model: model.into() })
+    });
     if target.is_none() {
         let message = format!("expected `PROVIDER/MODEL`, found `{}`", shortened(&written));
-        diagnostics.error_with(node.location, message, "name one of the `[providers]` of fleet.toml, and its model");
+        diagnostics.error_with(
+            node.location,
+            message,
+            "name one of the `[providers]` of fleet.toml, and its model",
+        );
     }
     target
 }
@@ -84,13 +92,18 @@ pub(super) fn check_routes(tenant: &Table<'_>, routes: &[RouteTable<'_>], models
         let enabled = |key| table.entry(key).filter(|entry| entry.node.as_boolean() != Some(false));
         let Some(entry) = enabled("model_api").or_else(|| enabled("prompt")) else { continue };
         is_used = true;
-        let above = routes.iter().filter(|other| other.prefix.matches(prefix.as_str())).map(|other| &other.table);
+        let above =
+            routes.iter().filter(|other| other.prefix.matches(prefix.as_str())).map(|other| &other.table);
         if above.chain([tenant]).all(|table| table.entry("access").is_none()) {
             let help = "write `access = \"consumers\"`, or `access = \"anyone\"` if everybody may spend the tenant's tokens";
             diagnostics.error_with(entry.location, format!("`{}` without `access`", entry.key), help);
         }
         for other in ["rewrite", "cache"].into_iter().filter_map(enabled) {
-            diagnostics.error_with(other.location, format!("`{}` does not apply to models", other.key), "leave it out");
+            diagnostics.error_with(
+                other.location,
+                format!("`{}` does not apply to models", other.key),
+                "leave it out",
+            );
         }
         let Some(ModelsDocument { aliases, .. }) = models else {
             diagnostics.error_with(entry.location, format!("`{}` without models", entry.key), ALIAS_HELP);
@@ -103,7 +116,11 @@ pub(super) fn check_routes(tenant: &Table<'_>, routes: &[RouteTable<'_>], models
         }
     }
     if let Some(entry) = tenant.entry("models").filter(|entry| !is_used && !entry.location.is_inherited()) {
-        diagnostics.warn(entry.location, "no route leads to the models", "add a `[[route]]` with `model_api = true` or `prompt`");
+        diagnostics.warn(
+            entry.location,
+            "no route leads to the models",
+            "add a `[[route]]` with `model_api = true` or `prompt`",
+        );
     }
 }
 

@@ -111,7 +111,7 @@ pub(in crate::document) fn read(
             budgets: shared_budgets(settings.budgets, &origin.plan_budgets),
             addresses: settings.addresses,
             gate,
- models,
+            models,
             files: files.keys().cloned().collect(),
             digest: None,
         };

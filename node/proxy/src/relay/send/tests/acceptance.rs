@@ -20,12 +20,21 @@ fn request_refused_before_acceptance_can_be_sent_again() {
 #[test]
 fn refusal_after_acceptance_shows_whether_a_backend_may_have_seen_the_request() {
     run(async {
-        use Reason::{AuthorizerUnavailable, BackendUnreachable, NoCompliantRegion, Overloaded, PolicySkew, ProviderUnavailable};
+        use Reason::{
+            AuthorizerUnavailable, BackendUnreachable, NoCompliantRegion, Overloaded, PolicySkew,
+            ProviderUnavailable,
+        };
         for reason in Reason::ALL {
             let edge = Edge::of(Some(script(move |_, _| async move { Err(reason) }))).await;
             let failure = edge.send(&Method::GET, &nothing()).await.unwrap_err();
-            let unseen =
-                [AuthorizerUnavailable, BackendUnreachable, NoCompliantRegion, Overloaded, PolicySkew, ProviderUnavailable];
+            let unseen = [
+                AuthorizerUnavailable,
+                BackendUnreachable,
+                NoCompliantRegion,
+                Overloaded,
+                PolicySkew,
+                ProviderUnavailable,
+            ];
             let expected = match reason {
                 Reason::NotSupported
                 | Reason::NtlmNotSupported

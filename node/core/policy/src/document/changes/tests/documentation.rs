@@ -60,7 +60,8 @@ fn cases() -> impl Iterator<Item = (&'static str, &'static Case)> {
     CASES.iter().flat_map(|(section, cases)| cases.iter().map(move |case| (*section, case)))
 }
 
-const PROVIDER: &str = "[providers.p]\napi = 'openai'\nurl = 'http://p.example'\ncountries = ['country:JP']\n";
+const PROVIDER: &str =
+    "[providers.p]\napi = 'openai'\nurl = 'http://p.example'\ncountries = ['country:JP']\n";
 
 const DNS: &str = "[dns]\nzone = 'edge.net'\nname_servers = ['ns1.net']";
 

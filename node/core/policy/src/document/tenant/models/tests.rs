@@ -46,7 +46,11 @@ fn mistakes_are_named() {
 
 #[test]
 fn key_in_a_document_is_refused_and_not_quoted() {
-    for (old, new) in [("key = 'eu'", "key = 'sk-hunter2'"), ("eu.example", "eu.example/v1?key=hunter2"), ("eu.example", "a:hunter2@eu.example")] {
+    for (old, new) in [
+        ("key = 'eu'", "key = 'sk-hunter2'"),
+        ("eu.example", "eu.example/v1?key=hunter2"),
+        ("eu.example", "a:hunter2@eu.example"),
+    ] {
         let found = messages(old, new);
         assert!(found.contains("error") && !found.contains("hunter2"), "{found}");
     }
