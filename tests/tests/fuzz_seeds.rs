@@ -20,6 +20,10 @@ mod gate;
 mod history;
 #[path = "../fuzz/targets/http1.rs"]
 mod http1;
+#[path = "../fuzz/targets/model_request.rs"]
+mod model_request;
+#[path = "../fuzz/targets/model_response.rs"]
+mod model_response;
 
 #[test]
 fn dns_seeds_pass_with_any_one_byte_changed() {
@@ -62,6 +66,16 @@ fn history_seeds_pass() {
 #[test]
 fn http1_seeds_pass() {
     replay("http1", http1::fuzz);
+}
+
+#[test]
+fn model_request_seeds_pass() {
+    replay("model_request", model_request::fuzz);
+}
+
+#[test]
+fn model_response_seeds_pass() {
+    replay("model_response", model_response::fuzz);
 }
 
 fn replay(target: &str, fuzz: fn(&[u8])) {

@@ -6,7 +6,7 @@ use http::StatusCode;
 
 /// Returns whether another target may serve a request that a provider answered with `status`.
 pub fn fails_over(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 300..400 | 401 | 403 | 407 | 408 | 429 | 500..)
+    matches!(status.as_u16(), 300..=399 | 401 | 403 | 407 | 408 | 429 | 500..)
 }
 
 /// Reads the values of `retry-after-ms` and `Retry-After`. `now` is the time since the Unix epoch.

@@ -12,11 +12,14 @@ mod redaction;
 mod request;
 mod response;
 mod sse;
+pub mod stand_in;
 #[cfg(test)]
 mod tests;
 
 pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
 pub use error::{ApiError, ERROR_BODY_BYTES_MAX};
 pub use failover::{fails_over, retry_after};
+pub use graticule_node_base::model::{ModelApi, Tokens};
+pub use graticule_node_base::template::Template;
 pub use request::{ModelRequest, ProviderRequest, Target};
 pub use response::ResponseReader;

@@ -244,7 +244,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
                 self.findings.other_tokens += ATTACHMENT_TOKENS;
             }
             "data" if start.bytes().all(|byte| byte.is_ascii_graphic()) => {
-                self.findings.other_tokens += ATTACHMENT_TOKENS
+                self.findings.other_tokens += ATTACHMENT_TOKENS;
             }
             _ => self.findings.text_bytes += text.len(),
         }

@@ -13,12 +13,13 @@ pub(super) fn to_messages(fields: &Object<'_>) -> Result<ObjectWriter, ApiError>
             "stream" | "top_k" | "cache_control" => body.add(key, value),
             _ if has_no_effect(key, value) => {}
             "temperature" | "top_p" if value.as_f64().is_some_and(|value| value <= 1.0) => {
-                body.add(key, value)
+                body.add(key, value);
             }
+            "stop" if has_blank_sequence(value) => return Err(untranslatable(key)),
             "stop" if value.is_string() => body.add("stop_sequences", format_args!("[{value}]")),
             "stop" => body.add("stop_sequences", value),
             "reasoning_effort" if matches!(&*value.text(), "low" | "medium" | "high") => {
-                output_config.add("effort", value)
+                output_config.add("effort", value);
             }
             "response_format" => {
                 let format = value.members();
@@ -70,6 +71,11 @@ fn has_no_effect(key: &str, value: Json<'_>) -> bool {
         "response_format" => value.members().kind() == "text",
         _ => false,
     }
+}
+
+/// Anthropic rejects stop sequences that have only white space.
+fn has_blank_sequence(stop: Json<'_>) -> bool {
+    stop.as_array().unwrap_or_else(|| vec![stop]).iter().any(|sequence| sequence.text().trim().is_empty())
 }
 
 fn tool(tool: &Object<'_>) -> Result<ObjectWriter, ApiError> {

@@ -19,7 +19,11 @@ fn write_completion(completion: &Object<'_>, includes_usage: bool, out: &mut Vec
     let mut choices = Vec::new();
     for choice in completion.get("choices").objects() {
         let message = choice.get("message").members();
-        let calls = message.get("tool_calls").objects().filter(|call| !call.kind().is_empty()).enumerate();
+        let calls = message
+            .get("tool_calls")
+            .objects()
+            .filter(|call| !call.get("function").is_null() || !call.kind().is_empty())
+            .enumerate();
         let calls: Vec<_> =
             calls.map(|(index, call)| call.without(&["index"]).with("index", index)).collect();
         let mut delta = message.without(&["tool_calls"]);

@@ -72,7 +72,7 @@ impl ChunkWriter {
                 self.write(r#"{"role":"assistant","content":""}"#, "null", out);
             }
             ("content_block_start", _) => {
-                self.start_block(block, &event.get("content_block").members(), out)?
+                self.start_block(block, &event.get("content_block").members(), out)?;
             }
             ("content_block_delta", Some(call)) if delta.kind() == "input_json_delta" => {
                 self.write_arguments(call, delta.get("partial_json").escaped(), out);
