@@ -66,10 +66,11 @@ pub(super) fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
         (
             &budget.name,
             format!(
-                "{}; {:.1} of {:.1} requests/s pass",
+                "{}; {:.1} of {:.1} {}/s pass",
                 budget.limit_shown(),
                 budget.used_per_s,
-                budget.demand_per_s
+                budget.demand_per_s,
+                budget.unit.as_deref().unwrap_or("requests")
             ),
         )
     });

@@ -88,7 +88,7 @@ fn decision(fleet: &Fleet) -> String {
 
 /// Names a budget, with what is left of a quota.
 fn budget(budget: &Budget) -> String {
-    let left = budget.remaining.map_or_else(String::new, |remaining| format!(" ({remaining} left)"));
+    let left = budget.remaining_shown().map_or_else(String::new, |remaining| format!(" ({remaining} left)"));
     format!("; budget {}{left}", budget.name)
 }
 

@@ -29,9 +29,9 @@ pub struct Budget {
     pub enforcement: String,
     /// The node's part of the rate, from 0 to 1, if the budget is fleet-wide and not idle.
     pub share: Option<f64>,
-    /// Requests per second that the budget counts.
+    /// Requests or tokens per second that the budget counts.
     pub demand_per_s: f64,
-    /// Requests per second that are within the budget.
+    /// Requests or tokens per second that are within the budget.
     pub used_per_s: f64,
     /// Requests beyond the budget since the node started.
     pub exceeded: u64,
@@ -45,6 +45,9 @@ pub struct Budget {
     /// What is left of a quota that the node has used lately, as far as it knows; the least of any consumer.
     #[serde(default)]
     pub remaining: Option<u64>,
+    /// `tokens` or `cost`; missing if it counts requests. Integers of cost are billionths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
 }
 
 /// The query of `GET /v1/quotas`.
@@ -94,6 +97,23 @@ pub struct QuotaUsage {
     pub resets_s: u64,
     /// False if more may be used, because the leader or a node has not answered.
     pub complete: bool,
+    /// `tokens` or `cost`; missing if it counts requests. Integers of cost are billionths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// The amounts of a quota of cost as decimal numbers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cost: Option<QuotaCost>,
+}
+
+/// The amounts of a quota of cost, as decimal numbers with up to 9 places.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct QuotaCost {
+    /// How much may be used in a period.
+    pub limit: String,
+    /// What was used since the period began, or since the last reset.
+    pub used: String,
+    /// What is left.
+    pub remaining: String,
 }
 
 impl Budget {
@@ -104,8 +124,19 @@ impl Budget {
 
     /// Returns the limit in words, with what is left of a quota, and marked if it rejects nothing.
     pub fn limit_shown(&self) -> String {
-        let left = self.remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
+        let left = self.remaining_shown().map(|remaining| format!(", {remaining} left")).unwrap_or_default();
         format!("{}{left}{}", self.limit, if self.shadow { " (shadow)" } else { "" })
+    }
+
+    /// Returns what is left of a quota; of cost as a decimal number.
+    pub fn remaining_shown(&self) -> Option<String> {
+        const BILLION: u64 = 1_000_000_000;
+        let remaining = self.remaining?;
+        if self.unit.as_deref() != Some("cost") {
+            return Some(remaining.to_string());
+        }
+        let decimal = format!("{}.{:09}", remaining / BILLION, remaining % BILLION);
+        Some(decimal.trim_end_matches('0').trim_end_matches('.').to_owned())
     }
 
     /// Returns the share in percent, or `-`.
@@ -172,5 +203,16 @@ mod tests {
             state("a", "exact", 4.0),
         ];
         assert_eq!(Budget::totals(&states), [state("a", "no-lease", 5.0), state("b", "exact", 2.0)]);
+    }
+
+    #[test]
+    fn remaining_cost_is_a_decimal_number() {
+        for (unit, remaining, shown) in
+            [("cost", 10_050_000_000, "10.05"), ("cost", 0, "0"), ("tokens", 100, "100")]
+        {
+            let budget =
+                Budget { unit: Some(unit.to_owned()), remaining: Some(remaining), ..Budget::default() };
+            assert_eq!(budget.remaining_shown().unwrap(), shown);
+        }
     }
 }

@@ -31,7 +31,7 @@ mod types;
 mod usage;
 mod why;
 
-pub use budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
+pub use budgets::{Budget, BudgetQuery, QuotaCost, QuotaQuery, QuotaResetQuery, QuotaUsage};
 pub use client::{Call, ClientError, Method};
 pub use discovery::{Demand, DemandQuery, PoolSource};
 pub use dns::{DnsCandidate, DnsRecord, WhyDns, Zone};
@@ -55,7 +55,7 @@ pub use types::{
     TunnelTraffic,
 };
 pub use usage::{
-    Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageRecord,
-    UsageTotals,
+    ModelTotal, ModelUsage, Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery,
+    UsageQuery, UsageRecord, UsageTotals,
 };
 pub use why::{Candidate, Why, WhyQuery, WhyStage};

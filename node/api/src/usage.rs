@@ -20,6 +20,46 @@ pub struct UsageRecord {
     /// The tenant, the consumer and their amounts.
     #[serde(flatten)]
     pub usage: Usage,
+    /// The tokens of one model. Such a record has 0 `requests` and bytes, because one without a model has them.
+    #[serde(flatten)]
+    pub model: Option<ModelUsage>,
+}
+
+/// What was used of one model at one provider.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ModelUsage {
+    /// The provider's name in `fleet.toml`.
+    pub provider: String,
+    /// The model's name at the provider.
+    pub model: String,
+    /// Requests that the provider has begun to answer.
+    pub model_requests: u64,
+    /// Tokens of prompts, including those that were read from the provider's cache or written to it.
+    pub input_tokens: u64,
+    /// The input tokens that were read from the provider's cache.
+    pub cached_input_tokens: u64,
+    /// The input tokens that were written to the provider's cache.
+    pub cache_write_tokens: u64,
+    /// Generated tokens.
+    pub output_tokens: u64,
+    /// The requests whose tokens are estimated, because the provider has not reported all of them.
+    pub estimated_requests: u64,
+    /// A decimal number with up to 9 places, at the prices of each request's time; missing without a price.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cost: Option<String>,
+}
+
+/// What one tenant and consumer has used of one model in a month.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ModelTotal {
+    /// The tenant's id.
+    pub tenant: String,
+    /// The consumer's name; missing for anonymous requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+    /// The model and its amounts.
+    #[serde(flatten)]
+    pub usage: ModelUsage,
 }
 
 /// The amounts of one tenant and consumer.
@@ -64,6 +104,9 @@ pub struct UsageTotals {
     pub month: String,
     /// One element for each tenant and consumer.
     pub totals: Vec<Usage>,
+    /// One element for each tenant, consumer, provider and model; missing if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub models: Vec<ModelTotal>,
     /// Whether there are more totals than a response can contain.
     pub truncated: bool,
     /// The number of records, of all tenants and months, that wait for their export.

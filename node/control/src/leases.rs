@@ -78,6 +78,9 @@ impl Driver {
             self.holder.follow(budgets, now);
             self.budgets = Arc::clone(budgets);
         }
+        if budgets.limits_models() {
+            self.holder.set_census(self.mesh.rate_census());
+        }
         self.holder.sample(self.mesh.rate_shares(), now);
         self.next_sample = Instant::now() + Holder::SAMPLE_INTERVAL;
     }

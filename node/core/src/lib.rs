@@ -3,7 +3,7 @@
 //! They have no side effects: they use no runtime, sockets, clock, randomness or locks. Time and random numbers are
 //! arguments.
 
-pub use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet, outcome};
+pub use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet, cost, outcome};
 pub use graticule_node_config::config;
 pub use graticule_node_consensus::{history, lease};
 pub use graticule_node_dns as dns;

@@ -61,6 +61,7 @@ mod relay;
 mod relayed_gate;
 pub(crate) mod responses;
 mod selection;
+mod token_account;
 
 use admit::AdmittedRelay;
 use cache::region::CachedInRegion;

@@ -109,12 +109,18 @@ fn by_node(states: &[Reported<Budget>]) -> String {
 /// Returns a table with one row for each count of a quota.
 fn quotas(usage: &[QuotaUsage]) -> String {
     let row = |usage: &QuotaUsage| {
+        let [limit, used, remaining] = if let Some(cost) = &usage.cost {
+            [format!("{} in cost", cost.limit), cost.used.clone(), cost.remaining.clone()]
+        } else {
+            let unit = usage.unit.as_ref().map(|unit| format!(" {unit}")).unwrap_or_default();
+            [format!("{}{unit}", usage.limit), usage.used.to_string(), usage.remaining.to_string()]
+        };
         vec![
             format!("{}/{}", usage.tenant, usage.budget),
             or_dash(usage.consumer.as_ref()),
-            format!("{}/{}", usage.limit, usage.period),
-            format!("{}{}", if usage.complete { "" } else { "at least " }, usage.used),
-            usage.remaining.to_string(),
+            format!("{limit}/{}", usage.period),
+            format!("{}{used}", if usage.complete { "" } else { "at least " }),
+            remaining,
             resets(usage),
         ]
     };

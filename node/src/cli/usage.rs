@@ -14,6 +14,7 @@ mod csv;
 mod export;
 mod export_file;
 mod format;
+mod models;
 
 /// Show the totals of a month by tenant and consumer, or export usage records.
 #[derive(Debug, clap::Args)]
@@ -30,6 +31,9 @@ pub(super) struct UsageOptions {
     /// Print CSV
     #[arg(long, conflicts_with = "json")]
     csv: bool,
+    /// With --csv: print the tokens and cost of models instead of requests and bytes
+    #[arg(long, requires = "csv")]
+    models: bool,
     #[command(flatten)]
     nodes: NodesOptions,
 }
@@ -67,21 +71,26 @@ struct Report<'a> {
 type Nodes<'a> = BTreeMap<String, Caller<'a>>;
 
 pub(super) fn run(options: UsageOptions) -> Result<(), Failure> {
-    let UsageOptions { command, tenant, month, csv, nodes } = options;
+    let UsageOptions { command, tenant, month, csv, models, nodes } = options;
     match command {
         Some(UsageCommand::Export(options)) => block_on(export::run(&options))?,
-        None => block_on(show(UsageQuery { month, tenant }, &nodes, csv))?,
+        None => block_on(show(UsageQuery { month, tenant }, &nodes, csv, models))?,
     }
 }
 
-async fn show(query: UsageQuery, options: &NodesOptions, as_csv: bool) -> Result<(), Failure> {
+async fn show(
+    query: UsageQuery,
+    options: &NodesOptions,
+    as_csv: bool,
+    of_models: bool,
+) -> Result<(), Failure> {
     let (nodes, mut failures) = options.connect().await;
     // Totals without one of the nodes would look complete.
     failures.pop().map_or(Ok(()), Err)?;
     let report = Report::collect(&nodes, query).await?;
     if as_csv {
         // Printing adds the last line feed.
-        print(report.csv()?.trim_end_matches('\n'));
+        print(report.csv(of_models)?.trim_end_matches('\n'));
         return Ok(());
     }
     if report.usage.truncated {
@@ -107,7 +116,7 @@ impl<'a> Report<'a> {
     }
 
     /// Fails if the totals are truncated, which CSV cannot show.
-    fn csv(&self) -> Result<String, Failure> {
+    fn csv(&self, of_models: bool) -> Result<String, Failure> {
         let UsageTotals { month, totals, truncated, .. } = &self.usage;
         if *truncated {
             return Err(Failure::with_cause(
@@ -115,10 +124,13 @@ impl<'a> Report<'a> {
                 "select a tenant with --tenant, or add up the records of `graticule usage export`",
             ));
         }
+        if of_models {
+            return Ok(models::totals_csv(month, &self.usage.models));
+        }
         let mut text = csv::row(&["month", "tenant", "consumer", "requests", "bytes_up", "bytes_down"]);
         for usage in totals {
             let consumer = usage.consumer.as_deref().unwrap_or_default();
-            let [requests, up, down, _] = format::amounts(usage).map(|amount| amount.to_string());
+            let [requests, up, down, _] = format::request_amounts(usage).map(|amount| amount.to_string());
             text.push_str(&csv::row(&[month, &usage.tenant, consumer, &requests, &up, &down]));
         }
         Ok(text)
@@ -129,10 +141,14 @@ impl<'a> Report<'a> {
         let mut columns = vec!["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"];
         columns.extend(totals.iter().any(|usage| usage.cache_hits > 0).then_some("CACHE HITS"));
         let rows: Vec<Vec<_>> = totals.iter().map(|usage| row(usage).take(columns.len()).collect()).collect();
+        let mut tables = vec![table(&columns, &rows)];
+        if !self.usage.models.is_empty() {
+            tables.push(models::totals_table(&self.usage.models));
+        }
         format!(
             "usage in {month} (UTC) at {}\n\n{}\n\nrecords that wait for `graticule usage export`: {unexported}",
             self.nodes.join(", "),
-            table(&columns, &rows)
+            tables.join("\n\n")
         )
     }
 }
@@ -172,13 +188,21 @@ fn missing_warning(known: &BTreeSet<String>, called: &Nodes<'_>) -> Option<Strin
 
 /// Adds up the totals of several nodes, in the order of tenants and consumers.
 fn sum(parts: Vec<UsageTotals>) -> UsageTotals {
-    let mut sum = UsageTotals { month: String::new(), totals: Vec::new(), truncated: false, unexported: 0 };
+    let mut sum = UsageTotals {
+        month: String::new(),
+        totals: Vec::new(),
+        models: Vec::new(),
+        truncated: false,
+        unexported: 0,
+    };
     for part in parts {
         sum.month = part.month;
         sum.totals.extend(part.totals);
+        sum.models.extend(part.models);
         sum.truncated |= part.truncated;
         sum.unexported = sum.unexported.saturating_add(part.unexported);
     }
+    models::add_up(&mut sum.models);
     sum.totals.sort_by(|a, b| (&a.tenant, &a.consumer).cmp(&(&b.tenant, &b.consumer)));
     sum.totals.dedup_by(|next, total| {
         let is_same = (&next.tenant, &next.consumer) == (&total.tenant, &total.consumer);
@@ -195,7 +219,7 @@ fn sum(parts: Vec<UsageTotals>) -> UsageTotals {
 
 fn row(usage: &Usage) -> impl Iterator<Item = String> {
     let names = [usage.tenant.clone(), usage.consumer.clone().unwrap_or_else(|| "(anonymous)".to_owned())];
-    let numbers = format::amounts(usage).map(|number| number.to_string());
+    let numbers = format::request_amounts(usage).map(|number| number.to_string());
     names.into_iter().chain(numbers)
 }
 
@@ -215,7 +239,13 @@ mod tests {
     }
 
     fn part(totals: Vec<Usage>) -> UsageTotals {
-        UsageTotals { month: "2026-12".to_owned(), totals, truncated: false, unexported: 1 }
+        UsageTotals {
+            month: "2026-12".to_owned(),
+            totals,
+            models: Vec::new(),
+            truncated: false,
+            unexported: 1,
+        }
     }
 
     #[test]
@@ -235,7 +265,7 @@ mod tests {
     fn csv_has_a_header_and_no_formula() {
         let totals = vec![usage("-2-3", Some("-a1"), [1, 2, 3]), usage("acme", None, [4, 5, 6])];
         assert_eq!(
-            Report { nodes: Vec::new(), usage: part(totals) }.csv().unwrap(),
+            Report { nodes: Vec::new(), usage: part(totals) }.csv(false).unwrap(),
             "month,tenant,consumer,requests,bytes_up,bytes_down\r\n2026-12,'-2-3,'-a1,1,2,3\r\n2026-12,acme,,4,5,6\r\n"
         );
     }
@@ -243,7 +273,7 @@ mod tests {
     #[test]
     fn truncated_totals_are_not_printed_as_csv() {
         let report = Report { nodes: Vec::new(), usage: UsageTotals { truncated: true, ..part(Vec::new()) } };
-        assert!(matches!(report.csv(), Err(Failure::Failed(message)) if message.contains("--tenant")));
+        assert!(matches!(report.csv(false), Err(Failure::Failed(message)) if message.contains("--tenant")));
     }
 
     #[test]

@@ -188,10 +188,15 @@ fn budgets(why: &Why) -> String {
     if why.budgets.is_empty() {
         return String::new();
     }
+    let serving =
+        why.budgets.iter().any(|budget| budget.unit.is_some()).then_some(
+            "\nthe serving node charges tokens and cost; `graticule budget TENANT` shows all nodes",
+        );
     let warning = why.budgets.iter().find_map(|budget| Some(format!("\nwarning: {}", budget.warning()?)));
     format!(
-        "\n\nbudgets at this edge, which may reject the request:\n{}{}",
+        "\n\nbudgets at this edge, which may reject the request:\n{}{}{}",
         budget::totals(&why.budgets),
+        serving.unwrap_or_default(),
         warning.unwrap_or_default()
     )
 }

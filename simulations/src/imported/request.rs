@@ -121,8 +121,12 @@ impl TenantRequest {
 
     fn outlook_of(&self, tenant: &Tenant, content: &Content<'_>) -> Outlook {
         let pools = tenant.split_for(content).shares().iter().map(|share| tenant.regions_of(share.pool));
-        let budgets =
-            || tenant.budgets.iter().filter(|budget| !budget.shadow && budget.applies_to(content, &[]));
+        let budgets = || {
+            tenant
+                .budgets
+                .iter()
+                .filter(|budget| !budget.shadow && !budget.is_for_models() && budget.applies_to(content, &[]))
+        };
         let mut outlook = Outlook {
             is_fixed: false,
             pools: pools.fold(RegionSet::EMPTY, RegionSet::union),

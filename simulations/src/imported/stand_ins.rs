@@ -257,7 +257,8 @@ fn backend_address(backend: &Value) -> &str {
 fn lift(budget: &mut Table) {
     budget.retain(|key, _| !["burst", "consumer", "except"].contains(&key));
     replace(budget, "rate", "1000000/s");
-    replace(budget, "quota", "1000000000/month");
+    let is_cost = budget.get("unit").and_then(Value::as_str) == Some("cost");
+    replace(budget, "quota", if is_cost { "100000000/month" } else { "1000000000/month" });
     replace(budget, "in_flight_max", 10_000);
 }
 

@@ -3,7 +3,7 @@
 use graticule_node_api::Budget;
 use graticule_node_consensus::quota::Contact;
 use graticule_node_link::node_state::LeaseStatus;
-use graticule_node_policy::policy::{self, BudgetLimit, TenantIndex};
+use graticule_node_policy::policy::{self, BudgetLimit, BudgetUnit, TenantIndex};
 use graticule_node_routing::budget::{Enforcement, Limiter};
 use graticule_node_routing::decide::Snapshot;
 
@@ -17,7 +17,8 @@ pub(super) fn describe(limiter: &Limiter, leases: &LeaseStatus) -> Budget {
     Budget {
         tenant: key.tenant().to_owned(),
         name: budget.name.to_string(),
-        limit: budget.limit.to_string(),
+        limit: budget.limit_shown(),
+        unit: unit_shown(budget.unit),
         shadow: budget.shadow,
         enforcement: reading.enforcement.label().to_owned(),
         share: leases.filter(|_| reading.enforcement != Enforcement::Idle).map(|_| rounded(reading.share)),
@@ -51,7 +52,8 @@ pub(super) fn describe_quotas(
         Budget {
             tenant: tenant.id.to_string(),
             name: budget.name.to_string(),
-            limit: budget.limit.to_string(),
+            limit: budget.limit_shown(),
+            unit: unit_shown(budget.unit),
             shadow: budget.shadow,
             enforcement: enforcement.label().to_owned(),
             exceeded: tallies.common.exceeded(),
@@ -61,6 +63,11 @@ pub(super) fn describe_quotas(
         }
     });
     described.collect()
+}
+
+/// Returns the unit as the admin API has it.
+pub(super) fn unit_shown(unit: BudgetUnit) -> Option<String> {
+    (unit != BudgetUnit::Requests).then(|| unit.label().to_owned())
 }
 
 /// Returns whether a budget has requests at this node, has rejected some, or would reject them all.

@@ -7,11 +7,14 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use graticule_node_api::{Problem, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use graticule_node_api::{Problem, QuotaCost, QuotaQuery, QuotaResetQuery, QuotaUsage};
+use graticule_node_base::cost::Cost;
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::quota::Call;
+use graticule_node_policy::policy::BudgetUnit;
 use graticule_node_routing::quota::Tally;
 
+use super::budget_states::unit_shown;
 use super::problems::{self, by_a_page, parameters};
 use super::{AdminState, problem, responses};
 
@@ -62,8 +65,8 @@ pub(super) async fn reset(
     Ok(usage)
 }
 
-/// A tally with the name of its budget.
-type NamedTally = (Box<str>, Arc<Tally>);
+/// A tally with the name and the unit of its budget.
+type NamedTally = (Box<str>, BudgetUnit, Arc<Tally>);
 
 /// Returns tallies with the names of their budgets. It is an error if `budget` or `consumer` selects none.
 fn select(
@@ -83,7 +86,7 @@ fn select(
         .filter(|(quota, _)| budget.is_none_or(|name| *quota.name == *name))
         .flat_map(|(quota, tallies)| tallies.all().map(move |tally| (quota, tally)))
         .filter(|(_, tally)| consumer.is_none() || tally.name.consumer() == consumer)
-        .map(|(quota, tally)| (quota.name.clone(), Arc::clone(tally)))
+        .map(|(quota, tally)| (quota.name.clone(), quota.unit, Arc::clone(tally)))
         .collect();
     if selected.is_empty() && (budget.is_some() || consumer.is_some()) {
         let named = budget.map(|name| format!(" `{}`", name.escape_debug())).unwrap_or_default();
@@ -101,18 +104,24 @@ fn select(
 async fn inquire(
     state: &AdminState,
     tenant: &str,
-    tallies: &[(Box<str>, Arc<Tally>)],
+    tallies: &[NamedTally],
     call: fn(Vec<CountKey>) -> Call,
 ) -> Result<Vec<QuotaUsage>, Problem> {
     let now_s = state.clock.wall_s();
     let mut usage = Vec::new();
     for part in tallies.chunks(Call::KEYS_MAX) {
-        let keys = part.iter().map(|(_, tally)| CountKey::of(tally, now_s)).collect();
+        let keys = part.iter().map(|(.., tally)| CountKey::of(tally, now_s)).collect();
         let used = state.shared.quotas.inquire(call(keys)).await;
         let used = used.map_err(|detail| problem(503, "quotas-unavailable", "Quotas unavailable", detail))?;
-        for (at, (budget, tally)) in part.iter().enumerate() {
+        for (at, (budget, unit, tally)) in part.iter().enumerate() {
             let window = tally.period.window(now_s);
             let amount = used.amounts.get(at).copied().unwrap_or_default();
+            let remaining = tally.limit.saturating_sub(amount);
+            let cost = (*unit == BudgetUnit::Cost).then(|| QuotaCost {
+                limit: Cost(tally.limit).to_string(),
+                used: Cost(amount).to_string(),
+                remaining: Cost(remaining).to_string(),
+            });
             usage.push(QuotaUsage {
                 tenant: tenant.to_owned(),
                 budget: budget.to_string(),
@@ -120,10 +129,12 @@ async fn inquire(
                 limit: tally.limit,
                 period: tally.period.to_string(),
                 used: amount,
-                remaining: tally.limit.saturating_sub(amount),
+                remaining,
                 began_s: window.start_s,
                 resets_s: window.end_s,
                 complete: used.is_complete,
+                unit: unit_shown(*unit),
+                cost,
             });
         }
     }

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use graticule_gossip_core::NodeName;
+use graticule_gossip_core::{Announcement, NodeName};
 use graticule_node_base::BodyError;
 use graticule_node_consensus::lease::{Answer, Ask};
 use graticule_node_mesh::framing::StreamKind;
+use graticule_node_routing::budget::Census;
 use quinn::{RecvStream, SendStream};
 
 use super::Mesh;
@@ -29,6 +30,20 @@ impl Mesh {
         let view = self.view.borrow();
         view.live().filter(|node| !node.draining && !cordons.covers(&node.node, &node.region)).count().max(1)
             as u32
+    }
+
+    /// Returns the regions of the nodes that [`rate_shares`](Self::rate_shares) counts.
+    pub(crate) fn rate_census(&self) -> Census {
+        let cordons = self.cordons.current();
+        self.census(|node| self.history.is_some() || !cordons.covers(&node.node, &node.region))
+    }
+
+    /// Returns the regions of the `selected` live nodes that are not draining.
+    pub(super) fn census(&self, selected: impl Fn(&Announcement) -> bool) -> Census {
+        let snapshot = self.shared.snapshot();
+        let view = self.view.borrow();
+        let nodes = view.live().filter(|node| !node.draining && selected(node));
+        nodes.filter_map(|node| snapshot.policy.fleet.region_by_name(&node.region)).collect()
     }
 
     /// Sends an ask to a node, which may be this one. Returns `None` if there is no answer.

@@ -56,11 +56,16 @@ impl Mesh {
             .live()
             .filter(|other| !other.draining && other.node < snapshot.here.node)
             .count();
+        let census = snapshot
+            .budgets
+            .limits_models()
+            .then(|| [self.census(|_| true), self.census(|other| other.node < snapshot.here.node)]);
         let surroundings = Surroundings {
             catalogue,
             has_quotas: !snapshot.budgets.quotas.is_empty(),
             nodes: self.equal_shares().max(voters as u32),
             position: before as u32,
+            census: census.as_ref(),
             now: self.world.clock.now(),
             now_s: self.world.clock.wall_s(),
         };

@@ -87,7 +87,13 @@ impl Writer {
         }
         if unsaved != Amounts::default() {
             let Amounts { requests, bytes_up, bytes_down, .. } = unsaved;
-            tracing::error!(requests, bytes_up, bytes_down, "stopping with usage that could not be saved");
+            tracing::error!(
+                requests,
+                bytes_up,
+                bytes_down,
+                tokens = unsaved.model.tokens(),
+                "stopping with usage that could not be saved"
+            );
         }
     }
 
@@ -173,6 +179,7 @@ impl Writer {
                 requests,
                 bytes_up,
                 bytes_down,
+                tokens = lost.model.tokens(),
                 "usage was lost since the start, because a table is full"
             );
         }

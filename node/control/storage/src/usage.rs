@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use graticule_node_api::{Usage, UsagePage, UsageTotals};
+use graticule_node_api::{UsagePage, UsageTotals};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::world::Disk;
 use graticule_node_telemetry::usage::{Amounts, UnsavedUsage};
@@ -163,17 +163,23 @@ impl UsageStore {
     pub fn totals(&self, month: &str, tenant: Option<&TenantId>) -> Result<UsageTotals, UsageError> {
         let prefix = tenant.map_or_else(|| format!("{month}/"), |tenant| format!("{month}/{tenant}/"));
         let table = self.database.begin_read()?.open_table(TOTALS)?;
-        let mut totals = Vec::<Usage>::new();
-        let mut truncated = false;
+        let mut totals = UsageTotals {
+            month: month.to_owned(),
+            totals: Vec::new(),
+            models: Vec::new(),
+            truncated: false,
+            unexported: self.unexported,
+        };
         for entry in table.range(prefix.as_str()..)? {
             let (key, amounts) = entry?;
-            truncated = key.value().starts_with(&prefix) && totals.len() == TOTALS_MAX;
-            if truncated || !key.value().starts_with(&prefix) {
+            totals.truncated =
+                key.value().starts_with(&prefix) && totals.totals.len() + totals.models.len() == TOTALS_MAX;
+            if totals.truncated || !key.value().starts_with(&prefix) {
                 break;
             }
-            totals.push(format::total(key.value(), format::decode(amounts.value())?));
+            format::push_total(&mut totals, key.value(), format::decode(amounts.value())?);
         }
-        Ok(UsageTotals { month: month.to_owned(), totals, truncated, unexported: self.unexported })
+        Ok(totals)
     }
 
     /// Makes changes in one transaction, which is durable when this returns. After an error, the file

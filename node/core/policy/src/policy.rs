@@ -27,7 +27,7 @@ mod tenant_matcher;
 pub mod testing;
 
 pub use address_mask::AddressMask;
-pub use budget::{Budget, BudgetExceptions, BudgetLimit, Counted};
+pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, PresentedCertificate, certificate_faults,
 };

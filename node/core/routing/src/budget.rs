@@ -5,21 +5,25 @@
 use std::sync::Arc;
 
 use graticule_node_base::shared::ClientBuckets;
-use graticule_node_policy::policy::{BudgetLimit, Policy, Tenant, TenantIndex};
+use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
 
 use crate::quota::Quotas;
 
 mod admission;
+mod census;
 mod key;
 mod limiter;
 mod meter;
+mod reservation;
 mod saved;
 mod tag;
 
 pub use admission::{BudgetRequest, Exceeded, Permits, Remaining};
+pub use census::Census;
 pub use key::BudgetKey;
 pub use limiter::{Limiter, SharedBudget};
-pub use meter::{Enforcement, Meter, Reading};
+pub use meter::{Enforcement, Meter, Reading, TokenCounts};
+pub use reservation::Reservation;
 pub use saved::{SavedBuckets, SavedBucketsError};
 use tag::TagOwners;
 
@@ -37,6 +41,7 @@ pub struct Budgets {
     /// `None` if no budget is per address or consumer.
     clients: Option<Arc<ClientBuckets>>,
     tag_owners: TagOwners,
+    limits_models: bool,
     seed: u64,
 }
 
@@ -71,8 +76,18 @@ impl Budgets {
             all,
             clients: has_clients.then(|| self.next_clients()),
             tag_owners,
+            limits_models: policy
+                .tenants
+                .iter()
+                .flat_map(|tenant| tenant.budgets.iter())
+                .any(Budget::is_for_models),
             seed: self.seed,
         }
+    }
+
+    /// Returns whether a rate or a quota counts tokens or cost.
+    pub fn limits_models(&self) -> bool {
+        self.limits_models
     }
 
     /// Returns all limiters, ordered by key.
@@ -88,7 +103,7 @@ impl Budgets {
 
     /// Returns the limiters for the next document of a tenant, in the order in which requests pass them.
     fn next_limiters(&self, tenant: &Tenant) -> Arc<[Arc<Limiter>]> {
-        let next = |budget: SharedBudget| self.next_limiter(BudgetKey::new(&tenant.id, &budget.name), budget);
+        let next = |budget: SharedBudget| self.next_limiter(tenant, budget);
         let mut limiters: Vec<_> =
             SharedBudget::all(tenant).filter(|budget| !budget.is_quota()).map(next).collect();
         // What a node's own limits reject is no demand for a share of the fleet's budget.
@@ -96,10 +111,18 @@ impl Budgets {
         if limiters.is_empty() { Arc::default() } else { limiters.into() }
     }
 
-    fn next_limiter(&self, key: BudgetKey, budget: SharedBudget) -> Arc<Limiter> {
+    fn next_limiter(&self, tenant: &Tenant, budget: SharedBudget) -> Arc<Limiter> {
+        let key = BudgetKey::new(&tenant.id, &budget.name);
+        let regions = tenant.regions_charging(&budget).map(Box::new);
         match self.get(&key) {
-            Some(previous) if *previous.budget == *budget => Arc::clone(previous),
-            previous => Arc::new(Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed)),
+            Some(previous) if *previous.budget == *budget && previous.regions == regions => {
+                Arc::clone(previous)
+            }
+            previous => {
+                let mut limiter = Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed);
+                limiter.regions = regions;
+                Arc::new(limiter)
+            }
         }
     }
 

@@ -2,13 +2,14 @@
 //!
 //! Their allowances are set by the bookkeeper of `graticule-node-consensus`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Policy, Tenant, TenantIndex};
 
 mod tally;
 
-pub use tally::{CountName, Outlook, Shortage, Tally, Wish};
+pub use tally::{CountName, Hold, Outlook, Shortage, Tally, Wish};
 
 /// The tallies for all quotas of a policy.
 #[derive(Debug, Default)]
@@ -78,18 +79,29 @@ fn owner(quotas: &[QuotaTallies]) -> Option<&str> {
 fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Arc<[QuotaTallies]> {
     let next = |(at, budget): (usize, &Budget)| {
         let BudgetLimit::Calendar { limit, period, is_per_consumer } = budget.limit else { return None };
+        // Amounts of another unit must not continue the count.
+        let counted_as = if budget.is_for_models() {
+            Cow::Owned(format!("{}:{}", budget.name, budget.unit.label()))
+        } else {
+            Cow::Borrowed(&*budget.name)
+        };
+        let regions = tenant.regions_charging(budget).map(Arc::new);
         let previous = previous.iter().find(|QuotaTallies { common, .. }| {
-            common.name.budget() == Some(&*budget.name) && common.limit == limit && common.period == period
+            common.name.budget() == Some(&*counted_as)
+                && common.regions == regions
+                && common.limit == limit
+                && common.period == period
         });
         let tally = |consumer: Option<&ConsumerName>| {
             let name = consumer.map(ConsumerName::as_str);
             match previous.map(|tallies| tallies.of(consumer)) {
                 Some(tally) if tally.name.consumer() == name => Arc::clone(tally),
-                _ => Arc::new(Tally::new(
-                    CountName::new(tenant.id.as_str(), &budget.name, name),
-                    limit,
-                    period,
-                )),
+                _ => {
+                    let mut tally =
+                        Tally::new(CountName::new(tenant.id.as_str(), &counted_as, name), limit, period);
+                    tally.regions.clone_from(&regions);
+                    Arc::new(tally)
+                }
             }
         };
         let consumers = tenant.gate.iter().filter(|_| is_per_consumer).flat_map(|gate| gate.consumers.all());
@@ -163,6 +175,7 @@ mod tests {
             ("a = { rate = '5/s' }, m = { quota = '5/day', expose = true }", true),
             ("m = { quota = '6/day' }", false),
             ("m = { quota = '5/hour' }", false),
+            ("m = { quota = '5/day', unit = 'tokens' }", false),
         ] {
             let after = policy_with_budgets(budgets);
             let next = quotas.follow(&after, &[]);

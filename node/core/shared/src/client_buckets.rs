@@ -63,6 +63,33 @@ impl ClientBuckets {
         }
     }
 
+    /// Takes `tokens` if the client has at least one. What is missing becomes a debt. The error is the time until
+    /// the next token.
+    pub fn take_on_credit(&self, key: u64, quota: Quota, tokens: u32, now: Moment) -> Result<(), Duration> {
+        let Some(entry) = self.find(key).or_else(|| self.insert(key)) else { return Ok(()) };
+        loop {
+            let full_at = entry.full_at();
+            take(full_at, quota, now)?;
+            if entry.replace(full_at, charge(full_at, quota, tokens, now)) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Takes `tokens` even from an empty bucket.
+    pub fn charge(&self, key: u64, quota: Quota, tokens: u32, now: Moment) {
+        if let Some(entry) = self.find(key).or_else(|| self.insert(key)) {
+            entry.update(|full_at| charge(full_at, quota, tokens, now));
+        }
+    }
+
+    /// Puts back tokens that were taken.
+    pub fn refund(&self, key: u64, quota: Quota, tokens: u32) {
+        if let Some(entry) = self.find(key) {
+            entry.update(|full_at| full_at.saturating_sub(refill_nanos(quota, tokens)));
+        }
+    }
+
     /// Returns what a client's bucket contains.
     pub fn level(&self, key: u64, quota: Quota, now: Moment) -> BucketLevel {
         let now = now.as_micros().saturating_mul(1_000);
@@ -100,6 +127,11 @@ impl Entry {
         self.full_at.load(Ordering::Relaxed)
     }
 
+    fn update(&self, next: impl Fn(u64) -> u64) {
+        let _ =
+            self.full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |full_at| Some(next(full_at)));
+    }
+
     fn replace(&self, from: u64, to: u64) -> bool {
         self.full_at.compare_exchange(from, to, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
@@ -114,6 +146,17 @@ fn take(full_at: u64, quota: Quota, now: Moment) -> Result<u64, Duration> {
         0 => Ok(next),
         wait => Err(Duration::from_nanos(wait)),
     }
+}
+
+/// Returns when a bucket is full after `tokens` were taken, whether or not they are there.
+fn charge(full_at: u64, quota: Quota, tokens: u32, now: Moment) -> u64 {
+    full_at.max(now.as_micros().saturating_mul(1_000)).saturating_add(refill_nanos(quota, tokens))
+}
+
+/// Returns the time in which a bucket gains `tokens`. A multiple of the rounded interval would distort high rates.
+fn refill_nanos(Quota { rate, .. }: Quota, tokens: u32) -> u64 {
+    let nanos = u128::from(tokens) * u128::from(rate.seconds()) * 1_000_000_000;
+    nanos.div_ceil(rate.requests().into()).try_into().unwrap_or(u64::MAX)
 }
 
 /// Returns the time between two tokens, which is never zero.

@@ -44,6 +44,9 @@ impl Rate {
     /// The maximum number of requests in a rate, and in a burst.
     pub const REQUESTS_MAX: u32 = 100_000_000;
 
+    /// The same for the tokens of models.
+    pub const TOKENS_MAX: u32 = 4_000_000_000;
+
     /// The longest period, 366 days.
     pub const SECONDS_MAX: u32 = 366 * DAY;
 
@@ -61,18 +64,24 @@ impl Rate {
     pub fn per_second(self) -> f64 {
         f64::from(self.requests) / f64::from(self.seconds)
     }
+
+    /// Reads a rate of up to `amount_max` in its period, and up to [`REQUESTS_MAX`](Self::REQUESTS_MAX) a second.
+    pub fn parse(text: &str, amount_max: u32) -> Result<Self, RateError> {
+        let (requests, period) = text.split_once('/').ok_or(RateError)?;
+        let requests = requests.trim().replace('_', "").parse().map_err(|_| RateError)?;
+        let seconds = period_seconds(period.trim()).ok_or(RateError)?;
+        let is_in_range = (1..=amount_max).contains(&requests)
+            && (1..=Self::SECONDS_MAX).contains(&seconds)
+            && requests.div_ceil(seconds) <= Self::REQUESTS_MAX;
+        is_in_range.then_some(Self { requests, seconds }).ok_or(RateError)
+    }
 }
 
 impl FromStr for Rate {
     type Err = RateError;
 
     fn from_str(text: &str) -> Result<Self, RateError> {
-        let (requests, period) = text.split_once('/').ok_or(RateError)?;
-        let requests = requests.trim().replace('_', "").parse().map_err(|_| RateError)?;
-        let seconds = period_seconds(period.trim()).ok_or(RateError)?;
-        let is_in_range =
-            (1..=Self::REQUESTS_MAX).contains(&requests) && (1..=Self::SECONDS_MAX).contains(&seconds);
-        is_in_range.then_some(Self { requests, seconds }).ok_or(RateError)
+        Self::parse(text, Self::REQUESTS_MAX)
     }
 }
 

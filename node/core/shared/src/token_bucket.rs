@@ -4,6 +4,7 @@
 //! been *spent* or has overflowed. There are two slots for the parameters of the supply. The lowest bit of
 //! the spent counter selects one, so one compare-and-swap either takes a token under known parameters or
 //! replaces them. The counter only rises, so a stalled thread never mistakes a later state for its own.
+//! The exception is a refund, which is of whole tokens and so cannot undo the step of a replacement.
 
 use std::time::Duration;
 
@@ -51,16 +52,16 @@ impl TokenBucket {
         Self { spent: AtomicU64::new(0), slots: [supply; 2].map(|supply| supply.words().map(AtomicU64::new)) }
     }
 
-    /// Returns the tokens in the bucket, including a part of the next one, and how it fills.
+    /// Returns the tokens in the bucket, including a part of the next one, and how it fills. A debt is negative.
     pub fn state(&self, now: Moment) -> (f64, Refill) {
         let (spent, supply) = self.load();
-        let content = supply.content(spent, now).clamp(0, supply.capacity_at(now));
+        let content = supply.content(spent, now).min(supply.capacity_at(now));
         (content as f64 / TOKEN as f64, supply.refill)
     }
 
     /// Removes what the bucket contains beyond `tokens`. This never adds tokens.
     pub fn lower_to(&self, tokens: f64, now: Moment) {
-        let kept = ((tokens * TOKEN as f64) as i64).max(0) & !1;
+        let kept = ((tokens * TOKEN as f64) as i64).max(-DEBT_MAX) & !1;
         loop {
             let (spent, supply) = self.load();
             let excess = supply.content(spent, now).saturating_sub(kept);
@@ -85,6 +86,33 @@ impl TokenBucket {
                 return Ok(());
             }
         }
+    }
+
+    /// Takes `tokens` if there is at least one. What is missing becomes a debt. The error is that of
+    /// [`check`](Self::check).
+    pub fn take_on_credit(&self, tokens: u32, now: Moment) -> Result<(), Duration> {
+        loop {
+            let (spent, supply) = self.load();
+            supply.take(spent, now)?;
+            if self.advance(spent, supply.charge(spent, tokens, now)) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Takes `tokens` even from an empty bucket.
+    pub fn charge(&self, tokens: u32, now: Moment) {
+        loop {
+            let (spent, supply) = self.load();
+            if self.advance(spent, supply.charge(spent, tokens, now)) {
+                return;
+            }
+        }
+    }
+
+    /// Puts back tokens that were taken. Those beyond the capacity overflow.
+    pub fn refund(&self, tokens: u32) {
+        self.spent.fetch_sub((i64::from(tokens) * TOKEN).cast_unsigned(), Ordering::AcqRel);
     }
 
     /// Returns what the bucket contains.
@@ -169,6 +197,13 @@ impl Supply {
         Ok(spent.wrapping_add_signed((content - capacity).max(0) + TOKEN))
     }
 
+    /// Returns the counter after `tokens` were taken, whether or not they are there.
+    fn charge(&self, spent: u64, tokens: u32, now: Moment) -> u64 {
+        let content = self.content(spent, now);
+        let rest = content.min(self.capacity_at(now)).saturating_sub(i64::from(tokens) * TOKEN);
+        spent.wrapping_add_signed(content.saturating_sub(rest.max(-DEBT_MAX)))
+    }
+
     /// Returns the content including what has overflowed. It is even, so that taking preserves the slot, and
     /// can be negative if another thread has taken a token with a later reading of the clock.
     fn content(&self, spent: u64, now: Moment) -> i64 {
@@ -206,6 +241,8 @@ impl Supply {
 
 /// One token in the unit of the counters.
 const TOKEN: i64 = 1 << 24;
+/// A debt does not grow beyond this, so that it never wraps into a credit.
+const DEBT_MAX: i64 = TOKEN << 32;
 
 #[cfg(all(test, not(loom)))]
 mod tests {

@@ -1,9 +1,11 @@
-//! Usage for billing: amounts of requests and bytes by tenant, consumer and period.
+//! Usage for billing: amounts of requests, bytes and tokens by tenant, consumer and period.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::time::Duration;
 
+use graticule_node_base::cost::Cost;
+use graticule_node_base::model::Tokens;
 use graticule_node_policy::policy::{ConsumerName, TenantId};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +17,15 @@ pub struct UsageKey {
     pub tenant: TenantId,
     /// The consumer; `None` for anonymous requests.
     pub consumer: Option<ConsumerName>,
+    /// A key with a model has only [`Amounts::model`], so that each request and byte is in one record.
+    pub model: Option<Box<ModelKey>>,
+}
+
+/// A model by the name that it has at its provider.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ModelKey {
+    pub provider: String,
+    pub model: String,
 }
 
 /// Numbers of requests and of bytes. Sums saturate.
@@ -29,14 +40,83 @@ pub struct Amounts {
     /// The requests that the cache has responded to.
     #[serde(default)]
     pub cache_hits: u64,
+    #[serde(default, skip_serializing_if = "ModelAmounts::is_none")]
+    pub model: ModelAmounts,
+}
+
+/// The sums of the [`Tokens`] of requests to a model. They saturate.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ModelAmounts {
+    pub requests: u64,
+    pub input_tokens: u64,
+    pub cached_input_tokens: u64,
+    pub cache_write_tokens: u64,
+    pub output_tokens: u64,
+    pub estimated_requests: u64,
+    /// `None` if none of the requests had a price.
+    pub cost_billionths: Option<u64>,
+}
+
+impl ModelAmounts {
+    pub const NONE: Self = Self {
+        requests: 0,
+        input_tokens: 0,
+        cached_input_tokens: 0,
+        cache_write_tokens: 0,
+        output_tokens: 0,
+        estimated_requests: 0,
+        cost_billionths: None,
+    };
+
+    pub fn of_request(tokens: &Tokens, cost: Option<Cost>) -> Self {
+        Self {
+            requests: 1,
+            input_tokens: tokens.input,
+            cached_input_tokens: tokens.cached_input,
+            cache_write_tokens: tokens.cache_write,
+            output_tokens: tokens.output,
+            estimated_requests: tokens.is_estimated.into(),
+            cost_billionths: cost.map(|cost| cost.0),
+        }
+    }
+
+    /// Returns input and output together.
+    pub fn tokens(&self) -> u64 {
+        self.input_tokens.saturating_add(self.output_tokens)
+    }
+
+    pub fn cost(&self) -> Option<Cost> {
+        self.cost_billionths.map(Cost)
+    }
+
+    fn is_none(&self) -> bool {
+        self.requests == 0
+    }
+}
+
+impl AddAssign for ModelAmounts {
+    fn add_assign(&mut self, more: Self) {
+        self.requests = self.requests.saturating_add(more.requests);
+        self.input_tokens = self.input_tokens.saturating_add(more.input_tokens);
+        self.cached_input_tokens = self.cached_input_tokens.saturating_add(more.cached_input_tokens);
+        self.cache_write_tokens = self.cache_write_tokens.saturating_add(more.cache_write_tokens);
+        self.output_tokens = self.output_tokens.saturating_add(more.output_tokens);
+        self.estimated_requests = self.estimated_requests.saturating_add(more.estimated_requests);
+        self.cost_billionths =
+            self.cost_billionths.into_iter().chain(more.cost_billionths).reduce(u64::saturating_add);
+    }
 }
 
 impl AddAssign for Amounts {
+    #[inline]
     fn add_assign(&mut self, more: Self) {
         self.requests = self.requests.saturating_add(more.requests);
         self.bytes_up = self.bytes_up.saturating_add(more.bytes_up);
         self.bytes_down = self.bytes_down.saturating_add(more.bytes_down);
         self.cache_hits = self.cache_hits.saturating_add(more.cache_hits);
+        if !more.model.is_none() {
+            self.model += more.model;
+        }
     }
 }
 
@@ -85,7 +165,7 @@ pub fn is_month(text: &str) -> bool {
 pub struct UnsavedUsage(BTreeMap<(Period, UsageKey), Amounts>);
 
 impl UnsavedUsage {
-    /// The maximum number of combinations of period, tenant and consumer.
+    /// The maximum number of combinations of period, tenant, consumer and model.
     pub const ENTRIES_MAX: usize = 100_000;
 
     /// Adds amounts. Returns `false` and drops them if they need a new entry and there is no room.
@@ -139,8 +219,8 @@ mod tests {
 
     #[test]
     fn full_table_still_adds_to_its_entries() {
-        let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: None };
-        let one = Amounts { requests: 1, bytes_up: 2, bytes_down: u64::MAX, cache_hits: 0 };
+        let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: None, model: None };
+        let one = Amounts { requests: 1, bytes_up: 2, bytes_down: u64::MAX, ..Amounts::default() };
         let mut unsaved = UnsavedUsage::default();
         let mut add =
             |now_s| unsaved.add(Period::containing(now_s, Duration::from_secs(1)), key.clone(), one);
@@ -148,6 +228,6 @@ mod tests {
         assert!(!add(UnsavedUsage::ENTRIES_MAX as u64));
         assert!(add(0));
         let (_, _, first) = unsaved.entries().next().unwrap();
-        assert_eq!(first, Amounts { requests: 2, bytes_up: 4, bytes_down: u64::MAX, cache_hits: 0 });
+        assert_eq!(first, Amounts { requests: 2, bytes_up: 4, bytes_down: u64::MAX, ..Amounts::default() });
     }
 }

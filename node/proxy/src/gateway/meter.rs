@@ -1,6 +1,7 @@
 //! Counts one worker's requests and bytes by tenant and consumer, and hands the counts over in batches.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use graticule_node_link::node_state::{NodeState, UsageQueue};
 use graticule_node_policy::policy::{ConsumerName, TenantId};
 use graticule_node_runtime::world::Clock;
 use graticule_node_telemetry::metrics::ConsumerRequests;
-use graticule_node_telemetry::usage::Amounts;
+use graticule_node_telemetry::usage::{Amounts, ModelAmounts, UsageKey};
 use tokio::sync::Notify;
 
 use crate::body::Traffic;
@@ -31,6 +32,8 @@ pub struct Meter {
     queue: Option<Arc<UsageQueue>>,
     finished: RefCell<Counters<ConsumerRequests>>,
     usage: RefCell<Counters<Amounts>>,
+    /// The tokens since the last flush. Only documents name providers and models, which limits the keys.
+    models: RefCell<BTreeMap<UsageKey, Amounts>>,
     uploads: RefCell<MeteredUploads>,
     /// Whether [`Meter::run`] waits for `used`. A meter without counts sets no timer.
     is_idle: Cell<bool>,
@@ -60,13 +63,14 @@ impl Meter {
             clock,
             finished: RefCell::default(),
             usage: RefCell::default(),
+            models: RefCell::default(),
             uploads: RefCell::default(),
             is_idle: Cell::new(true),
             used: Notify::new(),
         }
     }
 
-    pub(super) fn records_usage(&self) -> bool {
+    pub(crate) fn records_usage(&self) -> bool {
         self.queue.is_some()
     }
 
@@ -83,6 +87,12 @@ impl Meter {
         let upload = traffic.map(|traffic| self.uploads.borrow_mut().insert(traffic, &amounts));
         self.wake();
         MeteredRequest { amounts, upload, is_body_changed: false }
+    }
+
+    /// Counts what a provider has used for a request. Call this only if usage is recorded.
+    pub(crate) fn count_model(&self, key: UsageKey, amounts: ModelAmounts) {
+        self.models.borrow_mut().entry(key).or_default().model += amounts;
+        self.wake();
     }
 
     /// Counts the last bytes of a request.
@@ -131,7 +141,7 @@ impl Meter {
         }
         if let Some(queue) = &self.queue {
             self.uploads.borrow_mut().count();
-            queue.add(self.usage.borrow_mut().take());
+            queue.add(self.usage.borrow_mut().take().into_iter().chain(self.models.take()));
         }
     }
 

@@ -2,25 +2,24 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_link::node_state::QuotaControl;
-use graticule_node_policy::policy::{TenantId, TenantIndex};
+use graticule_node_policy::policy::{BudgetUnit, TenantId, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Exceeded, Permits, Remaining};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::quota::{CountName, Tally};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::edge_gate::{AppliedGate, EdgeGate};
-use super::edge_quotas::{EdgeQuotas, QuotaStop, REQUEST_AMOUNT};
+use super::edge_quotas::{EdgeQuotas, QuotaStop, ask_for_allowance};
 use super::parse::RequestFacts;
 use crate::gateway::{Gateway, RequestRecord};
 
 /// The headers that budgets add to the response of one request; usually none.
 #[derive(Default)]
-pub(super) struct EdgeBudgets(Option<Box<Headers>>);
+pub(super) struct EdgeBudgets(pub(super) Option<Box<Headers>>);
 
 /// The request that is charged. `record` holds its permits until it has ended.
 pub(super) struct Charging<'r> {
@@ -96,13 +95,7 @@ impl EdgeBudgets {
         let deadline = Instant::now() + QuotaControl::WAIT_MAX;
         control.waits.fetch_add(1, Ordering::Relaxed);
         while Instant::now() < deadline {
-            let news = control.news.notified();
-            let wishes: Vec<_> = tallies.iter().map(|tally| tally.wish(REQUEST_AMOUNT)).collect();
-            for tally in &tallies {
-                control.note_use(tally);
-            }
-            control.urgent.notify_one();
-            let _ = timeout(LOOK_INTERVAL, news).await;
+            let wishes = ask_for_allowance(control, &tallies).await;
             let snapshot = gateway.snapshot();
             let index = snapshot.policy.tenant_by_id(&tenant).ok_or(Reason::UnknownTenant)?;
             let charged = self.charge_with_quotas(
@@ -134,7 +127,7 @@ impl EdgeBudgets {
         let Some(tenant) = snapshot.policy.tenant(index) else { return Ok(()) };
         let request = budget_request(gateway, facts, record, gate.applied().and_then(AppliedGate::subject));
         let quotas = EdgeQuotas {
-            quotas: snapshot.budgets.quotas.of(index, tenant),
+            quotas: snapshot.budgets.quotas.of(index, tenant).filter(|(budget, _)| !budget.is_for_models()),
             request: &request,
             control: &gateway.shared.quotas,
             now_s: gateway.world.clock.wall_s(),
@@ -157,7 +150,7 @@ impl EdgeBudgets {
         request: &BudgetRequest<'_>,
     ) -> Result<Permits, Reason> {
         let permits = budgets.admit(tenant, request).map_err(|exceeded| self.reject(&exceeded))?;
-        for remaining in budgets.remaining(tenant, request) {
+        for remaining in budgets.remaining(tenant, BudgetUnit::Requests, request) {
             self.expose(remaining);
         }
         Ok(permits)
@@ -200,7 +193,7 @@ impl EdgeBudgets {
     }
 
     /// Tells the client which budget it has exceeded, and when to try again.
-    fn reject(&mut self, exceeded: &Exceeded<'_>) -> Reason {
+    pub(super) fn reject(&mut self, exceeded: &Exceeded<'_>) -> Reason {
         let seconds = exceeded.retry_after_seconds();
         self.0.get_or_insert_default().append("retry-after", seconds.to_string());
         self.expose(Remaining { limiter: exceeded.limiter, requests: 0, seconds: Some(seconds) });
@@ -208,7 +201,7 @@ impl EdgeBudgets {
     }
 
     /// Describes a budget as in draft-ietf-httpapi-ratelimit-headers.
-    fn expose(&mut self, Remaining { limiter, requests, seconds }: Remaining<'_>) {
+    pub(super) fn expose(&mut self, Remaining { limiter, requests, seconds }: Remaining<'_>) {
         let name = &limiter.budget.name;
         let value = match seconds {
             Some(seconds) => format!("\"{name}\";r={requests};t={seconds}"),
@@ -236,6 +229,3 @@ fn budget_request<'r>(
         now: gateway.world.clock.now(),
     }
 }
-
-/// How often a waiting request looks at its quotas without having been woken.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,13 +1,15 @@
 //! Charges a client's request to the quotas that count it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_link::node_state::QuotaControl;
-use graticule_node_policy::policy::Budget;
+use graticule_node_policy::policy::{Budget, BudgetUnit};
 use graticule_node_routing::budget::BudgetRequest;
-use graticule_node_routing::quota::{CountName, QuotaTallies, Shortage, Tally};
+use graticule_node_routing::quota::{CountName, Hold, QuotaTallies, Shortage, Tally, Wish};
+use tokio::time::timeout;
 
 /// The quotas of a tenant, as they apply to one request.
 pub(super) struct EdgeQuotas<'a, Q> {
@@ -33,8 +35,26 @@ struct Charge<'a> {
     tally: &'a Arc<Tally>,
 }
 
-/// What a request adds to a quota.
-pub(super) const REQUEST_AMOUNT: u64 = 1;
+/// A quota of tokens or cost that has admitted a request, and is charged at its end.
+#[derive(Debug)]
+pub(super) struct HeldQuota {
+    pub(super) unit: BudgetUnit,
+    pub(super) tally: Arc<Tally>,
+    /// `None` for a shadow quota.
+    _estimate: Option<Hold>,
+}
+
+/// Waits until `tallies` may have got an allowance. Keep the result until they have been checked again.
+pub(super) async fn ask_for_allowance(control: &QuotaControl, tallies: &[Arc<Tally>]) -> Vec<Wish> {
+    let news = control.news.notified();
+    let wishes = tallies.iter().map(|tally| tally.wish(REQUEST_AMOUNT)).collect();
+    for tally in tallies {
+        control.note_use(tally);
+    }
+    control.urgent.notify_one();
+    let _ = timeout(LOOK_INTERVAL, news).await;
+    wishes
+}
 
 impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<'a, Q> {
     /// Fails if a quota that is not `paid` yet has no room. If the request `may_wait` no longer, or waiting is
@@ -58,16 +78,44 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
                 short.iter().map(|(_, charge)| Arc::clone(charge.tally)).collect(),
             ));
         }
-        self.control.note_use(charge.tally);
-        charge.tallies.common.count(false);
         let (reason, seconds) = match shortage {
             Shortage::Exhausted => (Reason::BudgetExceeded, self.seconds_left(charge.tally)),
             Shortage::Pending | Shortage::Unavailable => (Reason::BudgetUnavailable, 1),
         };
         let headers = headers.get_or_insert_default();
-        headers.append("retry-after", seconds.to_string());
-        self.describe(charge, 0, seconds, headers);
+        self.refuse(charge, seconds, headers);
+        // The SDKs of model APIs ignore a longer `Retry-After`, and would try again at once.
+        if charge.budget.is_for_models() && seconds > SDK_WAIT_SECONDS_MAX {
+            headers.append("x-should-retry", "false");
+        }
         Err(QuotaStop::Refused(reason))
+    }
+
+    /// Sets aside the `estimate` in each quota's unit. Fails if requests in flight may use all that is left of one.
+    pub(super) fn hold(
+        &self,
+        estimate: impl Fn(BudgetUnit) -> u64,
+        headers: &mut Option<Box<Headers>>,
+    ) -> Result<Vec<HeldQuota>, QuotaStop> {
+        let mut quotas = Vec::new();
+        for charge in self.charges() {
+            let Charge { budget, tally, .. } = charge;
+            let hold = if budget.shadow { None } else { tally.hold(estimate(budget.unit)) };
+            if hold.is_none() && !budget.shadow {
+                self.refuse(charge, 1, headers.get_or_insert_default());
+                return Err(QuotaStop::Refused(Reason::BudgetExceeded));
+            }
+            quotas.push(HeldQuota { unit: budget.unit, tally: Arc::clone(tally), _estimate: hold });
+        }
+        Ok(quotas)
+    }
+
+    /// Counts a request that was admitted after [`hold`](Self::hold).
+    pub(super) fn count_held(&self) {
+        for Charge { budget, tallies, tally } in self.charges() {
+            tallies.common.count(!budget.shadow || tally.remaining(self.now_s) != Some(0));
+            self.control.note_use(tally);
+        }
     }
 
     /// Charges the quotas that are not `paid` yet. If another worker has just emptied one, those before it are added
@@ -97,12 +145,19 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
             if let Some(remaining) = charge.tally.remaining(self.now_s) {
                 self.describe(
                     charge,
-                    remaining,
+                    remaining.saturating_sub(charge.tally.held()),
                     self.seconds_left(charge.tally),
                     headers.get_or_insert_default(),
                 );
             }
         }
+    }
+
+    fn refuse(&self, charge: Charge<'_>, seconds: u64, headers: &mut Headers) {
+        self.control.note_use(charge.tally);
+        charge.tallies.common.count(false);
+        headers.append("retry-after", seconds.to_string());
+        self.describe(charge, 0, seconds, headers);
     }
 
     fn charges(&self) -> impl Iterator<Item = Charge<'a>> + use<'a, Q> {
@@ -125,7 +180,20 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
     ) {
         let name = &budget.name;
         let window_s = tally.period.window(self.now_s).length_s();
+        // The headers have integers of at most 15 digits.
+        let (divisor, unit) = match budget.unit {
+            BudgetUnit::Requests => (1, ""),
+            BudgetUnit::Tokens => (1, ";qu=\"tokens\""),
+            BudgetUnit::Cost => (1_000, ";qu=\"cost-millionths\""),
+        };
+        let [limit, remaining] = [tally.limit, remaining].map(|amount| amount.div_ceil(divisor));
         headers.append("ratelimit", format!("\"{name}\";r={remaining};t={seconds}"));
-        headers.append("ratelimit-policy", format!("\"{name}\";q={};w={window_s}", tally.limit));
+        headers.append("ratelimit-policy", format!("\"{name}\";q={limit};w={window_s}{unit}"));
     }
 }
+
+/// What a request adds to a quota of requests, and what has to be left of any other.
+const REQUEST_AMOUNT: u64 = 1;
+/// How often a waiting request looks at its quotas without having been woken.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const SDK_WAIT_SECONDS_MAX: u64 = 60;

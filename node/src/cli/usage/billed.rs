@@ -8,6 +8,7 @@ use graticule_node_core::policy::Digest;
 use graticule_node_runtime::world::sha256;
 
 use super::format::{Amounts, ID_DIGITS, amounts};
+use super::models;
 
 /// What a file contains of some records and of their supplements, by id.
 pub(super) struct Billed(BTreeMap<String, Option<Amounts>>);
@@ -20,24 +21,28 @@ impl Billed {
     /// Notes a line of the file. One whose amounts cannot be read counts as complete.
     pub(super) fn note(&mut self, id: &str, read_amounts: impl FnOnce() -> Option<Amounts>) {
         if let Some(billed) = self.0.get_mut(id) {
-            *billed = Some(read_amounts().unwrap_or([u64::MAX; 4]));
+            *billed = Some(read_amounts().unwrap_or([u64::MAX; 11]));
         }
     }
 
     /// Returns what has to be appended for a record, which counts as billed from now on: the record itself, a
     /// supplement with another id, or nothing.
     pub(super) fn remainder(&mut self, record: &UsageRecord) -> Option<UsageRecord> {
-        let mut rest = amounts(&record.usage);
+        let mut rest = amounts(&record.usage, record.model.as_ref());
         for id in ids(record) {
             let billed = self.0.entry(id.clone()).or_default();
             let Some(billed) = billed else {
                 *billed = Some(rest);
-                let [requests, bytes_up, bytes_down, cache_hits] = rest;
+                let [requests, bytes_up, bytes_down, cache_hits, numbers @ ..] = rest;
                 let usage = Usage { requests, bytes_up, bytes_down, cache_hits, ..record.usage.clone() };
-                return Some(UsageRecord { id, usage, ..record.clone() });
+                let mut model = record.model.clone();
+                if let Some(model) = &mut model {
+                    models::set_numbers(model, numbers);
+                }
+                return Some(UsageRecord { id, usage, model, ..record.clone() });
             };
             rest = std::array::from_fn(|at| rest[at].saturating_sub(billed[at]));
-            if rest == [0; 4] {
+            if rest == Amounts::default() {
                 break;
             }
         }
@@ -76,7 +81,7 @@ mod tests {
             for copy in copies.map(record) {
                 let mut billed = Billed::of(&[&copy]);
                 for line in &file {
-                    billed.note(&line.id, || Some(amounts(&line.usage)));
+                    billed.note(&line.id, || Some(amounts(&line.usage, None)));
                 }
                 file.extend(billed.remainder(&copy));
             }

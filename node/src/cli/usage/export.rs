@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, client};
+use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, UsageRecord, client};
 use graticule_node_control::usage::UsageStore;
 use graticule_node_runtime::world::{Disk, World};
 use serde::Serialize;
@@ -22,7 +22,8 @@ use crate::cli::{Failure, display_path};
 pub(super) struct ExportOptions {
     /// The file to append to; it is created if it is missing
     file: PathBuf,
-    /// Write CSV instead of JSON lines; the default if the file contains CSV, or is new and named `*.csv`
+    /// Write CSV instead of JSON lines; the default if the file contains CSV, or is new and named `*.csv`.
+    /// Records of models then go to `*.models.csv` beside it
     #[arg(long)]
     csv: bool,
     /// The data directory of a stopped node, whose records are exported including the current period
@@ -45,6 +46,9 @@ struct Export {
     exported: usize,
     /// The number of records that an interrupted export had already appended.
     skipped: usize,
+    /// The second file of an export to CSV, once there is a record of a model.
+    #[serde(skip)]
+    models: Option<ExportFile>,
     #[serde(skip)]
     failures: Vec<Failure>,
 }
@@ -107,8 +111,29 @@ impl Export {
         pages: &[Fetched<'_>],
         may_repeat: bool,
     ) -> Result<bool, Failure> {
-        let records: Vec<_> = pages.iter().flat_map(|fetched| &fetched.page.records).collect();
-        let mut billed = Billed::of(&records);
+        let records = pages.iter().flat_map(|fetched| &fetched.page.records);
+        let (of_models, records): (Vec<_>, Vec<_>) =
+            records.partition(|record| record.model.is_some() && file.format() == Format::Csv);
+        let mut has_repeated = self.append_to(file, &records, may_repeat)?;
+        if !of_models.is_empty() {
+            let must_scan = may_repeat || self.models.is_none();
+            let mut models = match self.models.take() {
+                Some(models) => models,
+                None => file.open_for_models(&*World::system().disk)?,
+            };
+            has_repeated |= self.append_to(&mut models, &of_models, must_scan)?;
+            self.models = Some(models);
+        }
+        Ok(has_repeated)
+    }
+
+    fn append_to(
+        &mut self,
+        file: &mut ExportFile,
+        records: &[&UsageRecord],
+        may_repeat: bool,
+    ) -> Result<bool, Failure> {
+        let mut billed = Billed::of(records);
         if may_repeat {
             let format = file.format();
             file.scan(|id, line| billed.note(id, || format.amounts(line)))?;
@@ -147,6 +172,10 @@ impl Export {
 
     fn report(&self, options: &ExportOptions) -> Result<(), Failure> {
         let file = display_path(&options.file);
+        let file = match &self.models {
+            Some(models) => format!("{file} and {}", models.name()),
+            None => file,
+        };
         if options.nodes.json {
             print_json(self)?;
         } else {
@@ -275,5 +304,55 @@ mod tests {
         };
         assert!(message.contains("expected the `data` directory"), "{message}");
         assert!(!directory.path().join(UsageStore::FILE).exists());
+    }
+
+    /// Exports a snapshot of a model's record and then twice the whole record, to a file that begins with `released`.
+    fn export_model(path: &Path, released: &str) {
+        std::fs::write(path, released).unwrap();
+        for (input_tokens, cost) in [(10, "0.1"), (30, "0.3"), (30, "0.3")] {
+            let mut file = ExportFile::open(&*World::system().disk, path, None).unwrap();
+            let mut fetched = fetched(&[&"a".repeat(32), &"b".repeat(32)]);
+            let record = &mut fetched.page.records[1];
+            record.end = "2026-12-25T19:00:00Z".to_owned();
+            record.usage.requests = 0;
+            record.model = Some(graticule_node_api::ModelUsage {
+                provider: "eu".to_owned(),
+                model: "a,b".to_owned(),
+                input_tokens,
+                cost: Some(cost.to_owned()),
+                ..Default::default()
+            });
+            Export::default().append(&mut file, &[fetched], true).unwrap();
+        }
+    }
+
+    #[test]
+    fn csv_keeps_its_columns_and_tokens_are_billed_once_beside_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let header = "id,node,region,tenant,consumer,requests,bytes_up,bytes_down,start,end";
+        let released =
+            format!("{header}\r\n{},eu-1,eu,acme,,1,0,0,,2026-12-25T19:00:00Z\r\n", "a".repeat(32));
+        export_model(&directory.path().join("usage.csv"), &released);
+        let read = |name| std::fs::read_to_string(directory.path().join(name)).unwrap();
+        assert_eq!(read("usage.csv"), released);
+        let models = read("usage.models.csv");
+        let rows: Vec<_> = models.lines().skip(1).map(|row| &row[32..]).collect();
+        let row = |numbers| format!(",eu-1,eu,acme,,eu,\"a,b\",{numbers},,2026-12-25T19:00:00Z");
+        assert_eq!(rows, ["0,10,0,0,0,0,0.1", "0,20,0,0,0,0,0.2"].map(row));
+    }
+
+    #[test]
+    fn json_lines_of_release_0_2_0_are_continued_with_tokens() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("usage.jsonl");
+        let rest = r#""start":"","end":"","node":"eu-1","region":"eu","tenant":"acme","requests":1,"bytes_up":0,"bytes_down":0"#;
+        let released = format!("{{\"id\":\"{}\",{rest}}}\n", "a".repeat(32));
+        export_model(&path, &released);
+        let text = std::fs::read_to_string(&path).unwrap();
+        let added = text.strip_prefix(&released).unwrap().lines();
+        let costs: Vec<_> = added
+            .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()["cost"].clone())
+            .collect();
+        assert_eq!(costs, ["0.1", "0.2"]);
     }
 }

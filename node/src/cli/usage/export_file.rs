@@ -1,7 +1,7 @@
 //! The file that usage records are exported to, with one record on each line.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use graticule_node_api::UsageRecord;
 use graticule_node_runtime::world::{Disk, DiskFile};
@@ -12,6 +12,7 @@ use crate::cli::{Failure, display_path};
 /// A file of records. It is locked, so that only one export appends to it.
 #[derive(Debug)]
 pub(super) struct ExportFile {
+    path: PathBuf,
     name: String,
     file: Box<dyn DiskFile>,
     format: Format,
@@ -41,7 +42,20 @@ impl ExportFile {
                 required.name()
             )));
         }
-        Ok(Self { name, file, format })
+        Ok(Self { path: path.to_owned(), name, file, format })
+    }
+
+    /// Opens the file beside this one that gets the records of models: `usage.models.csv` for `usage.csv`.
+    pub(super) fn open_for_models(&self, disk: &dyn Disk) -> Result<Self, Failure> {
+        let is_named_csv = Format::of_name(&self.path) == Format::Csv;
+        let mut path =
+            if is_named_csv { self.path.with_extension("") } else { self.path.clone() }.into_os_string();
+        path.push(".models.csv");
+        Self::open(disk, Path::new(&path), Some(Format::ModelCsv))
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
     }
 
     pub(super) fn format(&self) -> Format {
@@ -188,6 +202,7 @@ mod tests {
             node: "eu-1".into(),
             region: "eu".into(),
             usage,
+            model: None,
         }
     }
 

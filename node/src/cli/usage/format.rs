@@ -3,20 +3,32 @@
 use std::io;
 use std::path::Path;
 
-use graticule_node_api::{Usage, UsageRecord};
+use graticule_node_api::{ModelUsage, Usage, UsageRecord};
 use serde::Deserialize;
 
-use super::csv;
+use super::{csv, models};
 
-/// The format of an export file. Both have one record on each line.
+/// The format of an export file. All have one record on each line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     JsonLines,
+    /// Has no columns for models.
     Csv,
+    /// The records of models, in a file beside one of [`Csv`](Self::Csv).
+    ModelCsv,
 }
 
-/// Requests, bytes up, bytes down and cache hits.
-pub(super) type Amounts = [u64; 4];
+/// Requests, bytes up, bytes down and cache hits, followed by the [numbers](models::Numbers) of a model.
+pub(super) type Amounts = [u64; 11];
+
+/// The parts of a JSON record that have amounts.
+#[derive(Deserialize)]
+struct Counted {
+    #[serde(flatten)]
+    usage: Usage,
+    #[serde(flatten)]
+    model: Option<ModelUsage>,
+}
 
 /// The part of a JSON record that identifies it.
 #[derive(Deserialize)]
@@ -44,6 +56,7 @@ impl Format {
         match self {
             Self::JsonLines => "JSON lines",
             Self::Csv => "CSV",
+            Self::ModelCsv => "CSV of models",
         }
     }
 
@@ -52,13 +65,14 @@ impl Format {
         match self {
             Self::JsonLines => None,
             Self::Csv => Some(CSV_HEADER),
+            Self::ModelCsv => Some(MODEL_CSV_HEADER),
         }
     }
 
     pub(super) fn line_end(self) -> &'static str {
         match self {
             Self::JsonLines => "\n",
-            Self::Csv => csv::LINE_END,
+            Self::Csv | Self::ModelCsv => csv::LINE_END,
         }
     }
 
@@ -66,13 +80,17 @@ impl Format {
     pub(super) fn line(self, record: &UsageRecord) -> io::Result<String> {
         match self {
             Self::JsonLines => Ok(serde_json::to_string(record)? + self.line_end()),
-            Self::Csv => {
-                let UsageRecord { id, start, end, node, region, usage } = record;
+            Self::Csv | Self::ModelCsv => {
+                let UsageRecord { id, start, end, node, region, usage, model } = record;
                 let consumer = usage.consumer.as_deref().unwrap_or_default();
-                let [requests, up, down, _] = amounts(usage).map(|amount| amount.to_string());
-                let line =
-                    csv::row(&[id, node, region, &usage.tenant, consumer, &requests, &up, &down, start, end]);
-                if read_csv(line.as_bytes()).is_none() {
+                let fields = match model {
+                    Some(model) => models::fields(model),
+                    None => request_amounts(usage)[..3].iter().map(ToString::to_string).collect(),
+                };
+                let mut row = vec![id.as_str(), node, region, &usage.tenant, consumer];
+                row.extend(fields.iter().chain([start, end]).map(String::as_str));
+                let line = csv::row(&row);
+                if self.read_csv(line.as_bytes()).is_none() {
                     let id = id.escape_debug();
                     return Err(io::Error::other(format!(
                         "record {id} has an invalid id, name or time, and can only be exported as JSON lines"
@@ -90,17 +108,19 @@ impl Format {
             Self::JsonLines => serde_json::from_slice::<Identified<'_>>(line)
                 .map(|record| Some(record.id))
                 .map_err(|error| error.column()),
-            Self::Csv if number > 1 => read_csv(line).map(|(id, _)| Some(id)).ok_or(1),
-            Self::Csv if without_line_end(line) == CSV_HEADER.as_bytes() => Ok(None),
-            Self::Csv => Err(1),
+            _ if number > 1 => self.read_csv(line).map(|(id, _)| Some(id)).ok_or(1),
+            _ if self.header().is_some_and(|header| without_line_end(line) == header.as_bytes()) => Ok(None),
+            _ => Err(1),
         }
     }
 
     /// Returns the amounts of the record in a line, if they can be read.
     pub(super) fn amounts(self, line: &[u8]) -> Option<Amounts> {
         match self {
-            Self::JsonLines => serde_json::from_slice::<Usage>(line).ok().map(|usage| amounts(&usage)),
-            Self::Csv => read_csv(line).map(|(_, amounts)| amounts),
+            Self::JsonLines => serde_json::from_slice::<Counted>(line)
+                .ok()
+                .map(|record| amounts(&record.usage, record.model.as_ref())),
+            Self::Csv | Self::ModelCsv => self.read_csv(line).map(|(_, amounts)| amounts),
         }
     }
 
@@ -108,31 +128,47 @@ impl Format {
     pub(super) fn can_begin(self, text: &[u8], number: u64) -> bool {
         match self {
             Self::JsonLines => text.starts_with(JSON_START) || JSON_START.starts_with(text),
-            Self::Csv if number > 1 => {
+            Self::Csv | Self::ModelCsv if number > 1 => {
                 text.iter().take(ID_DIGITS).all(u8::is_ascii_hexdigit)
                     && text.get(ID_DIGITS).is_none_or(|byte| *byte == b',')
             }
             Self::Csv => CSV_HEADER.as_bytes().starts_with(without_line_end(text)),
+            Self::ModelCsv => MODEL_CSV_HEADER.as_bytes().starts_with(without_line_end(text)),
         }
+    }
+
+    /// Returns the id and the amounts of a complete row.
+    fn read_csv(self, line: &[u8]) -> Option<(&str, Amounts)> {
+        let row = std::str::from_utf8(without_line_end(line)).ok()?;
+        let fields: Vec<_> = csv::fields(row).collect();
+        let [id, _, _, _, _, ref counted @ .., _, end] = fields[..] else { return None };
+        let is_id = id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        // The zeros that a power failure leaves can join the parts of two rows.
+        if !is_id || !end.ends_with('Z') || row.contains(['\0', '\n']) {
+            return None;
+        }
+        let amounts = match (self, counted) {
+            // There is no column for cache hits, so a row never lacks any.
+            (Self::Csv, [requests, up, down]) => {
+                joined([requests.parse().ok()?, up.parse().ok()?, down.parse().ok()?, u64::MAX], [0; 7])
+            }
+            (Self::ModelCsv, [_, _, numbers @ ..]) => joined([0; 4], models::read_numbers(numbers)?),
+            _ => return None,
+        };
+        Some((id, amounts))
     }
 }
 
-pub(super) fn amounts(usage: &Usage) -> Amounts {
+pub(super) fn amounts(usage: &Usage, model: Option<&ModelUsage>) -> Amounts {
+    joined(request_amounts(usage), model.map(models::numbers).unwrap_or_default())
+}
+
+pub(super) fn request_amounts(usage: &Usage) -> [u64; 4] {
     [usage.requests, usage.bytes_up, usage.bytes_down, usage.cache_hits]
 }
 
-/// Returns the id and the amounts of a complete row.
-fn read_csv(line: &[u8]) -> Option<(&str, Amounts)> {
-    let row = std::str::from_utf8(without_line_end(line)).ok()?;
-    let fields: Vec<_> = csv::fields(row).collect();
-    let [id, _, _, _, _, requests, up, down, _, end] = fields[..] else { return None };
-    let is_id = id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    // The zeros that a power failure leaves can join the parts of two rows.
-    if !is_id || !end.ends_with('Z') || row.contains(['\0', '\n']) {
-        return None;
-    }
-    // There is no column for cache hits, so a row never lacks any.
-    Some((id, [requests.parse().ok()?, up.parse().ok()?, down.parse().ok()?, u64::MAX]))
+fn joined(requests: [u64; 4], model: models::Numbers) -> Amounts {
+    std::array::from_fn(|at| if at < requests.len() { requests[at] } else { model[at - requests.len()] })
 }
 
 fn without_line_end(line: &[u8]) -> &[u8] {
@@ -143,6 +179,8 @@ fn without_line_end(line: &[u8]) -> &[u8] {
 pub(super) const ID_DIGITS: usize = 32;
 /// The last column is a time, whose `Z` shows that a row is complete. A number that is cut off would look valid.
 const CSV_HEADER: &str = "id,node,region,tenant,consumer,requests,bytes_up,bytes_down,start,end";
+const MODEL_CSV_HEADER: &str = "id,node,region,tenant,consumer,provider,model,model_requests,input_tokens,\
+                                cached_input_tokens,cache_write_tokens,output_tokens,estimated_requests,cost,start,end";
 const JSON_START: &[u8] = b"{\"id\":\"";
 
 #[cfg(test)]
@@ -164,6 +202,7 @@ mod tests {
                 bytes_down: 9_921_740,
                 cache_hits: 0,
             },
+            model: None,
         }
     }
 

@@ -221,9 +221,11 @@ fn traffic(state: &AdminState) -> Vec<api::Traffic> {
     if !throttled.is_empty() {
         let mut budgets = budgets_in_use(state);
         budgets.retain(|budget| budget.exceeded > 0 && !budget.shadow);
-        budgets.sort_by(|one, other| {
-            (other.demand_per_s - other.used_per_s).total_cmp(&(one.demand_per_s - one.used_per_s))
-        });
+        // Requests and tokens can only be compared as parts of their demand.
+        let rejected = |budget: &api::Budget| {
+            (budget.demand_per_s - budget.used_per_s) / budget.demand_per_s.max(f64::EPSILON)
+        };
+        budgets.sort_by(|one, other| rejected(other).total_cmp(&rejected(one)));
         for budget in budgets {
             if let Some(names) = throttled.get_mut(&budget.tenant) {
                 names.push(format!("`{}` allows {}", budget.name, budget.limit));

@@ -15,8 +15,8 @@ async fn start_with_usage() -> (Server, TempDir) {
     let config = UsageConfig { period: Duration::from_hours(1), records_max: 10 };
     let origin = Origin { node: "node-1".into(), region: "eu".into() };
     let log = UsageLog::new(&world, data.path(), config, origin, Threads::This).unwrap();
-    let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: "app".parse().ok() };
-    log.queue().add([(key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3, cache_hits: 0 })]);
+    let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: "app".parse().ok(), model: None };
+    log.queue().add([(key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3, ..Amounts::default() })]);
     log.clone().finish().await;
     log.with_store(crate::usage::UsageStore::complete_all).await.unwrap().unwrap();
     (start_with(LIMITS, |state| state.usage = Some(log)), data)

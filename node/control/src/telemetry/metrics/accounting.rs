@@ -32,6 +32,8 @@ fn write_usage(queue: &UsageQueue, page: &mut Exposition) {
     let help = "Bytes that no usage record contains, because a table was full.";
     let bytes = lost.bytes_up.saturating_add(lost.bytes_down);
     page.single("graticule_usage_lost_bytes_total", Kind::Counter, help, bytes as f64);
+    let help = "Tokens of models that no usage record contains, because a table was full.";
+    page.single("graticule_usage_lost_tokens_total", Kind::Counter, help, lost.model.tokens() as f64);
 }
 
 #[cfg(test)]
@@ -59,12 +61,13 @@ mod tests {
             .get_or_init(|| Arc::new(UsageQueue::new(World::system().clock, Duration::from_hours(1))));
         queue.unexported.store(7, Ordering::Relaxed);
         queue.is_failing.store(true, Ordering::Relaxed);
-        queue.lose(Amounts { requests: 1, bytes_up: 20, bytes_down: 300, cache_hits: 0 });
+        queue.lose(Amounts { requests: 1, bytes_up: 20, bytes_down: 300, ..Amounts::default() });
         let expected = [
             "graticule_usage_records_unexported 7",
             "graticule_usage_writable 0",
             "graticule_usage_lost_requests_total 1",
             "graticule_usage_lost_bytes_total 320",
+            "graticule_usage_lost_tokens_total 0",
         ];
         assert_eq!(samples(&accounting), expected);
     }

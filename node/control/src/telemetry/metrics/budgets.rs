@@ -27,6 +27,7 @@ pub(super) fn write(
     let limiters = labelled.flat_map(|(at, _)| snapshot.budgets.of(TenantIndex(at)));
     let limiters: Vec<_> = limiters.map(AsRef::as_ref).collect();
     write_requests(&limiters, page);
+    write_tokens(&limiters, page);
     write_shares(&limiters, page);
     write_leases(leases, page);
 }
@@ -45,6 +46,23 @@ fn write_requests(limiters: &[&Limiter], page: &mut Exposition) {
     page.family("graticule_budget_requests_total", Kind::Counter, help);
     for Limiter { key, budget, meter, .. } in limiters {
         for (result, count) in [("admitted", meter.admitted()), ("exceeded", meter.exceeded())] {
+            page.sample(
+                &[("tenant", key.tenant()), ("budget", &budget.name), ("result", result)],
+                count as f64,
+            );
+        }
+    }
+}
+
+fn write_tokens(limiters: &[&Limiter], page: &mut Exposition) {
+    if !limiters.iter().any(|limiter| limiter.budget.is_for_models()) {
+        return;
+    }
+    let help = "Tokens that admitted requests have used, and the estimates of those beyond the budget.";
+    page.family("graticule_budget_tokens_total", Kind::Counter, help);
+    for Limiter { key, budget, meter, .. } in limiters {
+        let Some(tokens) = &meter.tokens else { continue };
+        for (result, count) in [("admitted", tokens.used()), ("exceeded", tokens.exceeded())] {
             page.sample(
                 &[("tenant", key.tenant()), ("budget", &budget.name), ("result", result)],
                 count as f64,

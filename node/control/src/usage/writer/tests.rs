@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use graticule_node_api::UsageRecord;
 use graticule_node_base::Moment;
 use graticule_node_runtime::world::{Clock, DiskFile};
-use graticule_node_telemetry::usage::{UnsavedUsage, UsageKey};
+use graticule_node_telemetry::usage::{ModelAmounts, UnsavedUsage, UsageKey};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
@@ -258,13 +258,18 @@ fn usage_beyond_the_limit_of_memory_is_counted_as_lost() {
 /// Parses `TENANT` or `TENANT/CONSUMER`.
 fn key(name: &str) -> UsageKey {
     let (tenant, consumer) = name.split_once('/').map_or((name, None), |(tenant, name)| (tenant, Some(name)));
-    UsageKey { tenant: tenant.parse().unwrap(), consumer: consumer.map(|name| name.parse().unwrap()) }
+    UsageKey {
+        tenant: tenant.parse().unwrap(),
+        consumer: consumer.map(|name| name.parse().unwrap()),
+        model: None,
+    }
 }
 
 /// 2026-12-31T22:00:00Z.
 const START_S: u64 = 1_798_754_400;
 const HOUR: Duration = Duration::from_hours(1);
-const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100, cache_hits: 0 };
+const ONE: Amounts =
+    Amounts { requests: 1, bytes_up: 10, bytes_down: 100, cache_hits: 0, model: ModelAmounts::NONE };
 
 #[test]
 fn clone_puts_the_records_of_the_original_aside() {

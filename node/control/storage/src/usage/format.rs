@@ -1,9 +1,9 @@
 //! The tables of `usage.redb`, and the encoding of their keys and values.
 
-use graticule_node_api::{Usage, UsageRecord};
+use graticule_node_api::{ModelTotal, ModelUsage, Usage, UsageRecord, UsageTotals};
 use graticule_node_policy::policy::ConsumerName;
 use graticule_node_telemetry::access_log::rfc_3339;
-use graticule_node_telemetry::usage::{Amounts, Period, UsageKey, month_of};
+use graticule_node_telemetry::usage::{Amounts, ModelAmounts, ModelKey, Period, UsageKey, month_of};
 use redb::{TableDefinition, WriteTransaction};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -27,8 +27,10 @@ pub(super) const NODE_KEY: &str = "node";
 pub(super) const BATCH_KEY: &str = "batch";
 /// The sequence number of the last record that was completed.
 pub(super) const SEQUENCE_KEY: &str = "sequence";
-/// The newest format that this version reads, and the one that it writes.
-pub(super) const FORMAT: u64 = 1;
+/// The newest format that this version reads. A file gets it with its first record of a model, which earlier
+/// releases would export without its tokens.
+pub(super) const FORMAT: u64 = 2;
+const FORMAT_WITHOUT_MODELS: u64 = 1;
 
 /// A record on disk.
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,6 +40,8 @@ pub(super) struct StoredRecord {
     pub(super) region: String,
     pub(super) tenant: String,
     pub(super) consumer: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) model: Option<ModelKey>,
     pub(super) period: Period,
     pub(super) amounts: Amounts,
 }
@@ -45,40 +49,68 @@ pub(super) struct StoredRecord {
 impl StoredRecord {
     /// Converts the record to the type of the admin API.
     pub(super) fn exported(self) -> UsageRecord {
-        let Self { id, node, region, tenant, consumer, period, amounts } = self;
+        let Self { id, node, region, tenant, consumer, model, period, amounts } = self;
+        let model = model.map(|key| model_usage(key, amounts.model));
         let start = rfc_3339(period.start_s);
         let end = rfc_3339(period.end_s);
-        UsageRecord { id, start, end, node, region, usage: usage(tenant, consumer, amounts) }
+        UsageRecord { id, start, end, node, region, usage: usage(tenant, consumer, amounts), model }
     }
 }
 
 /// Creates the tables of an empty store.
 pub(super) fn create(writing: &WriteTransaction) -> Result<(), redb::Error> {
-    writing.open_table(STORE)?.insert(FORMAT_KEY, FORMAT)?;
+    writing.open_table(STORE)?.insert(FORMAT_KEY, FORMAT_WITHOUT_MODELS)?;
     writing.open_table(OPEN)?;
     writing.open_table(COMPLETE)?;
     writing.open_table(TOTALS)?;
     Ok(())
 }
 
-/// Returns `TENANT/CONSUMER`, with an empty consumer for anonymous requests.
+/// Returns `TENANT/CONSUMER` or `TENANT/CONSUMER/PROVIDER/MODEL`, with an empty consumer for anonymous requests.
 pub(super) fn open_key(key: &UsageKey) -> String {
-    format!("{}/{}", key.tenant, key.consumer.as_ref().map_or("", ConsumerName::as_str))
+    let consumer = key.consumer.as_ref().map_or("", ConsumerName::as_str);
+    match key.model.as_deref() {
+        Some(ModelKey { provider, model }) => format!("{}/{consumer}/{provider}/{model}", key.tenant),
+        None => format!("{}/{consumer}", key.tenant),
+    }
 }
 
-/// Returns `MONTH/TENANT/CONSUMER`.
+/// Returns `MONTH/` and the [`open_key`].
 pub(super) fn total_key(period: Period, key: &UsageKey) -> String {
     format!("{}/{}", month_of(period.start_s), open_key(key))
 }
 
-/// Returns the total that has this key.
-pub(super) fn total(key: &str, amounts: Amounts) -> Usage {
-    let mut names = key.split('/').skip(1).map(str::to_owned);
-    usage(names.next().unwrap_or_default(), names.next().filter(|name| !name.is_empty()), amounts)
+/// Appends the total that has this key.
+pub(super) fn push_total(totals: &mut UsageTotals, key: &str, amounts: Amounts) {
+    // The name of a model may contain slashes.
+    let mut names = key.splitn(5, '/').skip(1).map(str::to_owned);
+    let tenant = names.next().unwrap_or_default();
+    let consumer = names.next().filter(|name| !name.is_empty());
+    match names.next().zip(names.next()) {
+        Some((provider, model)) => {
+            let usage = model_usage(ModelKey { provider, model }, amounts.model);
+            totals.models.push(ModelTotal { tenant, consumer, usage });
+        }
+        None => totals.totals.push(usage(tenant, consumer, amounts)),
+    }
+}
+
+fn model_usage(ModelKey { provider, model }: ModelKey, amounts: ModelAmounts) -> ModelUsage {
+    ModelUsage {
+        provider,
+        model,
+        model_requests: amounts.requests,
+        input_tokens: amounts.input_tokens,
+        cached_input_tokens: amounts.cached_input_tokens,
+        cache_write_tokens: amounts.cache_write_tokens,
+        output_tokens: amounts.output_tokens,
+        estimated_requests: amounts.estimated_requests,
+        cost: amounts.cost().map(|cost| cost.to_string()),
+    }
 }
 
 fn usage(tenant: String, consumer: Option<String>, amounts: Amounts) -> Usage {
-    let Amounts { requests, bytes_up, bytes_down, cache_hits } = amounts;
+    let Amounts { requests, bytes_up, bytes_down, cache_hits, .. } = amounts;
     Usage { tenant, consumer, requests, bytes_up, bytes_down, cache_hits }
 }
 

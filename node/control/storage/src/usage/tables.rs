@@ -5,7 +5,8 @@ use rand::RngCore;
 use redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
 
 use super::format::{
-    BATCH_KEY, COMPLETE, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode, encode, open_key, total_key,
+    BATCH_KEY, COMPLETE, FORMAT, FORMAT_KEY, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode, encode,
+    open_key, total_key,
 };
 use super::{Batch, Origin, UsageError};
 use crate::usage::Cursor;
@@ -45,6 +46,9 @@ impl<'t> Tables<'t> {
         let mut lost = Amounts::default();
         if self.store.insert(BATCH_KEY, batch.id)?.is_some_and(|last| last.value() == batch.id) {
             return Ok(lost);
+        }
+        if batch.usage.entries().any(|(_, key, _)| key.model.is_some()) {
+            self.store.insert(FORMAT_KEY, FORMAT)?;
         }
         for (period, key, amounts) in batch.usage.entries() {
             let name = open_key(key);
@@ -152,12 +156,13 @@ fn new_record(key: &UsageKey, period: Period, origin: &Origin, random: &mut dyn 
         region: origin.region.clone(),
         tenant: key.tenant.to_string(),
         consumer: key.consumer.as_ref().map(ToString::to_string),
+        model: key.model.as_deref().cloned(),
         period,
         amounts: Amounts::default(),
     }
 }
 
-/// The maximum number of open records: one for each tenant and consumer with usage in a period.
+/// The maximum number of open records: one for each tenant, consumer and model with usage in a period.
 const OPEN_RECORDS_MAX: u64 = 1_000_000;
 /// How long the totals of a month are kept after its end: 400 days.
 const TOTALS_RETENTION_S: u64 = 400 * 86_400;

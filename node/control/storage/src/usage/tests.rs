@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use graticule_node_runtime::world::World;
-use graticule_node_telemetry::usage::{Period, UsageKey};
+use graticule_node_telemetry::usage::{ModelAmounts, ModelKey, Period, UsageKey};
 use rand::RngCore;
 use tempfile::TempDir;
 
@@ -14,7 +14,8 @@ use super::*;
 const START_S: u64 = 1_798_754_400;
 const HOUR: Duration = Duration::from_hours(1);
 const HOUR_S: u64 = HOUR.as_secs();
-const ONE: Amounts = Amounts { requests: 1, bytes_up: 10, bytes_down: 100, cache_hits: 0 };
+const ONE: Amounts =
+    Amounts { requests: 1, bytes_up: 10, bytes_down: 100, cache_hits: 0, model: ModelAmounts::NONE };
 
 fn origin() -> Origin {
     Origin { node: "eu-1".to_owned(), region: "eu".to_owned() }
@@ -26,6 +27,7 @@ fn key(name: &str) -> UsageKey {
     UsageKey {
         tenant: names.next().unwrap().parse().unwrap(),
         consumer: names.next().map(|name| name.parse().unwrap()),
+        model: None,
     }
 }
 
@@ -140,8 +142,64 @@ fn unusable_files_are_refused_and_not_changed() {
     drop(store);
     let path = data.path().join(UsageStore::FILE);
     let newer = fs::read(&path).unwrap();
-    assert!(matches!(open(), Err(UsageError::Newer(2))));
+    assert!(matches!(open(), Err(UsageError::Newer(3))));
     assert!(fs::read(&path).unwrap() == newer);
     fs::write(&path, [7; 5_000]).unwrap();
     assert!(matches!(open(), Err(UsageError::Damaged(_))));
+}
+
+#[test]
+fn file_of_release_0_2_0_stays_whole_and_keeps_its_format_until_a_model_is_used() {
+    let (store, data) = store(100);
+    let amounts = r#"{"requests":7,"bytes_up":8,"bytes_down":9}"#;
+    let names = r#""node":"eu-1","region":"eu","tenant":"acme","consumer":null"#;
+    let period = r#"{"start_s":1798754400,"end_s":1798758000}"#;
+    let record = format!(r#"{{"id":"a",{names},"period":{period},"amounts":{amounts}}}"#);
+    let writing = store.database.begin_write().unwrap();
+    writing.open_table(OPEN).unwrap().insert("acme/", record.as_bytes()).unwrap();
+    writing.open_table(TOTALS).unwrap().insert("2026-12/acme/", amounts.as_bytes()).unwrap();
+    writing.commit().unwrap();
+    drop(store);
+    let open = || UsageStore::open(&*World::system().disk, data.path(), 100).unwrap();
+    let format = |store: &UsageStore| {
+        store
+            .database
+            .begin_read()
+            .unwrap()
+            .open_table(STORE)
+            .unwrap()
+            .get(FORMAT_KEY)
+            .unwrap()
+            .unwrap()
+            .value()
+    };
+    let mut store = open();
+    write(&mut store, START_S, &["acme"]);
+    assert_eq!(format(&store), 1);
+
+    for (id, model, cost_billionths) in
+        [(1, "org/large", Some(1_500)), (2, "org/large", Some(500)), (3, "small", None)]
+    {
+        let model = Some(Box::new(ModelKey { provider: "eu".to_owned(), model: model.to_owned() }));
+        let tokens = ModelAmounts { requests: 1, input_tokens: 30, cost_billionths, ..ModelAmounts::NONE };
+        let mut usage = UnsavedUsage::default();
+        let amounts = Amounts { model: tokens, ..Amounts::default() };
+        assert!(usage.add(Period::containing(START_S, HOUR), UsageKey { model, ..key("acme") }, amounts));
+        store
+            .write(&Batch { id, usage, now_s: START_S }, &origin(), &mut World::system().random.generator())
+            .unwrap();
+    }
+    drop(store);
+    let mut store = open();
+    assert_eq!(format(&store), 2);
+    store.complete_all().unwrap();
+    let records = store.page(None).unwrap().records;
+    assert_eq!(records.iter().map(|record| record.usage.requests).collect::<Vec<_>>(), [8, 0, 0]);
+    let models: Vec<_> = records.iter().filter_map(|record| record.model.as_ref()).collect();
+    let shown: Vec<_> =
+        models.iter().map(|usage| (&*usage.model, usage.input_tokens, usage.cost.as_deref())).collect();
+    assert_eq!(shown, [("org/large", 60, Some("0.000002")), ("small", 30, None)]);
+    let totals = store.totals("2026-12", None).unwrap();
+    assert_eq!(totals.totals, [records[0].usage.clone()]);
+    assert!(totals.models.iter().map(|total| &total.usage).eq(models));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
 use graticule_node_base::Moment;
-use graticule_node_routing::budget::{BudgetKey, Budgets};
+use graticule_node_routing::budget::{BudgetKey, Budgets, Census};
 
 use super::messages::{Answer, Ask, AskNumber, AskOutcome, Leases, ReignId};
 use super::rules::{Rule, enforced};
@@ -83,6 +83,11 @@ impl Holder {
     /// dropped, and expire at the steward.
     pub fn follow(&mut self, budgets: &Budgets, now: Moment) {
         self.accounts.follow(budgets, now);
+    }
+
+    /// Takes the regions of the nodes with equal shares, for the next samples.
+    pub fn set_census(&mut self, census: Census) {
+        self.accounts.census = census;
     }
 
     /// Measures demand, and updates buckets and gauges. `nodes` is the number of equal shares.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
 use graticule_node_base::Moment;
+use graticule_node_routing::budget::Census;
 use graticule_node_routing::quota::{Shortage, Tally};
 
 use super::messages::{Answer, Call, Grants, Listing, Report, ReportNumber};
@@ -86,6 +87,8 @@ pub struct Surroundings<'a> {
     /// The number of equal shares, and which of them is this node's.
     pub nodes: u32,
     pub position: u32,
+    /// The regions of those nodes, and of the ones before this node; `None` if all quotas count requests.
+    pub census: Option<&'a [Census; 2]>,
     pub now: Moment,
     /// The wall clock in seconds since 1970.
     pub now_s: u64,
@@ -365,11 +368,18 @@ impl Bookkeeper {
 
     fn supply(&mut self, key: &CountKey, surroundings: &Surroundings<'_>) {
         let Some(account) = self.accounts.get_mut(key) else { return };
+        let regions = account.tally().and_then(|tally| tally.regions.as_deref());
+        let [outsiders, outsiders_before] =
+            surroundings.census.map_or([0; 2], |both| both.each_ref().map(|census| census.outside(regions)));
+        let charging = |nodes: u64| nodes.saturating_sub(outsiders.into()).max(1);
         let nodes = surroundings.nodes.max(1).into();
         let known_nodes = u64::from(self.nodes).max(nodes);
         let supply = match surroundings.catalogue {
             _ if self.is_leaving => Supply::Nothing,
-            None => Supply::Share { position: surroundings.position.into(), nodes },
+            None => Supply::Share {
+                position: surroundings.position.saturating_sub(outsiders_before).into(),
+                nodes: charging(nodes),
+            },
             Some(catalogue) if self.contact == Contact::Lost => {
                 // The share is fixed when it is taken, or what this node reports would enlarge it.
                 if !account.tally().is_some_and(|tally| tally.is_cut_off())
@@ -377,7 +387,7 @@ impl Bookkeeper {
                 {
                     account.learn(count, &self.node);
                 }
-                Supply::Remainder { nodes: known_nodes }
+                Supply::Remainder { nodes: charging(known_nodes) }
             }
             Some(_) => Supply::Leader { nodes: known_nodes },
         };
@@ -438,7 +448,7 @@ mod tests {
 
     fn alone(now_s: u64) -> Surroundings<'static> {
         let now = Moment::from_millis(now_s * 1_000);
-        Surroundings { catalogue: None, has_quotas: true, nodes: 1, position: 0, now, now_s }
+        Surroundings { catalogue: None, has_quotas: true, nodes: 1, position: 0, census: None, now, now_s }
     }
 
     #[test]
@@ -451,5 +461,22 @@ mod tests {
             assert_eq!(bookkeeper.used(&CountKey::of(&tally, now_s), &alone(now_s)), used);
         }
         assert_eq!(tally.remaining(61), Some(9));
+    }
+
+    #[test]
+    fn equal_shares_leave_out_the_regions_that_never_charge_a_quota() {
+        let [eu, us] = [0, 1].map(|at| graticule_node_base::RegionIndex::new(at).unwrap());
+        let nodes = [us, us, eu, us, eu];
+        let shares = [2, 4].map(|position| {
+            let mut bookkeeper = Bookkeeper::new("n".parse().unwrap(), Generation(1), &[], Moment::default());
+            let mut tally = Tally::new(CountName::new("acme", "all:tokens", None), 101, Period::Minute);
+            tally.regions = Some(Arc::new([eu].into_iter().collect()));
+            let tally = Arc::new(tally);
+            let census = [5, position as usize].map(|count| nodes.into_iter().take(count).collect());
+            bookkeeper
+                .attend(&tally, &Surroundings { nodes: 5, position, census: Some(&census), ..alone(1) });
+            tally.balance()
+        });
+        assert_eq!(shares, [51, 50]);
     }
 }

@@ -183,6 +183,7 @@ const KEYS: &[FormatRow] = &[
     (4, "api_key", "digest name expires"),
     (4, "budget", "except:budget_except count expose quota first_day"),
     (4, "budget_except", "consumers networks"),
+    (5, "budget", "unit"),
     (5, "fleet", "dns:dns providers:providers"),
     (5, "providers", "*:provider"),
     (5, "provider", "api url countries key key_header labels tenants prices:prices ca response_timeout"),
@@ -228,6 +229,7 @@ mod tests {
             (3, "budgets.a.except.networks = []", "budgets.a.except"),
             (3, "budgets.a.rate = '60/60s'", "budgets.a.rate"),
             (3, "budgets.a.per = 'subject'", "budgets.a.per"),
+            (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),
         ] {
             assert_eq!(unknown(format, text).as_deref(), Some(key));
             assert_eq!(unknown(format + 1, text), None);

@@ -1,10 +1,11 @@
-//! Budgets: limits for the rate, the concurrency or the number of a tenant's requests.
+//! Budgets: limits for the rate, the concurrency or the number of a tenant's requests, or for their tokens and cost.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 
 use graticule_node_base::calendar::Period;
+use graticule_node_base::cost::Cost;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_shared::Quota;
 use http::Method;
@@ -25,11 +26,23 @@ pub struct Budget {
     /// The clients whose requests it does not count.
     pub except: BudgetExceptions,
     pub count: Counted,
+    /// What the numbers of `limit` count.
+    pub unit: BudgetUnit,
     pub limit: BudgetLimit,
     /// Whether requests beyond the limit are only counted, and not rejected.
     pub shadow: bool,
     /// Whether the responses to admitted requests say how many remain.
     pub expose: bool,
+}
+
+/// What a budget counts. Edges charge requests; the node that calls a model charges the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum BudgetUnit {
+    Requests,
+    /// The input and output tokens of models.
+    Tokens,
+    /// Their [`Cost`], in billionths. Only quotas have this unit.
+    Cost,
 }
 
 /// The requests that a budget counts, by the result of their authorization.
@@ -75,6 +88,36 @@ pub enum BudgetLimit {
 }
 
 impl Budget {
+    /// Returns whether it counts the tokens or the cost of models, and not requests.
+    #[inline]
+    pub fn is_for_models(&self) -> bool {
+        self.unit != BudgetUnit::Requests
+    }
+
+    /// Returns the limit in words, such as `200000 tokens/m, burst 200000`.
+    pub fn limit_shown(&self) -> String {
+        let rate = |Quota { rate, burst }, per: &str| {
+            let rate = rate.to_string();
+            let rate = if self.is_for_models() { rate.replace('/', " tokens/") } else { rate };
+            format!("{rate}{per}, burst {burst}")
+        };
+        match self.limit {
+            BudgetLimit::Fleet { quota, strict } => rate(quota, "") + if strict { ", strict" } else { "" },
+            BudgetLimit::PerAddress(quota) => rate(quota, " per address"),
+            BudgetLimit::PerConsumer(quota) => rate(quota, " per consumer"),
+            BudgetLimit::PerSubject(quota) => rate(quota, " per subject"),
+            BudgetLimit::InFlight(requests) => format!("{requests} in flight per node"),
+            BudgetLimit::Calendar { limit, period, is_per_consumer } => {
+                let amount = match self.unit {
+                    BudgetUnit::Requests => limit.to_string(),
+                    BudgetUnit::Tokens => format!("{limit} tokens"),
+                    BudgetUnit::Cost => format!("{} in cost", Cost(limit)),
+                };
+                format!("quota {amount}/{period}{}", if is_per_consumer { " per consumer" } else { "" })
+            }
+        }
+    }
+
     pub fn is_quota(&self) -> bool {
         matches!(self.limit, BudgetLimit::Calendar { .. })
     }
@@ -136,7 +179,18 @@ impl Budget {
             }
             _ => false,
         };
-        other.shadow || !self.shadow && is_lower && self.counts_requests_of(other)
+        other.shadow || !self.shadow && self.unit == other.unit && is_lower && self.counts_requests_of(other)
+    }
+}
+
+impl BudgetUnit {
+    /// Returns the keyword in documents.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Requests => "requests",
+            Self::Tokens => "tokens",
+            Self::Cost => "cost",
+        }
     }
 }
 
@@ -162,28 +216,14 @@ impl BudgetLimit {
     /// The largest quota. JSON and structured headers represent it exactly.
     pub const QUOTA_MAX: u64 = 100_000_000_000_000;
 
+    /// The largest quota of cost, 100 million. Structured headers represent its millionths exactly.
+    pub const COST_MAX: Cost = Cost(Self::QUOTA_MAX * 1_000);
+
     /// Returns the quota, if each client has its own.
     pub fn per_client(self) -> Option<Quota> {
         match self {
             Self::PerAddress(quota) | Self::PerConsumer(quota) | Self::PerSubject(quota) => Some(quota),
             Self::Fleet { .. } | Self::InFlight(_) | Self::Calendar { .. } => None,
-        }
-    }
-}
-
-impl fmt::Display for BudgetLimit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Fleet { quota: Quota { rate, burst }, strict } => {
-                write!(f, "{rate}, burst {burst}{}", if *strict { ", strict" } else { "" })
-            }
-            Self::PerAddress(Quota { rate, burst }) => write!(f, "{rate} per address, burst {burst}"),
-            Self::PerConsumer(Quota { rate, burst }) => write!(f, "{rate} per consumer, burst {burst}"),
-            Self::PerSubject(Quota { rate, burst }) => write!(f, "{rate} per subject, burst {burst}"),
-            Self::InFlight(requests) => write!(f, "{requests} in flight per node"),
-            Self::Calendar { limit, period, is_per_consumer } => {
-                write!(f, "quota {limit}/{period}{}", if *is_per_consumer { " per consumer" } else { "" })
-            }
         }
     }
 }

@@ -155,6 +155,11 @@ impl Tenant {
         rules.map(Residency::reach).fold(RegionSet::EMPTY, RegionSet::union)
     }
 
+    /// Returns the regions whose nodes charge one of its budgets; `None` if every edge does.
+    pub fn regions_charging(&self, budget: &Budget) -> Option<RegionSet> {
+        budget.is_for_models().then(|| self.permitted_regions())
+    }
+
     /// Returns every pool index of this tenant, the unnamed pool first.
     pub fn pool_indexes(&self) -> impl Iterator<Item = PoolIndex> {
         (0..=self.named.len()).map(|at| PoolIndex(at as u8))

@@ -7,7 +7,9 @@ use std::time::Duration;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::shared::{Breaker, BreakerGuard, BucketLevel};
 use graticule_node_base::{Moment, Reason};
-use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Content, Counted, TenantIndex};
+use graticule_node_policy::policy::{
+    Budget, BudgetLimit, BudgetUnit, ConsumerName, Content, Counted, TenantIndex,
+};
 use smallvec::SmallVec;
 
 use super::Budgets;
@@ -40,14 +42,14 @@ pub type Permits = Vec<BreakerGuard<Arc<Breaker>>>;
 pub struct Exceeded<'b> {
     /// The budget that rejects it; of several, the one with the longest wait.
     pub limiter: &'b Limiter,
-    wait: Duration,
+    pub(super) wait: Duration,
 }
 
 /// What is left of a budget for the client of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Remaining<'b> {
     pub limiter: &'b Limiter,
-    /// The number of further requests that this node would admit at once.
+    /// The number of further requests, or tokens, that this node would admit at once.
     pub requests: u32,
     /// After how many seconds there is room for one more; `None` if that does not depend on time.
     pub seconds: Option<u64>,
@@ -58,7 +60,10 @@ impl Budgets {
     ///
     /// A rejected request uses none of them, unless another worker has just taken the last token of one.
     pub fn admit(&self, tenant: TenantIndex, request: &BudgetRequest<'_>) -> Result<Permits, Exceeded<'_>> {
-        let limiters = self.of(tenant).iter().filter(|limiter| limiter.budget.count != Counted::Refused);
+        let limiters = self
+            .of(tenant)
+            .iter()
+            .filter(|limiter| limiter.budget.count != Counted::Refused && !limiter.budget.is_for_models());
         self.admit_to(limiters.map(AsRef::as_ref), request)
     }
 
@@ -72,15 +77,16 @@ impl Budgets {
         self.admit_to(limiters.map(AsRef::as_ref), request).map(drop)
     }
 
-    /// Returns what is left of the budgets that have admitted a request and are exposed to clients.
+    /// Returns what is left of the budgets with `unit` that have admitted a request and are exposed to clients.
     pub fn remaining<'b>(
         &'b self,
         tenant: TenantIndex,
+        unit: BudgetUnit,
         request: &BudgetRequest<'_>,
     ) -> impl Iterator<Item = Remaining<'b>> {
-        let exposed = self.of(tenant).iter().filter(|limiter| {
+        let exposed = self.of(tenant).iter().filter(move |limiter| {
             let budget = &limiter.budget;
-            budget.expose && !budget.shadow && budget.count != Counted::Refused
+            budget.expose && budget.unit == unit && !budget.shadow && budget.count != Counted::Refused
         });
         exposed.filter(|limiter| request.is_counted_by(&limiter.budget)).filter_map(|limiter| {
             let level = match limiter.budget.limit {
@@ -97,6 +103,12 @@ impl Budgets {
                 }
             };
             let BucketLevel { tokens, next_token } = level;
+            // A debt has to be paid first.
+            let next_token = self
+                .check(limiter, request)
+                .err()
+                .filter(|_| limiter.budget.is_for_models())
+                .unwrap_or(next_token);
             Some(Remaining { limiter, requests: tokens, seconds: Some(seconds_to_wait(limiter, next_token)) })
         })
     }
@@ -109,7 +121,7 @@ impl Budgets {
         let limiters: SmallVec<[&Limiter; 8]> =
             limiters.filter(|limiter| request.is_counted_by(&limiter.budget)).collect();
         if limiters.len() > 1 {
-            self.check_all(&limiters, request)?;
+            self.check_all(&limiters, request, |limiter| limiter.meter.count(false))?;
         }
         let mut permits = Permits::new();
         for limiter in limiters {
@@ -122,17 +134,18 @@ impl Budgets {
         Ok(permits)
     }
 
-    /// Fails if a budget has no room. The first such budget counts the request as exceeded.
-    fn check_all<'b>(
+    /// Fails if a budget has no room. The first such budget is passed to `count_exceeded`.
+    pub(super) fn check_all<'b>(
         &self,
         limiters: &[&'b Limiter],
         request: &BudgetRequest<'_>,
+        count_exceeded: impl FnOnce(&Limiter),
     ) -> Result<(), Exceeded<'b>> {
         let enforced = limiters.iter().filter(|limiter| !limiter.budget.shadow);
         let mut all = enforced
             .filter_map(|limiter| Some(Exceeded { limiter, wait: self.check(limiter, request).err()? }));
         let Some(first) = all.next() else { return Ok(()) };
-        first.limiter.meter.count(false);
+        count_exceeded(first.limiter);
         let longer = |one: Exceeded<'b>, other: Exceeded<'b>| {
             if other.retry_after_seconds() > one.retry_after_seconds() { other } else { one }
         };
@@ -186,7 +199,7 @@ impl BudgetRequest<'_> {
             && budget.applies_to(&self.content, self.alternatives)
     }
 
-    fn bucket(&self, limiter: &Limiter) -> u64 {
+    pub(super) fn bucket(&self, limiter: &Limiter) -> u64 {
         limiter.bucket_of(self.client, self.consumer, self.subject)
     }
 }
@@ -209,8 +222,15 @@ impl Exceeded<'_> {
 /// Returns the time until the next token as clients are told it: in whole seconds, and at least 1.
 fn seconds_to_wait(limiter: &Limiter, wait: Duration) -> u64 {
     let seconds = wait.as_secs().saturating_add((wait.subsec_nanos() > 0).into()).max(1);
-    let is_fixed = limiter.meter.reading().enforcement == Enforcement::Approximate;
+    let reading = limiter.meter.reading();
+    let is_fixed = reading.enforcement == Enforcement::Approximate;
     match limiter.budget.limit {
+        // The share will grow, but even the whole rate may need several periods to pay a debt.
+        BudgetLimit::Fleet { quota, .. } if !is_fixed && limiter.budget.is_for_models() => {
+            let at_whole_rate =
+                Duration::try_from_secs_f64(wait.as_secs_f64() * f64::from(reading.share)).unwrap_or(wait);
+            seconds.min(at_whole_rate.as_secs().saturating_add(1).max(quota.rate.seconds().into()))
+        }
         // A tiny share would mean a very long time, but this request is demand, so a leased share will grow.
         BudgetLimit::Fleet { quota, .. } if !is_fixed => seconds.min(quota.rate.seconds().into()),
         _ => seconds,

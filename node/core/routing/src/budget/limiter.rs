@@ -5,6 +5,7 @@ use std::mem::discriminant;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use graticule_node_base::RegionSet;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Tenant};
 
@@ -18,6 +19,8 @@ pub struct Limiter {
     /// The names of tenant and budget.
     pub key: BudgetKey,
     pub budget: SharedBudget,
+    /// The regions whose nodes charge it; `None` for all.
+    pub regions: Option<Box<RegionSet>>,
     /// The value of the header `RateLimit-Policy`.
     pub policy_header: Box<str>,
     /// Tokens and counters, which outlast changes of the limit.
@@ -51,17 +54,22 @@ impl Deref for SharedBudget {
 
 impl Limiter {
     pub(super) fn new(key: BudgetKey, budget: SharedBudget, previous: Option<&Self>, seed: u64) -> Self {
-        let previous =
-            previous.filter(|previous| discriminant(&previous.budget.limit) == discriminant(&budget.limit));
-        let meter = previous
-            .map_or_else(|| Arc::new(Meter::new(budget.limit)), |previous| Arc::clone(&previous.meter));
+        let previous = previous.filter(|previous| {
+            discriminant(&previous.budget.limit) == discriminant(&budget.limit)
+                && previous.budget.unit == budget.unit
+        });
+        let meter =
+            previous.map_or_else(|| Arc::new(Meter::new(&budget)), |previous| Arc::clone(&previous.meter));
         let mut hasher = DefaultHasher::new();
         // A client's bucket is stored as a time, which has another meaning under another quota.
         if let Some(quota) = budget.limit.per_client() {
             (seed, &key, quota).hash(&mut hasher);
+            if budget.is_for_models() {
+                budget.unit.hash(&mut hasher);
+            }
         }
         let tag = Tag::new(hasher.finish());
-        Self { key, policy_header: policy_header(&budget).into(), budget, meter, hasher, tag }
+        Self { key, policy_header: policy_header(&budget).into(), budget, regions: None, meter, hasher, tag }
     }
 
     pub(super) fn bucket_of(
@@ -91,13 +99,15 @@ impl Limiter {
 }
 
 /// Describes a budget as in draft-ietf-httpapi-ratelimit-headers.
-fn policy_header(Budget { name, limit, .. }: &Budget) -> String {
-    match limit {
+fn policy_header(budget: &Budget) -> String {
+    let name = &budget.name;
+    match budget.limit {
         BudgetLimit::Fleet { quota, .. }
         | BudgetLimit::PerAddress(quota)
         | BudgetLimit::PerConsumer(quota)
         | BudgetLimit::PerSubject(quota) => {
-            format!("\"{name}\";q={};w={}", quota.rate.requests(), quota.rate.seconds())
+            let unit = if budget.is_for_models() { ";qu=\"tokens\"" } else { "" };
+            format!("\"{name}\";q={};w={}{unit}", quota.rate.requests(), quota.rate.seconds())
         }
         BudgetLimit::Calendar { limit, .. } => format!("\"{name}\";q={limit}"),
         BudgetLimit::InFlight(requests) => format!("\"{name}\";q={requests};qu=\"concurrent-requests\""),
@@ -143,7 +153,7 @@ mod tests {
         let before = limiter("rate = '5/s'", None);
         let keeps_meter = |keys| Arc::ptr_eq(&limiter(keys, Some(&before)).meter, &before.meter);
         assert_eq!(["rate = '9/m'", "rate = '5/s', strict = true"].map(keeps_meter), [true; 2]);
-        assert_eq!([EACH, "in_flight_max = 5"].map(keeps_meter), [false; 2]);
+        assert_eq!([EACH, "in_flight_max = 5", "rate = '5/s', unit = 'tokens'"].map(keeps_meter), [false; 3]);
     }
 
     #[test]

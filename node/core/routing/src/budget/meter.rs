@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use graticule_node_base::shared::{Breaker, TokenBucket};
-use graticule_node_policy::policy::BudgetLimit;
+use graticule_node_policy::policy::{Budget, BudgetLimit};
 
 /// The state of one budget at one node.
 #[derive(Debug)]
@@ -12,10 +12,20 @@ pub struct Meter {
     pub bucket: TokenBucket,
     /// Only for a limit of the requests in flight.
     pub(super) in_flight: Option<Arc<Breaker>>,
+    /// Only for a budget of tokens.
+    pub tokens: Option<Box<TokenCounts>>,
     admitted: AtomicU64,
     exceeded: AtomicU64,
     /// The last [`Reading`].
     gauges: [AtomicU32; 4],
+}
+
+/// The tokens of the requests that a [`Meter`] has counted.
+#[derive(Debug, Default)]
+pub struct TokenCounts {
+    pub(super) used: AtomicU64,
+    pub(super) exceeded: AtomicU64,
+    pub(super) reserved: AtomicU64,
 }
 
 /// The gauges of a budget at one node.
@@ -25,9 +35,9 @@ pub struct Reading {
     pub enforcement: Enforcement,
     /// The node's part of the rate of a fleet-wide budget, from 0 to 1.
     pub share: f32,
-    /// Requests per second that the budget counts.
+    /// Requests or tokens per second that the budget counts.
     pub demand: f32,
-    /// Requests per second that are within the budget.
+    /// Those that are within the budget.
     pub usage: f32,
 }
 
@@ -48,13 +58,15 @@ pub enum Enforcement {
 }
 
 impl Meter {
-    pub(super) fn new(limit: BudgetLimit) -> Self {
+    pub(super) fn new(budget: &Budget) -> Self {
+        let limit = budget.limit;
         // Rule 11: the bucket of a strict budget is empty after a start.
         let tokens = if let BudgetLimit::Fleet { quota, strict: false } = limit { quota.burst } else { 0 };
         let (admitted, exceeded, gauges) = Default::default();
         Self {
             bucket: TokenBucket::with_tokens(tokens),
             in_flight: matches!(limit, BudgetLimit::InFlight(_)).then(Arc::default),
+            tokens: budget.is_for_models().then(Box::default),
             admitted,
             exceeded,
             gauges,
@@ -97,6 +109,23 @@ impl Meter {
     }
 }
 
+impl TokenCounts {
+    /// Returns the tokens of admitted requests that have ended.
+    pub fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// Returns the estimates of the requests beyond the budget.
+    pub fn exceeded(&self) -> u64 {
+        self.exceeded.load(Ordering::Relaxed)
+    }
+
+    /// Returns the estimates of the requests in flight.
+    pub fn reserved(&self) -> u64 {
+        self.reserved.load(Ordering::Relaxed)
+    }
+}
+
 impl Enforcement {
     /// All values, in order.
     pub const ALL: [Self; 5] = [Self::Local, Self::Idle, Self::Exact, Self::Approximate, Self::NoLease];
@@ -121,7 +150,7 @@ mod tests {
     use super::*;
 
     fn meter(keys: &str) -> Meter {
-        Meter::new(policy_with_budgets(&format!("a = {{ {keys} }}")).tenants[0].budgets[0].limit)
+        Meter::new(&policy_with_budgets(&format!("a = {{ {keys} }}")).tenants[0].budgets[0])
     }
 
     #[test]

@@ -70,7 +70,10 @@ impl SavedBuckets {
         }
         for limiter in budgets.all.iter().filter(|limiter| starts_with_burst(limiter)) {
             if let Some(share) = self.shares.get(&hash_of_name(&limiter.key.to_string())) {
-                limiter.meter.bucket.lower_to(share.tokens, now);
+                // Only a budget of tokens can be in debt.
+                let tokens =
+                    if limiter.budget.is_for_models() { share.tokens } else { share.tokens.max(0.0) };
+                limiter.meter.bucket.lower_to(tokens, now);
             }
         }
         budgets

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
+use graticule_node_base::RegionSet;
 use graticule_node_base::calendar::Period;
 use graticule_node_policy::policy::BudgetLimit;
 
@@ -19,6 +20,8 @@ pub struct Tally {
     /// The amount that all nodes together may spend in a window.
     pub limit: u64,
     pub period: Period,
+    /// The regions whose nodes charge it; `None` for all.
+    pub regions: Option<Arc<RegionSet>>,
     /// Negative after a [`charge`](Self::charge) beyond the allowance.
     balance: AtomicI64,
     /// The end of the window that the balance belongs to; 0 while the bookkeeper has no account for it.
@@ -29,12 +32,14 @@ pub struct Tally {
     /// The sum of the amounts of waiting requests, and the amount of the last one.
     wanted: AtomicU64,
     step: AtomicU64,
+    /// The sum of all [`Hold`]s.
+    held: AtomicU64,
     is_queued: AtomicBool,
     admitted: AtomicU64,
     exceeded: AtomicU64,
 }
 
-/// Names what is counted: `TENANT/BUDGET`, or `TENANT/BUDGET/CONSUMER`.
+/// Names what is counted: `TENANT/BUDGET`, or `TENANT/BUDGET/CONSUMER`. `BUDGET` ends in `:tokens` or `:cost` if it has that unit.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CountName(Arc<str>);
 
@@ -67,18 +72,28 @@ pub struct Wish {
     amount: u64,
 }
 
+/// Sets aside the estimate of a request in flight, until it is dropped. It is no part of the count, which can only grow,
+/// so only this node knows of it.
+#[derive(Debug)]
+pub struct Hold {
+    tally: Arc<Tally>,
+    amount: u64,
+}
+
 impl Tally {
     pub fn new(name: CountName, limit: u64, period: Period) -> Self {
         Self {
             name,
             limit,
             period,
+            regions: None,
             balance: AtomicI64::new(0),
             until_s: AtomicU64::new(0),
             elsewhere: AtomicU64::new(0),
             is_cut_off: AtomicBool::new(false),
             wanted: AtomicU64::new(0),
             step: AtomicU64::new(0),
+            held: AtomicU64::new(0),
             is_queued: AtomicBool::new(false),
             admitted: AtomicU64::new(0),
             exceeded: AtomicU64::new(0),
@@ -120,6 +135,19 @@ impl Tally {
     pub fn remaining(&self, now_s: u64) -> Option<u64> {
         let remaining = self.elsewhere.load(SeqCst).saturating_add_signed(self.balance());
         (now_s < self.until_s()).then_some(remaining.min(self.limit))
+    }
+
+    /// Sets an amount aside, unless others have set aside all that this node can still get.
+    pub fn hold(self: &Arc<Self>, amount: u64) -> Option<Hold> {
+        let elsewhere = if self.is_cut_off() { 0 } else { self.elsewhere.load(SeqCst) };
+        let left = elsewhere.saturating_add_signed(self.balance()).clamp(1, self.limit.max(1));
+        let amount = amount.min(self.limit);
+        self.held.fetch_update(SeqCst, SeqCst, |held| (held < left).then(|| held + amount)).ok()?;
+        Some(Hold { tally: Arc::clone(self), amount })
+    }
+
+    pub fn held(&self) -> u64 {
+        self.held.load(SeqCst)
     }
 
     /// Counts a request for metrics.
@@ -202,7 +230,13 @@ impl Tally {
 }
 
 fn signed(amount: u64) -> i64 {
-    amount.min(BudgetLimit::QUOTA_MAX).cast_signed()
+    amount.min(BudgetLimit::COST_MAX.0).cast_signed()
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.tally.held.fetch_sub(self.amount, SeqCst);
+    }
 }
 
 impl Drop for Wish {
@@ -212,8 +246,8 @@ impl Drop for Wish {
 }
 
 impl CountName {
-    /// The maximum length: three names and two slashes.
-    pub const BYTES_MAX: usize = 191;
+    /// The maximum length: three names, two slashes and a unit.
+    pub const BYTES_MAX: usize = 198;
 
     pub fn new(tenant: &str, budget: &str, consumer: Option<&str>) -> Self {
         Self(match consumer {
@@ -290,5 +324,17 @@ mod tests {
             lowered + workers.map(|worker| worker.join().unwrap()).iter().sum::<u64>()
         });
         assert_eq!(total, 100_000);
+    }
+
+    #[test]
+    fn estimates_are_held_while_anything_is_left_and_are_never_spent() {
+        let reachable = Arc::new(tally(10, 90, false));
+        let holds: Vec<_> = std::iter::from_fn(|| reachable.hold(40)).collect();
+        assert_eq!((holds.len(), reachable.remaining(0)), (3, Some(100)));
+        drop(holds);
+        assert_eq!(reachable.held(), 0);
+        let cut_off = Arc::new(tally(10, 90, true));
+        let first = cut_off.hold(u64::MAX);
+        assert!(first.is_some() && cut_off.hold(1).is_none());
     }
 }

@@ -101,8 +101,12 @@ mod tests {
     }
 
     fn request(consumer: usize) -> (UsageKey, Amounts) {
-        let key = UsageKey { tenant: "acme".parse().unwrap(), consumer: format!("c{consumer}").parse().ok() };
-        (key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3, cache_hits: 0 })
+        let key = UsageKey {
+            tenant: "acme".parse().unwrap(),
+            consumer: format!("c{consumer}").parse().ok(),
+            model: None,
+        };
+        (key, Amounts { requests: 1, bytes_up: 2, bytes_down: 3, ..Amounts::default() })
     }
 
     #[tokio::test(start_paused = true)]

@@ -35,7 +35,10 @@ impl<T: Copy + Default + PartialEq> Counters<T> {
                 let count = counter.take();
                 let has_counted = count != T::default();
                 if has_counted {
-                    taken.push((UsageKey { tenant: tenant.clone(), consumer: consumer.cloned() }, count));
+                    taken.push((
+                        UsageKey { tenant: tenant.clone(), consumer: consumer.cloned(), model: None },
+                        count,
+                    ));
                 }
                 has_counted || Rc::strong_count(counter) > 1
             };
@@ -77,7 +80,7 @@ mod tests {
             counters.of(&tenant, consumer).update(|count| count + 1);
             assert_eq!(
                 counters.take(),
-                [(UsageKey { tenant: tenant.clone(), consumer: consumer.cloned() }, 3)]
+                [(UsageKey { tenant: tenant.clone(), consumer: consumer.cloned(), model: None }, 3)]
             );
             assert!(!counters.is_empty());
             assert_eq!(counters.take(), []);

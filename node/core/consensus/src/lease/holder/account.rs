@@ -6,7 +6,7 @@ use std::time::Duration;
 use graticule_node_base::Moment;
 use graticule_node_base::shared::{Refill, TokenBucket};
 use graticule_node_policy::policy::{BudgetLimit, Quota};
-use graticule_node_routing::budget::{BudgetKey, Enforcement, Limiter, Reading};
+use graticule_node_routing::budget::{BudgetKey, Census, Enforcement, Limiter, Reading};
 
 use super::traffic::Traffic;
 use crate::lease::messages::{Grant, Listing, ReignId};
@@ -27,6 +27,8 @@ pub(super) struct Account {
     limiter: Arc<Limiter>,
     limit: BudgetLimit,
     traffic: Traffic,
+    /// The number of nodes that need no equal share, because their regions never charge the budget.
+    outsiders: u32,
     /// The demand in the last ask that listed the budget.
     reported: Option<Demand>,
     /// The last lease, which may have ended.
@@ -55,6 +57,7 @@ impl Account {
             limit: limiter.budget.limit,
             limiter,
             traffic: Traffic::new(now),
+            outsiders: 0,
             reported: None,
             lease: None,
             last_portion: Portion::NONE,
@@ -81,6 +84,14 @@ impl Account {
     /// Empties the bucket, because its lease is not reported any more.
     pub(super) fn close(self, now: Moment) {
         self.limiter.meter.bucket.set(Refill::default(), now);
+    }
+
+    pub(super) fn count_outsiders(&mut self, census: &Census) {
+        let outsiders = census.outside(self.limiter.regions.as_deref());
+        if outsiders != self.outsiders {
+            self.outsiders = outsiders;
+            self.applied = None;
+        }
     }
 
     pub(super) fn sample(&mut self, circumstances: Circumstances, now: Moment) {
@@ -123,7 +134,7 @@ impl Account {
 
     /// Returns what the node may spend, and until when.
     fn spendable(&self, quota: Quota, circumstances: Circumstances) -> (Enforcement, Portion, Moment) {
-        let equal = Portion::equal(quota.burst, circumstances.nodes);
+        let equal = Portion::equal(quota.burst, circumstances.nodes.saturating_sub(self.outsiders));
         let exact = if circumstances.clocks_agree { Enforcement::Exact } else { Enforcement::Approximate };
         match self.lease {
             _ if !circumstances.has_history => (Enforcement::Approximate, equal, Moment::MAX),

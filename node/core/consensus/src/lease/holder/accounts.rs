@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use graticule_node_base::Moment;
-use graticule_node_routing::budget::{BudgetKey, Budgets, Limiter};
+use graticule_node_routing::budget::{BudgetKey, Budgets, Census, Limiter};
 
 use super::account::{Account, Circumstances};
 
@@ -14,6 +14,7 @@ pub(super) struct Accounts {
     /// The position at which the next sample continues with the idle accounts.
     next: usize,
     has_fleet_wide: bool,
+    pub(super) census: Census,
 }
 
 /// Has everything that a pass needs to skip an account without reading it.
@@ -60,6 +61,7 @@ impl Accounts {
         self.next = from + Self::IDLE_SAMPLED_MAX;
         for (at, slot) in self.slots.iter_mut().enumerate() {
             if !slot.is_idle || (from..self.next).contains(&at) {
+                slot.account.count_outsiders(&self.census);
                 slot.account.sample(circumstances, now);
                 slot.is_idle = slot.account.is_idle();
             }

@@ -18,8 +18,21 @@ pub(super) struct Traffic {
     requested: Average,
     admitted: Average,
     current: RateEstimate,
+    /// Only for a budget of tokens.
+    tokens: Option<Box<TokenTraffic>>,
     /// Until when the last request keeps the budget in use.
     active_until: Option<Moment>,
+}
+
+/// The tokens of the requests. They arrive in lumps, so jumps of the rate are still detected by counting requests.
+#[derive(Debug, Default)]
+struct TokenTraffic {
+    requested: Average,
+    used: Average,
+    /// What the requests in flight will add to the averages.
+    reserved_per_second: f64,
+    /// The rate that pays the bucket's debt in the time in which the burst refills.
+    debt_per_second: f64,
 }
 
 /// The rate of a counter as an exponentially weighted average.
@@ -48,7 +61,13 @@ impl Traffic {
         let elapsed = now.since(std::mem::replace(&mut self.sampled, now));
         let admitted = meter.admitted();
         let requested = admitted + meter.exceeded();
-        if self.active_until.is_none() && requested == self.requested.counter {
+        // A request to a model can end long after it was counted.
+        let has_settled = meter
+            .tokens
+            .as_ref()
+            .zip(self.tokens.as_ref())
+            .is_some_and(|(counts, tokens)| counts.used() != tokens.used.counter);
+        if self.active_until.is_none() && !has_settled && requested == self.requested.counter {
             return false;
         }
         let memory = quota.map_or(0.0, |quota| 2.0 * f64::from(quota.burst) / quota.rate.per_second());
@@ -56,12 +75,26 @@ impl Traffic {
         self.admitted.observe(admitted, elapsed, memory);
         let events = self.requested.observe(requested, elapsed, memory);
         self.current.observe(events, elapsed, memory.max(2.0 * MEMORY_SECONDS_MIN));
-        if events > 0 {
+        if let Some(counts) = &meter.tokens {
+            let tokens = self.tokens.get_or_insert_default();
+            let used = counts.used();
+            tokens.used.observe(used, elapsed, memory);
+            tokens.requested.observe(used.saturating_add(counts.exceeded()), elapsed, memory);
+            tokens.reserved_per_second = counts.reserved() as f64 / memory;
+            tokens.debt_per_second = (-meter.bucket.state(now).0).max(0.0) / (memory / 2.0);
+        }
+        // Without a lease, a node would pay its debt from an equal share that others have leased.
+        let is_in_debt = self.tokens.as_ref().is_some_and(|tokens| tokens.debt_per_second > 0.0);
+        if events > 0 || has_settled || is_in_debt {
             self.active_until = Some(now + Duration::from_secs_f64(memory * MEMORIES_ACTIVE));
         } else if self.active_until.take_if(|until| *until <= now).is_some() {
             self.requested.per_second = 0.0;
             self.admitted.per_second = 0.0;
             self.current = RateEstimate::default();
+            if let Some(tokens) = &mut self.tokens {
+                tokens.requested.per_second = 0.0;
+                tokens.used.per_second = 0.0;
+            }
         }
         true
     }
@@ -70,9 +103,12 @@ impl Traffic {
         self.active_until.is_some()
     }
 
-    /// Returns the average number of all requests, and of the admitted ones, per second.
+    /// Returns the average number of all requests, and of the admitted ones, per second; or that of their tokens.
     pub(super) fn averages(&self) -> [f64; 2] {
-        [self.requested.per_second, self.admitted.per_second]
+        match &self.tokens {
+            Some(tokens) => [tokens.requested.per_second, tokens.used.per_second],
+            None => [self.requested.per_second, self.admitted.per_second],
+        }
     }
 
     /// Returns the demand, or `None` if the budget is idle.
@@ -84,7 +120,15 @@ impl Traffic {
         };
         let average = self.requested.per_second;
         let current = self.current.per_second().min(average * PEAK_FACTOR_MAX);
-        Some(Demand { current: share(current), average: share(average) })
+        let Some(tokens) = &self.tokens else {
+            return Some(Demand { current: share(current), average: share(average) });
+        };
+        let trend = if average > 0.0 { current / average } else { 0.0 };
+        let average = tokens.requested.per_second + tokens.reserved_per_second;
+        Some(Demand {
+            current: share((average * trend).max(tokens.debt_per_second)),
+            average: share(average),
+        })
     }
 }
 
@@ -96,8 +140,10 @@ const PEAK_FACTOR_MAX: f64 = 8.0;
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_policy::policy::BudgetLimit;
-    use graticule_node_routing::budget::Budgets;
+    use graticule_node_base::client_key::ClientKey;
+    use graticule_node_http::headers::Headers;
+    use graticule_node_policy::policy::{BudgetLimit, Content, TenantIndex};
+    use graticule_node_routing::budget::{BudgetRequest, Budgets};
 
     use super::*;
     use crate::lease::testing::{at, budgets};
@@ -196,5 +242,38 @@ mod tests {
         assert!(budget.traffic.sample(meter, Some(budget.quota), at(0)));
         assert!(budget.traffic.averages().iter().all(|average| average.is_finite()));
         assert!(budget.demand().unwrap().current < WHOLE);
+    }
+
+    #[test]
+    fn demand_for_tokens_follows_what_requests_use_and_not_their_estimates() {
+        let mut budget = Sampled::new("unit = 'tokens', rate = '60000/m'");
+        let refill =
+            graticule_node_base::shared::Refill { per_second: 1_000.0, capacity: 60_000, until: Moment::MAX };
+        budget.budgets.all()[0].meter.bucket.set(refill, at(0));
+        for _ in 0..900 {
+            let request = BudgetRequest {
+                content: Content {
+                    method: &http::Method::POST,
+                    path: "/",
+                    query: "",
+                    headers: &Headers::new(),
+                },
+                alternatives: &[],
+                client: ClientKey::of([192, 0, 2, 1].into()),
+                address: None,
+                consumer: None,
+                subject: None,
+                now: at(budget.millis),
+            };
+            let reservation = budget.budgets.reserve(TenantIndex(0), &request, 2_000).unwrap();
+            budget.run(5, 0, 0);
+            reservation.settle(300, at(budget.millis));
+            budget.run(5, 0, 0);
+        }
+        let Demand { current, average } = budget.demand().unwrap();
+        assert!(
+            current.abs_diff(300_000) < 15_000 && average.abs_diff(300_000) < 15_000,
+            "{current}, {average}"
+        );
     }
 }

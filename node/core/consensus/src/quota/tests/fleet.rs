@@ -286,6 +286,7 @@ impl Fleet {
             has_quotas: true,
             nodes,
             position: at as u32,
+            census: None,
             now: Moment::from_millis(self.time),
             now_s: self.time / 1_000,
         };

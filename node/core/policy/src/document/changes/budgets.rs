@@ -45,7 +45,7 @@ fn change(old: &Budget, new: &Budget) -> String {
 }
 
 fn limit(budget: &Budget) -> String {
-    format!("{}{}", budget.limit, if budget.shadow { " (shadow)" } else { "" })
+    format!("{}{}", budget.limit_shown(), if budget.shadow { " (shadow)" } else { "" })
 }
 
 #[cfg(test)]
@@ -103,5 +103,16 @@ mod tests {
         let found = compared("a = { rate = '9/s' }", "a = { rate = '1/s', methods = ['PUT'] }");
         let text = "budget a counts other requests and allows 1/s, burst 1 instead of 9/s, burst 9";
         assert_eq!(found, [Difference::new(Effect::Widens, text)]);
+    }
+
+    #[test]
+    fn other_unit_widens_even_with_a_lower_number() {
+        let found = compared("a = { rate = '60/s' }", "a = { rate = '6/m', unit = 'tokens' }");
+        let text = "budget a allows 6 tokens/m, burst 6 instead of 60/s, burst 60";
+        assert_eq!(found, [Difference::new(Effect::Widens, text)]);
+        let found =
+            compared("a = { quota = '3/day', unit = 'cost' }", "a = { quota = '2.50/day', unit = 'cost' }");
+        let text = "budget a allows quota 2.5 in cost/day instead of quota 3 in cost/day";
+        assert_eq!(found, [Difference::new(Effect::Narrows, text)]);
     }
 }

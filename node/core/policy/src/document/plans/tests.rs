@@ -78,11 +78,23 @@ fn keys_are_replaced_named_tables_and_routes_merged_and_matches_added() {
     let policy = loaded(&[plan(PRO), tenant("a", own)]).policy;
     let a = &policy.tenants[0];
     assert_eq!((a.weight, a.claims.len(), regions(&policy, 0)), (2, 2, vec!["us"]));
-    let budgets: Vec<_> = a.budgets.iter().map(|budget| (&*budget.name, budget.limit.to_string())).collect();
+    let budgets: Vec<_> = a.budgets.iter().map(|budget| (&*budget.name, budget.limit_shown())).collect();
     assert!(budgets[0].0 == "each" && budgets[1].1.contains("7/s"), "{budgets:?}");
     let [route] = &a.gate.as_ref().unwrap().routes[..] else { panic!("one route") };
     assert_eq!(&*route.rewrite.as_ref().unwrap().table, "/a");
     assert_eq!(route.depths.access, "/open".len(), "the plan's `access` stays");
+}
+
+#[test]
+fn budget_that_replaces_one_of_the_plan_keeps_only_its_unit() {
+    let text = format!("{PRO}budgets.ai = {{ unit = 'tokens', rate = '60/m', burst = 5 }}");
+    for (keys, expected) in [("", "600 tokens/m, burst 600"), (", unit = 'requests'", "600/m, burst 10")] {
+        let own = format!("budgets.ai = {{ rate = '600/m'{keys} }}");
+        assert_eq!(
+            loaded(&[plan(&text), tenant("a", &own)]).policy.tenants[0].budgets[0].limit_shown(),
+            expected
+        );
+    }
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! `[budgets.NAME]`: limits for the rate, the concurrency or the number of requests.
+//! `[budgets.NAME]`: limits for the rate, the concurrency or the number of requests, or for tokens and cost.
 
 use graticule_node_base::calendar::Period;
+use graticule_node_base::cost::Cost;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::network_readers::network_set;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
@@ -11,7 +12,9 @@ use graticule_node_reader::value_readers::{
 
 use super::{TenantDocument, content};
 use crate::digest::Canonical;
-use crate::policy::{Budget, BudgetExceptions, BudgetLimit, ConsumerName, Counted, Gate, Quota, Rate};
+use crate::policy::{
+    Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate, Quota, Rate,
+};
 
 /// Reads all budgets of a tenant, ordered by name.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Budget>>> {
@@ -57,13 +60,20 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let name = name(diagnostics, entry);
     let condition = content::condition(&table);
+    let unit = unit(&table)?;
     let limit = if table.entry("quota").is_some() {
-        calendar_limit(&table)
+        calendar_limit(&table, unit)
     } else {
         if let Some(entry) = table.entry("first_day") {
             diagnostics.error_with(entry.location, "`first_day` applies only to a `quota`", "remove it");
         }
-        if table.entry("in_flight_max").is_some() { concurrency_limit(&table) } else { rate_limit(&table) }
+        if table.entry("in_flight_max").is_some() {
+            concurrency_limit(&table)
+        } else if unit == BudgetUnit::Tokens {
+            token_rate_limit(&table)
+        } else {
+            rate_limit(&table)
+        }
     };
     let shadow = table.or("shadow", false, boolean);
     let consumer = table.optional("consumer", parsed).map(|consumer| consumer.value);
@@ -85,10 +95,32 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
         consumer,
         except,
         count,
+        unit,
         limit: limit?,
         shadow,
         expose,
     })
+}
+
+/// Returns `None` if the limit cannot be read in the unit.
+fn unit(table: &Table<'_>) -> Option<BudgetUnit> {
+    if table.entry("unit").is_none() {
+        return Some(BudgetUnit::Requests);
+    }
+    let Located { value: unit, location } = table.optional("unit", one_of(UNITS))?;
+    if unit == BudgetUnit::Cost && table.entry("quota").is_none() {
+        let help = "write `quota = \"25.50/month\"`, or limit the rate with `unit = \"tokens\"`";
+        table.diagnostics().error_with(location, "only a `quota` can limit cost", help);
+        return None;
+    }
+    if unit != BudgetUnit::Requests {
+        for entry in ["in_flight_max", "count"].into_iter().filter_map(|key| table.entry(key)) {
+            let message = format!("`{}` does not apply to a budget of {}", entry.key, unit.label());
+            let help = "remove it, or move it to a budget of its own without `unit`";
+            table.diagnostics().error_with(entry.location, message, help);
+        }
+    }
+    Some(unit)
 }
 
 fn counted(table: &Table<'_>, limit: Option<BudgetLimit>) -> Counted {
@@ -129,14 +161,16 @@ fn name(diagnostics: &Diagnostics, entry: &Entry) -> Option<Box<str>> {
     None
 }
 
-fn calendar_limit(table: &Table<'_>) -> Option<BudgetLimit> {
+fn calendar_limit(table: &Table<'_>, unit: BudgetUnit) -> Option<BudgetLimit> {
     let diagnostics = table.diagnostics();
     for entry in ["rate", "burst", "strict", "in_flight_max"].into_iter().filter_map(|key| table.entry(key)) {
         let message = format!("`{}` does not apply to a budget with `quota`", entry.key);
         diagnostics.error_with(entry.location, message, "remove it, or move it to a budget of its own");
     }
     let is_per_consumer = table.or("per", false, one_of(&[("tenant", false), ("consumer", true)]));
-    let (limit, mut period) = table.optional("quota", calendar_quota)?.value;
+    let (limit, mut period) = table
+        .optional("quota", |diagnostics: &Diagnostics, node: &Node| calendar_quota(diagnostics, node, unit))?
+        .value;
     match &mut period {
         Period::Month { first_day } => *first_day = table.or("first_day", *first_day, count(1..=31)),
         Period::Week { first_day } => *first_day = table.or("first_day", *first_day, weekday),
@@ -150,16 +184,27 @@ fn calendar_limit(table: &Table<'_>) -> Option<BudgetLimit> {
     Some(BudgetLimit::Calendar { limit, period, is_per_consumer })
 }
 
-fn calendar_quota(diagnostics: &Diagnostics, node: &Node) -> Option<(u64, Period)> {
+fn calendar_quota(diagnostics: &Diagnostics, node: &Node, unit: BudgetUnit) -> Option<(u64, Period)> {
     let parse = |text: &str| {
         let (limit, name) = text.split_once('/')?;
-        let limit = limit.trim().parse().ok().filter(|limit| (1..=BudgetLimit::QUOTA_MAX).contains(limit))?;
+        let limit = limit.trim().replace('_', "");
+        let limit = if unit == BudgetUnit::Cost {
+            limit.parse::<Cost>().ok().filter(|cost| (Cost(1)..=BudgetLimit::COST_MAX).contains(cost))?.0
+        } else {
+            limit.parse().ok().filter(|limit| (1..=BudgetLimit::QUOTA_MAX).contains(limit))?
+        };
         Some((limit, Period::ALL.into_iter().find(|period| period.name() == name.trim())?))
     };
     let quota = node.as_text().and_then(parse);
     if quota.is_none() {
-        let expected =
-            format!("a quota such as \"1000000/month\", of 1 to {} requests", BudgetLimit::QUOTA_MAX);
+        let expected = if unit == BudgetUnit::Cost {
+            format!(
+                "a quota such as \"25.50/month\", above 0 and up to {}, without a currency",
+                BudgetLimit::COST_MAX
+            )
+        } else {
+            format!("a quota such as \"1000000/month\", of 1 to {} {}", BudgetLimit::QUOTA_MAX, unit.label())
+        };
         let help = "the periods are `minute`, `hour`, `day`, `week` and `month`; for others, use `rate`";
         mismatch_with(diagnostics, node, &expected, Some(help.to_owned()));
     }
@@ -216,6 +261,43 @@ fn rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
     Some(limit(quota))
 }
 
+fn token_rate_limit(table: &Table<'_>) -> Option<BudgetLimit> {
+    if let Some(strict) = table.optional("strict", boolean).filter(|strict| strict.value) {
+        let message =
+            "a budget of tokens cannot be strict, because a request's tokens are known only at its end";
+        table.diagnostics().error_with(strict.location, message, "remove `strict`");
+    }
+    let per_client = table.or("per", None, one_of(PER));
+    let Located { value: rate, location } = table.required("rate", token_rate)?;
+    let per_minute = (u64::from(rate.requests()) * 60).div_ceil(rate.seconds().into());
+    let burst =
+        table.or("burst", per_minute.min(Rate::TOKENS_MAX.into()) as u32, count(1..=Rate::TOKENS_MAX));
+    if rate.seconds() >= LONG_PERIOD_SECONDS && table.entry("burst").is_none() {
+        let message =
+            format!("without `burst`, `{rate}` admits only the {burst} tokens of one minute at once");
+        let help = format!(
+            "add `burst = {}` to admit all at once, or use `quota` instead of `rate`",
+            rate.requests()
+        );
+        table.diagnostics().warn(location, message, help);
+    }
+    let quota = Quota { rate, burst };
+    Some(per_client.map_or(BudgetLimit::Fleet { quota, strict: false }, |limit| limit(quota)))
+}
+
+fn token_rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
+    let rate = node.as_text().and_then(|text| Rate::parse(text, Rate::TOKENS_MAX).ok());
+    if rate.is_none() {
+        let expected = format!(
+            "a rate such as \"200000/m\", of 1 to {} tokens in 1 s to 366 days, and at most {} a second",
+            Rate::TOKENS_MAX,
+            Rate::REQUESTS_MAX
+        );
+        mismatch_with(diagnostics, node, &expected, Some(RATE_HELP.to_owned()));
+    }
+    rate
+}
+
 /// Returns the time between two requests at a rate, rounded to a tenth of its unit.
 fn interval(rate: Rate) -> String {
     let seconds = rate.per_second().recip();
@@ -231,8 +313,7 @@ fn rate(diagnostics: &Diagnostics, node: &Node) -> Option<Rate> {
             "a rate such as \"1000/s\", \"20/15m\" or \"5/d\", of 1 to {} requests in 1 s to 366 days",
             Rate::REQUESTS_MAX
         );
-        let help = "the units are s, m, h, d, w, month and year; write large numbers as `1_000`";
-        mismatch_with(diagnostics, node, &expected, Some(help.to_owned()));
+        mismatch_with(diagnostics, node, &expected, Some(RATE_HELP.to_owned()));
     }
     rate
 }
@@ -251,6 +332,7 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
             Canonical::of("quota").number(limit).text(&period.to_string()).number(is_per_consumer.into())
         }
     };
+    let limit = if budget.is_for_models() { Canonical::of(budget.unit.label()).list([limit]) } else { limit };
     let canonical = content::canonical_condition(&budget.condition)
         .text(&budget.name)
         .list([limit])
@@ -270,7 +352,7 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
 const KEYS: &[Key] = &[
     key("rate", "\"1000/s\""),
     keys("burst per strict shadow in_flight_max path_prefix methods header query cookie consumer"),
-    keys("except count expose quota first_day"),
+    keys("except count expose quota first_day unit"),
 ];
 const EXCEPT_KEYS: &[Key] = &[keys("consumers networks")];
 /// Creates the limit for each client.
@@ -281,6 +363,9 @@ const PER: &[(&str, Option<PerClient>)] = &[
     ("consumer", Some(BudgetLimit::PerConsumer)),
     ("subject", Some(BudgetLimit::PerSubject)),
 ];
+const UNITS: &[(&str, BudgetUnit)] =
+    &[("requests", BudgetUnit::Requests), ("tokens", BudgetUnit::Tokens), ("cost", BudgetUnit::Cost)];
+const RATE_HELP: &str = "the units are s, m, h, d, w, month and year; write large numbers as `1_000`";
 const COUNT: &[(&str, Counted)] =
     &[("authorized", Counted::Authorized), ("refused", Counted::Refused), ("all", Counted::All)];
 /// Rates over this many seconds or more are meant as an amount, not as a pace.
@@ -298,7 +383,7 @@ mod tests {
 
     fn read(budgets: &str) -> Result<String, String> {
         let (document, found) = check_tenant(&tenant_with_budgets("a", budgets), None);
-        document.map(|document| document.budgets[0].limit.to_string()).ok_or_else(|| shown(&found))
+        document.map(|document| document.budgets[0].limit_shown()).ok_or_else(|| shown(&found))
     }
 
     #[test]
@@ -374,6 +459,14 @@ mod tests {
             ("a = { rate = '5/s', per = 'address', consumer = 'b', count = 'refused' }", "have no consumer"),
             ("a = { rate = '5/s', except = ['gold'] }", "write `except = { consumers"),
             ("a = { rate = '20/15M' }", "the units are"),
+            ("a = { rate = '5/s', unit = 'token' }", "did you mean `tokens`"),
+            ("a = { rate = '5/s', unit = 'tokens', strict = true }", "cannot be strict"),
+            ("a = { rate = '200000000/s', unit = 'tokens' }", "at most 100000000 a second"),
+            ("a = { rate = '5/s', unit = 'tokens', per = 'address', count = 'all' }", "without `unit`"),
+            ("a = { in_flight_max = 5, unit = 'tokens' }", "without `unit`"),
+            ("a = { rate = '5/s', unit = 'cost' }", "only a `quota`"),
+            ("a = { quota = '$5/month', unit = 'cost' }", "without a currency"),
+            ("a = { quota = '0.0/month', unit = 'cost' }", "above 0"),
             ("'a\"b' = { rate = '5/s' }", "expected a name"),
         ] {
             let error = read(wrong).unwrap_err();
@@ -386,6 +479,7 @@ mod tests {
         let keys = [
             "burst = 5",
             "burst = 6",
+            "burst = 5, unit = 'tokens'",
             "strict = true",
             "shadow = true",
             "per = 'address'",
@@ -399,5 +493,18 @@ mod tests {
             check_tenant(&source, None).0.unwrap().digest()
         };
         assert_eq!(BTreeSet::from(keys.map(digest)).len(), keys.len());
+    }
+
+    #[test]
+    fn burst_of_tokens_is_the_rate_of_one_minute_by_default() {
+        for (keys, expected) in [
+            ("rate = '180_000_000/m'", "180000000 tokens/m, burst 180000000"),
+            ("rate = '100/s', per = 'address'", "100 tokens/s per address, burst 6000"),
+            ("rate = '100000000/s'", "100000000 tokens/s, burst 4000000000"),
+            ("rate = '6000/h'", "6000 tokens/h, burst 100"),
+            ("quota = '5_000/month'", "quota 5000 tokens/month"),
+        ] {
+            assert_eq!(read(&format!("a = {{ unit = 'tokens', {keys} }}")).unwrap(), expected);
+        }
     }
 }

@@ -55,7 +55,10 @@ fn merge_entries(inherited: &mut Vec<Entry>, own: Vec<Entry>, combine: fn(&mut E
 
 fn merge_key(inherited: &mut Entry, mut own: Entry) {
     match (own.key.as_str(), &mut inherited.node.value, &mut own.node.value) {
-        ("budgets" | "consumers" | "models" | "named_pools", Value::Table(named), Value::Table(more)) => {
+        ("budgets", Value::Table(named), Value::Table(more)) => {
+            merge_entries(named, std::mem::take(more), replace_budget);
+        }
+        ("consumers" | "models" | "named_pools", Value::Table(named), Value::Table(more)) => {
             merge_entries(named, std::mem::take(more), replace);
         }
         ("match", Value::List(matches), Value::List(more)) => matches.append(more),
@@ -65,6 +68,16 @@ fn merge_key(inherited: &mut Entry, mut own: Entry) {
 }
 
 fn replace(inherited: &mut Entry, own: Entry) {
+    *inherited = own;
+}
+
+/// Keeps the plan's `unit`, so that a tenant's higher number of tokens is not read as requests.
+fn replace_budget(inherited: &mut Entry, mut own: Entry) {
+    if let (Value::Table(kept), Value::Table(keys)) = (&mut inherited.node.value, &mut own.node.value) {
+        kept.retain(|entry| entry.key == "unit");
+        merge_entries(kept, std::mem::take(keys), replace);
+        std::mem::swap(kept, keys);
+    }
     *inherited = own;
 }
 

@@ -7,7 +7,7 @@ use http::Method;
 use proptest::prelude::*;
 
 use super::*;
-use crate::budget::Reading;
+use crate::budget::{Reading, Reservation};
 
 /// Who sends a request to whom, and when.
 #[derive(Clone, Copy, Default)]
@@ -45,7 +45,7 @@ impl Call {
     fn remaining(self, budgets: &Budgets) -> Vec<(u32, Option<u64>)> {
         self.with_request(|tenant, request| {
             budgets
-                .remaining(tenant, request)
+                .remaining(tenant, BudgetUnit::Requests, request)
                 .map(|remaining| (remaining.requests, remaining.seconds))
                 .collect()
         })
@@ -256,4 +256,95 @@ proptest! {
             *credit -= 250 * u64::from(is_admitted);
         }
     }
+}
+
+/// Calls `test` with 6,000 tokens a minute, for the whole tenant and for each client.
+fn with_tokens(keys: &str, test: impl Fn(&Budgets)) {
+    for per in ["tenant", "address"] {
+        let budgets = budgets(&format!("a = {{ unit = 'tokens', rate = '6000/m', per = '{per}'{keys} }}"));
+        let meter = &budgets.all()[0].meter;
+        meter
+            .bucket
+            .set(Refill { per_second: 100.0, capacity: 6_000, until: Moment::MAX }, Moment::default());
+        meter.publish(Reading { enforcement: Enforcement::Exact, share: 1.0, ..Reading::default() });
+        test(&budgets);
+    }
+}
+
+/// The error is `Retry-After`.
+fn reserve(budgets: &Budgets, tokens: u64, millis: u64) -> Result<Reservation, u64> {
+    let reserved = Call::at(millis).with_request(|tenant, request| budgets.reserve(tenant, request, tokens));
+    reserved.map_err(|exceeded| exceeded.retry_after_seconds())
+}
+
+fn tokens_left(budgets: &Budgets) -> u32 {
+    Call::at(0).with_request(|tenant, request| {
+        budgets.remaining(tenant, BudgetUnit::Tokens, request).next().unwrap().requests
+    })
+}
+
+#[test]
+fn prompt_beyond_the_burst_is_served_and_its_debt_delays_the_next_one() {
+    with_tokens("", |budgets| {
+        reserve(budgets, 20_000, 0).unwrap().settle(26_000, Moment::default());
+        assert_eq!(reserve(budgets, 1, 0).unwrap_err(), 201);
+        assert!(reserve(budgets, 1, 199_000).is_err());
+        assert!(reserve(budgets, 1, 201_000).is_ok());
+    });
+}
+
+#[test]
+fn estimate_is_replaced_by_what_was_used_or_refunded() {
+    with_tokens(", expose = true", |budgets| {
+        let [settled, dropped] = [1_000, 2_000].map(|tokens| reserve(budgets, tokens, 0).unwrap());
+        assert_eq!(tokens_left(budgets), 3_000);
+        settled.charge(50, Moment::default());
+        settled.settle(300, Moment::default());
+        assert_eq!(tokens_left(budgets), 3_650);
+        drop(dropped);
+        assert_eq!(tokens_left(budgets), 5_650);
+        let counts = budgets.all()[0].meter.tokens.as_ref().unwrap();
+        assert_eq!([counts.used(), counts.reserved()], [350, 0]);
+    });
+}
+
+#[test]
+fn late_refund_does_not_enlarge_the_burst() {
+    with_tokens("", |budgets| {
+        reserve(budgets, 5_000, 0).unwrap().settle(0, Moment::from_millis(100_000));
+        let concurrent: Vec<_> = std::iter::from_fn(|| reserve(budgets, 1_000, 100_000).ok()).collect();
+        assert_eq!(concurrent.len(), 6);
+    });
+}
+
+#[test]
+fn requests_and_tokens_do_not_use_each_others_budgets() {
+    with_tokens(", expose = true", |budgets| {
+        let _all = reserve(budgets, 9_000, 0).unwrap();
+        assert_eq!((Call::at(0).admitted_of_ten(budgets), Call::at(0).remaining(budgets)), (10, vec![]));
+    });
+    let of_requests = budgets("a = { rate = '5/s' }");
+    let _nothing = reserve(&of_requests, 9_000, 0).unwrap();
+    assert_eq!(Call::at(0).admitted_of_ten(&of_requests), 5);
+}
+
+#[test]
+fn absurd_usage_never_turns_into_credit() {
+    with_tokens("", |budgets| {
+        let reservation = reserve(budgets, u64::MAX, 0).unwrap();
+        for _ in 0..1_000 {
+            reservation.charge(u64::MAX, Moment::default());
+            assert!(reserve(budgets, 1, 0).is_err());
+        }
+    });
+}
+
+#[test]
+fn shadow_budget_of_tokens_only_counts() {
+    with_tokens(", shadow = true", |budgets| {
+        for _ in 0..3 {
+            reserve(budgets, 7_000, 0).unwrap().settle(7_000, Moment::default());
+        }
+        assert_eq!(budgets.all()[0].meter.tokens.as_ref().unwrap().exceeded(), 14_000);
+    });
 }

@@ -200,3 +200,13 @@ fn key_of_a_client_is_that_of_earlier_builds() {
         [(0x2cb7_7548_e24b_e424, Duration::from_hours(1))]
     );
 }
+
+#[test]
+fn debt_of_tokens_survives_a_restart() {
+    let policy = policy_with_budgets("all = { unit = 'tokens', rate = '600/m' }");
+    let budgets = running(Budgets::new(&policy, 7), STOP);
+    budgets.all()[0].meter.bucket.charge(3_000, STOP);
+    let file = saved(&budgets, &policy, STOP).unwrap().encode("de-1", WALL);
+    let has_tokens = |minutes| restarted(&file, &policy, minutes).all()[0].meter.bucket.check(START).is_ok();
+    assert_eq!([3, 5].map(has_tokens), [false, true]);
+}

@@ -207,3 +207,14 @@ fn local_budget_is_measured_but_never_listed() {
         assert!(account.limiter.meter.reading().demand > 0.0);
     }
 }
+
+#[test]
+fn equal_share_of_tokens_leaves_out_the_nodes_that_cannot_serve() {
+    let elsewhere = graticule_node_base::RegionIndex::new(200).unwrap();
+    for (keys, burst) in [("rate = '100/m', unit = 'tokens'", 50), (LENIENT, 25)] {
+        let mut account = idle(keys);
+        account.count_outsiders(&[elsewhere; 2].into_iter().collect());
+        account.sample(FLEET, at(100));
+        assert_eq!(account.limiter.meter.bucket.state(at(100)).1.capacity, burst, "{keys}");
+    }
+}

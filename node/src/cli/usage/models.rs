@@ -1,0 +1,148 @@
+//! The usage of models as numbers, as sums of several nodes, and as rows.
+
+use graticule_node_api::{ModelTotal, ModelUsage};
+use graticule_node_core::cost::Cost;
+
+use super::csv;
+use crate::cli::output::table;
+
+/// The numbers of a [`ModelUsage`] in the order of its fields. The cost is in billionths, and 0 without a price.
+pub(super) type Numbers = [u64; 7];
+
+pub(super) fn numbers(usage: &ModelUsage) -> Numbers {
+    let cost: Option<Cost> = usage.cost.as_ref().and_then(|cost| cost.parse().ok());
+    [
+        usage.model_requests,
+        usage.input_tokens,
+        usage.cached_input_tokens,
+        usage.cache_write_tokens,
+        usage.output_tokens,
+        usage.estimated_requests,
+        cost.unwrap_or_default().0,
+    ]
+}
+
+/// Replaces the numbers. A usage without a cost gets none.
+pub(super) fn set_numbers(usage: &mut ModelUsage, numbers: Numbers) {
+    let billionths;
+    [
+        usage.model_requests,
+        usage.input_tokens,
+        usage.cached_input_tokens,
+        usage.cache_write_tokens,
+        usage.output_tokens,
+        usage.estimated_requests,
+        billionths,
+    ] = numbers;
+    if let Some(cost) = &mut usage.cost {
+        *cost = Cost(billionths).to_string();
+    }
+}
+
+/// Returns the fields of a row: provider, model and numbers. A missing cost is empty.
+pub(super) fn fields(usage: &ModelUsage) -> Vec<String> {
+    let [counts @ .., _] = numbers(usage);
+    let names = [usage.provider.clone(), usage.model.clone()];
+    names
+        .into_iter()
+        .chain(counts.map(|count| count.to_string()))
+        .chain([usage.cost.clone().unwrap_or_default()])
+        .collect()
+}
+
+/// Reads the [`fields`] that follow provider and model.
+pub(super) fn read_numbers(fields: &[&str]) -> Option<Numbers> {
+    let (cost, counts) = fields.split_last()?;
+    let cost = if cost.is_empty() { Cost(0) } else { cost.parse().ok()? };
+    let numbers: Option<Vec<u64>> =
+        counts.iter().map(|count| count.parse().ok()).chain([Some(cost.0)]).collect();
+    numbers?.try_into().ok()
+}
+
+/// Orders totals by their names, and adds up those with the same.
+pub(super) fn add_up(totals: &mut Vec<ModelTotal>) {
+    fn names(total: &ModelTotal) -> (&str, Option<&str>, &str, &str) {
+        (&total.tenant, total.consumer.as_deref(), &total.usage.provider, &total.usage.model)
+    }
+    totals.sort_by(|one, other| names(one).cmp(&names(other)));
+    totals.dedup_by(|next, total| {
+        let is_same = names(next) == names(total);
+        if is_same {
+            let [before, more] = [&total.usage, &next.usage].map(numbers);
+            total.usage.cost = total.usage.cost.take().or(next.usage.cost.take());
+            set_numbers(&mut total.usage, std::array::from_fn(|at| before[at].saturating_add(more[at])));
+        }
+        is_same
+    });
+}
+
+pub(super) fn totals_table(totals: &[ModelTotal]) -> String {
+    let row = |total: &ModelTotal| {
+        let names =
+            [total.tenant.clone(), total.consumer.clone().unwrap_or_else(|| "(anonymous)".to_owned())];
+        let fields = fields(&total.usage)
+            .into_iter()
+            .map(|field| if field.is_empty() { "-".to_owned() } else { field });
+        names.into_iter().chain(fields).collect()
+    };
+    let rows: Vec<Vec<_>> = totals.iter().map(row).collect();
+    table(
+        &[
+            "TENANT",
+            "CONSUMER",
+            "PROVIDER",
+            "MODEL",
+            "REQUESTS",
+            "INPUT",
+            "CACHED",
+            "CACHE WRITE",
+            "OUTPUT",
+            "ESTIMATED",
+            "COST",
+        ],
+        &rows,
+    )
+}
+
+pub(super) fn totals_csv(month: &str, totals: &[ModelTotal]) -> String {
+    let mut text = [TOTALS_HEADER, csv::LINE_END].concat();
+    for total in totals {
+        let fields = fields(&total.usage);
+        let mut row = vec![month, &total.tenant, total.consumer.as_deref().unwrap_or_default()];
+        row.extend(fields.iter().map(String::as_str));
+        text.push_str(&csv::row(&row));
+    }
+    text
+}
+
+const TOTALS_HEADER: &str = "month,tenant,consumer,provider,model,model_requests,input_tokens,cached_input_tokens,\
+                             cache_write_tokens,output_tokens,estimated_requests,cost";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn costs_of_nodes_add_up_exactly_and_a_model_without_a_price_has_none() {
+        let total = |(model, cost): (&str, Option<&str>)| {
+            let usage = ModelUsage {
+                provider: "eu".to_owned(),
+                model: model.to_owned(),
+                model_requests: 1,
+                input_tokens: 20,
+                cached_input_tokens: 3,
+                cache_write_tokens: 4,
+                output_tokens: 5,
+                estimated_requests: 0,
+                cost: cost.map(str::to_owned),
+            };
+            ModelTotal { tenant: "acme".to_owned(), consumer: None, usage }
+        };
+        let mut totals =
+            [("a", None), ("@b", None), ("a", Some("0.1")), ("a", Some("0.2"))].map(total).to_vec();
+        add_up(&mut totals);
+        let text = totals_csv("2026-12", &totals);
+        let rows: Vec<_> = text.lines().skip(1).collect();
+        assert_eq!(rows, ["2026-12,acme,,eu,'@b,1,20,3,4,5,0,", "2026-12,acme,,eu,a,3,60,9,12,15,0,0.3"]);
+    }
+}
