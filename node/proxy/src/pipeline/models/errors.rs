@@ -81,7 +81,7 @@ pub(in crate::pipeline) fn finish(
 ) {
     match record.refusal() {
         Some(reason) if !response.status().is_success() => {
-            set_refusal_body(response, reason, format(route, path))
+            set_refusal_body(response, reason, format(route, path));
         }
         _ => record_refusal(record, response.headers()),
     }
