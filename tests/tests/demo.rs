@@ -75,7 +75,7 @@ fn text_output_shows_requests_and_commands_to_try() {
 }
 
 #[test]
-fn printed_commands_change_a_rule_on_all_nodes() {
+fn printed_commands_ask_a_model_and_change_a_rule_on_all_nodes() {
     run_test_alone(LIMIT, async {
         let mut command = Command::new(graticule());
         command.args(["demo", "--nodes-per-region", "1", "--no-wan-delay"]);
@@ -92,6 +92,12 @@ fn printed_commands_change_a_rule_on_all_nodes() {
         let edge: SocketAddr = edge.expect("the address of a node in us-east");
         let ask = async || ask(edge, &TestRequest::get("globe.example", "/hello")).await;
         served_at_home("us-east", ask).await;
+        for part in ["/chat/completions", "/summarise"] {
+            let mut shell = Command::new("sh");
+            let output = shell.args(["-c", line(part)]).env("no_proxy", "127.0.0.1").output().await.unwrap();
+            let text = String::from_utf8_lossy(&output.stdout);
+            assert!(text.contains("stand-in provider in eu-central"), "{text}");
+        }
         for part in ["sed -i ", "graticule apply "] {
             let status = Command::new("sh").args(["-c", line(part)]).status().await.unwrap();
             assert!(status.success(), "{}", line(part));
@@ -190,7 +196,7 @@ impl Demo {
             assert_eq!(nodes.iter().filter(|node| node.region == region).count(), 2, "{nodes:?}");
             assert_eq!(backends.iter().filter(|backend| backend.region == region).count(), 2, "{backends:?}");
         }
-        assert_eq!((nodes.len(), backends.len(), tenants.len()), (6, 6, 6));
+        assert_eq!((nodes.len(), backends.len(), tenants.len()), (6, 6, 7));
         assert!(nodes.iter().all(|node| node.name.starts_with(&node.region)));
         assert!(tenants.iter().all(|tenant| !tenant.hosts.is_empty() && !tenant.residency.is_empty()));
         let mut places: Vec<_> = nodes.iter().flat_map(|node| [node.http, node.https, node.admin]).collect();

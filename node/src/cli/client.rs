@@ -139,6 +139,16 @@ pub(crate) async fn get(
     Server { address, tls: None }.send(head(Method::GET, path, headers), Bytes::new()).await
 }
 
+/// Like [`get`], for a POST request.
+pub(crate) async fn post(
+    address: &str,
+    path: &str,
+    headers: &[(HeaderName, &str)],
+    body: Bytes,
+) -> Result<Response<Bytes>, HttpError> {
+    Server { address, tls: None }.send(head(Method::POST, path, headers), body).await
+}
+
 fn head(method: Method, path: &str, headers: &[(HeaderName, &str)]) -> request::Builder {
     let head = Request::builder().method(method).uri(path);
     headers.iter().fold(head, |head, (name, value)| head.header(name, *value))

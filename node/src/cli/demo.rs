@@ -18,6 +18,7 @@ mod backend;
 mod files;
 mod fleet;
 mod incidents;
+mod models;
 mod plan;
 mod samples;
 mod show;

@@ -26,7 +26,8 @@ fn answer(place: &str, endpoint: Endpoint, body: &[u8]) -> Result<Response<Vec<u
     let text = format!(
         "This is a stand-in provider in {place}, not a language model. Your prompt has about {input} tokens."
     );
-    let tokens = Tokens { input, output: text.split(' ').count() as u64, ..Tokens::default() };
+    let output = if endpoint == Endpoint::Embeddings { 0 } else { text.split(' ').count() as u64 };
+    let tokens = Tokens { input, output, ..Tokens::default() };
     let mut whole = whole_response(endpoint, &text, &tokens)?;
     whole["id"] = "stand-in".into();
     whole["model"] = request.alias().into();
@@ -63,8 +64,13 @@ fn whole_response(endpoint: Endpoint, text: &str, tokens: &Tokens) -> Result<Val
             }],
             "usage": { "input_tokens": input, "output_tokens": output, "total_tokens": tokens.total() },
         })),
-        Endpoint::Embeddings | Endpoint::Models | Endpoint::Model => {
-            Err(ApiError::unsupported("model", "is a stand-in, which only answers with text"))
+        Endpoint::Embeddings => Ok(json!({
+            "object": "list", "note": text,
+            "data": [{ "object": "embedding", "index": 0, "embedding": [1.0, 0.0] }],
+            "usage": { "prompt_tokens": input, "total_tokens": input },
+        })),
+        Endpoint::Models | Endpoint::Model => {
+            Err(ApiError::unsupported("model", "is a stand-in, which lists no models"))
         }
     }
 }

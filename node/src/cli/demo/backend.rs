@@ -23,6 +23,7 @@ use tokio::process::ChildStdout;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
+use super::models;
 use crate::local_fleet::Process;
 
 /// A running backend.
@@ -103,6 +104,9 @@ async fn answer(
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let (parts, body) = request.into_parts();
+    if let Some(path) = parts.uri.path().strip_prefix(models::PROVIDER_PREFIX) {
+        return Ok(models::answer(region, &parts.method, path, body).await);
+    }
     let body_bytes = length(body).await;
     let echo = Echo {
         region,

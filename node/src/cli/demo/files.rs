@@ -12,6 +12,7 @@ use graticule_node_tls::identity::ca::HostAuthority;
 
 use super::backend::Backend;
 use super::incidents::Incidents;
+use super::models::provider_table;
 use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant, ZONE};
 use crate::local_fleet::{Node, fleet_document};
 
@@ -25,10 +26,13 @@ pub(super) fn write_documents(
     fs::create_dir_all(&tenants)?;
     let pools =
         REGIONS.iter().map(|region| pool(&format!("{SHARED_POOL}.{}", region.name), region.name, backends));
+    let providers = REGIONS.iter().filter_map(|region| {
+        provider_table(region.name, backends.iter().find(|backend| backend.region == region.name)?.address)
+    });
     fs::write(
         directory.join("documents/fleet.toml"),
         fleet_document(MESH, &REGIONS)
-            + &pools.collect::<String>()
+            + &pools.chain(providers).collect::<String>()
             + &format!("\n[dns]\nzone = \"{ZONE}\"\nname_servers = [\"ns.test\"]\n"),
     )?;
     let plans = directory.join("documents/plans");

@@ -4,6 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use super::models;
 use crate::local_fleet::ports::reserve_ports;
 use crate::local_fleet::{AP_SOUTHEAST, EU_CENTRAL, MESH_PORTS, Node, Region, US_EAST};
 
@@ -23,7 +24,7 @@ pub(super) struct Tenant {
 
 pub(super) static REGIONS: [Region; 3] = [EU_CENTRAL, US_EAST, AP_SOUTHEAST];
 
-pub(super) static TENANTS: [Tenant; 6] = [
+pub(super) static TENANTS: [Tenant; 7] = [
     Tenant {
         id: "berlin",
         host: "berlin.example",
@@ -70,6 +71,14 @@ pub(super) static TENANTS: [Tenant; 6] = [
         residency: "anywhere (cached)",
         plan: None,
         rules: "allow = [\"any\"]\n\n[cache]\ndefault_ttl = \"1m\"\nstale_if_error = \"1h\"\n",
+        pools: &["eu-central"],
+    },
+    Tenant {
+        id: "assistant",
+        host: models::HOST,
+        residency: "EU only (stand-in models)",
+        plan: None,
+        rules: models::RULES,
         pools: &["eu-central"],
     },
 ];

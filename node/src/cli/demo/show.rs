@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::backend::Backend;
 use super::fleet::Fleet;
+use super::models::{CHAT_BODY, CHAT_PATH, HOST};
 use super::plan::{REGIONS, TENANTS, Tenant, ZONE};
 use crate::cli::Failure;
 use crate::cli::output::table;
@@ -80,6 +81,7 @@ pub(super) fn suggestions(fleet: &Fleet) -> String {
         try_requests(fleet, us),
         try_dns(fleet),
         try_budget(us),
+        try_models(us),
         try_sign_up(eu, us),
         try_change(fleet, eu),
         try_outage(fleet, eu),
@@ -120,6 +122,16 @@ fn try_budget(Node { http, admin, .. }: &Node) -> String {
         "Exceed globe's worldwide budget of 5 searches a second, and see this node get all of it:
   curl -s -o /dev/null -w '%{{http_code}} ' -H 'Host: globe.example' 'http://{http}/search?[1-40]'
   {graticule} budget globe --admin {admin}"
+    )
+}
+
+fn try_models(Node { http, admin, .. }: &Node) -> String {
+    let graticule = program("graticule");
+    format!(
+        r#"Send prompts that must stay in the EU. The providers are stand-ins without a language model:
+  curl -H 'Host: {HOST}' http://{http}{CHAT_PATH} -d '{CHAT_BODY}'
+  curl -w '\n' -H 'Host: {HOST}' http://{http}/summarise -d '{{"text": "A long story."}}'
+  {graticule} why --admin {admin} --tenant assistant --model chat"#
     )
 }
 

@@ -8,8 +8,9 @@ use http::header;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::incidents::Incidents;
+use super::models;
 use super::plan::{REGIONS, TENANTS};
-use crate::cli::client::get;
+use crate::cli::client::{get, post};
 use crate::local_fleet::Node;
 
 /// Starts the clients, which end when their tasks are dropped.
@@ -38,7 +39,13 @@ async fn send(edges: Vec<SocketAddr>, host: &'static str, per_second: u32) {
         let edges = edges.clone();
         task::spawn_detached("demo request", async move {
             for edge in edges {
-                if get(&edge.to_string(), "/hello", &[(header::HOST, host)]).await.is_ok() {
+                let headers = [(header::HOST, host)];
+                let response = if host == models::HOST {
+                    post(&edge.to_string(), models::CHAT_PATH, &headers, models::CHAT_BODY.into()).await
+                } else {
+                    get(&edge.to_string(), "/hello", &headers).await
+                };
+                if response.is_ok() {
                     break;
                 }
             }
