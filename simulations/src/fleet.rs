@@ -21,6 +21,7 @@ pub(crate) mod history;
 pub(crate) mod https;
 pub(crate) mod issuer;
 mod machine;
+mod provider;
 mod provision;
 mod requests;
 
@@ -33,6 +34,7 @@ pub use backend::ReceivedRequest;
 pub use client::Answer;
 use issuer::Issuer;
 pub use machine::Machine;
+pub use provider::{Provider, Reaction, ReceivedPrompt};
 
 /// A running fleet. Dropping it stops all its processes.
 #[derive(Debug)]
@@ -47,6 +49,7 @@ pub struct Fleet {
     issuers: Vec<Issuer>,
     acme: Option<AcmeCa>,
     _backends: Vec<Process>,
+    _provider: Option<Provider>,
 }
 
 impl Fleet {

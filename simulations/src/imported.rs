@@ -17,11 +17,13 @@ use crate::plan::RegionPlan;
 mod call;
 mod flows;
 mod keys;
+mod prompts;
 mod request;
 mod stand_ins;
 
 pub(crate) use call::{Call, Presented};
 pub(crate) use flows::{Flow, FlowClass, Flows};
+pub(crate) use prompts::{PromptBody, aim_at_model};
 pub(crate) use request::{Caller, TenantRequest};
 pub(crate) use stand_ins::{Limits, stand_ins, validate};
 

@@ -255,6 +255,13 @@ pub(crate) fn address(region: u8, role: Role) -> IpAddr {
     Ipv4Addr::new(10, 0, region, host).into()
 }
 
+/// Returns where the provider of models with this number listens.
+pub(crate) fn provider_address(number: u8) -> std::net::SocketAddr {
+    (Ipv4Addr::new(10, 3, 0, number), BACKEND_PORT).into()
+}
+
+/// The number of the provider that stands in for all those of an operator.
+pub(crate) const STAND_IN_PROVIDER: u8 = 1;
 /// The version of the documents that a fleet begins with.
 pub(crate) const FIRST_VERSION: u64 = 1;
 pub(crate) const MESH: &str = "simulated";

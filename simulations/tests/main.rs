@@ -13,6 +13,7 @@ mod history_conflicts;
 mod history_store;
 mod leaving;
 mod logging;
+mod models;
 mod passing_on;
 mod planted;
 mod planted_policies;

@@ -118,6 +118,9 @@ fn every_kind_of_tenant_is_served_in_a_scenario() {
                 format!("load.{id} = {{ tenant = '{id}', edges = ['us-1'], per_second = 5 }}")
             }),
         );
+        lines.push(
+            "load.sum = { tenant = 'prompt', edges = ['us-1'], per_second = 5, path = '/sum' }".to_owned(),
+        );
         lines.push("fleet.dns = true".to_owned());
         lines.push("load.named = { tenant = 'key', edges = ['us-1'], per_second = 5, resolves = true, tries_others = true }".to_owned());
         lines.push("fault = [{ kind = 'crash', at = '0s', nodes = ['region:ie'] }]".to_owned());
@@ -288,6 +291,9 @@ const FLEET: &str = "
     regions.ie = { country = 'IE', latitude = 53.35, longitude = -6.26 }
     regions.us = { country = 'US', latitude = 39.04, longitude = -77.49 }
     pools.app.de = { backends = ['127.0.0.1:3000', { address = '[::1]:3000', weight = 2 }], check.path = '/up' }
+    providers.near = { api = 'anthropic', url = 'https://near.test/a/v1', countries = ['set:HOME'], key = 'near', ca = 'ca.pem' }
+    providers.far = { api = 'openai', url = 'https://far.test', countries = ['any'], key = 'far', key_header = 'api-key' }
+    providers.ie = { api = 'openai', url = 'http://ie.test', countries = ['country:IE'], prices.m.input = '1', tenants = ['prompt'] }
     pools.app.ie.backends = ['app.internal:3000']";
 
 /// Tenants that prefer `de`, and fall back to `ie`.
@@ -325,6 +331,16 @@ const KINDS: &[(&str, &str)] = &[
         pools.ie = { backends = ['https://f.test'], host = 'f.test', secret_headers.x-key = 'orders' }"),
     ("sealed", "plan = 'pro'\nresidency = { allow = ['set:HOME', 'country:IE'], receive = 'allowed' }"),
     ("metered", "plan = 'pro'\nbudgets = { rate = { rate = '9000/s', strict = true }, day.quota = '90000/day' }"),
+    ("models", "match = [{ host = 'models.test' }]
+        residency = { allow = ['set:HOME'], fallback = [['country:IE']] }
+        consumers.app.keys = ['DIGEST']
+        models = { abroad.targets = ['far/m'], chat.targets = ['far/m', 'near/m'] }
+        route = [{ path_prefix = '/v1', model_api = true, access = 'consumers' }]
+        budgets.tokens = { unit = 'tokens', rate = '900000/m' }"),
+    ("prompt", "plan = 'pro'
+        models.chat.targets = ['ie/m']
+        route = [{ path_prefix = '/sum', prompt = { model = 'chat', system = '{{a}}', user = '{{b}}' }, access = 'anyone' }]
+        budgets.cost = { unit = 'cost', quota = '25.50/month' }"),
     ("tcp", "plan = 'bare'
         mode = 'tcp'
         match = [{ port = 443 }]

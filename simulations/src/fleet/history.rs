@@ -71,9 +71,20 @@ impl Fleet {
         edit: impl FnOnce(&str) -> String,
         now: bool,
     ) -> io::Result<()> {
+        self.edit_document(node, &tenant_path(tenant), edit, now).await
+    }
+
+    /// Like [`Fleet::edit`], for the document at `path`.
+    pub async fn edit_document(
+        &self,
+        node: &str,
+        path: &str,
+        edit: impl FnOnce(&str) -> String,
+        now: bool,
+    ) -> io::Result<()> {
         let documents = self.call(node, &client::history_documents()).await?;
-        let known = documents.iter().find(|known| known.path == tenant_path(tenant));
-        let known = known.ok_or_else(|| super::absent("tenant", tenant))?;
+        let known = documents.iter().find(|known| known.path == path);
+        let known = known.ok_or_else(|| super::absent("document", path))?;
         let edited = Source::new(&*known.path, edit(known.text.as_deref().unwrap_or_default()));
         let text = with_version(&edited, known.latest + 1)
             .map_err(|found| io::Error::other(format!("{found:?}")))?;

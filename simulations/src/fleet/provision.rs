@@ -4,16 +4,17 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use graticule::identity::ca::Authority;
 use graticule_gossip::EnvelopeStore;
 
 use super::backend::{self, Journal, Site};
 use super::issuer::{self, Issuer};
-use super::{AcmeCa, Fleet, Machine, geo, history};
+use super::{AcmeCa, Fleet, Machine, Provider, Reaction, geo, history};
 use crate::plan::{self, ACCESS_LOG, ACME_ROOT, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, Role};
 use crate::random::{Purpose, generator};
-use crate::{Host, Process, Simulation};
+use crate::{Host, Link, Process, Simulation};
 
 impl Fleet {
     /// Creates every host of `plan`, and starts backends, issuers and the ACME authority, but no node.
@@ -27,6 +28,8 @@ impl Fleet {
             image.extend(acme.as_ref().map(|acme| (ACME_ROOT.to_owned(), acme.api_root().into())));
             machines.insert(node.name, Machine::new(host, &node.region.name, image, &handover));
         }
+        let has_providers = plan.stand_ins.as_ref().is_some_and(|stand_ins| stand_ins.has_providers);
+        let provider = has_providers.then(|| start_provider(simulation, plan, &machines)).transpose()?;
         Ok(Self {
             simulation: simulation.clone(),
             plan: plan.clone(),
@@ -38,6 +41,7 @@ impl Fleet {
             issuers,
             acme,
             _backends: backends,
+            _provider: provider,
         })
     }
 }
@@ -74,6 +78,22 @@ impl RegionHosts {
         }
         Ok(hosts)
     }
+}
+
+/// Starts the stand-in for an operator's providers. Their places are unknown, so it is equally near to every node.
+fn start_provider(
+    simulation: &Simulation,
+    plan: &FleetPlan,
+    machines: &BTreeMap<String, Machine>,
+) -> io::Result<Provider> {
+    let place = plan.regions[0].coordinates;
+    let provider = Provider::start(simulation, plan::STAND_IN_PROVIDER, place, |_| {
+        Reaction::AnswerAfter(Duration::ZERO)
+    })?;
+    for machine in machines.values() {
+        simulation.change_links(machine.host(), &provider.host, |link| *link = Link::between(place, place));
+    }
+    Ok(provider)
 }
 
 fn backend_site(simulation: &Simulation, host: &Host, plan: &FleetPlan) -> Site {

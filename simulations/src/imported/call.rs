@@ -2,6 +2,7 @@
 
 use std::io;
 
+use bytes::Bytes;
 use graticule_node_core::policy::{Credential, Mode, Receiving};
 use http::request::Builder;
 use http::{Request, header};
@@ -102,6 +103,11 @@ impl Call {
     /// Returns the name for the TLS handshake, or `None` if the connection has no TLS.
     pub(crate) fn server_name(&self) -> Option<&str> {
         (self.port == HTTPS_PORT).then(|| self.request.host.trim_matches(['[', ']']))
+    }
+
+    /// Returns the body of a request to a model.
+    pub(crate) fn prompt(&self) -> Option<Bytes> {
+        self.request.prompt.clone().map(Bytes::from)
     }
 
     /// Returns the head of the request, with `parameter` at the end of its query.

@@ -12,6 +12,7 @@ use graticule_node_core::{RegionIndex, RegionSet};
 use http::Method;
 
 use super::Directory;
+use super::prompts::{PromptBody, aim_at_model};
 use super::request::{Caller, Outlook, TenantRequest};
 
 #[derive(Debug, Default)]
@@ -38,6 +39,7 @@ pub(crate) struct Flow {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct FlowClass {
     mode: Discriminant<Mode>,
+    is_prompt: bool,
     /// The permitted regions with a pool, in order of preference.
     tiers: Vec<RegionSet>,
     /// The regions that may receive it, unless all may.
@@ -60,10 +62,18 @@ impl Flows {
             .then(|| format!("its matches, routes and rules have more than {CANDIDATES_MAX} combinations"));
         let mut positions = HashMap::new();
         let mut found: Vec<Result<Flow, String>> = Vec::new();
-        for request in requests.into_iter().filter(|request| !request.is_retired(directory)) {
+        let mut has_forbidden_prompts = false;
+        for mut request in requests.into_iter().filter(|request| !request.is_retired(directory)) {
             let Some(outlook) = request.outlook(directory) else { continue };
             for clients in clients(directory, tenant.residency_for(&request.path)) {
-                let class = FlowClass::new(tenant, &clients, outlook);
+                let prompt = PromptBody::new(directory, &request, clients.country);
+                // Like requests that no region may serve, these are refused on purpose.
+                if prompt.as_ref().is_some_and(|prompt| !prompt.is_permitted) {
+                    has_forbidden_prompts = true;
+                    continue;
+                }
+                request.prompt = prompt.map(|prompt| prompt.json);
+                let class = FlowClass::new(tenant, &request, &clients, outlook);
                 let key = (class.clone(), clients.country == ClientCountry::Unknown);
                 let at = *positions.entry(key).or_insert(found.len());
                 match found.get_mut(at) {
@@ -82,7 +92,9 @@ impl Flows {
         if flows.iter().any(|flow| !flow.class.outlook.is_fixed) {
             flows.retain(|flow| !flow.class.outlook.is_fixed);
         }
-        if flows.is_empty() {
+        if flows.is_empty() && has_forbidden_prompts {
+            obstacle.get_or_insert_with(|| "its rules permit no provider of its models".to_owned());
+        } else if flows.is_empty() {
             obstacle.get_or_insert_with(|| {
                 "its routes are retired, or other tenants take its requests".to_owned()
             });
@@ -128,10 +140,11 @@ impl Flow {
 }
 
 impl FlowClass {
-    fn new(tenant: &Tenant, clients: &Clients, outlook: Outlook) -> Self {
+    fn new(tenant: &Tenant, request: &TenantRequest, clients: &Clients, outlook: Outlook) -> Self {
         let tiers = clients.permission.tiers.iter().map(|tier| tier.intersection(outlook.pools));
         Self {
             mode: discriminant(&tenant.mode),
+            is_prompt: request.prompt.is_some(),
             tiers: tiers.filter(|tier| !tier.is_empty()).collect(),
             receiving: Receiving::of(tenant).map(|receiving| receiving.regions_for(clients.country)),
             outlook: Outlook { pools: outlook.pools.intersection(clients.permission.all), ..outlook },
@@ -174,6 +187,7 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
                     let mut request = first.clone().with_fields(condition);
                     path.clone_into(&mut request.path);
                     request.method = method.clone();
+                    aim_at_model(directory, &mut request);
                     requests.push(request);
                     if requests.len() > CANDIDATES_MAX {
                         return requests;

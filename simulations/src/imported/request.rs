@@ -26,6 +26,8 @@ pub(crate) struct TenantRequest {
     pub(crate) path: String,
     pub(crate) query: String,
     pub(crate) headers: Vec<(String, String)>,
+    /// The body, if it goes to a model.
+    pub(crate) prompt: Option<String>,
 }
 
 /// What a request depends on, apart from residency.
@@ -70,6 +72,7 @@ impl TenantRequest {
                 path,
                 query: String::new(),
                 headers: Vec::new(),
+                prompt: None,
             };
             request.with_fields(&ContentCondition {
                 header: claim.header.clone(),
@@ -116,16 +119,22 @@ impl TenantRequest {
         };
         let content =
             Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
-        is_own.then(|| self.outlook_of(tenant, &content))
+        // A tenant that has only models has nothing at other paths.
+        let has_only_models = tenant.models.is_some() && tenant.all_pools().next().is_none();
+        let outlook = is_own.then(|| self.outlook_of(tenant, &content));
+        outlook.filter(|outlook| !has_only_models || outlook.is_fixed || !outlook.pools.is_empty())
     }
 
     fn outlook_of(&self, tenant: &Tenant, content: &Content<'_>) -> Outlook {
-        let pools = tenant.split_for(content).shares().iter().map(|share| tenant.regions_of(share.pool));
+        let split = tenant.split_for(content);
+        let pools = split.shares().iter().map(|share| tenant.regions_of(share.pool));
         let budgets = || {
-            tenant
-                .budgets
-                .iter()
-                .filter(|budget| !budget.shadow && !budget.is_for_models() && budget.applies_to(content, &[]))
+            tenant.budgets.iter().filter(|budget| {
+                !budget.shadow
+                    && (split.is_models() || !budget.is_for_models())
+                    && !budget.is_for_models()
+                    && budget.applies_to(content, &[])
+            })
         };
         let mut outlook = Outlook {
             is_fixed: false,

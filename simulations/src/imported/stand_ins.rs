@@ -18,7 +18,8 @@ use crate::MemoryDisk;
 use crate::credentials::digest;
 use crate::plan::{
     BACKEND_PORT, CERTIFICATES, CHECK_PATH, FIRST_VERSION, HOME, HTTP_PORT, HTTPS_PORT, MESH, RegionPlan,
-    Role, StandIns, address, backends_name, service_port, tenant_host, tenant_path,
+    Role, STAND_IN_PROVIDER, StandIns, address, backends_name, provider_address, service_port, tenant_host,
+    tenant_path,
 };
 
 /// What becomes of the amounts in budgets and in the limits of pools.
@@ -60,6 +61,7 @@ pub(crate) fn stand_ins(
         documents,
         certificates: certificates(calls)?,
         tcp_ports: ports.collect(),
+        has_providers: !directory.policy().fleet.providers.is_empty(),
         backend_tls: keys::backend_tls()?,
     })
 }
@@ -107,7 +109,11 @@ impl Rewriter<'_> {
     fn fleet(self, mut fleet: Table) -> String {
         set(&mut fleet, "version", FIRST_VERSION as u32);
         set(&mut fleet, "mesh", MESH);
-        fleet.retain(|key, _| ["version", "mesh", "regions", "sets", "pools"].contains(&key));
+        fleet.retain(|key, _| ["version", "mesh", "regions", "sets", "pools", "providers"].contains(&key));
+        for (_, provider) in named(&mut fleet, "providers") {
+            provider.retain(|key, _| !["key", "key_header", "ca", "response_timeout"].contains(&key));
+            set(provider, "url", format!("http://{}/v1", provider_address(STAND_IN_PROVIDER)));
+        }
         for (_, by_region) in named(&mut fleet, "pools") {
             self.pools(by_region);
         }
@@ -258,7 +264,7 @@ fn lift(budget: &mut Table) {
     budget.retain(|key, _| !["burst", "consumer", "except"].contains(&key));
     replace(budget, "rate", "1000000/s");
     let is_cost = budget.get("unit").and_then(Value::as_str) == Some("cost");
-    replace(budget, "quota", if is_cost { "100000000/month" } else { "1000000000/month" });
+    replace(budget, "quota", if is_cost { "100000000/month" } else { "100000000/month" });
     replace(budget, "in_flight_max", 10_000);
 }
 

@@ -16,6 +16,7 @@ pub struct StandIns {
     pub(crate) certificates: Vec<(String, String)>,
     /// The ports of TCP services.
     pub(crate) tcp_ports: BTreeSet<u16>,
+    pub(crate) has_providers: bool,
     pub(crate) backend_tls: Arc<ServerConfig>,
 }
 

@@ -216,8 +216,8 @@ impl Probe {
         let world = fleet.client_in_country(edge.region(), self.country)?.world();
         let stream = world.net.connect((edge.host().addresses()[0], self.call.port).into()).await?;
         let stream = calls::secure(&world, stream, &self.call).await?;
-        let request =
-            self.call.head(&format!("probe={number}")).body(Full::default()).map_err(io::Error::other)?;
+        let body = Full::new(self.call.prompt().unwrap_or_default());
+        let request = self.call.head(&format!("probe={number}")).body(body).map_err(io::Error::other)?;
         let answer = ask_over(stream, request, |_, _| {}).await?;
         Ok((run::fate(&answer), answer.took))
     }

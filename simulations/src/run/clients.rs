@@ -19,6 +19,7 @@ use super::resolver::Resolver;
 use crate::fleet::backend::{X_RESPONSE_BYTES, filler};
 use crate::fleet::client::{Answer, ask_over};
 use crate::fleet::{TenantPlan, calls, https};
+use crate::imported::Call;
 use crate::judge::{Fate, Sample};
 use crate::random::{Purpose, generator};
 use crate::scenario::{Load, MARK};
@@ -245,7 +246,8 @@ fn request(
     if let Some(bytes) = load.response_bytes {
         request = request.header(X_RESPONSE_BYTES, bytes);
     }
-    request.body(Full::new(filler(load.body_bytes))).map_err(io::Error::other)
+    let prompt = context.scenario.call(load).and_then(Call::prompt);
+    request.body(Full::new(prompt.unwrap_or_else(|| filler(load.body_bytes)))).map_err(io::Error::other)
 }
 
 /// Determines the result of a request from the response headers.

@@ -8,12 +8,15 @@ use graticule::world::World;
 use graticule_node_core::RegionSet;
 use graticule_node_core::document::Diagnostic;
 use graticule_node_core::document::reading::{Diagnostics, Entry, Location, Node, Value, text};
-use graticule_node_core::policy::{self, BudgetLimit, ContentCondition, Residency, UnknownLocation};
+use graticule_node_core::policy::{
+    self, BudgetLimit, ClientCountry, ContentCondition, Residency, UnknownLocation,
+};
 
 use super::context::{Context, entry};
 use super::{Fault, Gate, Load, Permission, PlaceSet, Receive, Rules, Scenario, Shows, Unknown};
 use crate::imported::{
-    Call, Caller, Directory, Flows, Limits, Presented, TenantRequest, stand_ins, validate,
+    Call, Caller, Directory, Flows, Limits, Presented, PromptBody, TenantRequest, aim_at_model, stand_ins,
+    validate,
 };
 use crate::plan::{BudgetPlan, TenantPlan, tenant_path};
 
@@ -292,6 +295,9 @@ impl LoadReader<'_> {
             path.clone_into(&mut request.path);
             query.clone_into(&mut request.query);
         }
+        aim_at_model(self.directory, &mut request);
+        let client = load.country.map_or(ClientCountry::Unknown, ClientCountry::Known);
+        request.prompt = PromptBody::new(self.directory, &request, client).map(|prompt| prompt.json);
         if self.has("method") {
             request.method = load.method.clone();
         }
