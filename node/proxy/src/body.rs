@@ -15,6 +15,7 @@ mod source;
 mod traffic;
 mod upgrade;
 
+pub(crate) use buffered::Share;
 pub use buffered::{BodyBuffers, BufferedBody};
 pub use client::{ClientUpload, fault, strip_unsafe_trailers};
 pub use pieces::AdaptiveBuffer;

@@ -32,10 +32,12 @@ struct Ledger {
 
 /// The part of the limit that one body holds.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(crate) struct Share {
     ledger: Rc<Ledger>,
     tenant: TenantId,
     bytes: Cell<usize>,
+    /// Whether the body is kept while it is being sent.
+    pub(super) keeps_sent: Cell<bool>,
     /// The body, once it has ended.
     pub(super) whole: RefCell<Option<Bytes>>,
 }
@@ -43,6 +45,24 @@ pub(super) struct Share {
 impl BodyBuffers {
     pub fn new(bytes_max: usize) -> Self {
         Self(Rc::new(Ledger { free_bytes: Cell::new(bytes_max), held_bytes: RefCell::default() }))
+    }
+
+    /// Returns an empty share.
+    pub(crate) fn share(&self, tenant: &TenantId) -> Share {
+        Share {
+            ledger: Rc::clone(&self.0),
+            tenant: tenant.clone(),
+            bytes: Cell::new(0),
+            keeps_sent: Cell::new(false),
+            whole: RefCell::default(),
+        }
+    }
+
+    /// Keeps what is sent of `body` while it fits, for a recipient that can refuse the request after it has read all of it.
+    pub(crate) fn keep(&self, body: &RequestBody, tenant: &TenantId) {
+        if let Some(share) = body.share(|| self.share(tenant)) {
+            share.keeps_sent.set(true);
+        }
     }
 
     /// Reads `body` to its end. It can then be sent and read any number of times, until there is a response.
@@ -59,13 +79,7 @@ impl BodyBuffers {
         if body.length().is_some_and(|bytes| bytes > bytes_max as u64) {
             return Err(Reason::BodyTooLarge);
         }
-        let new_share = || Share {
-            ledger: Rc::clone(&self.0),
-            tenant: tenant.clone(),
-            bytes: Cell::new(0),
-            whole: RefCell::default(),
-        };
-        let Some(share) = body.share(new_share) else { return Ok(BufferedBody::default()) };
+        let Some(share) = body.share(|| self.share(tenant)) else { return Ok(BufferedBody::default()) };
         let bytes = poll_fn(|cx| body.poll_whole(&share, bytes_max, cx)).await?;
         Ok(BufferedBody { bytes, _share: Some(share) })
     }
@@ -82,6 +96,15 @@ impl Share {
     pub(super) fn bytes_max(&self) -> usize {
         let held = self.ledger.held_bytes.borrow().get(&self.tenant).copied().unwrap_or(0);
         self.bytes.get() + self.ledger.free_bytes.get().saturating_sub(held) / 2
+    }
+
+    /// Grows to `bytes` if they fit, and returns whether they do.
+    pub(crate) fn try_grow_to(&self, bytes: usize) -> bool {
+        let fits = bytes <= self.bytes_max();
+        if fits {
+            self.grow_to(bytes);
+        }
+        fits
     }
 
     /// Grows to `bytes`, or as far as it can.

@@ -31,6 +31,7 @@ mod call;
 pub(super) mod errors;
 mod stream;
 mod targets;
+mod whole;
 
 use bill::Bill;
 use errors::Stop;
@@ -134,7 +135,7 @@ impl ModelStage<'_> {
         let scope = RegionalScope { gateway, snapshot, tenant: self.tenant, slot: record.slot() };
         let targets =
             Targets { scope, tenant, record, head, path: &path.path, request: &request, output_tokens_max };
-        targets.try_in_turn(permitted, Bill::new(account)).await
+        targets.try_in_turn(permitted, Bill::new(account)).await.inspect(|_| self.body.stop_keeping())
     }
 
     /// Returns the targets that may get the prompt, at least one.

@@ -51,13 +51,18 @@ impl RelayAttempt<'_> {
         let gateway = self.gateway;
         let peer = tunnel.target.id;
         self.failover.add_tried_peer(peer);
+        let is_for_model = self.is_for_model();
+        if is_for_model {
+            // Only the body shows whether the peer has a usable provider.
+            gateway.buffers.keep(self.body, &tenant.id);
+        }
         let attested = self.gate.applied().map(|gate| {
             let mut request = gate.for_tunnel(
                 &self.facts.request,
                 snapshot.policy.plan_version(tenant),
                 self.facts.cache.attested(),
             );
-            if gate.route().model.is_some() {
+            if is_for_model {
                 let rules =
                     ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
                 AttestedProviders::write(rules.providers(), &mut request.headers);
@@ -84,6 +89,9 @@ impl RelayAttempt<'_> {
         let result =
             relay::send(&gateway.world, &tunnel, request, |at| gateway.shared.peers.suspect(peer, at)).await;
         let response = result.map_err(|failure| self.handle_failure(failure, peer, tenant))?;
+        if is_for_model {
+            self.body.stop_keeping();
+        }
         let mut response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
         if let Some(outcome) = outcome
             && responses::is_marked_as_rejection(response.headers())
@@ -94,6 +102,10 @@ impl RelayAttempt<'_> {
             responses::add_edge_headers(gateway, snapshot, tenant, region, &mut response);
         }
         Ok(response)
+    }
+
+    fn is_for_model(&self) -> bool {
+        self.gate.applied().is_some_and(|gate| gate.route().model.is_some())
     }
 
     /// Returns a tunnel to a node of `region` that the request was not sent to.
@@ -108,8 +120,8 @@ impl RelayAttempt<'_> {
             peers::choose(snapshot, region, &tenant.id, self.failover.tried_peers(), in_flight, random);
         let peer = peer.or_else(|| {
             // A node calls providers whatever the state of the tenant's backends is.
-            self.gate.applied()?.route().model.as_ref()?;
             peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())
+                .filter(|_| self.is_for_model())
         })?;
         tunnels.get(peer.id)
     }

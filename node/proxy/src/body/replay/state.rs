@@ -83,8 +83,11 @@ impl State {
     }
 
     fn allows(&self, bytes: usize) -> bool {
+        let covers = |share: &Share| {
+            share.whole.borrow().is_some() || share.keeps_sent.get() && share.try_grow_to(bytes)
+        };
         match self.rule.get() {
-            _ if self.share.borrow().as_ref().is_some_and(|share| share.whole.borrow().is_some()) => true,
+            _ if self.share.borrow().as_deref().is_some_and(covers) => true,
             ReplayRetention::Repeatable => self.is_idempotent && bytes <= REPLAY_BYTES_MAX,
             ReplayRetention::UntilProcessed => bytes <= UNPROCESSED_BYTES_MAX,
             ReplayRetention::UntilAccepted => true,

@@ -9,6 +9,7 @@ use graticule_node_link::models::ModelMeter;
 use graticule_node_models::ResponseReader;
 use graticule_node_policy::policy::ModelTarget;
 
+use crate::body::Traffic;
 use crate::pipeline::token_account::TokenAccount;
 
 /// Dropping it charges the attempt in progress, such as that of a client that has disconnected. Without one, the reservation
@@ -25,6 +26,8 @@ pub(super) struct Attempt {
     pub(super) prices: Option<Prices>,
     pub(super) meter: Arc<ModelMeter>,
     pub(super) reader: ResponseReader,
+    /// Shows whether the prompt has left, or still waits for a connection.
+    pub(super) upload: Option<Traffic>,
 }
 
 impl Bill {
@@ -55,7 +58,9 @@ impl Bill {
     }
 
     pub(super) fn settle(&mut self) {
-        if let Some((attempt, account)) = self.attempt.take().zip(self.account.take()) {
+        if let Some((attempt, account)) =
+            self.attempt.take().filter(Attempt::is_sent).zip(self.account.take())
+        {
             let tokens = attempt.reader.tokens();
             account.settle(
                 attempt.target.provider.as_str(),
@@ -74,6 +79,10 @@ impl Drop for Bill {
 }
 
 impl Attempt {
+    fn is_sent(&self) -> bool {
+        self.reader.has_begun() || self.upload.as_ref().is_none_or(|upload| upload.up() > 0)
+    }
+
     /// Adds the tokens to the metrics, and returns their cost.
     fn count(&self, tokens: &Tokens) -> Option<Cost> {
         let cost = self.prices.map(|prices| prices.cost(tokens));

@@ -17,7 +17,7 @@ use http_body_util::{BodyExt, Collected, Limited};
 use tokio::time::{Instant, timeout};
 
 use super::errors::Stop;
-use crate::body::RequestBody;
+use crate::body::{RequestBody, Share};
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::regional::RegionalScope;
 use crate::upstream::{LastAttempt, OutgoingRequest, PooledBody, TargetPool};
@@ -38,6 +38,8 @@ pub(super) struct Answer {
     pub(super) output: Vec<u8>,
     /// The provider's body, unless it has ended or failed.
     pub(super) remainder: Option<PooledBody>,
+    /// What the response holds of the worker's buffers.
+    pub(super) memory: Share,
     pub(super) requested_at: Instant,
     pub(super) pause_max: Duration,
 }
@@ -52,25 +54,24 @@ pub(super) enum CallError {
     },
     /// The status was 2xx, but the body failed before there was any output.
     InBody(ApiError),
+    /// The response exceeds the tenant's share of the worker's buffers.
+    NoMemory,
 }
 
 impl Call<'_> {
     pub(super) async fn send(
         &self,
         path: &str,
-        body: Vec<u8>,
+        body: &RequestBody,
         reader: &mut ResponseReader,
+        memory: Share,
     ) -> Result<Answer, CallError> {
         let gateway = self.scope.gateway;
         let prepared = self.pool().zip(self.head(path));
         let (pool, head) =
             prepared.ok_or(CallError::NoResponse(Failure::not_sent(Reason::BackendUnreachable)))?;
         let requested_at = Instant::now();
-        let outgoing = OutgoingRequest {
-            request: &head,
-            body: &RequestBody::whole(body.into(), false),
-            informational: None,
-        };
+        let outgoing = OutgoingRequest { request: &head, body, informational: None };
         let response = gateway
             .backends
             .send(&pool, gateway.random.next_u32(), outgoing)
@@ -81,14 +82,17 @@ impl Call<'_> {
         }
         let pause_max = pool.pool.response_timeout();
         let mut output = Vec::new();
-        let read = timeout(pause_max, read_beginning(response.into_body(), reader, &mut output)).await;
-        let remainder = match read.unwrap_or_else(|_| Err(ApiError::from_reason(Reason::BackendTimeout))) {
+        let read =
+            timeout(pause_max, read_beginning(response.into_body(), reader, &mut output, &memory)).await;
+        let remainder = match read
+            .unwrap_or_else(|_| Err(CallError::InBody(ApiError::from_reason(Reason::BackendTimeout))))
+        {
             Ok(remainder) => remainder,
             // The output ends with the error.
             Err(_) if reader.has_begun() => None,
-            Err(error) => return Err(CallError::InBody(error)),
+            Err(error) => return Err(error),
         };
-        Ok(Answer { content_type: reader.content_type(), output, remainder, requested_at, pause_max })
+        Ok(Answer { content_type: reader.content_type(), output, remainder, memory, requested_at, pause_max })
     }
 
     /// The pool has no fair queue, whose limit follows response times: those of a model depend on the prompt, not on load.
@@ -150,18 +154,33 @@ async fn read_beginning(
     mut body: PooledBody,
     reader: &mut ResponseReader,
     output: &mut Vec<u8>,
-) -> Result<Option<PooledBody>, ApiError> {
+    memory: &Share,
+) -> Result<Option<PooledBody>, CallError> {
     while !reader.has_begun() {
-        let Some(frame) = body.frame().await else { return reader.finish(output).map(|()| None) };
-        let frame = frame.map_err(|_| ApiError::from_reason(Reason::BackendFailed))?;
-        reader.push(&frame.into_data().unwrap_or_default(), output)?;
+        let Some(frame) = body.frame().await else {
+            return reader.finish(output).map(|()| None).map_err(CallError::InBody);
+        };
+        let frame = frame.map_err(|_| CallError::InBody(ApiError::from_reason(Reason::BackendFailed)))?;
+        reader.push(&frame.into_data().unwrap_or_default(), output).map_err(CallError::InBody)?;
+        if !reader.has_begun() && !memory.try_grow_to(reader.buffered_bytes()) {
+            return Err(CallError::NoMemory);
+        }
     }
     Ok(Some(body))
 }
 
 impl CallError {
     pub(super) fn fails_over(&self) -> bool {
-        !matches!(self, Self::Status { status, .. } if !fails_over(*status))
+        match self {
+            Self::Status { status, .. } => fails_over(*status),
+            Self::NoResponse(_) | Self::InBody(_) => true,
+            Self::NoMemory => false,
+        }
+    }
+
+    /// An account without credit (402) and an unknown model (404) are for the operator to correct.
+    pub(super) fn is_fault_of_client(&self) -> bool {
+        matches!(self, Self::Status { status, .. } if !fails_over(*status) && !matches!(status.as_u16(), 402 | 404))
     }
 }
 
@@ -171,6 +190,8 @@ impl From<CallError> for Stop {
             CallError::NoResponse(failure) => Self::Failed(failure),
             CallError::Status { error, retry_after, .. } => Self::Error(error, retry_after),
             CallError::InBody(error) => error.into(),
+            // As a refusal, it would count as unprocessed.
+            CallError::NoMemory => ApiError::from_reason(Reason::Overloaded).into(),
         }
     }
 }
@@ -180,6 +201,7 @@ impl fmt::Display for CallError {
         match self {
             Self::NoResponse(failure) => f.write_str(failure.reason.row().label),
             Self::Status { status, .. } => write!(f, "status {}", status.as_u16()),
+            Self::NoMemory => f.write_str("no memory for the response"),
             Self::InBody(_) => f.write_str("an error or an invalid body instead of an answer"),
         }
     }

@@ -33,7 +33,7 @@ impl EventStream {
 
     /// Handles the provider's next frame, or its end.
     fn poll_provider(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Answer { output, remainder, pause_max, .. } = &mut self.answer;
+        let Answer { output, remainder, pause_max, memory, .. } = &mut self.answer;
         let Some(body) = remainder else { return Poll::Ready(()) };
         let frame = Pin::new(body).poll_frame(cx);
         if frame.is_pending() {
@@ -45,7 +45,12 @@ impl EventStream {
         self.is_waiting = false;
         let continues = self.bill.attempt.as_mut().is_some_and(|attempt| match frame {
             Poll::Ready(Some(Ok(frame))) => {
-                attempt.reader.push(&frame.into_data().unwrap_or_default(), output).is_ok()
+                let continues = attempt.reader.push(&frame.into_data().unwrap_or_default(), output).is_ok()
+                    && memory.try_grow_to(attempt.reader.buffered_bytes());
+                if !continues {
+                    attempt.reader.fail(output);
+                }
+                continues
             }
             Poll::Ready(None) => {
                 // The output has the error, if there is one.

@@ -16,6 +16,8 @@ use super::bill::{Attempt, Bill};
 use super::call::{Answer, Call, CallError};
 use super::errors::Stop;
 use super::stream::EventStream;
+use super::whole::WholeAnswer;
+use crate::body::RequestBody;
 use crate::gateway::RequestRecord;
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::regional::RegionalScope;
@@ -120,11 +122,13 @@ impl Targets<'_> {
             return Ok(None);
         }
 
+        let body = RequestBody::whole(body.into(), false);
         let prices = provider.prices.get(&*target.model).copied();
         let attempt = bill.attempt.insert(Attempt {
             target: target.clone(),
             prices,
             meter: Arc::clone(&meter),
+            upload: body.traffic().cloned(),
             reader,
         });
         let call = Call {
@@ -136,17 +140,20 @@ impl Targets<'_> {
             unix_time,
         };
         let started = Instant::now();
-        let error = match call.send(path, body, &mut attempt.reader).await {
+        let error = match call
+            .send(path, &body, &mut attempt.reader, self.scope.gateway.buffers.share(&self.tenant.id))
+            .await
+        {
             Ok(answer) => return Ok(Some(answer)),
             Err(error) => error,
         };
-        bill.abandon(matches!(error, CallError::InBody(_)));
+        bill.abandon(matches!(error, CallError::InBody(_) | CallError::NoMemory));
+        let cause = error.to_string();
+        if !error.is_fault_of_client() && meter.count_failure(&cause) {
+            tracing::warn!(tenant = %self.tenant.id, %target, cause, "requests to a model fail");
+        }
         if !error.fails_over() {
             return Err(error.into());
-        }
-        let cause = error.to_string();
-        if meter.count_failure(&cause) {
-            tracing::warn!(tenant = %self.tenant.id, %target, cause, "requests to a model fail");
         }
         if let Some((cause, duration)) = rest_after(&error, started.elapsed()) {
             state.rests.begin(rest_id, Rest { until: clock.now() + duration, cause }, clock.now());
@@ -191,7 +198,7 @@ impl Targets<'_> {
         let body = if self.request.is_stream() {
             ResponseBody::boxed(EventStream::new(answer, bill))
         } else {
-            ResponseBody::own(answer.output.into())
+            ResponseBody::boxed(WholeAnswer::new(answer))
         };
         Response::from_parts(StatusCode::OK, headers, body)
     }
@@ -207,7 +214,7 @@ fn rest_after(error: &CallError, elapsed: Duration) -> Option<(RestCause, Durati
         CallError::NoResponse(failure) if failure.is_unprocessed() && elapsed >= SILENCE_MIN => {
             Some((RestCause::Silent, SILENT_REST))
         }
-        CallError::NoResponse(_) | CallError::InBody(_) => None,
+        CallError::NoResponse(_) | CallError::InBody(_) | CallError::NoMemory => None,
     }
 }
 
