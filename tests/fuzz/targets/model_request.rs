@@ -21,7 +21,8 @@ pub(crate) fn fuzz(input: &[u8]) {
     {
         assert!(request.estimate(None).total() > 0);
         for api in [ModelApi::OpenAi, ModelApi::Anthropic] {
-            let target = Target { api, model: "large", output_tokens_max: Some(50), key: "" };
+            let target =
+                Target { api, model: "large", output_tokens_max: Some(50), key: "", legacy_chat: None };
             let Ok(sent) = request.for_target(&target, Duration::ZERO) else { continue };
             let body: BTreeMap<String, &RawValue> = serde_json::from_slice(&sent.body).unwrap();
             assert_eq!(body["model"].get(), "\"large\"");

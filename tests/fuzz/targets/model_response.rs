@@ -40,7 +40,7 @@ fn read(
     input: &[u8],
     piece_bytes: usize,
 ) -> (String, Tokens, Result<(), ApiError>) {
-    let target = Target { api, model: "large", output_tokens_max: None, key: KEY };
+    let target = Target { api, model: "large", output_tokens_max: None, key: KEY, legacy_chat: None };
     let mut reader = request.for_target(&target, Duration::ZERO).unwrap().reader;
     let mut output = Vec::new();
     let pushed = input.chunks(piece_bytes).try_for_each(|piece| reader.push(piece, &mut output));

@@ -69,7 +69,9 @@ impl ApiError {
         Self {
             status,
             code: first_of(&["code", "type"]).unwrap_or_else(|| PROVIDER_ERROR.into()),
-            message: first_of(&["message", "error", "detail"]).unwrap_or(summary),
+            message: first_of(&["message", "error", "detail"])
+                .or_else(|| Some(redact(&validation_failure(error)?, key)))
+                .unwrap_or(summary),
             param: first_of(&["param"]),
         }
     }
@@ -111,6 +113,13 @@ impl ApiError {
             ModelApi::Anthropic => json!({ "type": "error", "error": error }),
         }
     }
+}
+
+/// Returns the first finding of a server that validates with Pydantic, as Mistral's do.
+fn validation_failure(error: &Object<'_>) -> Option<String> {
+    let findings = error.get("message").members().get("detail").or(error.get("detail").raw());
+    let first = findings.objects().next()?;
+    Some(format!("{} at {}", first.get("msg").text(), first.get("loc")))
 }
 
 fn implied_status(error: &Object<'_>) -> StatusCode {

@@ -37,6 +37,8 @@ pub struct Target<'a> {
     pub output_tokens_max: Option<u64>,
     /// Is removed from the errors in a response. Empty if the provider takes no key.
     pub key: &'a str,
+    /// Whether it lacks `store` and `max_completion_tokens`; `None` to go by the name of the model.
+    pub legacy_chat: Option<bool>,
 }
 
 /// A POST of `application/json`.
@@ -153,8 +155,13 @@ impl<'a> ModelRequest<'a> {
 
     /// Returns the body for a target of the client's format, without `model`.
     fn edit(&self, fields: &Object<'_>, target: &Target<'_>) -> ObjectWriter {
-        // Reasoning models reject `max_tokens` in chat completions, so it is sent only if the client did.
+        let is_legacy = self.endpoint == Endpoint::ChatCompletions
+            && target
+                .legacy_chat
+                .unwrap_or_else(|| LEGACY_MODELS.iter().any(|part| target.model.contains(part)));
         let limit_keys: &[&str] = match self.endpoint {
+            Endpoint::ChatCompletions if is_legacy => &["max_tokens"],
+            // Reasoning models reject `max_tokens`, so it is sent only if the client did.
             Endpoint::ChatCompletions => &["max_completion_tokens", "max_tokens"],
             Endpoint::Responses => &["max_output_tokens"],
             Endpoint::Messages => &["max_tokens"],
@@ -165,6 +172,7 @@ impl<'a> ModelRequest<'a> {
         for (key, value) in fields.iter() {
             match key {
                 "model" | "store" => {}
+                "max_completion_tokens" if is_legacy => {}
                 "stream_options" if needs_usage_option => {}
                 _ if OUTPUT_LIMITS.contains(&key) => {
                     if let Some(limit) = value.as_u64() {
@@ -184,9 +192,7 @@ impl<'a> ModelRequest<'a> {
             let options = fields.get("stream_options").members().without(&["include_usage"]);
             body.add("stream_options", options.with("include_usage", true));
         }
-        // Gemini has no stored completions, and rejects the field.
-        let rejects_store = self.endpoint == Endpoint::ChatCompletions && target.model.contains("gemini");
-        if target.api == ModelApi::OpenAi && !rejects_store {
+        if target.api == ModelApi::OpenAi && !is_legacy {
             body.add("store", false);
         }
         body
@@ -227,6 +233,8 @@ fn largest(fields: &Object<'_>, keys: &[&str], max: u64) -> Result<Option<u64>, 
 /// The last two are extensions of self-hosted servers, where they take precedence.
 const OUTPUT_LIMITS: [&str; 5] =
     ["max_tokens", "max_completion_tokens", "max_output_tokens", "n_predict", "max_new_tokens"];
+/// Parts of the names of models whose makers' servers reject or ignore newer fields. The last two are Mistral's.
+const LEGACY_MODELS: [&str; 4] = ["gemini", "deepseek", "stral", "xtral"];
 /// For Anthropic's format, which requires a limit.
 const DEFAULT_OUTPUT_TOKENS: u64 = 4096;
 const RESERVED_OUTPUT_TOKENS_MAX: u64 = 1024;

@@ -24,7 +24,7 @@ fn body(members: &str) -> String {
 }
 
 fn target(api: ModelApi) -> Target<'static> {
-    Target { api, model: "large", output_tokens_max: Some(50), key: KEY }
+    Target { api, model: "large", output_tokens_max: Some(50), key: KEY, legacy_chat: None }
 }
 
 fn send(endpoint: Endpoint, api: ModelApi, body: &str) -> Result<ProviderRequest, ApiError> {

@@ -85,6 +85,8 @@ impl Meaning {
             b"stream"
             | b"streamoptions"
             | b"store"
+            | b"servicetier"
+            | b"speed"
             | b"n"
             | b"bestof"
             | b"ncmpl"
@@ -233,6 +235,10 @@ impl<'de> Visitor<'de> for Walk<'_> {
         match self.key {
             _ if self.place == Place::Application => self.findings.text_bytes += text.len(),
             "type" if text == "item_reference" => return Err(self.findings.refuse("input", STORED_STATE)),
+            "service_tier" if !USUAL_TIERS.contains(&text) => {
+                return Err(self.findings.refuse(self.key, SURCHARGE));
+            }
+            "speed" if text == "fast" => return Err(self.findings.refuse(self.key, SURCHARGE)),
             "model" | "role" | "type" | "signature" | "encrypted_content" => {}
             "url" | "image_url" | "file_url" | "file_data" => {
                 // The provider would read `gs:`, `s3:` or `file:` with the rights of the shared account.
@@ -276,6 +282,8 @@ impl<'de> Visitor<'de> for Walk<'_> {
 
 const STORED_STATE: &str =
     "relies on data stored at the provider, which is not supported; send the content itself";
+const SURCHARGE: &str = "selects a higher price, which budgets would not count; remove it";
+const USUAL_TIERS: [&str; 6] = ["auto", "default", "flex", "on_demand", "standard", "standard_only"];
 const APPLICATION_KEYS: [&str; 15] = [
     "parameters",
     "arguments",

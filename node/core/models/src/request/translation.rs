@@ -45,7 +45,8 @@ pub(super) fn to_messages(fields: &Object<'_>) -> Result<ObjectWriter, ApiError>
         body.add("output_config", output_config);
     }
     let user = fields.get("safety_identifier").or(fields.get("user").raw());
-    if !user.is_null() {
+    // Anthropic rejects email addresses and long ids.
+    if (1..=USER_ID_BYTES_MAX).contains(&user.escaped().len()) && !user.text().contains('@') {
         body.add("metadata", ObjectWriter::new().with("user_id", user));
     }
     let tools =
@@ -104,3 +105,5 @@ fn tool_choice(fields: &Object<'_>) -> Result<ObjectWriter, ApiError> {
     }
     Ok(translated)
 }
+
+const USER_ID_BYTES_MAX: usize = 256;

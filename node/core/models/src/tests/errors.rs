@@ -42,6 +42,8 @@ fn errors_have_the_format_of_the_endpoint() {
     ] {
         assert_eq!(from_provider(400, &body).message, "Long");
     }
+    let findings = json!({ "message": { "detail": [{ "loc": ["seed"], "msg": "Not permitted" }] } });
+    assert_eq!(from_provider(422, &findings).message, r#"Not permitted at ["seed"]"#);
 }
 
 #[test]

@@ -30,10 +30,29 @@ fn usage_is_always_requested_and_nothing_is_stored() {
     assert_eq!(chat["store"], false);
     assert_eq!(sent(Responses, OpenAi, "")["store"], false);
     assert!(sent(ChatCompletions, OpenAi, "").get("stream_options").is_none());
-    let body = body(members);
-    let gemini = Target { model: "gemini-flash", ..target(OpenAi) };
-    let request = ModelRequest::parse(ChatCompletions, body.as_bytes()).unwrap().for_target(&gemini, NOW);
-    assert!(value(request.unwrap().body).get("store").is_none());
+}
+
+#[test]
+fn legacy_servers_get_max_tokens_and_no_store() {
+    let body = body(r#""store":true,"max_completion_tokens":9"#);
+    let request = ModelRequest::parse(ChatCompletions, body.as_bytes()).unwrap();
+    for (model, legacy_chat, expected) in [
+        ("gemini-flash", None, json!([9, null, null])),
+        ("mistral-large", None, json!([9, null, null])),
+        ("large", Some(true), json!([9, null, null])),
+        ("mistral-large", Some(false), json!([null, 9, false])),
+    ] {
+        let sent =
+            value(request.for_target(&Target { model, legacy_chat, ..target(OpenAi) }, NOW).unwrap().body);
+        assert_eq!(json!([sent["max_tokens"], sent["max_completion_tokens"], sent["store"]]), expected);
+    }
+}
+
+#[test]
+fn surcharges_are_refused() {
+    assert_eq!(refused_param(OpenAi, r#""service_tier":"priority""#), "service_tier");
+    assert_eq!(refused_param(OpenAi, r#""speed":"fast""#), "speed");
+    assert_eq!(sent(Responses, OpenAi, r#""service_tier":"flex""#)["service_tier"], "flex");
 }
 
 #[test]
@@ -188,7 +207,7 @@ fn translation_names_what_it_cannot_express() {
     ] {
         assert_eq!(refused_param(Anthropic, &format!(r#""{param}":{value}"#)), param);
     }
-    let defaults = r#""n":1,"top_p":1.0,"presence_penalty":0.0,"seed":null,"logit_bias":{},"tools":[]"#;
+    let defaults = r#""n":1,"top_p":1.0,"presence_penalty":0.0,"seed":null,"logit_bias":{},"tools":[],"user":"a@b.example""#;
     assert_eq!(sent(ChatCompletions, Anthropic, defaults), sent(ChatCompletions, Anthropic, ""));
     for (endpoint, api) in [(Embeddings, Anthropic), (Responses, Anthropic), (Messages, OpenAi)] {
         assert!(send(endpoint, api, &body("")).is_err());

@@ -186,7 +186,11 @@ const KEYS: &[FormatRow] = &[
     (5, "budget", "unit"),
     (5, "fleet", "dns:dns providers:providers"),
     (5, "providers", "*:provider"),
-    (5, "provider", "api url countries key key_header labels tenants prices:prices ca response_timeout"),
+    (
+        5,
+        "provider",
+        "api url countries key key_header labels tenants prices:prices ca response_timeout legacy_chat",
+    ),
     (5, "prices", "*:price"),
     (5, "price", "input cached_input cache_write output"),
     (5, "tenant", "models:models"),

@@ -32,6 +32,8 @@ pub struct Provider {
     pub key: Option<Box<str>>,
     /// In lower case. `authorization` gets the scheme `Bearer`.
     pub key_header: Box<str>,
+    /// Whether it lacks the newer fields of chat completions; `None` if that depends on the model.
+    pub legacy_chat: Option<bool>,
     /// By the provider's name of the model.
     pub prices: BTreeMap<Box<str>, Prices>,
     /// The name of its addresses in [`Fleet::pools`](super::Fleet::pools).

@@ -98,6 +98,7 @@ impl Targets<'_> {
             model: &target.model,
             output_tokens_max: self.output_tokens_max,
             key: key_text,
+            legacy_chat: provider.legacy_chat,
         };
         let unix_time = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let ProviderRequest { path, body, reader } = match self.request.for_target(&settings, unix_time) {

@@ -11,7 +11,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{
-    distinct, duration, file_path, list, mismatch_with, non_empty, one_of, parsed, text, values,
+    boolean, distinct, duration, file_path, list, mismatch_with, non_empty, one_of, parsed, text, values,
 };
 use http::Uri;
 use http::uri::Authority;
@@ -57,6 +57,7 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let key = table.optional("key", key_file);
     let key_header = table
         .optional("key_header", |_, node| header_name(diagnostics, &text(diagnostics, node)?, node.location));
+    let legacy_chat = table.optional("legacy_chat", boolean).map(|at| at.value);
     let prices = table.or("prices", BTreeMap::new(), prices);
 
     let url = url?.value;
@@ -78,6 +79,7 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
         tenants: tenants.map(|at| distinct(diagnostics, at.value, TenantId::as_str)),
         key: key.map(|at| at.value),
         key_header: key_header.map_or_else(|| usual_header.into(), |at| at.value),
+        legacy_chat,
         prices,
     };
     Some(ProviderDocument { provider, pool, digest: canonical_text(&entry.node).text(&entry.key).digest() })
@@ -263,7 +265,7 @@ const KEYS: &[Key] = &[
     key("api", "\"openai\""),
     key("url", "\"https://models.example/v1\""),
     key("countries", "[\"set:EU\"]"),
-    keys("key key_header labels tenants prices ca response_timeout"),
+    keys("key key_header legacy_chat labels tenants prices ca response_timeout"),
 ];
 const PRICE_KEYS: &[Key] = &[key("input", "\"2.50\""), keys("cached_input cache_write output")];
 const APIS: &[(&str, ModelApi)] = &[("openai", ModelApi::OpenAi), ("anthropic", ModelApi::Anthropic)];
