@@ -86,7 +86,7 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
         .with("api", value(api.name()))
         .with("url", value(url).permission())
         .with("key", key.as_ref().map(value))
-        .with("legacy_chat", provider.legacy_chat.map(value))
+        .with("legacy_chat", provider.legacy_chat.as_ref().map(value))
         .with("key_header", value(key_header))
         .with("ca", pool.value.tls.as_ref().and_then(|tls| tls.authorities.as_ref()).map(value))
         .with("response_timeout", duration(pool.value.response_timeout()))
