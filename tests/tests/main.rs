@@ -56,5 +56,6 @@ mod tcp_services;
 mod telemetry;
 mod tenant_api;
 mod tls;
+mod token_budgets;
 mod upgrades;
 mod usage;
