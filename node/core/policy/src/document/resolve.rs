@@ -22,6 +22,7 @@ use crate::policy::{
     Receiving, Residency, Route, Tenant, TrafficSplit, UnknownLocation,
 };
 
+mod model_budgets;
 mod names;
 mod providers;
 
@@ -33,6 +34,7 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
     let tenant = resolver.tenant(document);
     resolver.check_inherited_routes(document, &tenant);
     resolver.check_authorizers(document, &tenant);
+    model_budgets::check(document, fleet.fleet(), diagnostics);
     // Invalid rules do not show which pools are needed.
     if !diagnostics.has_errors() {
         resolver.warn_about_missing_pools(document, &tenant);

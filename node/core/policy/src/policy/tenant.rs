@@ -6,8 +6,9 @@ use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Mode, Models, Permission, PlanName,
-    Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch, TrafficSplit,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Mode, Models, PathPrefix, Permission,
+    PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch,
+    TrafficSplit,
 };
 
 /// The validated document of one tenant.
@@ -157,7 +158,16 @@ impl Tenant {
 
     /// Returns the regions whose nodes charge one of its budgets; `None` if every edge does.
     pub fn regions_charging(&self, budget: &Budget) -> Option<RegionSet> {
-        budget.is_for_models().then(|| self.permitted_regions())
+        let gate = self.gate.as_ref().filter(|_| budget.is_for_models());
+        let prefixes = gate.iter().flat_map(|gate| {
+            let prefixes = gate
+                .all_routes()
+                .map(|route| &route.path_prefix)
+                .chain(self.routes.iter().map(|route| &route.path_prefix));
+            prefixes.map(PathPrefix::as_str).filter(|prefix| gate.leads_to_models(prefix))
+        });
+        let regions = prefixes.map(|prefix| self.residency_for(prefix).reach());
+        budget.is_for_models().then(|| regions.fold(RegionSet::EMPTY, RegionSet::union))
     }
 
     /// Returns every pool index of this tenant, the unnamed pool first.

@@ -39,7 +39,7 @@ pub struct TenantBody {
     pub(in crate::document) limits: RequestLimits,
     pub(in crate::document) budgets: Arc<[Budget]>,
     /// Where each of `budgets` is written.
-    pub(super) budget_locations: Box<[Location]>,
+    pub(in crate::document) budget_locations: Box<[Location]>,
     pub(in crate::document) addresses: AddressMask,
     pub(in crate::document) gate: Option<GateDocument>,
     pub(in crate::document) models: Option<ModelsDocument>,
