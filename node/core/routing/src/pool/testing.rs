@@ -41,6 +41,7 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
     });
     Policy {
         fleet: Fleet {
+            providers: Vec::new(),
             dns: None,
             version: DocumentVersion(1),
             mesh: "test".parse().unwrap(),

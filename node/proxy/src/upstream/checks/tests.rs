@@ -45,6 +45,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
     let tenants = tenants.iter().enumerate();
     Arc::new(Policy {
         fleet: Fleet {
+            providers: Vec::new(),
             dns: None,
             version: DocumentVersion(1),
             mesh: "test".parse().unwrap(),
