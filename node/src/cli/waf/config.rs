@@ -1,0 +1,113 @@
+//! `graticule waf config`: writes the configuration of the firewall's engine.
+
+mod engine;
+mod rule_set;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, Permissions};
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{self, Path, PathBuf};
+use std::thread;
+
+use self::engine::Engine;
+use self::rule_set::RuleSet;
+use crate::cli::output::{print, print_error};
+use crate::cli::{Failure, display_path};
+
+/// Write the configuration of the firewall's engine, an nginx that scores requests.
+#[derive(Debug, clap::Args)]
+pub(super) struct ConfigOptions {
+    /// Directory of the OWASP Core Rule Set, version 3 or 4
+    #[arg(long, value_name = "DIR", default_value = "/usr/share/modsecurity-crs")]
+    rules: PathBuf,
+    /// Directory with your own rules, in files named *.conf
+    #[arg(long, value_name = "DIR")]
+    own_rules: Option<PathBuf>,
+    /// Directory to write to, created if missing; files of an earlier run are replaced
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+    /// Address on which the engine listens, without TLS or authentication
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8480")]
+    listen: SocketAddr,
+    /// Number of requests that the engine inspects at once; by default one for each core
+    #[arg(long, value_name = "COUNT")]
+    workers: Option<NonZeroUsize>,
+    /// The module that nginx loads to evaluate the rules
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/usr/lib/nginx/modules/ngx_http_modsecurity_module.so"
+    )]
+    module: PathBuf,
+    /// The table of code points that comes with the module
+    #[arg(long, value_name = "FILE", default_value = "/etc/nginx/unicode.mapping")]
+    unicode_map: PathBuf,
+}
+
+pub(super) fn run(options: &ConfigOptions) -> Result<(), Failure> {
+    let rule_set = RuleSet::read(&options.rules, options.own_rules.as_deref())
+        .map_err(|error| Failure::Failed(error.to_string()))?;
+    fs::metadata(&options.module).map_err(|error| not_installed(&options.module, "--module", &error))?;
+    let unicode_map = fs::read(&options.unicode_map)
+        .map_err(|error| not_installed(&options.unicode_map, "--unicode-map", &error))?;
+    let engine = Engine {
+        directory: path_for_nginx(&options.out)?,
+        module: path_for_nginx(&options.module)?,
+        listen: options.listen,
+        workers: options.workers.or_else(|| thread::available_parallelism().ok()).map_or(1, usize::from),
+    };
+
+    let write = |name: &str, contents: &[u8]| {
+        replace_file(&options.out, name, contents).map_err(|error| {
+            Failure::with_cause(format!("cannot write {}", display_path(&options.out.join(name))), error)
+        })
+    };
+    for (name, contents) in &rule_set.data_files {
+        write(name, contents)?;
+    }
+    write("unicode.mapping", &unicode_map)?;
+    write("rules.conf", &engine::rules_conf(&rule_set))?;
+    write("nginx.conf", engine.nginx_conf().as_bytes())?;
+    print(display_path(&options.out.join("nginx.conf")));
+    print_error(format_args!(
+        "Core Rule Set {}, {} rules with a score\nnext, start the engine: nginx -c {}/nginx.conf",
+        rule_set.version,
+        rule_set.scoring_ids.len(),
+        engine.directory
+    ));
+    Ok(())
+}
+
+fn not_installed(path: &Path, option: &str, error: &io::Error) -> Failure {
+    Failure::Failed(format!(
+        "cannot read {}: {error}; install libnginx-mod-http-modsecurity, or name the file with {option}",
+        display_path(path)
+    ))
+}
+
+/// Returns the absolute path, if it can stand between double quotes in nginx.conf.
+fn path_for_nginx(path: &Path) -> Result<String, Failure> {
+    let is_special = |character: char| character.is_control() || "\"\\${}".contains(character);
+    let absolute = path::absolute(path).ok().and_then(|path| path.into_os_string().into_string().ok());
+    absolute.filter(|text| !text.contains(is_special)).ok_or_else(|| {
+        Failure::Failed(format!(
+            "nginx cannot use {}; choose a path without quotes, backslashes, braces and `$`",
+            display_path(path)
+        ))
+    })
+}
+
+/// Replaces the file atomically, so that an engine that starts meanwhile never reads a part of it.
+fn replace_file(directory: &Path, name: &str, contents: &[u8]) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    let mut file =
+        tempfile::Builder::new().permissions(Permissions::from_mode(0o644)).tempfile_in(directory)?;
+    file.write_all(contents)?;
+    file.as_file().sync_all()?;
+    file.persist(directory.join(name))?;
+    Ok(())
+}

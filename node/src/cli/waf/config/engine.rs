@@ -1,0 +1,74 @@
+//! The files that make nginx respond to every request with a verdict.
+
+use std::net::SocketAddr;
+
+use super::rule_set::{MajorVersion, RuleSet};
+
+/// How nginx runs. Paths are absolute and need no escaping.
+pub(super) struct Engine {
+    pub directory: String,
+    pub module: String,
+    pub listen: SocketAddr,
+    pub workers: usize,
+}
+
+impl Engine {
+    pub(super) fn nginx_conf(&self) -> String {
+        // A connection that stays open belongs to one worker, and waits for it even if others are idle.
+        let keepalive_timeout = if self.workers == 1 { "1h" } else { "0" };
+        include_str!("nginx.conf")
+            .replace("{{directory}}", &self.directory)
+            .replace("{{module}}", &self.module)
+            .replace("{{listen}}", &self.listen.to_string())
+            .replace("{{workers}}", &self.workers.to_string())
+            .replace("{{keepalive_timeout}}", keepalive_timeout)
+    }
+}
+
+/// Returns all rules as one file that ends with the verdict. With `Include`, an engine whose rule set has been
+/// emptied since would start, and give every request a score of 0.
+pub(super) fn rules_conf(rule_set: &RuleSet) -> Vec<u8> {
+    let (paranoia, score) = match rule_set.major {
+        MajorVersion::Three => ("paranoia_level", "anomaly_score"),
+        MajorVersion::Four => ("blocking_paranoia_level", "blocking_inbound_anomaly_score"),
+    };
+    let mut skips = Vec::new();
+    let mut reports = Vec::new();
+    for (id, skip_id) in rule_set.scoring_ids.iter().zip(SKIP_ID_MIN..) {
+        skips.push(format!(
+            "SecRule REQUEST_HEADERS:x-graticule-waf-skip \"@rx \\b{id}\\b\" \
+             \"id:{skip_id},phase:1,pass,nolog,ctl:ruleRemoveById={id}\""
+        ));
+        // Without its quotes, the value of `setvar` would extend into the next line.
+        reports.push(format!(
+            "SecRuleUpdateActionById {id} \"setvar:'tx.graticule_ids=%{{tx.graticule_ids}}_{id}'\""
+        ));
+    }
+    let setup_version: String = rule_set.version.chars().filter(char::is_ascii_digit).collect();
+
+    let mut contents = include_str!("setup.conf")
+        .replace("{{version}}", &rule_set.version)
+        .replace("{{setup_version}}", &setup_version)
+        .replace("{{paranoia}}", paranoia)
+        .replace("{{skips}}", &skips.join("\n"))
+        .into_bytes();
+    for file in &rule_set.files {
+        contents.extend(format!("\n\n# From {}\n", file.name.escape_debug()).as_bytes());
+        let lines = file.contents.split_inclusive(|byte| *byte == b'\n');
+        contents.extend(lines.filter(|line| !exempts_xml_attributes(line)).flatten());
+    }
+    let verdict =
+        include_str!("verdict.conf").replace("{{reports}}", &reports.join("\n")).replace("{{score}}", score);
+    contents.extend(b"\n\n");
+    contents.extend(verdict.as_bytes());
+    contents
+}
+
+/// CRS 4.25.1 has such actions, which Debian's engine cannot parse. Without them, attributes are inspected.
+fn exempts_xml_attributes(line: &[u8]) -> bool {
+    let line = line.trim_ascii();
+    line.starts_with(b"ctl:ruleRemoveTargetByTag=") && line.ends_with(b";XML://@*,\\")
+}
+
+/// Above the ids in the templates, which are above those of CRS and its plugins.
+const SKIP_ID_MIN: u32 = 84_801_000;
