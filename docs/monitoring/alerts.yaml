@@ -345,6 +345,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot save the counts of quotas"
           action: Its disk is full or fails, or quotas.redb is damaged and has to be deleted. The log shows which.
+      - alert: GraticuleWafEngineDown
+        expr: graticule_waf_engine_up == 0 or on (instance) graticule_waf_tenants_without_engine > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A firewall engine of {{ $labels.instance }} is down or missing"
+          action: Run `graticule status` for the cause. Without an engine, the node refuses requests or serves them uninspected.
       - alert: GraticuleIssuerKeysOld
         expr: graticule_issuer_keys_age_seconds > 3600
         labels:

@@ -464,6 +464,24 @@ tests:
           - {labels: '{alertname="GraticuleQuotasApproximate",instance="a"}', value: 1}
           - {labels: '{alertname="GraticuleQuotaCountsNotSaved",instance="b"}', value: 1}
 
+  - name: one firewall engine is down, one has only restarted, and one is missing
+    interval: 1m
+    input_series:
+      - series: graticule_waf_engine_up{instance="a",engine="127.0.0.1:8480"}
+        values: 0x5
+      - series: graticule_waf_tenants_without_engine{instance="a"}
+        values: 3x5
+      - series: graticule_waf_engine_up{instance="b",engine="127.0.0.1:8480"}
+        values: 1 1 1 1 0 1
+      - series: graticule_waf_tenants_without_engine{instance="c"}
+        values: 3x5
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="GraticuleWafEngineDown",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleWafEngineDown",instance="c"}', value: 1}
+
   - name: the keys of one issuer are fetched every ten minutes, and those of another are not
     interval: 10m
     input_series:

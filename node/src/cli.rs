@@ -52,6 +52,7 @@ mod token;
 mod usage;
 mod verify;
 mod voter;
+mod waf;
 mod why;
 
 use client::Caller;
@@ -93,6 +94,9 @@ enum Command {
     Domains(domains::DomainsOptions),
     /// Remove responses of a tenant from the caches of all nodes
     Purge(purge::PurgeOptions),
+    /// Set up, test and tune the web application firewall
+    #[command(subcommand)]
+    Waf(waf::WafCommand),
     /// Show requests and bytes by tenant and consumer, or export them for billing
     Usage(usage::UsageOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
@@ -192,6 +196,7 @@ fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Why(options) => why::run(options),
         Command::Domains(options) => domains::run(options),
         Command::Purge(options) => purge::run(options),
+        Command::Waf(command) => waf::run(&command),
         Command::Budget(options) => budget::run(options),
         Command::Usage(options) => usage::run(options),
         Command::Drain(options) => drain::drain(&options),

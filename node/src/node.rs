@@ -24,6 +24,7 @@ mod announce;
 mod check;
 mod control;
 mod fault;
+mod firewall;
 mod first_documents;
 mod generation;
 mod guarded_net;

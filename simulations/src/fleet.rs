@@ -24,6 +24,7 @@ mod machine;
 mod provider;
 mod provision;
 mod requests;
+mod waf_engine;
 
 use crate::plan::{self, GEO, HOME, tenant_path};
 pub use crate::plan::{BudgetPlan, FleetPlan, IssuerPlan, RegionPlan, StandIns, TenantPlan};

@@ -59,3 +59,4 @@ mod tls;
 mod token_budgets;
 mod upgrades;
 mod usage;
+mod waf;

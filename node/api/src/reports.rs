@@ -168,6 +168,15 @@ pub struct LoggedRequest {
     /// Why the response was not stored, or was served stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache_reason: Option<String>,
+    /// The result of the node's firewall, such as `passed` or `detected`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waf: Option<String>,
+    /// The firewall's anomaly score.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waf_score: Option<u32>,
+    /// The ids of the firewall's rules that have matched.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waf_rules: Vec<u32>,
     /// The length of the request's body in bytes.
     #[serde(default)]
     pub bytes_up: u64,

@@ -7,7 +7,7 @@
 //!
 //! relayed: check residency -> admit -> authenticate -> serve_in_region -> finish -> record
 //!
-//! serve_in_region: authorize externally -> cache -> rewrite request -> pool -> rewrite response
+//! serve_in_region: authorize externally -> firewall -> cache -> rewrite request -> pool -> rewrite response
 //! ```
 //!
 //! On routes to models, [`ModelStage`] takes the place of `serve_in_region`.
@@ -51,6 +51,8 @@ mod edge_budgets;
 mod edge_gate;
 mod edge_quotas;
 mod failover;
+mod firewall;
+mod guards;
 mod handler;
 mod immediate;
 mod models;
@@ -598,12 +600,11 @@ async fn serve_in_region(
     let (request, route) = match head {
         RegionalHead::Plain(request) => (request, None),
         RegionalHead::Gated(request, stages) => {
-            // Authorize externally. Boxed, because it would enlarge the future of every request.
-            if let Some(ask) = stages.authorizer
-                && let Some(rejection) =
-                    Box::pin(authorizer::authorize(regional.scope(), ask, stages, request))
-                        .await
-                        .map_err(Failure::not_sent)?
+            // Authorize externally, and inspect. Boxed, because it would enlarge the future of every request.
+            if let Some(routes) = stages.guarded
+                && let Some(rejection) = Box::pin(guards::check(regional.guarded(), routes, stages, request))
+                    .await
+                    .map_err(Failure::not_sent)?
             {
                 return Ok(responses::from_backend(rejection));
             }
@@ -616,8 +617,9 @@ async fn serve_in_region(
 
     // Enter the pool, and send.
     let outgoing = OutgoingRequest { request, body: regional.body, informational: regional.informational };
-    let RegionalRequest { gateway, snapshot, slot, ref target, eviction, .. } = *regional;
-    let mut response = pool::send(gateway, snapshot, slot, target, outgoing, may_wait, eviction).await?;
+    let RegionalRequest { gateway, snapshot, record, ref target, eviction, .. } = *regional;
+    let mut response =
+        pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await?;
 
     // Rewrite the response.
     if let Some(route) = route {

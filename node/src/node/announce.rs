@@ -10,6 +10,7 @@ use graticule_node_control::peers::Tracking;
 use graticule_node_core::Snapshot;
 use graticule_node_core::document::DocumentFormat;
 use graticule_node_core::mesh::{Exceptions, Report};
+use graticule_node_core::policy::TenantId;
 use graticule_node_link::node_state::NodeState;
 use graticule_node_tls::identity::PeerIdentity;
 
@@ -32,8 +33,12 @@ pub(super) fn announcement(
 
 /// Returns the report for probes, to which the load is added when a probe is sent, and the exceptions
 /// for peers.
-pub(super) fn report(snapshot: &Snapshot, draining: bool) -> (Report, Exceptions) {
-    let exceptions = exceptions(snapshot);
+pub(super) fn report(
+    snapshot: &Snapshot,
+    without_engine: &[TenantId],
+    draining: bool,
+) -> (Report, Exceptions) {
+    let exceptions = exceptions(snapshot, without_engine);
     let report = Report {
         load: 0.0,
         draining,
@@ -44,11 +49,12 @@ pub(super) fn report(snapshot: &Snapshot, draining: bool) -> (Report, Exceptions
     (report, exceptions)
 }
 
-/// Returns the tenants that have pools in this region, but no available backend in any of them.
-fn exceptions(snapshot: &Snapshot) -> Exceptions {
-    let mut failed = snapshot.pools.exhausted().filter_map(|at| Some(snapshot.policy.tenant(at)?.id.clone()));
-    let tenants = failed.by_ref().take(Exceptions::TENANTS_MAX).collect();
-    Exceptions { tenants, many: failed.next().is_some() }
+/// Returns the tenants that have pools in this region, but no available backend in any of them, or no firewall engine.
+fn exceptions(snapshot: &Snapshot, without_engine: &[TenantId]) -> Exceptions {
+    let failed = snapshot.pools.exhausted().filter_map(|at| Some(snapshot.policy.tenant(at)?.id.clone()));
+    // One more than fits shows that there are many.
+    let enough = Exceptions::TENANTS_MAX + 1;
+    Exceptions::new(failed.take(enough).chain(without_engine.iter().take(enough).cloned()))
 }
 
 /// Updates announcement and report after changes. Gossip stops when the future is dropped.
@@ -59,7 +65,10 @@ pub(super) async fn run(
     tracking: Rc<Tracking>,
 ) {
     let mut published = shared.published();
+    // The firewall may have found its exceptions before this task began.
+    published.mark_changed();
     let mut known = shared.snapshot();
+    let mut without_engine: Vec<TenantId> = Vec::new();
     while published.changed().await.is_ok() {
         let snapshot = shared.snapshot();
         let draining = shared.drain.is_draining();
@@ -68,10 +77,14 @@ pub(super) async fn run(
         let same_pools = Arc::ptr_eq(&snapshot.pools, &known.pools);
         let orders = shared.orders_certificates.load(Ordering::Relaxed);
         let same_state = draining == announcement.draining && orders == announcement.orders_certificates;
-        if same_policy && same_pools && same_state && refused == announcement.refused {
+        let affected = shared.firewall.affected.load_full();
+        let unserved = affected.unserved.get(..=Exceptions::TENANTS_MAX).unwrap_or(&affected.unserved);
+        let same_exceptions = same_pools && without_engine == unserved;
+        if same_policy && same_exceptions && same_state && refused == announcement.refused {
             continue;
         }
-        let (report, exceptions) = report(&snapshot, draining);
+        without_engine = unserved.to_vec();
+        let (report, exceptions) = report(&snapshot, &without_engine, draining);
         tracking.set_report(report, exceptions);
         (announcement.draining, announcement.refused) = (draining, refused);
         announcement.orders_certificates = orders;

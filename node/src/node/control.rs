@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::activate::{self, Activation};
 use super::reload::{self, Publisher, ReloadRequests};
 use super::resources::Resources;
-use super::{Addresses, StartError, announce, first_documents};
+use super::{Addresses, StartError, announce, firewall, first_documents};
 
 mod mesh;
 mod observability;
@@ -157,6 +157,10 @@ impl LocalTasks {
             let clock = Arc::clone(&world.clock);
             async move { shared.cache.sweep(&*clock, || shared.snapshot()).await }
         }));
+        tasks.push(task::spawn(
+            "firewall",
+            firewall::run(Arc::clone(&shared), world.clone(), self.background),
+        ));
         let dialer = issuers::Dialer::new(world, net.unguarded(), net);
         tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
         tasks.extend(

@@ -103,6 +103,7 @@ impl Resources {
         let Loader { world, config, .. } = &loader;
         let (shared, refusals) = NodeState::new(read.snapshot, worker::workers(config));
         shared.cache.write().set_bytes_max(usize::try_from(config.cache.bytes_max).unwrap_or(usize::MAX));
+        super::firewall::configure(&shared.firewall, config, worker::workers(config));
         let generation = generation::next(world, &config.data);
         let sockets = loader.bind_sockets()?;
         let certificates =

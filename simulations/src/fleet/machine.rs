@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use graticule::node::{GossipCodec, Node, Threads};
 use graticule::node_state::{DrainControl, NodeState};
+use graticule::task::{self, Task};
 use graticule::world::Disk;
 use graticule_gossip::EnvelopeStore;
 use graticule_gossip_core::View;
@@ -16,6 +17,7 @@ use graticule_node_core::document::Source;
 use graticule_node_core::shutdown::ShutdownInput;
 use tokio::sync::{oneshot, watch};
 
+use super::waf_engine;
 use crate::plan::{ACCESS_LOG, DATA, HOME};
 use crate::{Host, Process};
 
@@ -226,7 +228,7 @@ async fn run(
     _living: watch::Sender<()>,
 ) {
     match start(&host, &handover).await {
-        Ok(node) => {
+        Ok((node, _engines)) => {
             // The receiver is gone if the machine has crashed in the meantime.
             let _ =
                 ready.send(Ok((Arc::clone(node.shared()), Arc::clone(node.drain_control()), node.view())));
@@ -237,7 +239,8 @@ async fn run(
     }
 }
 
-async fn start(host: &Host, handover: &EnvelopeStore) -> io::Result<Node> {
+/// Starts the node, and the firewall engines that its configuration names.
+async fn start(host: &Host, handover: &EnvelopeStore) -> io::Result<(Node, Vec<Task>)> {
     let world = host.world();
     let name = format!("{HOME}/node.toml");
     let text = world.disk.read(Path::new(&name), Source::BYTES_MAX)?;
@@ -247,5 +250,9 @@ async fn start(host: &Host, handover: &EnvelopeStore) -> io::Result<Node> {
         io::Error::other(lines.join("\n"))
     })?;
     let codec = GossipCodec::Other(Box::new(handover.codec()));
-    Node::start_in(world, config, Threads::This, codec).await.map_err(io::Error::other)
+    let mut engines = Vec::new();
+    for address in &config.waf.engines {
+        engines.push(task::spawn("firewall engine", waf_engine::serve(world.net.listen(*address, false)?)));
+    }
+    Ok((Node::start_in(world, config, Threads::This, codec).await.map_err(io::Error::other)?, engines))
 }

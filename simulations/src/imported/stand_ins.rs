@@ -57,11 +57,13 @@ pub(crate) fn stand_ins(
         );
     }
     let ports = calls.iter().map(|call| call.port).filter(|port| ![HTTP_PORT, HTTPS_PORT].contains(port));
+    let mut gates = tenants.iter().filter_map(|tenant| directory.tenant(*tenant).gate.as_deref());
     Ok(StandIns {
         documents,
         certificates: certificates(calls)?,
         tcp_ports: ports.collect(),
         has_providers: !directory.policy().fleet.providers.is_empty(),
+        has_waf: gates.any(|gate| gate.all_routes().any(|route| route.waf.is_some())),
         backend_tls: keys::backend_tls()?,
     })
 }

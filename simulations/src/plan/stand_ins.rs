@@ -17,14 +17,21 @@ pub struct StandIns {
     /// The ports of TCP services.
     pub(crate) tcp_ports: BTreeSet<u16>,
     pub(crate) has_providers: bool,
+    /// Whether any tenant has a firewall.
+    pub(crate) has_waf: bool,
     pub(crate) backend_tls: Arc<ServerConfig>,
 }
 
 impl StandIns {
-    /// Returns the further keys of `[ingress]` in `node.toml`.
+    /// Returns the further keys of `[ingress]` in `node.toml`, and the tables that follow it.
     pub(super) fn ingress(&self) -> String {
         let tcp: Vec<_> = self.tcp_ports.iter().map(|port| format!("0.0.0.0:{port}")).collect();
-        format!("https = \"0.0.0.0:{HTTPS_PORT}\"\ncertificates = \"{CERTIFICATES}\"\ntcp = {tcp:?}\n")
+        let waf = if self.has_waf {
+            format!("\n[waf]\nengines = [\"127.0.0.1:{WAF_PORT}\"]\nrequests_max = 1024\n")
+        } else {
+            String::new()
+        };
+        format!("https = \"0.0.0.0:{HTTPS_PORT}\"\ncertificates = \"{CERTIFICATES}\"\ntcp = {tcp:?}\n{waf}")
     }
 
     /// Returns another version of a tenant's document, with the residency of `tenant` unless that is empty.
@@ -49,10 +56,12 @@ pub(crate) fn service_port(written: u16) -> u16 {
         HTTP_PORT => 4,
         HTTPS_PORT => 6,
         ADMIN_PORT => 8,
+        WAF_PORT => 10,
         other => other,
     }
 }
 
+const WAF_PORT: u16 = 8480;
 /// The directory of a node's server certificates.
 pub(crate) const CERTIFICATES: &str = "/etc/certificates";
 /// The header that tells backends the [host](TenantPlan::host) by which the simulator knows a request's tenant.

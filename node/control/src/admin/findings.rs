@@ -41,7 +41,17 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
     );
     findings.extend(local::budgets(budgets));
+    findings.extend(firewall(state));
     findings
+}
+
+fn firewall(state: &AdminState) -> Option<Finding> {
+    let firewall = &state.shared.firewall;
+    let engines = firewall.engines();
+    let faults =
+        engines.iter().filter_map(|engine| Some(format!("{}: {}", engine.address, engine.health.fault()?)));
+    let tenants = firewall.affected.load().all.iter().map(ToString::to_string).collect();
+    local::firewall(state.node.as_str(), &faults.collect::<Vec<_>>(), tenants)
 }
 
 fn certificates(state: &AdminState) -> Vec<Certificate> {

@@ -27,6 +27,7 @@ mod cache;
 mod certificates;
 mod discovery;
 mod dns;
+mod firewall;
 mod history;
 mod issuers;
 mod models;
@@ -118,6 +119,7 @@ impl Metrics {
         write_pools(snapshot, tenants, pools, page);
         models::write(&self.sources.shared.models.meters, page);
         cache::write(&self.sources.shared.cache, page);
+        firewall::write(&self.sources.shared.firewall, &snapshot.policy, page);
         plans::write(&snapshot.policy, tenants, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
         quotas::write(snapshot, tenants, &self.sources.shared.quotas, self.sources.clock.wall_s(), page);

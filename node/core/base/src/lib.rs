@@ -15,6 +15,7 @@ pub mod template;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod text;
+pub mod waf_outcome;
 
 pub use graticule_node_shared as shared;
 pub use graticule_node_time::Moment;

@@ -203,6 +203,30 @@ reasons! {
         proxy_error: "destination_unavailable", title: "The tenant's authorizer did not respond.",
         cause: Cause::Region, retry_after: SOON, unprocessed: true,
     }
+    /// The request's score has reached the threshold of the tenant's firewall.
+    WafBlocked {
+        label: "waf-blocked", status: 403, grpc_status: PERMISSION_DENIED,
+        proxy_error: "http_request_denied", title: "The firewall has blocked this request.",
+        cause: Cause::Request,
+    }
+    /// The firewall's engine cannot parse the request.
+    WafUnreadable {
+        label: "waf-unreadable", status: 400, grpc_status: INTERNAL, proxy_error: "http_request_error",
+        title: "The firewall cannot read this request: it is malformed or has too many fields.",
+        cause: Cause::Request,
+    }
+    /// The firewall has to inspect a body that has a content coding.
+    WafBodyEncoded {
+        label: "waf-body-encoded", status: 415, grpc_status: UNIMPLEMENTED,
+        proxy_error: "http_request_error", title: "The firewall does not accept compressed bodies.",
+        cause: Cause::Request,
+    }
+    /// No engine of the firewall gave a verdict.
+    WafUnavailable {
+        label: "waf-unavailable", status: 503, grpc_status: UNAVAILABLE,
+        proxy_error: "destination_unavailable", title: "The firewall cannot inspect this request now.",
+        cause: Cause::Node, retry_after: SOON, unprocessed: true,
+    }
     /// The path and query of the request exceed their limit.
     TargetTooLong {
         label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
@@ -295,6 +319,9 @@ impl Reason {
             Self::BudgetExceeded
             | Self::BudgetUnavailable
             | Self::NetworkNotPermitted
+            | Self::WafBlocked
+            | Self::WafUnreadable
+            | Self::WafBodyEncoded
             | Self::ConsumerUnknown
             | Self::ConsumerExpired
             | Self::TenantSuspended
@@ -302,9 +329,10 @@ impl Reason {
             | Self::ConsumerPending
             | Self::RouteRetired
             | Self::ConsumerNotPermitted => Self::NotPermitted,
-            Self::IssuerUnavailable | Self::AuthorizerUnavailable | Self::ProviderUnavailable => {
-                Self::PolicySkew
-            }
+            Self::IssuerUnavailable
+            | Self::AuthorizerUnavailable
+            | Self::ProviderUnavailable
+            | Self::WafUnavailable => Self::PolicySkew,
             known => known,
         }
     }

@@ -31,6 +31,7 @@ mod otlp;
 mod overrides;
 mod setting_locations;
 mod usage;
+mod waf;
 
 pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
@@ -47,6 +48,7 @@ pub use metrics::MetricsConfig;
 pub use otlp::OtlpConfig;
 pub use setting_locations::SettingLocations;
 pub use usage::UsageConfig;
+pub use waf::WafConfig;
 
 settings! {
     /// The configuration of one node.
@@ -77,6 +79,8 @@ settings! {
         backends: BackendsConfig = section(BackendsConfig::read);
         /// The cache of responses.
         cache: CacheConfig = section(CacheConfig::read);
+        /// The engines of the web application firewall.
+        waf: WafConfig = section(WafConfig::read);
         /// The DNS servers that resolve the names of backends; the system's own if there are none.
         dns_servers: Vec<SocketAddr> = within("servers", default(Vec::new(), values(8, address))) => "dns";
         /// The sources for geolocation of IP addresses.

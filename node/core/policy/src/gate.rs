@@ -31,6 +31,7 @@ pub use forwarding::{
     CONSUMER, SUBJECT, add_identity, prepare_for_backend, remove_api_keys, remove_reserved_headers,
 };
 pub use own_response::own_response;
+pub use presented::verified_token_field;
 pub use response::finish_response;
 pub use screening::{Answer, ScreenedRequest, screen};
 pub use token::{MissingKey, TokenError, VerifiedToken, WantedKey, verify_token};

@@ -70,6 +70,7 @@ pub use crate::rules::{
     MediaTypePatternError, NetworkDenial, NetworkList, Networks, OriginPattern, Page, PlaceKind,
     RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };
+pub use crate::rules::{FieldKind, Waf, WafField};
 pub use crate::rules::{ModelRoute, Prompt};
 pub(crate) use crate::rules::{Repeated, granted_names};
 

@@ -36,6 +36,7 @@ pub(crate) mod rewrite;
 pub(crate) mod rewrite_responses;
 pub(crate) mod route_policy;
 pub(crate) mod shared;
+mod waf;
 
 pub use access::{Access, AccessRule, Grant};
 pub use ask::Ask;
@@ -58,6 +59,7 @@ pub use networks::{NetworkDenial, Networks};
 pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
 pub use shared::{NetworkList, Page};
+pub use waf::{FieldKind, Waf, WafField};
 
 /// Declares [`GateRoute`] and [`POLICIES`] from one list, so that no field lacks its policy.
 macro_rules! route_policies {
@@ -112,6 +114,7 @@ route_policies! {
     Prompt {}
     Deprecation { deprecated: Option<Inherited<Deprecation>>, }
     Cache { cache: Option<Inherited<Cache>>, }
+    Waf { waf: Option<Inherited<Waf>>, }
 }
 
 /// The request policies of one tenant.
@@ -139,6 +142,7 @@ pub struct Depths {
     pub access: usize,
     pub ask: usize,
     pub respond: usize,
+    pub waf: usize,
 }
 
 /// A table that routes share, with the prefix of the route that it is written in.
@@ -249,6 +253,7 @@ impl Gate {
         !self.consumers.all().is_empty()
             || !self.reserved_headers.is_empty()
             || self.route(routes.exact).request_headers.is_some()
+            || self.waf(routes).is_some_and(|waf| waf.blocks)
     }
 
     pub fn route(&self, index: GateRouteIndex) -> &GateRoute {
@@ -275,8 +280,8 @@ impl Gate {
     /// Returns whether rules decide by path which requests reach a backend.
     pub(crate) fn has_restrictions(&self) -> bool {
         let restricts = |route: &GateRoute| {
-            let Depths { access, ask, respond } = route.depths;
-            access + ask + respond > 0 || route.networks.len() > self.general.networks.len()
+            let Depths { access, ask, respond, waf } = route.depths;
+            access + ask + respond + waf > 0 || route.networks.len() > self.general.networks.len()
         };
         self.routes.iter().any(restricts)
     }
@@ -315,7 +320,7 @@ pub(crate) fn reserved_headers(general: &GateRoute, routes: &[GateRoute]) -> Vec
     }
     let is_guarded =
         |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
-    if routes.iter().any(is_guarded) {
+    if routes.iter().any(|route| is_guarded(route) || route.depths.waf > 0) {
         names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
     }
     names.sort_unstable();

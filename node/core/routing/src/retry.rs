@@ -93,7 +93,7 @@ pub struct Retries {
     is_exhausted: bool,
     /// Whether a pool or node was at a limit.
     was_overloaded: bool,
-    /// The last reason that blames a backend or an authorizer.
+    /// The last reason that blames a backend, an authorizer or a firewall engine.
     backend_failure: Option<Reason>,
 }
 
@@ -253,7 +253,10 @@ impl Retries {
         self.is_processed |= !failure.is_unprocessed();
         self.was_overloaded |= failure.reason == Reason::Overloaded;
         if failure.fault().is_some()
-            || matches!(failure.reason, Reason::AuthorizerUnavailable | Reason::ProviderUnavailable)
+            || matches!(
+                failure.reason,
+                Reason::AuthorizerUnavailable | Reason::ProviderUnavailable | Reason::WafUnavailable
+            )
         {
             self.backend_failure = Some(failure.reason);
         }

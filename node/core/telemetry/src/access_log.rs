@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use graticule_node_base::outcome::{Outcome, Protocol};
+use graticule_node_base::waf_outcome::WafOutcome;
 use graticule_node_http::headers::TraceId;
 use graticule_node_policy::policy::AddressMask;
 
@@ -38,6 +39,8 @@ pub struct Entry<'a> {
     pub accepted: Option<Duration>,
     /// Time until the response head arrived, if it did.
     pub first_byte: Option<Duration>,
+    /// What the firewall of this node has found, if the request has reached it.
+    pub waf: Option<&'a WafOutcome>,
     /// Personal data; `None` if the tenant's rules do not permit this region to record it.
     pub personal: Option<PersonalData<'a>>,
 }
@@ -107,6 +110,13 @@ impl Entry<'_> {
             object.label(key!("cache"), cache.result.label());
             if let Some(reason) = cache.reason {
                 object.label(key!("cache_reason"), reason.label());
+            }
+        }
+        if let Some(waf) = self.waf {
+            object.label(key!("waf"), waf.result.label());
+            if let Some(verdict) = &waf.verdict {
+                object.number(key!("waf_score"), verdict.score.into());
+                object.numbers(key!("waf_rules"), &verdict.rules);
             }
         }
         if let Some(LastBackend { pool, address, attempts }) = self.backend {

@@ -13,9 +13,9 @@ use graticule_node_routing::fair;
 use graticule_node_routing::pool::{PoolEventCounts, PoolState};
 use tokio::sync::watch;
 
-use crate::tunnel::{AbortedStreamCount, Paths, ShutdownReason};
-
+use crate::firewall::Firewall;
 use crate::models::ModelState;
+use crate::tunnel::{AbortedStreamCount, Paths, ShutdownReason};
 
 mod access_log_buffer;
 mod accounting;
@@ -72,6 +72,7 @@ pub struct NodeState {
     pub name_server: NameServer,
     pub cache: ResponseCache,
     pub models: ModelState,
+    pub firewall: Arc<Firewall>,
     /// Whether the node announces that it can order certificates.
     pub orders_certificates: AtomicBool,
     /// The request tunnels of all workers.
@@ -147,6 +148,7 @@ impl NodeState {
             name_server: NameServer::default(),
             cache: ResponseCache::default(),
             models: ModelState::default(),
+            firewall: Arc::default(),
             orders_certificates: AtomicBool::new(false),
             paths: Arc::default(),
             liveness: WorkerLiveness::new(workers),

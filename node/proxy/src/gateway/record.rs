@@ -1,5 +1,6 @@
 //! Records the outcome of a request in counters, logs and traces, once the response has ended.
 
+use std::cell::OnceCell;
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -9,6 +10,7 @@ use std::time::UNIX_EPOCH;
 
 use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
 use graticule_node_base::outcome::{Outcome, Protocol};
+use graticule_node_base::waf_outcome::WafOutcome;
 use graticule_node_base::{Moment, Reason, RegionIndex};
 use graticule_node_http::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
 use graticule_node_http::path;
@@ -44,6 +46,7 @@ pub(crate) struct RequestRecord {
     pub(crate) consumer: Option<ConsumerName>,
     /// The label of what is wrong with the request's credentials, if they are rejected.
     consumer_fault: Option<&'static str>,
+    pub(crate) waf: OnceCell<Box<WafOutcome>>,
     protocol: Protocol,
     started_at: Moment,
     accepted: Option<Moment>,
@@ -124,6 +127,7 @@ impl RequestRecord {
             permits: Permits::new(),
             consumer: None,
             consumer_fault: None,
+            waf: OnceCell::new(),
             protocol,
             started_at,
             accepted: None,
@@ -465,6 +469,7 @@ impl RequestRecord {
         if let Some((tenant, mask)) = recorded {
             entry.tenant = Some(tenant.id.as_str());
             entry.backend = self.last_backend(tenant);
+            entry.waf = self.waf.get().map(Box::as_ref);
             entry.personal = self.personal_data(mask);
         }
         self.recorder.write(&entry, now);

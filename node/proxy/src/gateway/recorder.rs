@@ -122,6 +122,7 @@ impl RequestRecorder {
             backend: None,
             accepted: None,
             first_byte: None,
+            waf: None,
             personal: None,
         }
     }

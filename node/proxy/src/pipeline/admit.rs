@@ -10,9 +10,9 @@ use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{Content, PoolIndex, TenantIndex};
 use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve};
 
-use super::cache;
 use super::regional::CacheDuty;
 use super::relayed_gate::RelayedGate;
+use super::{cache, firewall};
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
 
 /// A relayed request that this node has accepted.
@@ -65,6 +65,9 @@ pub(super) fn relayed(gateway: &Gateway, head: &RequestHead, edge: IpAddr) -> Re
     let gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
     let mut cache_duty = None;
     if let Some(gate) = &gate {
+        if let Some(waf) = gate.waf(&snapshot) {
+            firewall::admit(gateway, &head.tenant, &waf)?;
+        }
         let with_keys = gate.headers_with_keys(&snapshot, head);
         let content = Content { headers: with_keys.as_ref().unwrap_or(&head.headers), ..content };
         if with_keys.is_some() {

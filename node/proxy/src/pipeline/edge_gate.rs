@@ -165,8 +165,8 @@ impl EdgeGate {
         let Some((applied, outcome)) = self.applied().zip(self.authorizer_outcome()) else {
             return RegionalHead::Plain(request);
         };
-        let authorizer = applied.gate.ask(applied.routes);
-        let stages = RegionalStages { route: applied.route(), authorizer, outcome, edge: None };
+        let guarded = applied.is_guarded().then_some(applied.routes);
+        let stages = RegionalStages { route: applied.route(), guarded, outcome, edge: None };
         RegionalHead::Gated(copy.insert(applied.for_this_region(request)), stages)
     }
 
@@ -239,8 +239,8 @@ impl<'g> AppliedGate<'g> {
         self.gate.cache(self.routes)
     }
 
-    pub(super) fn has_authorizer(self) -> bool {
-        self.gate.ask(self.routes).is_some()
+    pub(super) fn is_guarded(self) -> bool {
+        self.gate.is_guarded(self.routes)
     }
 
     /// Returns the request as the cache sees it. It is copied only if identifying it changes something.

@@ -1,7 +1,7 @@
 //! Serves the routes with `model_api` or `prompt`, on a node that the request's residency rules permit.
 //!
 //! ```text
-//! authorize externally -> read -> select targets -> reserve tokens -> call, and fail over -> stream -> settle
+//! authorize externally -> firewall -> read -> select targets -> reserve tokens -> call, and fail over -> stream -> settle
 //! ```
 
 use std::net::IpAddr;
@@ -18,9 +18,9 @@ use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
 use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
 
-use super::regional::{RegionalHead, RegionalScope};
+use super::regional::{GuardedRequest, RegionalHead, RegionalScope};
 use super::token_account::TokenAccount;
-use super::{AttemptResult, authorizer, responses};
+use super::{AttemptResult, guards, responses};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
@@ -51,14 +51,14 @@ pub(super) struct ModelStage<'a> {
 
 impl ModelStage<'_> {
     pub(super) async fn serve(self, head: RegionalHead<'_>) -> AttemptResult {
-        let Self { gateway, snapshot, tenant, record, .. } = self;
+        let Self { gateway, snapshot, tenant, record, body, .. } = self;
         let RegionalHead::Gated(head, stages) = head else {
             return Err(Failure::not_sent(Reason::PolicySkew));
         };
-        let scope = RegionalScope { gateway, snapshot, tenant, slot: record.slot() };
-        if let Some(ask) = stages.authorizer
+        let guarded = GuardedRequest { gateway, snapshot, tenant, record, body, eviction: None };
+        if let Some(routes) = stages.guarded
             && let Some(rejection) =
-                authorizer::authorize(scope, ask, stages, head).await.map_err(Failure::not_sent)?
+                Box::pin(guards::check(guarded, routes, stages, head)).await.map_err(Failure::not_sent)?
         {
             return Ok(responses::from_backend(rejection));
         }

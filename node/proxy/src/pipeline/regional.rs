@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use graticule_node_policy::gate::ask::ApprovalCookies;
-use graticule_node_policy::policy::{Ask, GateRoute, TenantIndex};
+use graticule_node_policy::policy::{GateRoute, MatchedRoutes, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 
 use crate::body::RequestBody;
@@ -17,7 +17,7 @@ pub(super) struct RegionalRequest<'a> {
     pub(super) gateway: &'a Gateway,
     pub(super) snapshot: &'a Snapshot,
     pub(super) target: TargetPool<'a>,
-    pub(super) slot: &'a Slot,
+    pub(super) record: &'a RequestRecord,
     pub(super) body: &'a RequestBody,
     /// Receives the backend's informational responses, if they are passed on.
     pub(super) informational: Option<&'a InformationalSender>,
@@ -34,6 +34,18 @@ pub(super) struct RegionalScope<'a> {
     pub(super) slot: &'a Slot,
 }
 
+/// What the authorizer and the firewall need of a request to a pool or to a model.
+#[derive(Clone, Copy)]
+pub(super) struct GuardedRequest<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) tenant: TenantIndex,
+    pub(super) record: &'a RequestRecord,
+    pub(super) body: &'a RequestBody,
+    /// `None` if the caller watches for an eviction itself.
+    pub(super) eviction: Option<&'a Eviction>,
+}
+
 /// The head of a request that is served in this region.
 pub(super) enum RegionalHead<'a> {
     /// The tenant has no request policies, so the head is sent as it is.
@@ -46,7 +58,8 @@ pub(super) enum RegionalHead<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct RegionalStages<'a> {
     pub(super) route: &'a GateRoute,
-    pub(super) authorizer: Option<&'a Ask>,
+    /// The request's routes, if their authorizer or firewall has yet to check it.
+    pub(super) guarded: Option<&'a MatchedRoutes>,
     pub(super) outcome: &'a AuthorizerOutcome,
     /// For a relayed request, gets the cookies of an approval ahead of the response, so that the edge has them if
     /// none follows.
@@ -72,13 +85,9 @@ pub(super) struct AuthorizerOutcome {
 }
 
 impl<'a> RegionalRequest<'a> {
-    pub(super) fn scope(&self) -> RegionalScope<'a> {
-        RegionalScope {
-            gateway: self.gateway,
-            snapshot: self.snapshot,
-            tenant: self.target.tenant,
-            slot: self.slot,
-        }
+    pub(super) fn guarded(&self) -> GuardedRequest<'a> {
+        let Self { gateway, snapshot, record, body, eviction, .. } = *self;
+        GuardedRequest { gateway, snapshot, tenant: self.target.tenant, record, body, eviction }
     }
 
     /// Creates a request whose attempts are noted in `record`.
@@ -92,6 +101,6 @@ impl<'a> RegionalRequest<'a> {
         informational: Option<&'a InformationalSender>,
     ) -> Self {
         let target = TargetPool { last_attempt: Some(record.last_attempt()), ..target };
-        Self { gateway, snapshot, target, slot: record.slot(), body, informational, eviction: None }
+        Self { gateway, snapshot, target, record, body, informational, eviction: None }
     }
 }

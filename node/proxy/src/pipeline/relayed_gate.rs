@@ -1,5 +1,6 @@
 //! Applies a tenant's gate to a relayed request. Of the documents of the two nodes, the newer one decides about access.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use graticule_node_base::Reason;
@@ -10,7 +11,9 @@ use graticule_node_policy::gate::{
     self, Attestation, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching, SUBJECT,
     must_authorize_again,
 };
-use graticule_node_policy::policy::{Content, CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex};
+use graticule_node_policy::policy::{
+    Content, CredentialPlace, Gate, MatchedRoutes, PlaceKind, TenantIndex, Waf,
+};
 use graticule_node_routing::decide::Snapshot;
 
 use super::regional::{AuthorizerOutcome, CacheDuty, RegionalHead, RegionalStages};
@@ -31,6 +34,8 @@ pub(super) struct RelayedGate {
     must_authorize: bool,
     /// Whether this node calls an external authorizer.
     has_authorizer: bool,
+    /// Whether this node calls an authorizer or a firewall.
+    is_guarded: bool,
     outcome: AuthorizerOutcome,
     /// The providers that the edge permits, unless this node has newer documents or calls none.
     providers: Option<AttestedProviders>,
@@ -54,14 +59,14 @@ impl RelayedGate {
         let routes = gate
             .map(|gate| gate.unambiguous_routes(&path.path, &path.alternatives).ok_or(Reason::PolicySkew));
         let routes = routes.transpose()?;
-        let ask = gate.zip(routes.as_ref()).and_then(|(gate, routes)| gate.ask(routes));
+        let own = gate.zip(routes.as_ref());
         let plan =
             attestation.map(|attestation| attestation.compare_plan(snapshot.policy.plan_version(tenant)));
         let version = tenant.version.0.cmp(&head.tenant_version).then(plan.unwrap_or(Ordering::Equal));
-        let must_authorize = must_authorize_again(attestation, version, ask)?;
-        let has_authorizer = ask.is_some();
-        let calls_providers =
-            gate.zip(routes.as_ref()).is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
+        let must_authorize = must_authorize_again(attestation, version, own)?;
+        let is_guarded = own.is_some_and(|(gate, routes)| gate.is_guarded(routes));
+        let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());
+        let calls_providers = own.is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
         let versions = [
             version,
             plan.unwrap_or(Ordering::Equal),
@@ -82,6 +87,7 @@ impl RelayedGate {
             version,
             must_authorize,
             has_authorizer,
+            is_guarded,
             outcome: AuthorizerOutcome::default(),
             providers,
         })))
@@ -93,6 +99,11 @@ impl RelayedGate {
 
     pub(super) fn has_authorizer(&self) -> bool {
         self.has_authorizer
+    }
+
+    pub(super) fn waf<'g>(&'g self, snapshot: &'g Snapshot) -> Option<Cow<'g, Waf>> {
+        let (gate, routes) = self.is_guarded.then(|| self.own(snapshot))??;
+        gate.waf(routes)
     }
 
     /// Returns what the cache of this node does for the request, if anything.
@@ -160,7 +171,12 @@ impl RelayedGate {
         let route = gate.route(routes.exact);
         RegionalHead::Gated(
             request,
-            RegionalStages { route, authorizer: gate.ask(routes), outcome: &self.outcome, edge },
+            RegionalStages {
+                route,
+                guarded: self.is_guarded.then_some(routes),
+                outcome: &self.outcome,
+                edge,
+            },
         )
     }
 
@@ -168,7 +184,7 @@ impl RelayedGate {
     pub(super) fn finish(&self, has_consumer: bool, response: &mut Headers) {
         if let Some(edge) = self.attestation.filter(|edge| edge.caching.is_some()) {
             // The edge would share what only this node knows to be personal, or keep what outdated rules have made.
-            let is_personal = self.has_authorizer || has_consumer && edge.verifier.is_none();
+            let is_personal = self.is_guarded || has_consumer && edge.verifier.is_none();
             if is_personal || self.version == Ordering::Less {
                 responses::mark_as_skewed(response);
             }

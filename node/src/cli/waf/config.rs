@@ -20,7 +20,7 @@ use crate::cli::{Failure, display_path};
 
 /// Write the configuration of the firewall's engine, an nginx that scores requests.
 #[derive(Debug, clap::Args)]
-pub(super) struct ConfigOptions {
+pub(in crate::cli) struct ConfigOptions {
     /// Directory of the OWASP Core Rule Set, version 3 or 4
     #[arg(long, value_name = "DIR", default_value = "/usr/share/modsecurity-crs")]
     rules: PathBuf,

@@ -36,7 +36,7 @@ pub(super) struct MeshQueues {
 pub(super) fn tracking(resources: &Resources) -> Rc<Tracking> {
     let snapshot = resources.shared.snapshot();
     let region = resources.identity.own().region;
-    let (report, exceptions) = announce::report(&snapshot, false);
+    let (report, exceptions) = announce::report(&snapshot, &[], false);
     Rc::new(Tracking::new(
         resources.world.clone(),
         Arc::clone(&resources.shared.paths),

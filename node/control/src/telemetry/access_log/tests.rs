@@ -22,6 +22,7 @@ fn line(buffer: &AccessLogBuffer, node: &str) {
         backend: None,
         accepted: None,
         first_byte: None,
+        waf: None,
         personal: None,
     });
     buffer.flush();

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::authorization::Caller;
 use super::fingerprint::Fingerprint;
 use super::forwarding::{has_key_in_authorization, remove_keys};
-use crate::policy::{Ask, DocumentVersion, Gate, MatchedRoutes};
+use crate::policy::{DocumentVersion, Gate, MatchedRoutes};
 
 /// The edge's statement that it has applied a gate, and has replaced the client's identity headers.
 ///
@@ -19,8 +19,9 @@ use crate::policy::{Ask, DocumentVersion, Gate, MatchedRoutes};
 pub struct Attestation {
     /// The keys or authorities that the caller's credential was verified with, if there is a caller.
     pub verifier: Option<Fingerprint>,
-    /// The external authorizer that the edge's document demands, if any.
-    ask: Option<Fingerprint>,
+    /// The external authorizer and the blocking firewall that the edge's document demands, if any. They share one word,
+    /// so that a release without a firewall refuses the request, as it does for an unknown authorizer.
+    guards: Option<Fingerprint>,
     /// Whether `x-api-key` is a credential of the gate.
     has_api_keys: bool,
     /// Whether `authorization` contains an API key.
@@ -53,24 +54,37 @@ impl EdgeCaching {
 }
 
 /// Returns whether the serving node has to authorize a relayed request again. `version` compares its version of the
-/// tenant's document with that of the edge, and `ask` is the authorizer that its own document demands.
+/// tenant's document with that of the edge, and `own` is its own gate with the request's routes.
 ///
-/// Fails if the edge's document is at least as new and demands another authorizer, which this node cannot ask.
+/// Fails if the edge's document is at least as new and demands an authorizer or a firewall that this node lacks.
 pub fn must_authorize_again(
     attestation: Option<Attestation>,
     version: Ordering,
-    ask: Option<&Ask>,
+    own: Option<(&Gate, &MatchedRoutes)>,
 ) -> Result<bool, Reason> {
-    let demanded = attestation.and_then(|attestation| attestation.ask);
+    let demanded = attestation.and_then(|attestation| attestation.guards);
+    let meets_demand = |(gate, routes)| {
+        let guards = guards(gate, routes);
+        guards.contains(&demanded) || combined(guards) == demanded
+    };
     match version {
         Ordering::Greater => Ok(true),
-        _ if demanded.is_some() && demanded != ask.map(|ask| Fingerprint::of(ask.digest)) => {
-            Err(Reason::PolicySkew)
-        }
+        _ if demanded.is_some() && !own.is_some_and(meets_demand) => Err(Reason::PolicySkew),
         // A gate was added without a new version.
         Ordering::Equal => Ok(attestation.is_none()),
         Ordering::Less => Ok(false),
     }
+}
+
+fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 2] {
+    [
+        gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
+        gate.waf(routes).filter(|waf| waf.blocks).map(|waf| Fingerprint::of(waf.digest())),
+    ]
+}
+
+fn combined(guards: [Option<Fingerprint>; 2]) -> Option<Fingerprint> {
+    guards.into_iter().flatten().reduce(|a, b| Fingerprint(a.0 ^ b.0))
 }
 
 impl Attestation {
@@ -81,7 +95,7 @@ impl Attestation {
                 let consumer = &gate.consumers.all()[caller.consumer];
                 Fingerprint::of(consumer.verifier).toggled_by(caller.place.map(|at| &consumer.places[at]))
             }),
-            ask: gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
+            guards: combined(guards(gate, routes)),
             has_api_keys: gate.consumers.has_key_consumers(),
             has_bearer_key: has_key_in_authorization(gate, caller, headers),
             is_selected: false,
@@ -106,7 +120,7 @@ impl Attestation {
         } else {
             "-"
         };
-        let mut line = [SCHEME, &field(self.verifier), &field(self.ask), keys].join(" ");
+        let mut line = [SCHEME, &field(self.verifier), &field(self.guards), keys].join(" ");
         if self.is_selected {
             line.extend([" ", SELECTED]);
         }
@@ -174,7 +188,7 @@ impl Attestation {
             digits => u128::from_str_radix(digits, 16).ok().map(|number| Some(Fingerprint(number))),
         };
         let verifier = part()?;
-        let ask = part()?;
+        let guards = part()?;
         let keys = fields.next()?;
         let is_selected = fields.clone().any(|word| word == SELECTED);
         let caching = fields
@@ -183,7 +197,7 @@ impl Attestation {
         let plan_version = fields.find_map(|word| word.strip_prefix(PLAN)?.parse().ok()).map(DocumentVersion);
         Some(Self {
             verifier,
-            ask,
+            guards,
             has_api_keys: keys != "-",
             has_bearer_key: keys == "bearer",
             is_selected,
@@ -277,7 +291,8 @@ mod tests {
         let routes = edge.match_routes("/");
         let attestation = Some(Attestation::of(&edge, &routes, None, &Headers::new()));
         let versions = [Ordering::Less, Ordering::Equal, Ordering::Greater];
-        let results = versions.map(|version| must_authorize_again(attestation, version, own.ask(&routes)));
+        let results =
+            versions.map(|version| must_authorize_again(attestation, version, Some((&own, &routes))));
         assert_eq!(results, [Err(Reason::PolicySkew), Err(Reason::PolicySkew), Ok(true)]);
     }
 
@@ -287,7 +302,7 @@ mod tests {
         #[test]
         fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, is_selected: bool, plan: Option<u64>) {
             let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
-            let attestation = Attestation { verifier, ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
+            let attestation = Attestation { verifier, guards: ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
             let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
             attestation.write(&mut headers);
             prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));

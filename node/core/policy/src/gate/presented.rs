@@ -2,7 +2,7 @@
 
 use graticule_node_http::headers::Headers;
 
-use crate::policy::{CredentialPlace, PlaceKind, Repeated};
+use crate::policy::{Consumer, CredentialPlace, FieldKind, Gate, PlaceKind, Repeated, WafField};
 
 /// Something that is sent as a credential.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +48,25 @@ pub(super) fn presented<'r>(
         });
         Some(Presented { origin: Origin::Named(place), value })
     }))
+}
+
+/// Returns the field with the token that has identified `consumer`, in a request whose API keys are removed. Returns
+/// `None` if there is any doubt, because the firewall skips this field.
+pub fn verified_token_field(gate: &Gate, consumer: &Consumer, headers: &Headers) -> Option<WafField> {
+    consumer.credential.token()?;
+    let mut candidates = presented(gate.consumers.places(), false, headers);
+    let only = candidates.next().filter(|first| first.value.is_ok() && candidates.next().is_none())?;
+    let (kind, name) = match only.origin {
+        Origin::Bearer => (FieldKind::Header, "authorization"),
+        Origin::Named(CredentialPlace { kind: PlaceKind::TokenHeader, name, .. }) => {
+            (FieldKind::Header, &**name)
+        }
+        Origin::Named(CredentialPlace { kind: PlaceKind::TokenCookie, name, .. }) => {
+            (FieldKind::Cookie, &**name)
+        }
+        Origin::ApiKey | Origin::Named(_) => return None,
+    };
+    WafField::new(kind, name).ok()
 }
 
 #[inline]

@@ -46,6 +46,7 @@ pub(crate) enum Phase {
     Answer,
     Authorize,
     Ask,
+    Firewall,
     Cache,
     /// The head of the request is changed for the backend.
     Prepare,

@@ -64,6 +64,10 @@ const STEPS: &str = "
     consumer-not-permitted -      -     -        -       -       -         -       region  -
     issuer-unavailable    -      -     -        -       -       -         -       region  -
     authorizer-unavailable -     -     -        region  region  region+   region  region  region
+    waf-blocked           -      -     -        -       -       -         -       region  -
+    waf-unreadable        -      -     -        -       -       -         -       region  -
+    waf-body-encoded      -      -     -        -       -       -         -       region  -
+    waf-unavailable       -      -     -        region  region  region+   node    node    node
     target-too-long       -      -     -        -       -       -         -       region  -
     tenant-suspended      -      -     -        -       -       -         -       region  -
     provider-not-permitted -     -     -        -       -       -         -       region  -

@@ -70,6 +70,7 @@ mod tests {
             backend: None,
             accepted: None,
             first_byte: None,
+            waf: None,
             personal: None,
         };
         let admits = |[tenant, region, outcome]: [&str; 3], entry: Entry<'_>| {

@@ -87,6 +87,14 @@ impl<'o> Object<'o> {
         self.digits(key.plain, value, &[]);
     }
 
+    pub(super) fn numbers(&mut self, key: Key, values: &[u32]) {
+        self.put_between(key.plain.as_bytes(), &[], b"[");
+        for (position, value) in values.iter().enumerate() {
+            self.digits(if position == 0 { "" } else { "," }, (*value).into(), &[]);
+        }
+        self.raw("]");
+    }
+
     /// Writes an address followed by `suffix`, which needs no escapes.
     #[inline(always)]
     pub(super) fn network(&mut self, key: Key, address: IpAddr, suffix: &str) {

@@ -50,6 +50,7 @@ fn line(personal: Option<PersonalData<'_>>) -> String {
         }),
         accepted: Some(Duration::from_millis(3)),
         first_byte: None,
+        waf: None,
         personal,
     };
     let mut out = Vec::new();

@@ -132,6 +132,7 @@ mod tests {
             backend: None,
             accepted: None,
             first_byte: None,
+            waf: None,
             personal: Some(personal),
         };
         tails.record(&entry, now);

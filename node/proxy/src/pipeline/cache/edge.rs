@@ -247,7 +247,7 @@ impl<'a> Cacheable<'a> {
         let EdgeRequest { gateway, facts, .. } = edge;
         let applied = edge.gate.applied()?;
         let settings = applied.cache()?;
-        if !routed.rationale.record_here || applied.has_authorizer() || bypass_reason(edge).is_some() {
+        if !routed.rationale.record_here || applied.is_guarded() || bypass_reason(edge).is_some() {
             return None;
         }
         let tenant = tenant(snapshot, routed)?;

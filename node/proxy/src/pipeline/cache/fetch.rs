@@ -120,7 +120,10 @@ impl Fetch {
         let has_failed = match &result {
             Ok(response) => is_error(response.status().as_u16()),
             // The request has not passed a check of newer documents.
-            Err(Failure { reason: Reason::IssuerUnavailable | Reason::AuthorizerUnavailable, .. }) => false,
+            Err(Failure {
+                reason: Reason::IssuerUnavailable | Reason::AuthorizerUnavailable | Reason::WafUnavailable,
+                ..
+            }) => false,
             Err(failure) => is_error(failure.reason.row().status),
         };
         let (answer, fill) = match result {

@@ -1,4 +1,4 @@
-//! The cache phase of the node that contacts the backend, after the authorizer has agreed.
+//! The cache phase of the node that contacts the backend, after the authorizer and the firewall have agreed.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::message::UpstreamRequest;
 use crate::pipeline::regional::{
     AuthorizerOutcome, CacheDuty, RegionalHead, RegionalRequest, RegionalStages,
 };
-use crate::pipeline::{AttemptResult, authorizer, pool, responses, serve_in_region};
+use crate::pipeline::{AttemptResult, guards, pool, responses, serve_in_region};
 
 /// A request for a pool of this region, on a route with a cache.
 #[derive(Clone, Copy)]
@@ -76,9 +76,9 @@ impl CachedInRegion<'_> {
             });
         };
 
-        if let Some(ask) = stages.authorizer {
+        if let Some(routes) = stages.guarded {
             let regional = self.regional(head, record)?;
-            if let Some(rejection) = Box::pin(authorizer::authorize(regional.scope(), ask, stages, head))
+            if let Some(rejection) = Box::pin(guards::check(regional.guarded(), routes, stages, head))
                 .await
                 .map_err(Failure::not_sent)?
             {
@@ -91,7 +91,7 @@ impl CachedInRegion<'_> {
         let path = path::read(head.target.path()).map_err(Failure::not_sent)?.path;
         let caller = Caller {
             is_consumer: record.consumer.is_some(),
-            ask: stages.authorizer,
+            ask: stages.guarded.and_then(|routes| gate.ask(routes)),
             consumers: &gate.consumers,
             content_rule,
             // The edge has selected this region, and may permit no other.
@@ -163,7 +163,7 @@ impl Origin for RegionOrigin<'_> {
             };
             let stages = RegionalStages {
                 route: gate.route(route),
-                authorizer: None,
+                guarded: None,
                 outcome: &AuthorizerOutcome::default(),
                 edge: None,
             };

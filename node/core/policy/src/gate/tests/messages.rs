@@ -256,7 +256,7 @@ fn serving_node_authorizes_again_if_its_document_is_newer() {
         if let Some(edge) = edge {
             Attestation::of(edge, &edge.match_routes("/"), None, &headers).write(&mut headers);
         }
-        must_authorize_again(Attestation::read(&headers), version, own.ask(&own.match_routes("/")))
+        must_authorize_again(Attestation::read(&headers), version, Some((own, &own.match_routes("/"))))
     };
     assert_eq!(check(Some(&plain), &asking, Ordering::Greater), Ok(true));
     assert_eq!(check(Some(&asking), &asking, Ordering::Equal), Ok(false));

@@ -32,6 +32,7 @@ fn entry(node: &str) -> Entry<'_> {
         backend: None,
         accepted: None,
         first_byte: None,
+        waf: None,
         personal: None,
     }
 }

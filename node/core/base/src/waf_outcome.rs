@@ -1,0 +1,60 @@
+//! What the web application firewall has found for a request, as logs and metrics name it.
+
+/// The result of the firewall for one request. It contains no data of the request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WafOutcome {
+    pub result: WafResult,
+    /// `None` unless an engine has scored the request.
+    pub verdict: Option<Verdict>,
+}
+
+/// The anomaly score of a request, and the rules that have matched.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Verdict {
+    pub score: u32,
+    /// In ascending order.
+    pub rules: Vec<u32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WafResult {
+    Passed,
+    Blocked,
+    /// The score has reached the threshold in detection mode.
+    Detected,
+    /// The engine cannot parse the request.
+    Unreadable,
+    TooLarge,
+    /// The body is compressed.
+    Encoded,
+    /// Detection mode has stopped waiting for the end of the body.
+    Streamed,
+    /// The tenant has used up its share of the engines or of the memory for bodies.
+    Overloaded,
+    /// An engine has failed on this request, or is too slow. A client may have caused that.
+    Unavailable,
+    /// All engines are down, or the node has none.
+    EngineDown,
+}
+
+impl WafResult {
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Blocked => "blocked",
+            Self::Detected => "detected",
+            Self::Unreadable => "unreadable",
+            Self::TooLarge => "too-large",
+            Self::Encoded => "encoded",
+            Self::Streamed => "streamed",
+            Self::Overloaded => "overloaded",
+            Self::Unavailable | Self::EngineDown => "unavailable",
+        }
+    }
+}
+
+impl From<WafResult> for WafOutcome {
+    fn from(result: WafResult) -> Self {
+        Self { result, verdict: None }
+    }
+}

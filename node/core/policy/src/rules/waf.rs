@@ -1,0 +1,301 @@
+//! `waf`: how the web application firewall inspects requests, and which of them it refuses.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::settings::{default, settings};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{boolean, count, duration, mismatch, one_of, parsed, values};
+
+use super::explanation::{APPLIES, Explanation, Phase};
+use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
+use super::{Gate, GateRoute, Inherited, MatchedRoutes};
+use crate::digest::{Canonical, Digest};
+use crate::effect::Effect;
+
+mod field;
+
+pub use field::{FieldKind, WafField};
+
+settings! {
+    /// The firewall of a route.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Waf {
+        /// `false` in detection mode, which refuses nothing.
+        blocks: bool = default(Self::DEFAULT.blocks, one_of(&[("block", true), ("detect", false)])) => "mode";
+        paranoia: u8 = default(Self::DEFAULT.paranoia, count(1..=4));
+        /// The lowest score that is refused.
+        threshold: u32 = default(Self::DEFAULT.threshold, count(1..=10_000));
+        skip_rules: BTreeSet<u32> = default(BTreeSet::new(), rules);
+        skip_fields: BTreeSet<WafField> = default(BTreeSet::new(), fields);
+        inspects_body: bool = default(Self::DEFAULT.inspects_body, boolean) => "body";
+        body_bytes_max: u32 = default(Self::DEFAULT.body_bytes_max, count(1..=1 << 20));
+        /// How long a request waits for its turn, and again for its verdict.
+        timeout: Duration = default(Self::DEFAULT.timeout, duration(Duration::from_millis(10)..=Self::TIMEOUT_MAX));
+        /// Whether requests pass while all engines are down.
+        fails_open: bool =
+            default(Self::DEFAULT.fails_open, one_of(&[("refuse", false), ("allow", true)])) => "on_failure";
+    }
+}
+
+impl RoutePolicy for Waf {
+    const KEY: &'static str = "waf";
+    const SCOPE: Scope = Scope::TenantAndRoutes;
+    const FORMAT: u32 = 5;
+    const INNER_KEYS: &'static [FormatRow] = &[(
+        5,
+        "waf",
+        "mode paranoia threshold skip_rules skip_fields body body_bytes_max timeout on_failure",
+    )];
+
+    fn read(section: Section<'_>, route: &mut GateRoute) {
+        section.replace(&mut route.waf, Self::KEY, |node| {
+            if node.as_boolean() == Some(true) {
+                Some(Self::DEFAULT)
+            } else if node.as_table().is_some() {
+                Self::read(section.diagnostics(), node)
+            } else {
+                mismatch(section.diagnostics(), node, "true, false or a table");
+                None
+            }
+        });
+        section.update_depth(Self::KEY, &mut route.depths.waf);
+    }
+
+    fn effect(change: Comparison<'_>) -> Effect {
+        match [change.old, change.new].map(blocking) {
+            [None, None] => Effect::Neutral,
+            [None, Some(_)] => Effect::Narrows,
+            [Some(_), None] => Effect::Widens,
+            [Some(old), Some(new)] if old.digest() == new.digest() => Effect::Neutral,
+            [Some(old), Some(new)] => Effect::narrows_if(new.strictest(old) == *new),
+        }
+    }
+
+    fn restriction(node: &Node) -> Restriction {
+        let is_open =
+            node.as_boolean() == Some(false) || node.get("mode").and_then(Node::as_text) == Some("detect");
+        if is_open { Restriction::None } else { Restriction::Replaceable }
+    }
+
+    fn explain(explanation: &mut Explanation<'_>) {
+        let Explanation { gate, routes, .. } = *explanation;
+        if let Some((waf, written)) = gate.waf(routes).zip(gate.firewalls(routes).next()) {
+            explanation.add(Phase::Firewall, Self::KEY, &written.path_prefix, APPLIES, waf.describe());
+        }
+    }
+}
+
+impl Waf {
+    /// What `waf = true` means.
+    pub const DEFAULT: Self = Self {
+        blocks: true,
+        paranoia: 1,
+        threshold: 5,
+        skip_rules: BTreeSet::new(),
+        skip_fields: BTreeSet::new(),
+        inspects_body: true,
+        body_bytes_max: 128 << 10,
+        timeout: Duration::from_secs(2),
+        fails_open: false,
+    };
+    pub const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+
+    /// Returns the digest of the settings that decide which requests are blocked.
+    pub(crate) fn digest(&self) -> Digest {
+        Canonical::of("waf 1")
+            .number(self.paranoia.into())
+            .number(self.threshold.into())
+            .list(self.skip_rules.iter().map(|rule| Canonical::default().number((*rule).into())))
+            .set(self.skip_fields.iter().map(|field| Canonical::of(field.kind.label()).text(&field.name)))
+            .number(self.inspected_bytes_max().unwrap_or(0).into())
+            .number(self.fails_open.into())
+            .digest()
+    }
+
+    fn inspected_bytes_max(&self) -> Option<u32> {
+        self.inspects_body.then_some(self.body_bytes_max)
+    }
+
+    /// Returns a firewall that refuses whatever one of the two does.
+    fn strictest(&self, other: &Self) -> Self {
+        if self.blocks != other.blocks {
+            return if self.blocks { self } else { other }.clone();
+        }
+        let body_bytes_max = self.inspected_bytes_max().into_iter().chain(other.inspected_bytes_max()).min();
+        Self {
+            blocks: self.blocks,
+            paranoia: self.paranoia.max(other.paranoia),
+            threshold: self.threshold.min(other.threshold),
+            skip_rules: &self.skip_rules & &other.skip_rules,
+            skip_fields: &self.skip_fields & &other.skip_fields,
+            inspects_body: body_bytes_max.is_some(),
+            body_bytes_max: body_bytes_max.unwrap_or(self.body_bytes_max),
+            timeout: self.timeout,
+            fails_open: self.fails_open && other.fails_open,
+        }
+    }
+
+    fn describe(&self) -> String {
+        let action = if self.blocks { "blocks" } else { "only detects" };
+        let mut parts =
+            vec![format!("{action} from a score of {} at paranoia level {}", self.threshold, self.paranoia)];
+        parts.push(match self.inspected_bytes_max() {
+            Some(bytes) => format!("bodies up to {bytes} bytes"),
+            None => "without bodies".to_owned(),
+        });
+        let rules = self.skip_rules.iter().map(u32::to_string);
+        let skipped: Vec<_> = rules.chain(self.skip_fields.iter().map(WafField::to_string)).collect();
+        if !skipped.is_empty() {
+            parts.push(format!("skips {}", skipped.join(" ")));
+        }
+        if self.blocks && self.fails_open {
+            parts.push("allows all while the engine is down".to_owned());
+        }
+        parts.join(", ")
+    }
+}
+
+impl Gate {
+    /// Returns the firewall of a request. A path that resembles those of other routes gets the strictest combination.
+    #[inline]
+    pub fn waf<'g>(&'g self, routes: &'g MatchedRoutes) -> Option<Cow<'g, Waf>> {
+        if routes.similar.is_empty() {
+            return self.route(routes.exact).waf.as_ref().map(|written| Cow::Borrowed(&written.table));
+        }
+        let tables = self.firewalls(routes).map(|written| Cow::Borrowed(&written.table));
+        tables.reduce(|all, next| Cow::Owned(all.strictest(&next)))
+    }
+
+    /// Returns whether an authorizer or a firewall on the serving node has to see a request, so that no edge may cache it.
+    #[inline]
+    pub fn is_guarded(&self, routes: &MatchedRoutes) -> bool {
+        let exact = self.route(routes.exact);
+        exact.ask.is_some()
+            || exact.waf.is_some()
+            || !routes.similar.is_empty()
+                && (self.ask(routes).is_some() || self.firewalls(routes).next().is_some())
+    }
+
+    /// Returns whether no request of the tenant is served without an engine.
+    pub fn always_needs_waf_engine(&self) -> bool {
+        self.all_routes().all(|route| blocking(route).is_some_and(|waf| !waf.fails_open))
+    }
+
+    fn firewalls<'g>(&'g self, routes: &'g MatchedRoutes) -> impl Iterator<Item = &'g Inherited<Waf>> {
+        self.applying(routes, |depths| depths.waf).filter_map(|(_, route)| route.waf.as_ref())
+    }
+}
+
+fn blocking(route: &GateRoute) -> Option<&Waf> {
+    route.waf.as_ref().map(|written| &written.table).filter(|waf| waf.blocks)
+}
+
+fn rules(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<u32>> {
+    values(SKIPPED_RULES_MAX, count(1..=9_999_999_u32))(diagnostics, node).map(BTreeSet::from_iter)
+}
+
+fn fields(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<WafField>> {
+    values(SKIPPED_FIELDS_MAX, parsed::<WafField>)(diagnostics, node).map(BTreeSet::from_iter)
+}
+
+const SKIPPED_RULES_MAX: usize = 256;
+const SKIPPED_FIELDS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use std::cmp::Ordering;
+
+    use graticule_node_http::headers::Headers;
+
+    use super::*;
+    use crate::document::testing::{AUTHORIZER, assert_rejected, gate};
+    use crate::gate::{Attestation, must_authorize_again};
+
+    fn at(gate: &Gate, path: &str) -> Option<Waf> {
+        gate.waf(&gate.match_routes(path)).map(Cow::into_owned)
+    }
+
+    #[test]
+    fn route_opens_only_its_exact_paths() {
+        for open in ["false", "{ mode = 'detect' }", "{ body = false, threshold = 9, skip_rules = [1] }"] {
+            let gate = gate(&format!("waf = true\nroute = [{{ path_prefix = '/hooks', waf = {open} }}]"));
+            assert_ne!(at(&gate, "/hooks/a"), Some(Waf::DEFAULT));
+            for path in ["/Hooks", "/hooks.json", "/"] {
+                assert_eq!(at(&gate, path), Some(Waf::DEFAULT), "{open} {path}");
+            }
+        }
+    }
+
+    #[test]
+    fn similar_path_gets_the_restrictions_of_a_route_without_its_exclusions() {
+        let route = "route = [{ path_prefix = '/admin', waf = { paranoia = 3, skip_rules = [1] } }]";
+        assert_eq!(
+            at(&gate(&format!("waf = true\n{route}")), "/Admin"),
+            Some(Waf { paranoia: 3, ..Waf::DEFAULT })
+        );
+        let alone = gate(route);
+        assert_eq!(["/Admin", "/a"].map(|path| alone.is_guarded(&alone.match_routes(path))), [true, false]);
+        assert!(!alone.always_needs_waf_engine());
+    }
+
+    #[test]
+    fn whatever_lets_more_requests_pass_widens() {
+        let effect = |old: &str, new: &str| {
+            let [old, new] = [old, new].map(|waf| gate(&format!("compression = true\nwaf = {waf}")));
+            Waf::effect(Comparison { old: &old.general, new: &new.general, new_gate: Some(&new) })
+        };
+        for looser in [
+            "false",
+            "{ mode = 'detect', paranoia = 4 }",
+            "{ threshold = 6 }",
+            "{ skip_rules = [942100] }",
+            "{ skip_fields = ['query:q'] }",
+            "{ body = false }",
+            "{ body_bytes_max = 200000 }",
+            "{ on_failure = 'allow' }",
+        ] {
+            assert_eq!(
+                [effect("true", looser), effect(looser, "true")],
+                [Effect::Widens, Effect::Narrows],
+                "{looser}"
+            );
+        }
+        assert_eq!(effect("{ paranoia = 2 }", "true"), Effect::Widens);
+        assert_eq!(effect("true", "{ timeout = '5s' }"), Effect::Neutral);
+    }
+
+    #[test]
+    fn serving_node_refuses_unless_it_blocks_like_the_newer_edge() {
+        for other in
+            ["compression = true".to_owned(), format!("{AUTHORIZER}ask = {{ pool = 'auth', path = '/' }}")]
+        {
+            for (edge, own, is_served) in [
+                ("true", "true", true),
+                ("true", "false", false),
+                ("true", "{ mode = 'detect' }", false),
+                ("true", "{ threshold = 6 }", false),
+                ("{ mode = 'detect' }", "false", true),
+                ("false", "true", true),
+            ] {
+                let [edge_gate, own_gate] = [edge, own].map(|waf| gate(&format!("waf = {waf}\n{other}")));
+                let routes = edge_gate.match_routes("/");
+                let attestation = Attestation::of(&edge_gate, &routes, None, &Headers::new());
+                let result =
+                    must_authorize_again(Some(attestation), Ordering::Less, Some((&own_gate, &routes)));
+                assert_eq!(result.is_ok(), is_served, "{edge} {own} {other}");
+            }
+        }
+    }
+
+    #[test]
+    fn invalid_settings_are_errors() {
+        assert_rejected("waf = 'on'", "true, false or a table");
+        assert_rejected("waf.paranoia = 5", "1 to 4");
+        assert_rejected("waf.skip_fields = ['text']", "`query:NAME`");
+        assert_rejected("waf.skip_fields = ['json:text']", "JSON pointer");
+        assert_rejected("waf.skip_fields = ['header:Content-Type']", "needs this header");
+    }
+}

@@ -1,0 +1,16 @@
+//! The web application firewall: what an engine gets to see, whose turn it is, and what follows from a score.
+
+mod copy;
+mod decision;
+mod json;
+pub mod protocol;
+mod queue;
+mod suggestions;
+mod tally;
+
+pub use copy::RequestCopy;
+pub use decision::{check_body, judge, refusal};
+pub use graticule_node_base::waf_outcome::{Verdict, WafOutcome, WafResult};
+pub use queue::{Engine, EngineQueue, Health, Ticket};
+pub use suggestions::{Evidence, Exclusion, LogLine, Observations, Suggestion};
+pub use tally::{Counts, Tally};

@@ -1,0 +1,179 @@
+//! The firewall engines that all workers of a node share: their queue, their health and their counters.
+//!
+//! An inspection takes milliseconds, and its few turns at the one lock take microseconds.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use graticule_node_base::Moment;
+use graticule_node_policy::policy::{Policy, TenantId, Waf};
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::World;
+use graticule_node_waf::protocol::Reply;
+use graticule_node_waf::{Engine, EngineQueue, Health, Tally, Ticket, WafOutcome, WafResult};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+mod exchange;
+
+pub use exchange::{EngineError, exchange, probe};
+
+#[derive(Debug, Default)]
+pub struct Firewall {
+    state: Mutex<State>,
+    pub health_changed: Notify,
+    /// Empty while an engine is usable.
+    pub affected: ArcSwap<AffectedTenants>,
+}
+
+/// The tenants that are served in this region and lack an engine on this node, ordered by id.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct AffectedTenants {
+    /// Those with a firewall on any route.
+    pub all: Vec<TenantId>,
+    /// Those of which no request can be served.
+    pub unserved: Vec<TenantId>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    queue: EngineQueue<oneshot::Sender<SocketAddr>>,
+    tally: Tally,
+}
+
+/// A place in the queue, and later at an engine, which is given up when this is dropped.
+struct Place {
+    firewall: Arc<Firewall>,
+    world: World,
+    ticket: Ticket,
+}
+
+impl Firewall {
+    /// Must be called before the first request.
+    pub fn configure(&self, queue: EngineQueue<oneshot::Sender<SocketAddr>>, tally: Tally) {
+        *self.state() = State { queue, tally };
+    }
+
+    /// Waits for the tenant's turn, and has an engine inspect `message`. If that engine is down, another one does.
+    pub async fn inspect(
+        self: &Arc<Self>,
+        world: &World,
+        tenant: &TenantId,
+        time_max: Duration,
+        message: Bytes,
+    ) -> Result<Reply, WafResult> {
+        let deadline = Instant::now() + time_max;
+        while Instant::now() < deadline {
+            let (waiter, turn) = oneshot::channel();
+            let ticket =
+                self.change(world.clock.now(), |state| state.queue.enter(tenant, message.len(), waiter))?;
+            let place = Place { firewall: Arc::clone(self), world: world.clone(), ticket };
+            let Ok(engine) = timeout_at(deadline, turn).await.map_err(|_| WafResult::Overloaded)? else {
+                continue;
+            };
+            // The engine works on when a client gives up, so its slot stays taken and the tenant is charged.
+            let (sender, reply) = oneshot::channel();
+            let message = message.clone();
+            task::spawn_detached("inspection", async move {
+                drop(sender.send(place.inspect(engine, &message).await));
+            });
+            // With only the rest of its time, every request of a long queue would start too late to finish.
+            match timeout(time_max, reply).await {
+                Ok(Ok(Ok(reply))) => return Ok(reply),
+                Ok(Ok(Err(Health::Down(_)))) => {}
+                _ => break,
+            }
+        }
+        Err(WafResult::Unavailable)
+    }
+
+    /// Probes one engine. Never ends.
+    pub async fn watch(self: Arc<Self>, world: World, engine: SocketAddr) {
+        loop {
+            let is_up = self.check(&world, engine).await == Health::Up;
+            sleep(if is_up { PROBE_INTERVAL } else { RECOVERY_INTERVAL }).await;
+        }
+    }
+
+    async fn check(&self, world: &World, engine: SocketAddr) -> Health {
+        let health = probe(&*world.net, engine).await;
+        if self.change(world.clock.now(), |state| state.queue.set_health(engine, &health)) {
+            if let Some(fault) = health.fault() {
+                tracing::warn!(%engine, fault, "firewall engine is unusable");
+            } else {
+                tracing::info!(%engine, "firewall engine is usable");
+            }
+            self.health_changed.notify_one();
+        }
+        health
+    }
+
+    /// Returns the result that all requests have while no engine is usable.
+    pub fn outage(&self) -> Option<WafResult> {
+        self.state().queue.outage()
+    }
+
+    pub fn engines(&self) -> Vec<Engine> {
+        self.state().queue.engines().to_vec()
+    }
+
+    pub fn waiting(&self) -> usize {
+        self.state().queue.waiting()
+    }
+
+    pub fn count(&self, tenant: &TenantId, outcome: &WafOutcome) {
+        self.state().tally.count(tenant, outcome);
+    }
+
+    /// Returns the counters, for the last time those of tenants that `policy` lacks.
+    pub fn tally(&self, policy: &Policy) -> Tally {
+        let tally = self.state().tally.clone();
+        for removed in tally.tenants.keys().filter(|tenant| policy.tenant_by_id(tenant).is_none()) {
+            self.state().tally.remove(removed);
+        }
+        tally
+    }
+
+    /// Changes the state, and wakes the requests whose turn it is then.
+    fn change<T>(&self, now: Moment, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state();
+        let result = change(&mut state);
+        while let Some((waiter, engine)) = state.queue.start_next(now) {
+            // A request that has just given up frees the slot with its place.
+            let _ = waiter.send(engine);
+        }
+        result
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Place {
+    /// Fails with the result of a probe, because a failure that one request provokes says nothing about the engine.
+    async fn inspect(self, engine: SocketAddr, message: &[u8]) -> Result<Reply, Health> {
+        match timeout(Waf::TIMEOUT_MAX, exchange(&*self.world.net, engine, message)).await {
+            Ok(Ok(reply)) => return Ok(reply),
+            Ok(Err(error)) => tracing::debug!(%engine, %error, "inspection failed"),
+            Err(_) => {}
+        }
+        Err(self.firewall.check(&self.world, engine).await)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let now = self.world.clock.now();
+        self.firewall.change(now, |state| {
+            let time = state.queue.leave(&self.ticket, now);
+            state.tally.add_time(&self.ticket.tenant, time);
+        });
+    }
+}
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const RECOVERY_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,0 +1,31 @@
+//! The checks that only the serving node makes, in their order: the external authorizer, then the firewall.
+
+use graticule_node_base::Reason;
+use graticule_node_policy::policy::MatchedRoutes;
+
+use super::regional::{GuardedRequest, RegionalScope, RegionalStages};
+use super::{authorizer, firewall};
+use crate::message::{Response, UpstreamRequest};
+use crate::upstream::PooledBody;
+
+/// Returns the authorizer's response if it rejects the request.
+pub(super) async fn check(
+    guarded: GuardedRequest<'_>,
+    routes: &MatchedRoutes,
+    stages: RegionalStages<'_>,
+    request: &mut UpstreamRequest,
+) -> Result<Option<Response<PooledBody>>, Reason> {
+    let GuardedRequest { gateway, snapshot, tenant, record, .. } = guarded;
+    let scope = RegionalScope { gateway, snapshot, tenant, slot: record.slot() };
+    let tenant = snapshot.policy.tenant(tenant).ok_or(Reason::PolicySkew)?;
+    let gate = tenant.gate.as_deref().ok_or(Reason::PolicySkew)?;
+    if let Some(ask) = gate.ask(routes)
+        && let Some(rejection) = authorizer::authorize(scope, ask, stages, request).await?
+    {
+        return Ok(Some(rejection));
+    }
+    if let Some(waf) = gate.waf(routes) {
+        firewall::inspect(&guarded, tenant, &waf, request).await?;
+    }
+    Ok(None)
+}

@@ -1,0 +1,228 @@
+//! `graticule waf test`: has an engine inspect a request from a file, as a node would.
+
+use std::io::Read;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use graticule_node_core::headers::{self, Headers};
+use graticule_node_core::http1::{Framing, read_request};
+use graticule_node_core::policy::{TenantId, Waf};
+use graticule_node_core::{gate, path};
+use graticule_node_link::firewall::{exchange, probe};
+use graticule_node_runtime::world::World;
+use graticule_node_waf::{RequestCopy, Verdict, WafOutcome, WafResult, check_body, judge, protocol};
+use http::Method;
+use http::uri::PathAndQuery;
+use serde::Serialize;
+use tokio::time::timeout;
+
+use super::input;
+use crate::cli::Failure;
+use crate::cli::client::block_on;
+use crate::cli::output::{print, print_error, print_json, table};
+use crate::documents::Documents;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct TestOptions {
+    /// An HTTP/1.1 request: first line, headers, an empty line and the body; `-` is standard input
+    #[arg(value_name = "FILE")]
+    request: PathBuf,
+    /// Use this tenant's settings for the request's path, instead of those of `waf = true`
+    #[arg(long, value_name = "ID")]
+    tenant: Option<TenantId>,
+    /// The directory with fleet.toml and the tenant's document
+    #[arg(long, value_name = "DIR", default_value = ".", requires = "tenant")]
+    documents: PathBuf,
+    /// The engine's address
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8480")]
+    engine: SocketAddr,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+struct Request {
+    method: Method,
+    target: PathAndQuery,
+    headers: Headers,
+    body: Bytes,
+}
+
+#[derive(Serialize)]
+struct Report {
+    result: &'static str,
+    score: Option<u32>,
+    threshold: u32,
+    rules: Vec<u32>,
+    fields: Vec<FieldScore>,
+}
+
+/// By how much skipping a field lowers the score.
+#[derive(Serialize)]
+struct FieldScore {
+    field: String,
+    score: u32,
+}
+
+pub(super) fn run(options: &TestOptions) -> Result<(), Failure> {
+    let mut text = Vec::new();
+    input::read(&options.request, |file| file.take(FILE_BYTES_MAX).read_to_end(&mut text))?;
+    let mut request =
+        parse(&text).map_err(|problem| Failure::with_cause(options.request.display(), problem))?;
+    let world = World::system();
+    let waf = match &options.tenant {
+        Some(tenant) => {
+            apply_gate(&Documents::new(options.documents.clone(), world.disk.clone()), tenant, &mut request)?
+        }
+        None => Waf::DEFAULT,
+    };
+    let (outcome, fields) = match check_body(&waf, &request.headers, &request.body) {
+        Ok(()) => block_on(inspect(&world, options.engine, &waf, request))??,
+        Err(result) => (result.into(), Vec::new()),
+    };
+    let report = Report {
+        result: outcome.result.label(),
+        score: outcome.verdict.as_ref().map(|verdict| verdict.score),
+        threshold: waf.threshold,
+        rules: outcome.verdict.unwrap_or_default().rules,
+        fields,
+    };
+    if options.json {
+        print_json(&report)?;
+    } else {
+        report.print();
+    }
+    if outcome.result == WafResult::Passed { Ok(()) } else { Err(Failure::Found) }
+}
+
+/// Reads a request as people write it: with any line ends, and with or without `Content-Length`.
+fn parse(text: &[u8]) -> Result<Request, &'static str> {
+    let mut head = Vec::new();
+    let mut body = text;
+    for line in text.split_inclusive(|byte| *byte == b'\n') {
+        body = &body[line.len()..];
+        if line.trim_ascii().is_empty() {
+            break;
+        }
+        head.extend(line.trim_ascii_end().iter().chain(b"\r\n"));
+    }
+    head.extend(b"\r\n");
+    let (mut head, _) = read_request(&head, HEADERS_MAX).ok().flatten().ok_or(EXPECTED)?;
+    let body = match head.framing {
+        Framing::Length(bytes) if head.headers.contains("content-length") => {
+            let parts =
+                body.split_at_checked(bytes as usize).filter(|(_, rest)| rest.trim_ascii().is_empty());
+            parts.ok_or("the body has another length than `Content-Length` says; remove that header")?.0
+        }
+        Framing::Length(_) => body.trim_ascii_end(),
+        _ => return Err("write the body without chunks, and remove `Transfer-Encoding`"),
+    };
+    if let Some(authority) = &head.target.authority {
+        head.headers.insert("host", authority.as_str());
+    }
+    let target = head.target.path_and_query.filter(|_| head.headers.contains("host")).ok_or(EXPECTED)?;
+    headers::join_cookies(&mut head.headers);
+    Ok(Request { method: head.method, target, headers: head.headers, body: Bytes::copy_from_slice(body) })
+}
+
+/// Removes the headers that the tenant's gate removes, and returns the firewall of the request's path.
+fn apply_gate(documents: &Documents, id: &TenantId, request: &mut Request) -> Result<Waf, Failure> {
+    let directory = documents.directory().display();
+    let loaded = documents.load().map_err(|errors| {
+        errors.iter().for_each(print_error);
+        Failure::Failed(format!(
+            "cannot read the documents in `{directory}`; name their directory with --documents"
+        ))
+    })?;
+    let tenant = loaded.policy.tenant_by_id(id).and_then(|index| loaded.policy.tenant(index));
+    let tenant = tenant
+        .ok_or_else(|| Failure::Failed(format!("the documents in `{directory}` have no tenant {id}")))?;
+    let absent = || {
+        Failure::Failed(format!(
+            "{id} has no `waf` for this path; leave out --tenant for the default settings"
+        ))
+    };
+    let gate = tenant.gate.as_deref().ok_or_else(absent)?;
+    let routes = path::read(request.target.path())
+        .ok()
+        .and_then(|path| gate.unambiguous_routes(&path.path, &path.alternatives))
+        .ok_or_else(|| {
+            Failure::Failed("nodes refuse this path as invalid or ambiguous, before the firewall".to_owned())
+        })?;
+    gate::add_identity(gate, None, &mut request.headers);
+    gate::remove_api_keys(gate, None, &mut request.headers);
+    Ok(gate.waf(&routes).ok_or_else(absent)?.into_owned())
+}
+
+/// Inspects the request, and again without each field, because engines do not say where a rule has matched.
+async fn inspect(
+    world: &World,
+    engine: SocketAddr,
+    waf: &Waf,
+    request: Request,
+) -> Result<(WafOutcome, Vec<FieldScore>), Failure> {
+    let failed = |cause: &str| {
+        Failure::Failed(format!(
+            "the engine at {engine} is unusable: {cause}; start it with the files of `graticule waf config`, or use --engine"
+        ))
+    };
+    if let Some(fault) = probe(&*world.net, engine).await.fault() {
+        return Err(failed(fault));
+    }
+    let send = async |copy| match timeout(
+        Waf::TIMEOUT_MAX,
+        exchange(&*world.net, engine, &protocol::encode(copy, waf)),
+    )
+    .await
+    {
+        Ok(Ok(reply)) => Ok(judge(waf, reply)),
+        Ok(Err(error)) => Err(failed(&error.to_string())),
+        Err(_) => Err(failed("it does not respond in time")),
+    };
+    let copy =
+        RequestCopy::new(&request.method, request.target.as_str(), &request.headers, request.body, waf);
+    if copy.is_too_complex() {
+        return Ok((WafResult::Unreadable.into(), Vec::new()));
+    }
+    let outcome = send(copy.clone()).await?;
+    let mut scores = Vec::new();
+    if let Some(Verdict { score: total @ 1.., .. }) = outcome.verdict {
+        let fields = copy.fields();
+        if fields.len() > FIELDS_MAX {
+            print_error(format!("only {FIELDS_MAX} of {} fields are scored one by one", fields.len()));
+        }
+        for field in fields.into_iter().take(FIELDS_MAX) {
+            let mut without = copy.clone();
+            without.skip(&[field.clone()].into());
+            if let Some(rest) = send(without).await?.verdict.filter(|rest| rest.score < total) {
+                scores.push(FieldScore { field: field.to_string(), score: total - rest.score });
+            }
+        }
+    }
+    Ok((outcome, scores))
+}
+
+impl Report {
+    fn print(&self) {
+        let Self { result, score, threshold, rules, fields } = self;
+        print(match score {
+            Some(score) => format!("{result}: score {score}, threshold {threshold}"),
+            None => format!("{result}: the request cannot be inspected, so blocking refuses it"),
+        });
+        if !rules.is_empty() {
+            print(format!("rules: {}", rules.iter().map(u32::to_string).collect::<Vec<_>>().join(" ")));
+        }
+        if !fields.is_empty() {
+            let rows: Vec<_> =
+                fields.iter().map(|field| vec![field.field.clone(), field.score.to_string()]).collect();
+            print(format!("\n{}", table(&["FIELD", "SCORE"], &rows)));
+        }
+    }
+}
+
+const EXPECTED: &str =
+    "expected a line such as `GET /search?q=a%20b HTTP/1.1`, followed by `Host` and other headers";
+const FILE_BYTES_MAX: u64 = 64 << 20;
+const HEADERS_MAX: usize = 1_000;
+const FIELDS_MAX: usize = 200;
