@@ -24,7 +24,7 @@ pub(crate) fn aim_at_model(directory: &Directory, request: &mut TenantRequest) {
         ModelRoute::Prompt(_) => route.path_prefix.as_path().clone_into(&mut request.path),
         ModelRoute::Api if endpoint(route, request).is_some() => {}
         ModelRoute::Api => {
-            request.path = [route.path_prefix.as_str(), Endpoint::ChatCompletions.path()].concat()
+            request.path = [route.path_prefix.as_str(), Endpoint::ChatCompletions.path()].concat();
         }
     }
 }

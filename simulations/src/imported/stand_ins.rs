@@ -266,7 +266,7 @@ fn lift(budget: &mut Table) {
     budget.retain(|key, _| !["burst", "consumer", "except"].contains(&key));
     replace(budget, "rate", "1000000/s");
     let is_cost = budget.get("unit").and_then(Value::as_str) == Some("cost");
-    replace(budget, "quota", if is_cost { "100000000/month" } else { "100000000/month" });
+    replace(budget, "quota", if is_cost { "100000000/month" } else { "1000000000/month" });
     replace(budget, "in_flight_max", 10_000);
 }
 
