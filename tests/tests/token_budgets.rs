@@ -51,7 +51,7 @@ async fn prepare(allow: &str, budgets: &str) -> Fleet {
         Fleet::prepare(Plan::new([EU_CENTRAL, US_EAST]).tenant_in("acme", &document, ["eu-central"])).await;
     let path = fleet.documents().join("fleet.toml");
     let text = format!(
-        "{}\n[providers.eu]\napi = 'openai'\nurl = 'http://{}/v1'\ncountries = ['DE']
+        "{}\n[providers.eu]\napi = 'openai'\nurl = 'http://{}/v1'\ncountries = ['country:DE']
         prices.'org/large' = {{ input = '2', cached_input = '0.5', output = '10' }}\n",
         fs::read_to_string(&path).unwrap(),
         raw_backend(provider).await
