@@ -132,7 +132,6 @@ impl TenantRequest {
             tenant.budgets.iter().filter(|budget| {
                 !budget.shadow
                     && (split.is_models() || !budget.is_for_models())
-                    && !budget.is_for_models()
                     && budget.applies_to(content, &[])
             })
         };
