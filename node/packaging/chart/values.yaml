@@ -102,7 +102,7 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
-# For what `settings` name, such as secret headers, a token for Consul or a geo database.
+# For what `settings` name, such as secret headers, keys of model providers, a token for Consul or a geo database.
 extraVolumes: []
 extraVolumeMounts: []
 extraEnv: []
