@@ -119,7 +119,7 @@ variable "documents" {
 }
 
 variable "fleet_settings" {
-  description = "TOML for fleet.toml besides the mesh and its regions: revoked, [sets] and [signers]."
+  description = "TOML for fleet.toml besides the mesh and its regions: revoked, [sets], [signers] and [providers]."
   type        = string
   default     = ""
   nullable    = false

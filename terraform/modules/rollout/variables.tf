@@ -100,7 +100,7 @@ variable "allow_empty_documents" {
 }
 
 variable "fleet_settings" {
-  description = "TOML for fleet.toml besides the mesh and its regions: revoked, [sets] and [signers]. The sets of `graticule init` are added."
+  description = "TOML for fleet.toml besides the mesh and its regions: revoked, [sets], [signers] and [providers]. The sets of `graticule init` are added."
   type        = string
   default     = ""
   nullable    = false

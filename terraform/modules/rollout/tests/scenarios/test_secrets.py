@@ -3,6 +3,7 @@
 import hashlib
 import socket
 import ssl
+from urllib.request import urlopen
 
 from harness import Scenario
 
@@ -128,6 +129,28 @@ class Secrets(Scenario):
         self.apply()
         self.assertEqual(self.modes("files"), {})
         self.assertEqual(list(self.file("eu-1", "var").rglob("*.key")), [])
+
+    def test_provider_key_is_delivered_without_restart(self):
+        self.create("eu-1")
+        self.config["settings"] = {"backends": {"secrets": "files/secrets"}}
+        self.rollout["fleet_settings"] = (
+            f'[providers.own]\napi = "openai"\nurl = "http://127.0.0.1:{self.backend}/v1"\ncountries = ["set:EU"]\nkey = "own"\n'
+        )
+        route = '[[route]]\npath_prefix = "/v1"\nmodel_api = true\naccess = "anyone"'
+        self.rollout["documents"] = self.tenant("shop", f'[models.chat]\ntargets = ["own/large"]\n{route}')
+        self.apply()
+        pid = self.pid("eu-1")
+
+        def why():
+            with urlopen(f"http://127.0.0.1:{self.ports['eu-1'] + 1}/v1/why?tenant=shop&model=chat", timeout=10) as response:
+                return response.read().decode()
+
+        self.assertIn("no usable key", why())
+        (self.work / "own.key").write_text("sk-of-the-provider\n")
+        self.rollout["files"] = {"secrets/providers/own": "own.key"}
+        self.assertNotIn("sk-of-the-provider", self.apply() + (self.work / "terraform.tfstate").read_text())
+        self.eventually(lambda: "own/large: choice 1" in why())
+        self.assertEqual(self.pid("eu-1"), pid)
 
     def test_token_is_used_until_destruction(self):
         token = "graticule_" + "5e" * 32
