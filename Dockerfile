@@ -15,6 +15,13 @@ FROM debian:bookworm-slim
 # checkov:skip=CKV_DOCKER_2:The address and TLS of the admin API are configurable; orchestrators probe /v1/health.
 RUN useradd --uid 10001 --user-group --home-dir /var/lib/graticule --shell /usr/sbin/nologin graticule \
     && install -d -o graticule -g graticule -m 0750 /var/lib/graticule
+# With `--build-arg WAF=true`, the image can also run the engine of the web application firewall.
+ARG WAF=false
+RUN if [ "$WAF" = true ]; then \
+        apt-get update \
+        && apt-get install --yes --no-install-recommends nginx libnginx-mod-http-modsecurity modsecurity-crs \
+        && rm -rf /var/lib/apt/lists/*; \
+    fi
 COPY --from=build /programs/ /usr/bin/
 COPY node/packaging/debian/copyright /usr/share/doc/graticule/
 # Kubernetes can verify runAsNonRoot only for a numeric user.

@@ -35,19 +35,29 @@ class Container(Process):
         self.fields = {"metadata.name": self.name, "metadata.namespace": self.namespace, "status.podIP": self.address}
         self.token = cluster.token(self.namespace, self.spec["serviceAccountName"])
         self.home = cluster.home / f"{self.name}.{number}"
-        self.root = self.home / "root"
-        self.root.mkdir(parents=True)
+        self.home.mkdir(parents=True)
         self.ready = False
         self.deadline = None
         self.contents = {}
         self.update_volumes()
         network = f"pod{number}"
         self.create_network(network)
-        script = "\n".join(shlex.join(map(str, command)) for command in [*self.mounts(hosts), ["exec", *self.entry_point()]])
-        super().__init__(
-            self.home / "node.log", "nsenter", f"--net=/run/netns/{network}", "unshare", "--mount", "sh", "-ec", script
-        )
+        self.sidecars = [self.start_sidecar(sidecar, network, hosts) for sidecar in self.spec.get("initContainers", [])]
+        super().__init__(self.home / "node.log", *self.launcher(self.container, network, hosts))
         self.start()
+
+    def launcher(self, container, network, hosts):
+        commands = [*self.mounts(container, hosts), ["exec", *self.entry_point(container)]]
+        script = "\n".join(shlex.join(map(str, command)) for command in commands)
+        return "nsenter", f"--net=/run/netns/{network}", "unshare", "--mount", "sh", "-ec", script
+
+    def start_sidecar(self, container, network, hosts):
+        assert container["restartPolicy"] == "Always"
+        sidecar = Process(self.home / f"{container['name']}.log", *self.launcher(container, network, hosts))
+        sidecar.start()
+        probe = "chroot", f"/proc/{sidecar.child.pid}/root", *container["startupProbe"]["exec"]["command"]
+        sidecar.until("the sidecar has started", lambda: run(*probe) == "")
+        return sidecar
 
     def create_network(self, name):
         run("ip", "netns", "add", name)
@@ -55,36 +65,42 @@ class Container(Process):
         commands = f"link set lo up\nlink set eth0 up\naddress add {self.address}/24 dev eth0\nroute add default via {GATEWAY}\n"
         run("ip", "-netns", name, "-batch", "-", stdin=commands)
 
-    def mounts(self, hosts):
+    def root(self, container):
+        return self.home / f"{container['name']}.root"
+
+    def mounts(self, container, hosts):
         """Yields the commands that assemble the root."""
-        system = ["/usr", "/lib", "/lib64", "/proc", "/dev/null", "/dev/urandom", "/etc/resolv.conf"]
+        root = self.root(container)
+        system = ["/usr", "/lib", "/lib64", "/proc", "/dev/null", "/dev/urandom", "/etc/resolv.conf", "/etc/nginx"]
         mounts = [(path, path, True) for path in system if os.path.exists(path)]
         mounts += [(hosts, "/etc/hosts", True), (shutil.which("graticule"), "/graticule", True)]
         volumes = {volume["name"]: self.directory(volume) for volume in self.spec["volumes"]}
         mounts += [
-            (volumes[mount["name"]], mount["mountPath"], mount.get("readOnly")) for mount in self.container["volumeMounts"]
+            (volumes[mount["name"]], mount["mountPath"], mount.get("readOnly")) for mount in container["volumeMounts"]
         ]
-        yield "mount", "--bind", self.root, self.root
+        yield "mkdir", root
+        yield "mount", "--bind", root, root
         for source, path, _ in mounts:
-            target = f"{self.root}{path}"
+            target = f"{root}{path}"
             yield ("mkdir", "-p", target) if os.path.isdir(source) else ("install", "-D", "/dev/null", target)
             yield "mount", "--bind", source, target
-        for _, path, is_read_only in [*mounts, (self.root, "", self.container["securityContext"]["readOnlyRootFilesystem"])]:
+        for _, path, is_read_only in [*mounts, (root, "", container["securityContext"]["readOnlyRootFilesystem"])]:
             if is_read_only:
-                yield "mount", "-o", "remount,bind,ro", f"{self.root}{path}"
+                yield "mount", "-o", "remount,bind,ro", f"{root}{path}"
 
-    def entry_point(self):
-        variables = {"KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": "443"}
-        for variable in self.container["env"]:
+    def entry_point(self, container):
+        variables = {"PATH": "/:/usr/sbin:/usr/bin", "KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": "443"}
+        for variable in container.get("env", []):
             variables[variable["name"]] = variable.get("value") or self.fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-        security = self.spec["securityContext"] | self.container["securityContext"]
+        security = self.spec["securityContext"] | container["securityContext"]
         return [
-            *("chroot", self.root, "setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}"),
+            *("chroot", self.root(container), "setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}"),
             f"--groups={security['fsGroup']}",
             *(f"--bounding-set=-{name.lower()}" for name in security["capabilities"]["drop"]),
             *([] if security["allowPrivilegeEscalation"] else ["--no-new-privs"]),
-            *("env", "-i", *(f"{name}={value}" for name, value in variables.items()), "/graticule"),
-            *(re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], argument) for argument in self.container["args"]),
+            *("env", "-i", *(f"{name}={value}" for name, value in variables.items())),
+            *container.get("command", ["/graticule"]),
+            *(re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], argument) for argument in container["args"]),
         ]
 
     def directory(self, volume):
@@ -99,7 +115,7 @@ class Container(Process):
             os.chown(directory, 0, self.spec["securityContext"]["fsGroup"])
             directory.chmod(0o2775)
             (kind,) = volume.keys() - {"name"}
-            if kind == "persistentVolumeClaim":
+            if kind in ("persistentVolumeClaim", "emptyDir"):
                 continue
             files = self.files(kind, volume[kind])
             if files != self.contents.get(directory):
@@ -149,10 +165,14 @@ class Container(Process):
             self.child.terminate()
         status = self.child.poll()
         assert status == 0 or (status is None and time.monotonic() < self.deadline), tail(self.log)
+        if status == 0:
+            self.close()
         return status == 0
 
     def close(self):
         self.kill()
+        for sidecar in self.sidecars:
+            sidecar.stop()
 
     def execute(self, *arguments):
         """Runs `graticule` in the pod's network."""

@@ -64,6 +64,7 @@ class Chart(Case):
         self.upgrade_under_load()
         self.fail_over()
         self.scale_from_zero()
+        self.block_with_sidecar()
 
     def add_second_cluster(self):
         self.follow("kubernetes.md", "Add a second cluster")
@@ -72,10 +73,12 @@ class Chart(Case):
         self.assertIn(post(self.listeners("shop-us")[0], HOST), self.kubelet.apps("shop-us"))
 
     def upgrade_under_load(self):
-        """Adds a server certificate to the upgrade of the guide, because upgrades are slow."""
+        """Adds a server certificate and the firewall to the upgrade of the guide, because upgrades are slow."""
         certificate, key = self_signed(self.directory, HOST)
         kubectl("create", "secret", "tls", "shop", f"--cert={certificate}", f"--key={key}")
-        self.sh("options='--set tlsSecrets={shop}'")
+        rule = """SecRule ARGS "@streq own" "id:1,phase:2,pass,setvar:'tx.anomaly_score_pl1=+5'\""""
+        kubectl("create", "configmap", "rules", f"--from-literal=own.conf={rule}")
+        self.sh("options='--set tlsSecrets={shop} --set waf.enabled=true,waf.ownRulesConfigMap=rules'")
         old = set(self.listeners())
         with Load(self.listeners, HOST):
             self.follow("autoscaling.md", "KEDA")
@@ -86,6 +89,20 @@ class Chart(Case):
         connection.sock = ssl.create_default_context(cafile=certificate).wrap_socket(connection.sock, server_hostname=HOST)
         connection.request("GET", "/", headers={"host": HOST})
         self.assertIn(receive(connection), self.kubelet.apps())
+
+    def block_with_sidecar(self):
+        node = self.nodes()[0]
+
+        def status(query):
+            with contextlib.closing(HTTPConnection(node.address, node.ports["http"])) as connection:
+                connection.request("GET", f"/guarded?q={query}", headers={"host": HOST})
+                return connection.getresponse().status
+
+        self.sh("""echo 'route = [{ path_prefix = "/guarded", waf = true }]' >> fleet/tenants/shop.toml; publish -n shop""")
+        eventually("the firewall blocks", lambda: [status(query) for query in ("/etc/passwd", "own", "chair")] == [403, 403, 200])
+        root = Path(f"/proc/{node.sidecars[0].child.pid}/root")
+        for secret in "etc/graticule/mesh", "var/run/secrets/kubernetes.io/serviceaccount/token":
+            self.assertFalse((root / secret).exists(), secret)
 
     def fail_over(self):
         with Load(self.listeners, HOST) as load:

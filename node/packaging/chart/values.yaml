@@ -70,6 +70,23 @@ drain:
   delaySeconds: 15
   deadlineSeconds: 40
 
+# The engine of the web application firewall, as a sidecar; see docs/guides/waf.md.
+waf:
+  # Needs Kubernetes 1.29, and an image that was built with `--build-arg WAF=true`.
+  enabled: false
+  # Requests that are inspected at once. Each needs a core meanwhile.
+  workers: 2
+  # On loopback.
+  port: 8480
+  # The directory of the Core Rule Set in the image.
+  rules: /usr/share/modsecurity-crs
+  # A ConfigMap with your own rules, which a pod reads when it starts.
+  ownRulesConfigMap: ""
+  resources:
+    requests:
+      cpu: 500m
+      memory: 128Mi
+
 # More of node.toml, such as {log: {format: json}}. These settings take precedence over those of the chart.
 settings: {}
 

@@ -52,6 +52,11 @@ metrics:
 drain:
   delay: {{ .Values.drain.delaySeconds }}s
   deadline: {{ .Values.drain.deadlineSeconds }}s
+{{- if .Values.waf.enabled }}
+waf:
+  engines: ["127.0.0.1:{{ .Values.waf.port }}"]
+  requests_max: {{ .Values.waf.workers }}
+{{- end }}
 {{- if .Values.discovery.kubernetes }}
 discovery:
   kubernetes:

@@ -39,6 +39,10 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "graticule.selector" . | nindent 14 }}
+      {{- if .Values.waf.enabled }}
+      initContainers:
+        - {{ include "graticule.wafContainer" . | indent 10 | trim }}
+      {{- end }}
       containers:
         - name: graticule
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -111,6 +115,12 @@ spec:
         {{- end }}
         {{- range $index, $secret := .Values.tlsSecrets }}
         - { name: tls-{{ $index }}, secret: { secretName: {{ quote $secret }}, defaultMode: 0440 } }
+        {{- end }}
+        {{- if .Values.waf.enabled }}
+        - { name: waf, emptyDir: { medium: Memory, sizeLimit: 32Mi } }
+        {{- with .Values.waf.ownRulesConfigMap }}
+        - { name: waf-rules, configMap: { name: {{ quote . }} } }
+        {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
