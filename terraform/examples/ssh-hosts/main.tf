@@ -43,6 +43,7 @@ module "config" {
   admin_tokens       = local.admin_tokens
   metrics_listen     = var.metrics_listen
   access_log         = var.access_log
+  waf                = var.waf
   ssh_keys           = var.ssh_keys
   cloud_init         = var.cloud_init
   files_in_user_data = false
@@ -73,6 +74,7 @@ module "sample_config" {
   admin_tokens   = local.admin_tokens
   metrics_listen = var.metrics_listen
   access_log     = var.access_log
+  waf            = var.waf
 }
 
 module "rollout" {

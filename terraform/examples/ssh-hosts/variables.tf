@@ -236,6 +236,12 @@ variable "access_log" {
   default     = null
 }
 
+variable "waf" {
+  description = "Whether each machine runs the engine of the web application firewall, which tenants with `waf` need."
+  type        = bool
+  default     = null
+}
+
 variable "ssh_keys" {
   description = "The public keys that may log in as the SSH user; all others are revoked. With null, they are left as they are."
   type        = list(string)

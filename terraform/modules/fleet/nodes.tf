@@ -67,6 +67,7 @@ module "config" {
   dns          = var.name_servers == null ? null : local.node_dns[each.key]
 
   access_log     = var.access_log
+  waf            = var.waf
   admin_tokens   = var.admin_tokens
   metrics_listen = local.metrics_listen
 
@@ -94,6 +95,7 @@ module "sample_config" {
   tcp_ports      = var.tcp_ports
   dns            = var.name_servers == null ? null : { public = ["127.0.0.1"], listen = ["127.0.0.1"] }
   access_log     = var.access_log
+  waf            = var.waf
   admin_tokens   = var.admin_tokens
   metrics_listen = local.metrics_listen
 }

@@ -292,6 +292,13 @@ variable "access_log" {
   nullable    = false
 }
 
+variable "waf" {
+  description = "Whether each machine runs the engine of the web application firewall, which tenants with `waf` need."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "admin_tokens" {
   description = "The tokens of the admin API, as `graticule token` prints their entries. Without any, no token is required."
   type        = list(object({ name = string, role = string, sha256 = string }))

@@ -18,7 +18,7 @@ locals {
   files = {
     "/etc/graticule/node.toml"              = local.node_toml
     "/etc/graticule/renew.env"              = local.renewal
-    "/etc/systemd/system/graticule.service" = local.unit
+    "/etc/systemd/system/graticule.service" = var.waf ? replace(local.unit, "[Unit]\n", "[Unit]\nWants=graticule-waf.service\n") : local.unit
   }
 
   # Many clouds replace a machine whose user data changes, so the default user data must stay as it is.

@@ -64,6 +64,7 @@ locals {
     drain      = { delay = "${local.delay_seconds}s", deadline = "${local.deadline_seconds}s" }
     metrics    = var.metrics_listen == null || local.text_has_metrics ? null : { listen = var.metrics_listen }
     access_log = var.access_log ? { path = "/var/log/graticule/access.log" } : null
+    waf        = var.waf ? { engines = ["127.0.0.1:8480"] } : null
     acme = var.acme == null ? null : {
       email       = var.acme.email
       authorities = length(var.acme.authorities) == 0 ? null : var.acme.authorities

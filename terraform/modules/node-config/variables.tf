@@ -265,16 +265,16 @@ variable "settings" {
   }
 
   validation {
-    condition     = !can(regex("(?m)^[ \\t]*\\[[ \\t]*(ingress|mesh|admin|history|drain${var.access_log ? "|access_log" : ""})[ \\t]*\\]", var.settings))
-    error_message = "A string cannot repeat a generated table: [ingress], [mesh], [admin], [history], [drain], or [access_log] with access_log. Give the settings as an object, which is merged."
+    condition     = !can(regex("(?m)^[ \\t]*\\[[ \\t]*(ingress|mesh|admin|history|drain${var.access_log ? "|access_log" : ""}${var.waf ? "|waf" : ""})[ \\t]*\\]", var.settings))
+    error_message = "A string cannot repeat a generated table: [ingress], [mesh], [admin], [history], [drain], [access_log] with access_log, or [waf] with waf. Give the settings as an object, which is merged."
   }
 
   validation {
     condition = alltrue([
-      for name in ["ingress", "mesh", "admin", "history", "drain", "metrics", "access_log"] :
+      for name in ["ingress", "mesh", "admin", "history", "drain", "metrics", "access_log", "waf"] :
       try(var.settings[name], null) == null || can(keys(var.settings[name]))
     ])
-    error_message = "ingress, mesh, admin, history, drain, metrics and access_log are tables, so their values must be objects."
+    error_message = "ingress, mesh, admin, history, drain, metrics, access_log and waf are tables, so their values must be objects."
   }
 
   validation {
@@ -330,6 +330,13 @@ variable "metrics_listen" {
 
 variable "access_log" {
   description = "Whether the node writes /var/log/graticule/access.log, which the package rotates."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "waf" {
+  description = "Whether the node starts and uses the engine of the web application firewall, which the module rollout installs."
   type        = bool
   default     = false
   nullable    = false

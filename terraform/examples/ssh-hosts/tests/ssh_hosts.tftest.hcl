@@ -59,15 +59,16 @@ run "options_reach_the_nodes" {
     admin_tokens   = [{ name = "console", role = "viewer", sha256 = "bf7db5ba38a2ced912879cd231a43ce269440974431d106a825dea731a59ac78" }]
     metrics_listen = "0.0.0.0:9902"
     access_log     = true
+    waf            = true
     load_balancers = { eu-central = { url = "http://192.0.2.100/", proxy_protocol = ["10.1.0.0/24"] }, us-east = { trusted = ["10.2.0.0/24"] } }
   }
 
   assert {
     condition = alltrue([
-      for text in ["connections_max = 4321", "role = \"viewer\"", "0.0.0.0:9902", "/var/log/graticule/access.log", "proxy_protocol = [\"10.1.0.0/24\"]"] :
+      for text in ["connections_max = 4321", "role = \"viewer\"", "0.0.0.0:9902", "/var/log/graticule/access.log", "[waf]", "proxy_protocol = [\"10.1.0.0/24\"]"] :
       strcontains(module.config["eu-central-1"].files["/etc/graticule/node.toml"], text)
     ])
-    error_message = "Settings, tokens, the metrics listener, the access log and the load balancer must be in node.toml."
+    error_message = "Settings, tokens, the metrics listener, the access log, the firewall and the load balancer must be in node.toml."
   }
 
   assert {

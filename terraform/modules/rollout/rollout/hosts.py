@@ -64,6 +64,13 @@ class Host(ABC):
     def stop(self) -> None: ...
 
     @abstractmethod
+    def start_waf(self) -> None:
+        """Installs the firewall's engine if necessary, and waits until it runs."""
+
+    @abstractmethod
+    def stop_waf(self) -> None: ...
+
+    @abstractmethod
     def end_socket_activation(self) -> None:
         """Keeps the next connection from starting a stopped node."""
 
@@ -211,6 +218,15 @@ class SshHost(Host):
     def stop(self) -> None:
         self.shell("! systemctl cat graticule || systemctl stop graticule")
 
+    def start_waf(self) -> None:
+        self.shell("""
+            /usr/libexec/graticule/enable-waf --install-only
+            systemctl start graticule-waf || { journalctl --unit graticule-waf --lines 10 --output cat >&2; exit 1; }
+        """)
+
+    def stop_waf(self) -> None:
+        self.shell("! systemctl cat graticule-waf || systemctl stop graticule-waf")
+
     def end_socket_activation(self) -> None:
         self.shell("! systemctl --quiet is-active graticule.socket || systemctl stop graticule.socket")
 
@@ -228,7 +244,7 @@ class SshHost(Host):
 
     def erase(self, paths: Iterable[str]) -> None:
         self.shell("""
-            for unit in graticule-renew.timer graticule.socket graticule.service; do
+            for unit in graticule-renew.timer graticule.socket graticule.service graticule-waf.service; do
                 ! systemctl cat "$unit" >/dev/null 2>&1 || systemctl disable --now "$unit"
             done
         """)
@@ -274,6 +290,12 @@ class LocalHost(Host):
 
     def stop(self) -> None:
         run(DAEMON, "stop", self.root)
+
+    def start_waf(self) -> None:
+        raise RolloutError("`waf` needs a machine with systemd; start an engine yourself, and name it in the setting waf.engines")
+
+    def stop_waf(self) -> None:
+        """None has been started."""
 
     def end_socket_activation(self) -> None:
         """Local nodes bind their own ports."""

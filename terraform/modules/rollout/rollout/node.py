@@ -136,8 +136,12 @@ class Node:
         """Drains the node, and installs a revision whose package has been uploaded."""
         self.host.write(UNCONFIRMED, b"")
         self.stop()
+        if WANTS_WAF in self.host.read(UNIT):
+            self.host.stop_waf()
         self.host.install(f"{PACKAGES}/{revision.package}")
         self.configure(revision)
+        if WANTS_WAF in revision.files.get(UNIT, ""):
+            self.host.start_waf()
         self.use_installed_admin()
 
     def configure(self, revision: Revision) -> None:
@@ -165,3 +169,6 @@ LAST_GOOD = f"{STATE}/last-good.json"
 PACKAGES = f"{STATE}/packages"
 STOPPED_BY_ROLLOUT = f"{STATE}/stopped"
 UNCONFIRMED = f"{STATE}/unconfirmed"
+UNIT = "/etc/systemd/system/graticule.service"
+# node-config adds this line to the unit if `waf` is set.
+WANTS_WAF = "\nWants=graticule-waf.service\n"
