@@ -14,14 +14,11 @@ pub(super) struct Engine {
 
 impl Engine {
     pub(super) fn nginx_conf(&self) -> String {
-        // A connection that stays open belongs to one worker, and waits for it even if others are idle.
-        let keepalive_timeout = if self.workers == 1 { "1h" } else { "0" };
         include_str!("nginx.conf")
             .replace("{{directory}}", &self.directory)
             .replace("{{module}}", &self.module)
             .replace("{{listen}}", &self.listen.to_string())
             .replace("{{workers}}", &self.workers.to_string())
-            .replace("{{keepalive_timeout}}", keepalive_timeout)
     }
 }
 
