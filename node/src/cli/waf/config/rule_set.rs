@@ -18,7 +18,7 @@ pub(super) struct RuleSet {
     pub scoring_ids: BTreeSet<u32>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MajorVersion {
     Three,
     Four,
@@ -36,7 +36,8 @@ pub(super) struct RuleFile {
 #[derive(Debug)]
 struct Rule {
     id: u32,
-    is_scoring: bool,
+    /// The version to whose score it adds.
+    scores_in: Option<MajorVersion>,
     ends_inspection: bool,
 }
 
@@ -56,6 +57,8 @@ pub(super) enum RuleSetError {
          `setvar`"
     )]
     EndsInspection { file: String, id: u32 },
+    #[error("rule {id} in {file:?} adds to a score that this version of the rules ignores; use {variable}1")]
+    IgnoredScore { file: String, id: u32, variable: &'static str },
     #[error("your own file {name:?} has the name of a file of the Core Rule Set; rename it")]
     DuplicateData { name: String },
 }
@@ -90,7 +93,7 @@ impl RuleSet {
         let mut data_files = read_files(directory, ".data")?;
         if let Some(own_directory) = own_directory {
             let own_files = read_rule_files(own_directory)?;
-            own_files.iter().try_for_each(RuleFile::check_reaches_verdict)?;
+            own_files.iter().try_for_each(|file| file.check_own(major))?;
             // The names are those of CRS plugins.
             let (config, others): (Vec<_>, Vec<_>) =
                 own_files.into_iter().partition(|file| file.name.ends_with("-config.conf"));
@@ -109,6 +112,16 @@ impl RuleSet {
     }
 }
 
+impl MajorVersion {
+    /// Returns the variable for the score of a paranoia level, without the level at its end.
+    fn score_variable(self) -> &'static str {
+        match self {
+            Self::Three => "tx.anomaly_score_pl",
+            Self::Four => "tx.inbound_anomaly_score_pl",
+        }
+    }
+}
+
 impl RuleFile {
     fn is_in(&self, group: u32) -> bool {
         self.name.starts_with(&format!("REQUEST-{group}"))
@@ -121,7 +134,7 @@ impl RuleFile {
     }
 
     fn scoring_ids(&self) -> impl Iterator<Item = u32> {
-        self.rules.iter().filter(|rule| rule.is_scoring).map(|rule| rule.id)
+        self.rules.iter().filter(|rule| rule.scores_in.is_some()).map(|rule| rule.id)
     }
 
     fn declared_version(&self) -> String {
@@ -131,12 +144,18 @@ impl RuleFile {
         rest.unwrap_or_default().chars().take_while(is_in_version).collect()
     }
 
-    /// Nodes would take the response of such a rule for a failure of the engine.
-    fn check_reaches_verdict(&self) -> Result<(), RuleSetError> {
-        match self.rules.iter().find(|rule| rule.ends_inspection) {
-            Some(rule) => Err(RuleSetError::EndsInspection { file: self.name.clone(), id: rule.id }),
-            None => Ok(()),
+    fn check_own(&self, major: MajorVersion) -> Result<(), RuleSetError> {
+        for &Rule { id, scores_in, ends_inspection } in &self.rules {
+            // Nodes would take the response of such a rule for a failure of the engine.
+            if ends_inspection {
+                return Err(RuleSetError::EndsInspection { file: self.name.clone(), id });
+            }
+            if scores_in.is_some_and(|version| version != major) {
+                let variable = major.score_variable();
+                return Err(RuleSetError::IgnoredScore { file: self.name.clone(), id, variable });
+            }
         }
+        Ok(())
     }
 }
 
@@ -180,14 +199,15 @@ fn parse_rules(text: &str) -> Vec<Rule> {
             .collect();
         // A rule without an id continues a chain.
         if let Some(id) = actions.iter().find(|(name, _)| *name == "id").and_then(|(_, id)| id.parse().ok()) {
-            rules.push(Rule { id, is_scoring: false, ends_inspection: false });
+            rules.push(Rule { id, scores_in: None, ends_inspection: false });
         }
         let Some(rule) = rules.last_mut() else { continue };
         for (name, value) in actions {
             match name {
-                "setvar" => {
-                    rule.is_scoring |=
-                        value.contains("=+") && SCORE_PREFIXES.iter().any(|score| value.starts_with(score));
+                "setvar" if value.contains("=+") => {
+                    let mut versions = [MajorVersion::Three, MajorVersion::Four].into_iter();
+                    rule.scores_in =
+                        versions.find(|major| value.starts_with(major.score_variable())).or(rule.scores_in);
                 }
                 "allow" | "deny" | "drop" | "redirect" => rule.ends_inspection = true,
                 "ctl" => {
@@ -219,5 +239,3 @@ pub(super) const REQUIRED_GROUPS: [u32; 11] = [911, 913, 920, 921, 930, 931, 932
 /// 903 has exclusions for single applications. The others judge by the client's address, which is always a
 /// node's: 905 switches the rules off for some requests from loopback.
 const OMITTED_GROUPS: [u32; 4] = [903, 905, 910, 912];
-/// The variables in which versions 3 and 4 keep the score of each paranoia level.
-const SCORE_PREFIXES: [&str; 2] = ["tx.anomaly_score_pl", "tx.inbound_anomaly_score_pl"];

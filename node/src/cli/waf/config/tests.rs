@@ -122,6 +122,12 @@ fn own_rule_cannot_prevent_the_verdict() {
 }
 
 #[test]
+fn own_rule_for_the_other_version_is_refused() {
+    let result = with_own_files(&[("own.conf", "SecAction id:12,setvar:'tx.inbound_anomaly_score_pl1=+5'")]);
+    assert!(matches!(result, Err(RuleSetError::IgnoredScore { id: 12, .. })), "{result:?}");
+}
+
+#[test]
 fn path_cannot_add_directives() {
     assert_eq!(path_for_nginx(Path::new("/run/a b")).ok().as_deref(), Some("/run/a b"));
     for path in ["/a\"; user root; #", "/a\n", "/$uri", "/a\\", "/{{module}}"] {
