@@ -17,7 +17,7 @@ import websockets.sync.client
 import websockets.sync.server
 from case import ATTACK, WafCase
 from harness import TIMEOUT_S, Process, run
-from messages import FORM, Request, post
+from messages import FORM, Request, multipart, post
 from servers import IS_VERSION_3
 
 PROSE = "Dear team, I'd like to order 2 chairs (oak, 50% off) and a table. Can you deliver by 5 pm?\n\nThanks & regards"
@@ -35,6 +35,7 @@ class Clients(WafCase):
         cls.add_tenant("prompts", 'waf.skip_fields = ["json:/messages", "json:/system", "json:/tools", "json:/input"]')
         cls.add_tenant("fields", 'waf.skip_fields = ["json:/text", "json:/query"]')
         cls.add_tenant("text", "waf.skip_rules = [920420]")
+        cls.add_tenant("files", "waf.skip_rules = [911100, 920120]")
         cls.add_tenant("socket", "waf = true", backend="127.0.0.1:3001")
         for tenant, rules in ("grpc", "waf.body = false"), ("grpc-default", "waf = true"), ("grpc-detect", 'waf.mode = "detect"'):
             cls.add_tenant(tenant, rules, HTTP2, backend="127.0.0.1:3002")
@@ -68,6 +69,11 @@ class Clients(WafCase):
         ):
             self.expect(status, post(body))
             self.expect(200, post(body), "fields")
+
+    def test_apostrophes_in_file_names_and_other_methods_need_a_rule_skipped(self):
+        for request in multipart("hello", 'name="file"; filename="today\'s.txt"'), Request(method="PROPFIND"):
+            self.expect(403, request)
+            self.expect(200, request, "files")
 
     def test_curl(self):
         for options in (

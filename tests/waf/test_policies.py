@@ -21,6 +21,8 @@ COMPRESSED = post(gzip.compress(b"{}"), headers=[("content-encoding", "gzip")])
 
 
 class Policies(WafCase):
+    settings = WafCase.settings + '\ningress.trusted = ["127.0.0.1/32"]'
+
     @classmethod
     def prepare(cls):
         cls.authorizer = cls.enterClassContext(Server(3001, Backend))
@@ -61,6 +63,10 @@ class Policies(WafCase):
             self.expect(403, replace(ATTACK, headers=[(f"{prefix}skip", "930120 932160"), (f"{prefix}paranoia", "0")]))
             self.assertEqual(self.send(Request("/?q=a+b!", [(f"{prefix}paranoia", "4")])).status, 200)
         self.assertEqual(self.send(replace(ATTACK, headers=[("connection", "x-graticule-waf-skip")]), "rules").status, 200)
+
+    def test_text_among_forwarded_addresses_is_inspected(self):
+        for text, status in ("192.0.2.1", 200), ("../../notes", 403):
+            self.assertEqual(self.send(Request(headers=[("x-forwarded-for", f"{text}, 192.0.2.2")])).status, status)
 
     def test_client_cannot_exempt_its_body(self):
         for headers in [("connection", "upgrade"), ("upgrade", "h2c")], [("accept", "text/event-stream")], [("te", "trailers")]:

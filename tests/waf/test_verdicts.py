@@ -88,6 +88,7 @@ class Verdicts(WafCase):
             post("{}".encode("utf-16"), "application/json; charset=utf-16"),
             post("<a></b>", "text/xml"),
             post("--part\r\n", "multipart/form-data; boundary=part"),
+            post(multipart("chair").body, 'multipart/form-data; boundary="part"'),
             post("hello", "text/plain"),
             post(bytes(range(256)), "application/octet-stream"),
         ):
