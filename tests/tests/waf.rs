@@ -383,6 +383,39 @@ fn detected_rules_are_recorded_without_data_and_lead_to_exclusions() {
 }
 
 #[test]
+fn prompt_is_inspected_before_a_provider_gets_it() {
+    run_test(LIMIT, async {
+        let provider = raw_backend(async |mut stream| {
+            read_head(&mut stream).await;
+            let body = r#"{"choices":[],"usage":{"prompt_tokens":1,"completion_tokens":1}}"#;
+            let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
+            stream
+                .write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())
+                .await
+                .unwrap();
+            drop(stream.read_to_end(&mut Vec::new()).await);
+        })
+        .await;
+        let policies = format!(
+            "waf = {{ {PATIENT} }}\naccess = 'anyone'\nmodels.chat.targets = ['eu/large']
+            route = [{{ path_prefix = '/v1', model_api = true }}]"
+        );
+        let mut fleet = Fleet::prepare(plan(&[("acme", &policies)])).await;
+        let file = fleet.documents().join("fleet.toml");
+        let table =
+            format!("[providers.eu]\napi = 'openai'\nurl = 'http://{provider}/v1'\ncountries = ['DE']");
+        fs::write(&file, format!("{}\n{table}", fs::read_to_string(&file).unwrap())).unwrap();
+        start(&mut fleet, "").await;
+        for edge in EDGES.map(|region| fleet.edge(region)) {
+            for (prompt, status) in [("hello", 200), ("passwd", 403)] {
+                let body = json!({ "model": "chat", "messages": [{ "role": "user", "content": prompt }] });
+                assert_eq!(ask(edge, &post("/v1/chat/completions", &body.to_string())).await.status, status);
+            }
+        }
+    });
+}
+
+#[test]
 fn firewall_of_a_plan_changes_no_rehearsal() {
     run_test(LIMIT, async {
         let fleet = Fleet::prepare(plan(&[("acme", "plan = 'guarded'"), ("plain", "")])).await;
@@ -391,7 +424,7 @@ fn firewall_of_a_plan_changes_no_rehearsal() {
         fs::write(documents.join("plans/guarded.toml"), "version = 1\nwaf = true\n").unwrap();
         let shown = run_program(
             &graticule_sim(),
-            ["rehearse", "--nodes-per-region=1", documents.to_str().unwrap(), "--json"],
+            ["rehearse", "--nodes-per-region=1", "--no-history", documents.to_str().unwrap(), "--json"],
         )
         .await
         .ended_with(1)

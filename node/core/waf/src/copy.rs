@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 use graticule_node_http::headers::{Headers, Kind};
@@ -26,8 +27,10 @@ impl RequestCopy {
         let mut headers = Headers::new();
         for (name, value) in original.iter() {
             match (Kind::of(name), name) {
-                (Kind::Address | Kind::ForwardedFor | Kind::Length | Kind::Coding | Kind::Connection, _)
-                | (_, b"expect") => {}
+                (Kind::Address | Kind::ForwardedFor, _) => {
+                    append_without_addresses(&mut headers, name, value);
+                }
+                (Kind::Length | Kind::Coding | Kind::Connection, _) | (_, b"expect") => {}
                 // Under their own names, they would make the engine miss the body, or refuse its type.
                 (_, b"content-type" | b"content-encoding" | b"content-range") if !waf.inspects_body => {
                     headers.append_valid(&[b"x-original-", name].concat(), value);
@@ -45,6 +48,15 @@ impl RequestCopy {
         };
         copy.skip(&waf.skip_fields);
         copy
+    }
+
+    /// Treats a further header like the usual ones with client addresses.
+    pub fn remove_addresses(&mut self, name: &str) {
+        let values: Vec<_> = self.headers.get_all(name).map(<[u8]>::to_vec).collect();
+        self.headers.remove(name);
+        for value in values {
+            append_without_addresses(&mut self.headers, name.as_bytes(), &value);
+        }
     }
 
     pub fn remove_header(&mut self, name: &str) {
@@ -123,6 +135,20 @@ impl RequestCopy {
     }
 }
 
+/// Adds what a header has besides addresses, if anything. Trusted proxies pass on any text that clients put there.
+fn append_without_addresses(headers: &mut Headers, name: &[u8], value: &[u8]) {
+    let is_address = |element: &[u8]| {
+        let text = String::from_utf8_lossy(element).to_ascii_lowercase();
+        let text = text.trim_matches([' ', '\t', ',', ';']).trim_start_matches("for=").trim_matches('"');
+        text.parse::<SocketAddr>().is_ok() || text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+    };
+    let elements = value.split_inclusive(|byte| b",;".contains(byte));
+    let rest: Vec<u8> = elements.filter(|element| !is_address(element)).flatten().copied().collect();
+    if !rest.is_empty() {
+        headers.append_valid(name, rest.trim_ascii());
+    }
+}
+
 fn without_parameters(encoded: &[u8], names: &[&str]) -> Vec<u8> {
     let is_skipped =
         |name| form_urlencoded::parse(name).next().is_some_and(|(name, _)| names.contains(&&*name));
@@ -198,6 +224,19 @@ mod tests {
         for types in [&[FORM][..], &["text/plain"], &[], &["application/json", FORM]] {
             assert_eq!(sent_as(types), body, "{types:?}");
         }
+    }
+
+    #[test]
+    fn text_among_client_addresses_stays() {
+        let headers = [
+            ("x-forwarded-for", "192.0.2.1, ../a, 2001:db8::1"),
+            ("forwarded", r#"For="[2001:db8::1]:80";host=b"#),
+            ("x-real-ip", "192.0.2.1"),
+        ];
+        assert_eq!(
+            copy(&[], "/", &headers, "").headers,
+            Headers::from_iter([("x-forwarded-for", "../a,"), ("forwarded", "host=b")])
+        );
     }
 
     #[test]

@@ -85,7 +85,7 @@ async fn score(
     let mut copy =
         RequestCopy::new(&request.method, request.target.as_str(), &request.headers, body.clone(), waf);
     if let ClientAddressHeader::Single(name) = &gateway.settings.client_address.header {
-        copy.remove_header(name.as_str());
+        copy.remove_addresses(name.as_str());
     }
     if let Some(gate) = &tenant.gate {
         // Only an authorizer can have set them.
