@@ -55,7 +55,11 @@ async fn spend(fleet: &Rc<Fleet>, edges: &[usize], seed: u64) -> [u64; 2] {
         budgets.tokens = {{ unit = 'tokens', rate = '{PER_MINUTE}/m' }}"
     );
     let document = fleet.plan().tenant_document(&tenant("allow = ['any']", &keys), 1);
-    fleet.edit_now(NODES[0], "shop", |_| document).await.unwrap();
+    fleet.edit(NODES[0], "shop", |_| document, false).await.unwrap();
+    while fleet.machines().any(|machine| machine.snapshot().unwrap().policy.tenants[0].models.is_none()) {
+        assert!(fleet.simulation().elapsed() < 300 * SECOND, "the rollout has not ended");
+        sleep(SECOND).await;
+    }
     sleep(5 * SECOND).await;
 
     let mut random = SmallRng::seed_from_u64(seed);
