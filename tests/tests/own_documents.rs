@@ -335,7 +335,8 @@ const KINDS: &[(&str, &str)] = &[
         residency = { allow = ['set:HOME'], fallback = [['country:IE']] }
         consumers.app.keys = ['DIGEST']
         models = { abroad.targets = ['far/m'], chat.targets = ['far/m', 'near/m'] }
-        route = [{ path_prefix = '/v1', model_api = true, access = 'consumers' }]
+        route = [{ path_prefix = '/v1', model_api = true }]
+        access = 'consumers'
         budgets.tokens = { unit = 'tokens', rate = '900000/m' }"),
     ("prompt", "plan = 'pro'
         models.chat.targets = ['ie/m']
