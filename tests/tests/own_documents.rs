@@ -293,7 +293,7 @@ const FLEET: &str = "
     pools.app.de = { backends = ['127.0.0.1:3000', { address = '[::1]:3000', weight = 2 }], check.path = '/up' }
     providers.near = { api = 'anthropic', url = 'https://near.test/a/v1', countries = ['set:HOME'], key = 'near', ca = 'ca.pem' }
     providers.far = { api = 'openai', url = 'https://far.test', countries = ['any'], key = 'far', key_header = 'api-key' }
-    providers.ie = { api = 'openai', url = 'http://ie.test', countries = ['country:IE'], prices.m.input = '1', tenants = ['prompt'] }
+    providers.ie = { api = 'openai', url = 'http://ie.test', countries = ['country:IE'], prices.m = { input = '1', output = '1' }, tenants = ['prompt'] }
     pools.app.ie.backends = ['app.internal:3000']";
 
 /// Tenants that prefer `de`, and fall back to `ie`.

@@ -141,30 +141,27 @@ impl Rules {
 }
 
 impl Journal {
-    /// The serving node must permit the provider at this very attempt. So must the edge during the request, unless its
-    /// version is older.
+    /// The edge must have permitted the provider during the request, and the serving node at this very attempt.
     fn violations(&self) -> Vec<String> {
         let mut violations = Vec::new();
         for Receipt { at, provider, node, prompt, .. } in &self.receipts {
             let prompt = &self.prompts[*prompt];
-            let permits = |version: &Version| version.rules.permit(prompt, provider);
-            let of_edge = self.versions_in_use(prompt.edge, prompt.sent, *at);
-            let is_permitted = self.versions_in_use(node, *at, *at).into_iter().any(|own| {
-                permits(own) && of_edge.iter().any(|edge| edge.written < own.written || permits(edge))
-            });
-            if !is_permitted {
-                violations.push(format!("{provider} got {prompt:?} from {node} at {at:?}"));
+            for (decider, since) in [(prompt.edge, prompt.sent), (*node, *at)] {
+                let own: Vec<_> = self
+                    .versions
+                    .iter()
+                    .filter(|version| version.node == decider && version.written <= *at)
+                    .collect();
+                let oldest =
+                    own.iter().rposition(|version| version.written + APPLIED_WITHIN <= since).unwrap();
+                if !own[oldest..].iter().any(|version| version.rules.permit(prompt, provider)) {
+                    violations.push(format!(
+                        "{provider} got {prompt:?} from {node} at {at:?}, which {decider} forbids"
+                    ));
+                }
             }
         }
         violations
-    }
-
-    /// Returns the versions that a node may have applied in this time.
-    fn versions_in_use(&self, node: &str, from: Duration, to: Duration) -> Vec<&Version> {
-        let mut own: Vec<_> =
-            self.versions.iter().filter(|version| version.node == node && version.written <= to).collect();
-        let oldest = own.iter().rposition(|version| version.written + APPLIED_WITHIN <= from).unwrap();
-        own.split_off(oldest)
     }
 }
 

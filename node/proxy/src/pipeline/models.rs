@@ -45,7 +45,7 @@ pub(super) struct ModelStage<'a> {
     pub(super) record: &'a RequestRecord,
     pub(super) body: &'a RequestBody,
     pub(super) address: Option<IpAddr>,
-    /// What the edge permits, if its documents may be newer.
+    /// What the edge permits, if that is another node.
     pub(super) attested: Option<&'a AttestedProviders>,
 }
 

@@ -37,7 +37,7 @@ pub(super) struct RelayedGate {
     /// Whether this node calls an authorizer or a firewall.
     is_guarded: bool,
     outcome: AuthorizerOutcome,
-    /// The providers that the edge permits, unless this node has newer documents or calls none.
+    /// The providers that the edge permits, if the request is for a model.
     providers: Option<AttestedProviders>,
 }
 
@@ -67,14 +67,8 @@ impl RelayedGate {
         let is_guarded = own.is_some_and(|(gate, routes)| gate.is_guarded(routes));
         let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());
         let calls_providers = own.is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
-        let versions = [
-            version,
-            plan.unwrap_or(Ordering::Equal),
-            snapshot.policy.fleet.version.0.cmp(&head.fleet_version),
-        ];
-        let is_behind = versions.contains(&Ordering::Less);
         let mut providers = None;
-        if is_behind || calls_providers && !versions.contains(&Ordering::Greater) {
+        if calls_providers || version == Ordering::Less {
             providers = AttestedProviders::read(&head.headers);
             if providers.is_some() != calls_providers {
                 return Err(Reason::PolicySkew);

@@ -1,4 +1,4 @@
-//! The providers that the edge's documents permit for a relayed request. A serving node with older documents uses no others.
+//! The providers that the edge's documents permit for a relayed request. The serving node uses no others.
 
 use graticule_node_http::headers::Headers;
 
@@ -11,7 +11,7 @@ pub struct AttestedProviders(Vec<u64>);
 
 impl AttestedProviders {
     pub fn write<'p>(providers: impl Iterator<Item = &'p Provider>, headers: &mut Headers) {
-        let tags = providers.map(|provider| format!("{:x}", provider.tag));
+        let tags = providers.map(|provider| format!("{:x} {:x}", provider.tag, provider.location_tag));
         headers.append_known(
             HEADER,
             [SCHEME.to_owned()].into_iter().chain(tags).collect::<Vec<_>>().join(" ").as_bytes(),
@@ -27,7 +27,7 @@ impl AttestedProviders {
     }
 
     pub fn contains(&self, provider: &Provider) -> bool {
-        self.0.contains(&provider.tag)
+        self.0.contains(&provider.tag) || self.0.contains(&provider.location_tag)
     }
 }
 

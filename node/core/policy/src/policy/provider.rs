@@ -40,6 +40,8 @@ pub struct Provider {
     pub pool: PoolName,
     /// A hash of its name and URL, by which nodes with different documents recognise it.
     pub tag: u64,
+    /// The same of its name, countries and labels, so that a change of only these or only the URL interrupts nothing.
+    pub location_tag: u64,
 }
 
 /// A tenant's models, by what clients send as `model`.

@@ -170,6 +170,14 @@ impl Tenant {
         budget.is_for_models().then(|| regions.fold(RegionSet::EMPTY, RegionSet::union))
     }
 
+    /// Returns the permissions of all its paths and clients.
+    pub fn permissions(&self) -> impl Iterator<Item = &Permission> {
+        let rules = self.routes.iter().map(|route| &route.residency).chain([&self.residency]);
+        rules.flat_map(|rules| {
+            rules.by_client.iter().map(|(_, permission)| permission).chain([&rules.permission])
+        })
+    }
+
     /// Returns every pool index of this tenant, the unnamed pool first.
     pub fn pool_indexes(&self) -> impl Iterator<Item = PoolIndex> {
         (0..=self.named.len()).map(|at| PoolIndex(at as u8))

@@ -120,7 +120,17 @@ impl Gate {
 }
 
 fn template(diagnostics: &Diagnostics, node: &Node) -> Option<Template> {
-    Template::parse(&text(diagnostics, node)?)
-        .map_err(|error| diagnostics.error(node.location, error.to_string()))
-        .ok()
+    let written = text(diagnostics, node)?;
+    let is_name = |name: &str| {
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    };
+    let mut braced = written.split('{').skip(1).filter_map(|rest| rest.split_once('}'));
+    if !written.contains("{{") && braced.any(|(name, _)| is_name(name)) {
+        diagnostics.warn(
+            node.location,
+            "a name in single braces is not replaced",
+            "write a variable as `{{name}}`",
+        );
+    }
+    Template::parse(&written).map_err(|error| diagnostics.error(node.location, error.to_string())).ok()
 }

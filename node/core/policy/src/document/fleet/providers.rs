@@ -66,16 +66,24 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let api = api?.value;
     let usual_header = if api == ModelApi::Anthropic { "x-api-key" } else { "authorization" };
     let identity = Canonical::of("provider/1").text(name.as_str()).text(&url.written).digest();
+    let countries = countries?.value;
+    let labels = distinct(diagnostics, labels, Label::as_str);
+    let location = Canonical::of("provider-location/1")
+        .text(name.as_str())
+        .list(countries.iter().flatten().map(|country| Canonical::of(country.as_str())))
+        .list(labels.iter().map(|label| Canonical::of(label.as_str())))
+        .digest();
     let provider = Provider {
         pool: name.of_provider(),
         tag: u64::from_be_bytes(*identity.0.first_chunk()?),
+        location_tag: u64::from_be_bytes(*location.0.first_chunk()?),
         name,
         api,
         url: url.written,
         authority: url.authority,
         base_path: url.path,
-        countries: countries?.value,
-        labels: distinct(diagnostics, labels, Label::as_str),
+        countries,
+        labels,
         tenants: tenants.map(|at| distinct(diagnostics, at.value, TenantId::as_str)),
         key: key.map(|at| at.value),
         key_header: key_header.map_or_else(|| usual_header.into(), |at| at.value),
@@ -232,6 +240,13 @@ fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, P
         }
         let table = Table::open(diagnostics, &entry.node, PRICE_KEYS)?;
         let input = table.required("input", price)?.value;
+        if table.entry("output").is_none() {
+            diagnostics.warn(
+                entry.location,
+                "without `output`, responses cost nothing",
+                "add its price, or `output = \"0\"` for embeddings",
+            );
+        }
         let prices = Prices {
             input,
             cached_input: table.or("cached_input", input, price),

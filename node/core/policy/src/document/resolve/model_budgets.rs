@@ -56,7 +56,7 @@ budgets.spend = { unit = 'cost', quota = '5/month' }";
 
     #[test]
     fn quota_of_cost_needs_a_price_for_every_target() {
-        let priced = PROVIDERS.replace("key = 'eu'", "prices.large.input = '0'");
+        let priced = PROVIDERS.replace("key = 'eu'", "prices.large = { input = '0', output = '0' }");
         assert!(load_models(&priced, TENANT).is_ok());
         let second = TENANT.replace("'eu/large'", "'eu/large', 'eu/v4.1'");
         let error = shown(&load_models(&priced, &second).unwrap_err());

@@ -44,14 +44,10 @@ pub(super) fn warn_about_unusable_models(
     diagnostics: &Diagnostics,
 ) {
     let is_usable = |target: &ModelTarget| {
-        let rules = tenant.routes.iter().map(|route| &route.residency).chain([&tenant.residency]);
-        let mut permissions = rules.flat_map(|rules| {
-            rules.by_client.iter().map(|(_, permission)| permission).chain([&rules.permission])
-        });
         // The tenants of a plan share this result, whatever their ids are.
         let is_offered = |provider: &Provider| tenant.plan.is_some() || provider.is_offered_to(&tenant.id);
         fleet.provider(&target.provider).is_some_and(is_offered)
-            && permissions.any(|permission| permission.provider_tier(&target.provider).is_some())
+            && tenant.permissions().any(|permission| permission.provider_tier(&target.provider).is_some())
     };
     for ((name, alias), location) in models.aliases.iter().zip(&models.locations) {
         if !location.is_inherited() && !alias.targets.iter().any(is_usable) {

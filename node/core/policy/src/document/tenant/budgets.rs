@@ -205,7 +205,11 @@ fn calendar_quota(diagnostics: &Diagnostics, node: &Node, unit: BudgetUnit) -> O
         } else {
             format!("a quota such as \"1000000/month\", of 1 to {} {}", BudgetLimit::QUOTA_MAX, unit.label())
         };
-        let help = "the periods are `minute`, `hour`, `day`, `week` and `month`; for others, use `rate`";
+        let help = if unit == BudgetUnit::Requests && node.as_text().is_some_and(|text| text.contains('.')) {
+            "for an amount of money, add `unit = \"cost\"`"
+        } else {
+            "the periods are `minute`, `hour`, `day`, `week` and `month`; for others, use `rate`"
+        };
         mismatch_with(diagnostics, node, &expected, Some(help.to_owned()));
     }
     quota

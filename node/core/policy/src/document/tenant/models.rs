@@ -27,6 +27,13 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
     if written.value.is_empty() {
         diagnostics.error_with(written.location, "no model", ALIAS_HELP);
     }
+    if let Some(budget) = tenant
+        .entry("budgets")
+        .and_then(|entry| entry.node.get("tokens"))
+        .filter(|budget| budget.get("unit").is_none())
+    {
+        diagnostics.warn(budget.location, "this budget counts requests", "add `unit = \"tokens\"`");
+    }
     let mut aliases = Models::new();
     let mut locations = Vec::new();
     let mut providers = BTreeMap::new();

@@ -1,7 +1,10 @@
 //! Tests of providers, models and their routes in documents.
 
+use graticule_node_http::headers::Headers;
+
 use crate::document::changes::{changes, widens};
 use crate::document::testing::{PROVIDERS, load_models, shown};
+use crate::gate::AttestedProviders;
 
 const TENANT: &str = "residency.allow = ['set:EU']
 access = 'anyone'
@@ -31,6 +34,10 @@ fn mistakes_are_named() {
         ("'eu/large'", "'large'", "expected `PROVIDER/MODEL`"),
         ("'eu/large'", "'private/large'", "no target of `chat` is permitted"),
         ("model = 'chat'", "model = 'chats'", "unknown model `chats`"),
+        ("{{text}}", "{text}", "single braces"),
+        ("key = 'eu'", "prices.large.input = '1'", "responses cost nothing"),
+        ("access =", "budgets.tokens.rate = '9/m'\naccess =", "counts requests"),
+        ("access =", "budgets.spend.quota = '2.50/month'\naccess =", "amount of money"),
         ("models.chat", "models.chat-4.1", "quote a name that has a dot"),
         ("'/ask',", "'/ask', model_api = true,", "in one route"),
         ("'/ask',", "'/ask', cache = true,", "does not apply to models"),
@@ -73,4 +80,16 @@ fn change_widens_if_prompts_can_go_elsewhere() {
         assert!(!changes(&before, &after).is_empty(), "{new}");
         assert_eq!(widens(&before, &after), is_wider, "{new}");
     }
+}
+
+#[test]
+fn attested_provider_is_recognised_by_its_url_or_its_location() {
+    let eu = |providers: &str| load_models(providers, TENANT).unwrap().policy.fleet.providers.swap_remove(1);
+    let mut headers = Headers::new();
+    AttestedProviders::write([eu(PROVIDERS)].iter(), &mut headers);
+    let attested = AttestedProviders::read(&headers).unwrap();
+    let moved = PROVIDERS.replace("eu.example", "other.example");
+    assert!(attested.contains(&eu(&moved)));
+    assert!(attested.contains(&eu(&PROVIDERS.replace("set:EU", "country:DE"))));
+    assert!(!attested.contains(&eu(&moved.replace("set:EU", "country:US"))));
 }
