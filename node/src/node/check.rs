@@ -1,5 +1,6 @@
 //! Checks a node's configuration and the files that it names, for `graticule check`.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,8 +11,8 @@ use graticule_node_control::discovery;
 use graticule_node_core::config::NodeConfig;
 use graticule_node_core::document::{Diagnostic, DocumentCache, LoadedDocuments};
 use graticule_node_core::policy::DnsZone;
-use graticule_node_core::policy::Pool;
-use graticule_node_proxy::upstream::{ClientCertificateStore, Secrets};
+use graticule_node_core::policy::{Policy, Pool};
+use graticule_node_proxy::upstream::{ClientCertificateStore, ProviderKeyFiles, Secrets};
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
@@ -90,6 +91,7 @@ impl Check<'_> {
             let store = ClientCertificateStore { directory, region: identity.own().region };
             warnings.extend(store.faults(self.world, &loaded.documents));
             warnings.extend(self.pool_faults(loaded, &store.region));
+            warnings.extend(self.provider_warnings(&loaded.policy, &store.region));
             let net = GuardedNet::new(Arc::clone(&self.world.net), self.config.destination_rules());
             let tenants = loaded.documents.tenants.iter();
             warnings.extend(tenants.flat_map(|tenant| tenant.refused_destinations(&store.region, &net)));
@@ -143,6 +145,31 @@ impl Check<'_> {
             }
         }
         faults
+    }
+
+    /// Warns about the missing keys of the providers that tenants may call from `region`.
+    fn provider_warnings(&self, policy: &Policy, region: &RegionName) -> Vec<Diagnostic> {
+        let files = ProviderKeyFiles {
+            directory: self.config.backends.secrets.clone(),
+            disk: Arc::clone(&self.world.disk),
+            keys: Arc::default(),
+        };
+        let here = policy.fleet.region_by_name(region);
+        let permissions = policy.tenants.iter().flat_map(|tenant| tenant.permissions());
+        let served_here =
+            permissions.filter(|permission| here.is_some_and(|here| permission.all.contains(here)));
+        let called: BTreeSet<_> =
+            served_here.flat_map(|permission| &permission.providers).map(|(name, _)| name).collect();
+        let warning = |name| {
+            let message =
+                format!("no key for the provider `{name}`: {}", files.fault(policy.fleet.provider(name)?)?);
+            Some(self.config.places.warning(
+                "backends.secrets",
+                message,
+                "this node skips it for tenants without a key of their own",
+            ))
+        };
+        called.into_iter().filter_map(warning).collect()
     }
 
     fn acme_fault(&self) -> Option<StartError> {

@@ -7,7 +7,7 @@ use graticule_node_diagnosis::local::{self, Certificate};
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
 
-use super::{AdminState, pools, responses};
+use super::{AdminState, models, pools, responses};
 
 /// The certificates that this node reads from files.
 #[derive(Debug, Default)]
@@ -41,6 +41,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
     );
     findings.extend(local::budgets(budgets));
+    findings.extend(models::findings(&state.shared.models.meters, state.region.as_str(), state.clock.now()));
     findings.extend(firewall(state));
     findings
 }

@@ -1,9 +1,12 @@
 //! Lists what this node has sent to the providers of models.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_api::ModelTraffic;
+use graticule_node_api::{Finding, ModelTraffic};
+use graticule_node_base::Moment;
 use graticule_node_base::cost::Cost;
+use graticule_node_diagnosis::local;
 use graticule_node_link::models::ModelMeters;
 
 pub(super) fn list(meters: &ModelMeters) -> Vec<ModelTraffic> {
@@ -21,8 +24,25 @@ pub(super) fn list(meters: &ModelMeters) -> Vec<ModelTraffic> {
             cost: Some(read(&meter.cost)).filter(|cost| *cost > 0).map(|cost| Cost(cost).to_string()),
             streams: meter.first_token_counts.iter().map(read).sum(),
             first_token_sum_ms: read(&meter.first_token_sum_us) as f64 / 1e3,
-            last_failure: meter.last_failure.load().as_deref().cloned(),
+            last_failure: meter.last_failure.load().as_deref().map(|(_, cause)| cause.clone()),
         });
     });
     list
+}
+
+/// Returns one finding for each provider with a model whose requests fail.
+pub(super) fn findings(meters: &ModelMeters, region: &str, now: Moment) -> Vec<Finding> {
+    let mut by_provider = BTreeMap::new();
+    meters.for_each(|tenant, target, meter| {
+        if let Some(cause) = meter.failing(now) {
+            let (_, tenants) = by_provider
+                .entry(target.provider.clone())
+                .or_insert_with(|| (format!("{target}: {cause}"), Vec::new()));
+            tenants.push(tenant.to_owned());
+        }
+    });
+    by_provider
+        .into_iter()
+        .map(|(provider, (cause, tenants))| local::provider(provider.as_str(), region, cause, tenants))
+        .collect()
 }

@@ -82,8 +82,15 @@ impl ModelQuestion<'_> {
                 continue;
             }
             choices += 1;
-            let caveat =
-                if self.state.is_none() { "; the serving node knows whether it is usable" } else { "" };
+            let caveat = match self
+                .state
+                .map(|state| state.meters.failing(&self.tenant.id, permitted.target, self.now))
+            {
+                None => "; the serving node knows whether it is usable".to_owned(),
+                Some(failing) => failing
+                    .map(|cause| format!("; its last attempts have failed: {cause}"))
+                    .unwrap_or_default(),
+            };
             add(
                 permitted.target,
                 "permitted",

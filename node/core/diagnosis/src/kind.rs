@@ -53,6 +53,8 @@ kinds! {
         "Restore the registry or the node's access to it, or correct the name in the pool.";
     BackendsDown: "backends-down", "backends-down",
         "Start the backends, or correct their addresses or their health check.";
+    ProviderFailing: "provider-failing", "provider-fails",
+        "Check the provider's key on the nodes, its URL, and the name of the model.";
     WafEngineDown: "waf-engine-down", "firewall-engine-down",
         "Start the engine with the files of `graticule waf config`, and name it in `[waf]` of node.toml.";
     TenantFailing: "tenant-failing", "tenant-failing",

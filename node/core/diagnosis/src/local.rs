@@ -183,6 +183,16 @@ pub fn firewall(node: &str, faults: &[String], mut tenants: Vec<String>) -> Opti
     Some(Finding { tenants, ..Kind::WafEngineDown.finding(severity, node, summary, cause) })
 }
 
+/// Returns the problem of a provider of models that fails for `tenants`, which are sorted.
+pub fn provider(name: &str, region: &str, cause: String, mut tenants: Vec<String>) -> Finding {
+    let summary = format!("requests from {region} to the provider {name} fail");
+    let finding =
+        Kind::ProviderFailing.finding(Severity::Warning, &format!("{name} in {region}"), summary, cause);
+    tenants.dedup();
+    tenants.truncate(NAMES_MAX);
+    Finding { tenants, region: Some(region.to_owned()), ..finding }
+}
+
 /// Returns the budgets that are not enforced as written.
 pub fn budgets(budgets: &[Budget]) -> Option<Finding> {
     let impaired: Vec<_> = budgets.iter().filter(|budget| budget.warning().is_some()).collect();

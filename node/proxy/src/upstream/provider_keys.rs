@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use graticule_node_link::models::{KeyTable, ProviderKeys};
-use graticule_node_policy::policy::{Policy, SecretId, TenantId};
+use graticule_node_policy::policy::{Policy, Provider, SecretId, TenantId};
 use graticule_node_runtime::world::Disk;
 use http::HeaderValue;
 
@@ -30,7 +30,8 @@ impl ProviderKeyFiles {
             Ok(key) => Some(Some(key)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
-                errors.push(format!("cannot use the key of a provider: {error}"));
+                errors
+                    .push(format!("cannot use the key of a provider: {error}; an earlier one stays in use"));
                 Some(last.cloned().flatten())
             }
         };
@@ -55,6 +56,14 @@ impl ProviderKeyFiles {
         }
         self.keys.replace(table);
         errors
+    }
+
+    /// Returns why the platform's key of a provider cannot be read, if it needs one.
+    pub fn fault(&self, provider: &Provider) -> Option<String> {
+        match self.platform_file(provider.key.as_ref()?) {
+            None => Some("`backends.secrets` is not set".to_owned()),
+            Some(file) => read_value(&*self.disk, &file).err().map(|error| error.to_string()),
+        }
     }
 
     /// Returns the paths to watch. The directory of tenants stands for all those that have none in it yet.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use graticule_node_base::Moment;
 use graticule_node_base::cost::Cost;
 use graticule_node_base::model::Tokens;
 use graticule_node_policy::policy::{ModelTarget, TenantId};
@@ -30,7 +31,9 @@ pub struct ModelMeter {
     pub first_token_counts: [AtomicU64; Self::FIRST_TOKEN_BOUNDS_MS.len() + 1],
     pub first_token_sum_us: AtomicU64,
     /// In this node's words, because those of a provider may quote the prompt or the key.
-    pub last_failure: ArcSwapOption<String>,
+    pub last_failure: ArcSwapOption<(Moment, String)>,
+    /// The failures since the last answer.
+    streak: AtomicU64,
 }
 
 impl ModelMeters {
@@ -55,6 +58,11 @@ impl ModelMeters {
         })
     }
 
+    /// See [`ModelMeter::failing`].
+    pub fn failing(&self, tenant: &TenantId, target: &ModelTarget, now: Moment) -> Option<String> {
+        self.0.load().get(&(Some(tenant.clone()), target.clone()))?.failing(now)
+    }
+
     /// Calls `visit` with the tenant and target of each meter.
     pub fn for_each(&self, mut visit: impl FnMut(&str, &ModelTarget, &ModelMeter)) {
         for ((tenant, target), meter) in &*self.0.load_full() {
@@ -72,9 +80,22 @@ impl ModelMeter {
     }
 
     /// Returns whether to log it, which becomes rarer as failures add up.
-    pub fn count_failure(&self, cause: &str) -> bool {
-        self.last_failure.store(Some(Arc::new(cause.to_owned())));
-        (self.failures.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
+    pub fn count_failure(&self, cause: &str, now: Moment) -> bool {
+        add(&self.streak, 1);
+        let last = self.last_failure.swap(Some(Arc::new((now, cause.to_owned()))));
+        let count = self.failures.fetch_add(1, Ordering::Relaxed) + 1;
+        count.is_power_of_two() || last.is_none_or(|last| now.since(last.0) > FAILING_FOR)
+    }
+
+    pub fn count_answer(&self) {
+        self.streak.store(0, Ordering::Relaxed);
+    }
+
+    /// Returns the cause if the last attempts have all failed, and recently.
+    pub fn failing(&self, now: Moment) -> Option<String> {
+        let (at, cause) = &*self.last_failure.load_full()?;
+        (self.streak.load(Ordering::Relaxed) >= FAILING_STREAK_MIN && now.since(*at) <= FAILING_FOR)
+            .then(|| cause.clone())
     }
 
     pub fn count_tokens(&self, tokens: &Tokens, cost: Option<Cost>) {
@@ -97,11 +118,27 @@ fn add(counter: &AtomicU64, amount: u64) {
 }
 
 const METERS_MAX: usize = 1_000;
+const FAILING_STREAK_MIN: u64 = 3;
+const FAILING_FOR: Duration = Duration::from_mins(2);
 const OTHER: &str = "(other)";
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn target_is_failing_until_it_answers_or_time_passes() {
+        let meter = ModelMeter::default();
+        let now = Moment::default();
+        for _ in 0..FAILING_STREAK_MIN {
+            assert_eq!(meter.failing(now), None);
+            meter.count_failure("status 401", now);
+        }
+        assert_eq!(meter.failing(now).as_deref(), Some("status 401"));
+        assert_eq!(meter.failing(now + 2 * FAILING_FOR), None);
+        meter.count_answer();
+        assert_eq!(meter.failing(now), None);
+    }
 
     #[test]
     fn requests_beyond_the_limit_are_counted_together() {

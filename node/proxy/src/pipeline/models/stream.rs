@@ -1,11 +1,13 @@
 //! Passes a provider's events on to the client. A stream that fails ends with an error event.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
+use graticule_node_runtime::world::Clock;
 use http_body::{Body, Frame};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -17,6 +19,7 @@ use crate::response_body::DynBody;
 pub(super) struct EventStream {
     answer: Answer,
     bill: Bill,
+    clock: Arc<dyn Clock>,
     has_first_token: bool,
     pause: Pin<Box<Sleep>>,
     /// Whether `pause` runs. Time in which the client does not read is no pause of the provider.
@@ -24,9 +27,9 @@ pub(super) struct EventStream {
 }
 
 impl EventStream {
-    pub(super) fn new(answer: Answer, bill: Bill) -> Self {
+    pub(super) fn new(answer: Answer, bill: Bill, clock: Arc<dyn Clock>) -> Self {
         let pause = Box::pin(sleep(answer.pause_max));
-        let mut stream = Self { answer, bill, has_first_token: false, pause, is_waiting: false };
+        let mut stream = Self { answer, bill, clock, has_first_token: false, pause, is_waiting: false };
         stream.observe();
         stream
     }
@@ -80,7 +83,7 @@ impl EventStream {
             self.answer.pause_max = END_TIMEOUT;
             self.bill.settle();
         } else if self.answer.remainder.is_none() {
-            attempt.meter.count_failure("a stream has broken off");
+            attempt.meter.count_failure("a stream has broken off", self.clock.now());
             self.bill.settle();
         }
     }

@@ -118,7 +118,7 @@ impl Targets<'_> {
         let meter = state.meters.get(&self.tenant.id, target);
         meter.count_request();
         if found.is_err() {
-            meter.count_failure("this node has no key");
+            meter.count_failure("this node has no key", clock.now());
             misses.is_unreachable = true;
             return Ok(None);
         }
@@ -145,12 +145,15 @@ impl Targets<'_> {
             .send(path, &body, &mut attempt.reader, self.scope.gateway.buffers.share(&self.tenant.id))
             .await
         {
-            Ok(answer) => return Ok(Some(answer)),
+            Ok(answer) => {
+                meter.count_answer();
+                return Ok(Some(answer));
+            }
             Err(error) => error,
         };
         bill.abandon(matches!(error, CallError::InBody(_) | CallError::NoMemory));
         let cause = error.to_string();
-        if !error.is_fault_of_client() && meter.count_failure(&cause) {
+        if !error.is_fault_of_client() && meter.count_failure(&cause, clock.now()) {
             tracing::warn!(tenant = %self.tenant.id, %target, cause, "requests to a model fail");
         }
         if !error.fails_over() {
@@ -197,7 +200,7 @@ impl Targets<'_> {
         }
         bill.add_budget_headers(&mut headers);
         let body = if self.request.is_stream() {
-            ResponseBody::boxed(EventStream::new(answer, bill))
+            ResponseBody::boxed(EventStream::new(answer, bill, Arc::clone(&self.scope.gateway.world.clock)))
         } else {
             ResponseBody::boxed(WholeAnswer::new(answer))
         };
