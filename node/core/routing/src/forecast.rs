@@ -70,10 +70,10 @@ pub fn forecast(
     for (tenant, document) in documents {
         let able_after = able(tenant, document, after);
         let is_refused = |permission: &Permission| permission.all.intersection(able_after).is_empty();
-        if permissions(document).any(is_refused) {
+        if document.permissions().any(is_refused) {
             let able_before = able(tenant, document, before);
             let was_served = |permission: &Permission| !permission.all.intersection(able_before).is_empty();
-            if permissions(document).any(|permission| is_refused(permission) && was_served(permission)) {
+            if document.permissions().any(|permission| is_refused(permission) && was_served(permission)) {
                 forecast.refused.push(tenant);
             }
         }
@@ -91,13 +91,6 @@ pub fn forecast(
     }
     add_moved_load(&mut forecast, nodes, served);
     forecast
-}
-
-/// Returns all rules that determine where requests of a tenant may be served.
-fn permissions(document: &Tenant) -> impl Iterator<Item = &Permission> {
-    let rules = document.routes.iter().map(|route| &route.residency).chain([&document.residency]);
-    rules
-        .flat_map(|rules| rules.by_client.iter().map(|(_, permission)| permission).chain([&rules.permission]))
 }
 
 /// Returns the load of each region after its remaining nodes have taken over the load of those that
