@@ -44,6 +44,15 @@ class Faults(ScriptedCase):
                 self.assertEqual(text(self.streamed_chat(cause)), "second")
                 self.assertEqual(set(self.calls()), {"first", "second"})
 
+    @tenant(chat="first second")
+    def test_revoked_key_is_reported_although_next_target_answers(self):
+        self.first.script = [failure(401)] * 3
+        self.connect_to(self.serving)
+        for _ in range(3):
+            self.assertEqual(text(self.chat()), "second")
+        self.assertRegex(self.serving.admin("why", "--tenant", self.tenant, "--model", "chat"), "first/.*status 401")
+        eventually("status lists the provider", lambda: "provider first fail" in self.serving.admin("status"))
+
     @tenant(chat="down untrusted misnamed trusted")
     def test_failed_connections_lead_to_next_target(self):
         for _ in self.nodes():

@@ -320,7 +320,11 @@ fn any_permission() -> impl Strategy<Value = Permission> {
             tiers.iter().enumerate().filter(move |(_, tier)| **tier == expected).map(|(at, _)| region(at))
         };
         let tiers: Vec<RegionSet> = (0..3).map(|expected| tier(expected).collect()).collect();
-        Permission { all: tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union), tiers }
+        Permission {
+            all: tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union),
+            tiers,
+            providers: Box::default(),
+        }
     })
 }
 
