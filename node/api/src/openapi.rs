@@ -111,6 +111,6 @@ mod tests {
         let required: Vec<_> =
             parameters.iter().filter(|parameter| parameter["required"] == true).map(|p| &p["name"]).collect();
         assert_eq!(required, ["tenant"]);
-        assert_eq!(parameters.len(), 8);
+        assert_eq!(parameters.len(), 9);
     }
 }
