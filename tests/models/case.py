@@ -62,6 +62,9 @@ class ModelCase(Case):
 
     @classmethod
     def start_nodes(cls):
+        # Peers give up on a node that gets no CPU time for a second. Linux schedules each session as a group of its own.
+        for node in cls.fleet.nodes:
+            node.command = ("setsid", *node.command, "--set", "mesh.open_timeout=1m")
         cls.fleet.start()
 
     @classmethod
