@@ -24,7 +24,7 @@ PROSE = "Dear team, I'd like to order 2 chairs (oak, 50% off) and a table. Can y
 MARKDOWN = "# Chairs\n\n- **Oak**\n- _Pine_\n"
 LINK = "See [the list](https://shop.example/chairs?page=2)."
 GRAPHQL = "query Orders($first: Int) { orders(first: $first) { id total } }"
-COMMAND = "Run `ls -l`, and then open ../docs/index.md"
+COMMAND = "Run `ls -l`, and then open ../notes/index.txt"
 HTTP2 = 'pools.eu-central.protocol = "http2"'
 TENANTS = "shop", "prompts", "text", "socket", "grpc", "grpc-default", "grpc-detect", "etcd"
 

@@ -74,10 +74,10 @@ mod tests {
     fn node_is_remembered_unless_it_has_left() {
         for (has_left, remembered) in [(false, 1), (true, 0)] {
             let lost = LostNodes::default();
-            let last = view(1, false, has_left);
-            lost.follow(&View::default(), &last);
-            assert!(lost.missing_from(&last).is_empty());
-            lost.follow(&last, &View::default());
+            let gone = view(1, false, has_left);
+            lost.follow(&View::default(), &gone);
+            assert!(lost.missing_from(&gone).is_empty());
+            lost.follow(&gone, &View::default());
             assert_eq!(lost.missing_from(&View::default()).len(), remembered);
         }
     }
