@@ -50,6 +50,7 @@ mod firewall;
 mod guards;
 mod handler;
 mod immediate;
+mod model_responses;
 mod models;
 mod parse;
 mod pool;

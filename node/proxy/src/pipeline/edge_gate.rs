@@ -20,7 +20,7 @@ use http_body::Body;
 use tokio::time::Instant;
 
 use super::failover::is_forwarded;
-use super::models;
+use super::model_responses;
 use super::parse::{CacheStage, RequestFacts};
 use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
 use crate::body::RequestBody;
@@ -211,7 +211,7 @@ impl EdgeGate {
         let url = requested_url(facts);
         outcome.cookies.borrow().add_to(response.headers_mut());
         if applied.route().model.is_some() {
-            models::errors::finish(applied.route(), facts.path(), facts.request_id(), record, response);
+            model_responses::finish(applied.route(), facts.path(), facts.request_id(), record, response);
         }
         if let Some(body) = applied.replace_error(request, url, outcome.is_rejected.get(), response) {
             record.meter_replaced(std::mem::replace(response.body_mut(), ResponseBody::own(body)));

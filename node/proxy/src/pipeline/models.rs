@@ -20,7 +20,7 @@ use http::{Method, StatusCode};
 
 use super::regional::{GuardedRequest, RegionalHead, RegionalScope};
 use super::token_account::TokenAccount;
-use super::{AttemptResult, guards, responses};
+use super::{AttemptResult, guards, model_responses, responses};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
@@ -28,13 +28,13 @@ use crate::response_body::ResponseBody;
 
 mod bill;
 mod call;
-pub(super) mod errors;
+mod stop;
 mod stream;
 mod targets;
 mod whole;
 
 use bill::Bill;
-use errors::Stop;
+use stop::Stop;
 use targets::Targets;
 
 /// An authenticated and admitted request to a model, of a client or of another node, without its head.
@@ -65,7 +65,7 @@ impl ModelStage<'_> {
         let path = path::read(head.target.path()).map_err(Failure::not_sent)?;
         let result = self.respond(stages.route, head, &path).await;
         result.or_else(|stop| {
-            stop.into_result(&gateway.settings, errors::format(stages.route, &path.path), head)
+            stop.into_result(&gateway.settings, model_responses::format(stages.route, &path.path), head)
         })
     }
 
@@ -78,7 +78,7 @@ impl ModelStage<'_> {
         let tenant = self.snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
         let models = tenant.models.as_ref().ok_or(Reason::PolicySkew)?;
         let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
-        let below = errors::below_route(route, &path.path);
+        let below = model_responses::below_route(route, &path.path);
         let endpoint = match route.prompt() {
             None => Endpoint::of(&head.method, below)?,
             Some(_) if !matches!(below, "" | "/") => {
@@ -90,11 +90,14 @@ impl ModelStage<'_> {
             Some(_) => Endpoint::ChatCompletions,
         };
         if endpoint == Endpoint::Models {
-            return Ok(errors::json(StatusCode::OK, model_list_body(models.keys().map(AsRef::as_ref))));
+            return Ok(model_responses::json(
+                StatusCode::OK,
+                model_list_body(models.keys().map(AsRef::as_ref)),
+            ));
         }
         if endpoint == Endpoint::Model {
             let alias = Endpoint::alias_in(below).replace("%2F", "/");
-            return Ok(find(&alias).map(|_| errors::json(StatusCode::OK, model_body(&alias)))?);
+            return Ok(find(&alias).map(|_| model_responses::json(StatusCode::OK, model_body(&alias)))?);
         }
 
         let buffered;

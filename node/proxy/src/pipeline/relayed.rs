@@ -14,9 +14,9 @@ use http::Version;
 
 use super::admit::{self, AdmittedRelay};
 use super::cache::region::CachedInRegion;
-use super::models::{self, ModelStage};
+use super::models::ModelStage;
 use super::regional::{RegionalHead, RegionalRequest};
-use super::{parse, pool, serve_in_region};
+use super::{model_responses, parse, pool, serve_in_region};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, LoggedHead};
 use crate::informational::InformationalSender;
@@ -89,8 +89,9 @@ impl RelayHandler for Gateway {
                     let result = result.map_or(Err(Reason::RequestTimeout), |result| {
                         result.map_err(|failure| failure.reason)
                     });
-                    break 'served result
-                        .inspect(|response| models::errors::record_refusal(&mut record, response.headers()));
+                    break 'served result.inspect(|response| {
+                        model_responses::record_refusal(&mut record, response.headers())
+                    });
                 }
                 let Some(target) = target else { break 'served Err(Reason::NoCompliantRegion) };
 

@@ -16,7 +16,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Collected, Limited};
 use tokio::time::{Instant, timeout};
 
-use super::errors::Stop;
+use super::stop::Stop;
 use crate::body::{RequestBody, Share};
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::regional::RegionalScope;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::bill::{Attempt, Bill};
 use super::call::{Answer, Call, CallError};
-use super::errors::Stop;
+use super::stop::Stop;
 use super::stream::EventStream;
 use super::whole::WholeAnswer;
 use crate::body::RequestBody;

@@ -1,0 +1,70 @@
+//! The ends of a request that gets no answer of a model.
+
+use std::time::Duration;
+
+use graticule_node_base::Reason;
+use graticule_node_base::model::ModelApi;
+use graticule_node_http::headers::X_REQUEST_ID;
+use graticule_node_models::ApiError;
+use graticule_node_routing::retry::Failure;
+
+use crate::gateway::GatewaySettings;
+use crate::message::{Response, UpstreamRequest};
+use crate::pipeline::model_responses::{json, set_refusal_body};
+use crate::pipeline::responses::{self, ErrorFormat};
+use crate::pipeline::token_account::TokenRefusal;
+use crate::response_body::ResponseBody;
+
+pub(super) enum Stop {
+    /// The edge decides whether another node is tried.
+    Failed(Failure),
+    Budget(TokenRefusal),
+    /// With the time after which a retry may succeed.
+    Error(ApiError, Option<Duration>),
+}
+
+impl From<Reason> for Stop {
+    fn from(reason: Reason) -> Self {
+        Self::Failed(Failure::not_sent(reason))
+    }
+}
+
+impl From<ApiError> for Stop {
+    fn from(error: ApiError) -> Self {
+        Self::Error(error, None)
+    }
+}
+
+impl Stop {
+    /// The refusal of a budget is a response, because refusals cross tunnels without headers.
+    pub(super) fn into_result(
+        self,
+        settings: &GatewaySettings,
+        api: ModelApi,
+        head: &UpstreamRequest,
+    ) -> Result<Response<ResponseBody>, Failure> {
+        match self {
+            Self::Failed(failure) => Err(failure),
+            Self::Budget(TokenRefusal { reason, headers }) => {
+                let mut response = responses::refusal(
+                    settings,
+                    ErrorFormat::Http,
+                    reason,
+                    head.headers.get(X_REQUEST_ID.as_str()),
+                );
+                response.headers_mut().append_all(&headers);
+                set_refusal_body(&mut response, reason, api);
+                Ok(response)
+            }
+            Self::Error(error, retry_after) => {
+                let mut response = json(error.status, error.body(api));
+                if let Some(wait) = retry_after {
+                    response
+                        .headers_mut()
+                        .insert("retry-after", wait.as_millis().div_ceil(1_000).max(1).to_string());
+                }
+                Ok(response)
+            }
+        }
+    }
+}
