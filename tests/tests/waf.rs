@@ -282,6 +282,8 @@ fn only_an_engine_that_is_down_opens_the_firewall_and_edges_avoid_its_node() {
             .await;
             engine.fault.set(None);
             until_outcome(remote, strict.clone(), "200").await;
+            // Scrapes share a page for a moment, so the next round could see this outage.
+            until_metric(&fleet, &is_up, 1).await;
         }
     });
 }
