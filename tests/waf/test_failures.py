@@ -48,6 +48,8 @@ class Failures(WafCase):
     def setUp(self):
         self.relay.fixed_response = None
         self.until_blocking()
+        # Scrapes share a page for a moment, which may still show the outage of the last test.
+        eventually("the engine is up", lambda: self.serving.metric("graticule_waf_engine_up") == 1)
         self.relay.requests.clear()
         self.backend.requests.clear()
 
