@@ -90,7 +90,7 @@ impl RelayHandler for Gateway {
                         result.map_err(|failure| failure.reason)
                     });
                     break 'served result.inspect(|response| {
-                        model_responses::record_refusal(&mut record, response.headers())
+                        model_responses::record_refusal(&mut record, response.headers());
                     });
                 }
                 let Some(target) = target else { break 'served Err(Reason::NoCompliantRegion) };
