@@ -21,7 +21,14 @@ pub struct OwnCertificates {
 pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     let snapshot = state.shared.snapshot();
     let now_s = seconds(state.clock.wall());
-    let pools = pools::list(&state.shared, state.clock.now());
+    let mut pools = pools::list(&state.shared, state.clock.now());
+    // Providers are no backends of this region, which may never call them, and have findings of their own.
+    let providers = &snapshot.policy.fleet.providers;
+    pools.retain(|pool| {
+        pool.sharing
+            .as_ref()
+            .is_none_or(|sharing| providers.iter().all(|provider| provider.pool.as_str() != sharing.pool))
+    });
     let tenants_down = snapshot
         .pools
         .exhausted()
