@@ -404,8 +404,9 @@ fn prompt_is_inspected_before_a_provider_gets_it() {
         );
         let mut fleet = Fleet::prepare(plan(&[("acme", &policies)])).await;
         let file = fleet.documents().join("fleet.toml");
-        let table =
-            format!("[providers.eu]\napi = 'openai'\nurl = 'http://{provider}/v1'\ncountries = ['DE']");
+        let table = format!(
+            "[providers.eu]\napi = 'openai'\nurl = 'http://{provider}/v1'\ncountries = ['country:DE']"
+        );
         fs::write(&file, format!("{}\n{table}", fs::read_to_string(&file).unwrap())).unwrap();
         start(&mut fleet, "").await;
         for edge in EDGES.map(|region| fleet.edge(region)) {
