@@ -23,6 +23,7 @@ fn unequal_demand_spends_the_token_budget() {
 }
 
 /// Each request goes to a random one of `edges`.
+#[expect(clippy::print_stdout, reason = "`--nocapture` shows the figures")]
 fn assert_budget_is_spent(edges: &'static [usize]) {
     for seed in seeds(1) {
         let [first, rest] = simulate(seed, 1, async move |fleet| spend(&fleet, edges, seed).await);
