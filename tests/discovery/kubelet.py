@@ -92,10 +92,11 @@ class AppPod(App):
         self.address = f"10.245.1.{number}"
         self.pre_stop_s = container["lifecycle"]["preStop"]["sleep"]["seconds"]
         self.deadline = None
+        self.is_ready = True
         super().__init__(self.address, container["ports"][0]["containerPort"])
 
     def poll(self):
-        return True
+        return self.is_ready
 
     def terminate(self):
         """Returns whether the app has ended, which it does abruptly after `preStop`."""

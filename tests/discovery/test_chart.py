@@ -15,7 +15,7 @@ import tutorial
 from cluster import EXAMPLES, ROOT, Cluster, kubectl
 from container import Container
 from harness import Case, eventually, run, self_signed
-from kubelet import Kubelet
+from kubelet import AppPod, Kubelet
 from traffic import Load, post, receive, route_apps, send
 
 CHART = ROOT / "node/packaging/chart"
@@ -106,8 +106,11 @@ class Chart(Case):
 
     def fail_over(self):
         with Load(self.listeners, HOST) as load:
-            kubectl("scale", "deployment/api", "--replicas=0")
+            # The last pods get requests while they pass their probe, and would break those in flight when they end.
+            for app in self.kubelet.workloads(AppPod):
+                app.is_ready = False
             eventually("the other region serves", lambda: self.kubelet.apps("shop-us") & set(load.served))
+            kubectl("scale", "deployment/api", "--replicas=0")
             eventually("the app has ended", lambda: not self.kubelet.apps())
 
     def scale_from_zero(self):
