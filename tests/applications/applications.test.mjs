@@ -165,9 +165,14 @@ describe("applications with traffic", () => {
   });
 
   inEachRegion("gunicorn: an HTTP/1.0 client can tell that a response broke off", {}, async (region) => {
-    const get = (path) => run("curl", "-s", "--http1.0", "-H", "host: gunicorn.shop.test", url(edge(region)) + path);
-    assert.match(await get("/"), /^\d+$/);
-    await assert.rejects(get("/broken"), { code: 56 });
+    const options = ["--silent", "--no-buffer", "--http1.0", "-H", "host: gunicorn.shop.test"];
+    const get = (path) => promisify(execFile)("curl", [...options, url(edge(region)) + path]);
+    const broken = get("/broken");
+    const isReset = assert.rejects(broken, { code: 56 });
+    // An earlier failure could overtake the head in the tunnel, and the client would get status 502 instead.
+    await once(broken.child.stdout, "data", { signal: AbortSignal.timeout(15_000) });
+    assert.match((await get("/break")).stdout, /^\d+$/);
+    await isReset;
   });
 
   inEachRegion("Node.js: the server notices a client that leaves an event stream", {}, async (region) => {
