@@ -314,6 +314,23 @@ fn flood_neither_starves_another_tenant_nor_opens_the_firewall() {
 }
 
 #[test]
+fn tenant_cannot_pass_the_queue_by_naming_the_engine_as_its_backend() {
+    run_test(LIMIT, async {
+        let mut fleet = Fleet::prepare(plan(&[("acme", &format!("waf = {{ {PATIENT} }}"))])).await;
+        let (engine, address) = start(&mut fleet, "").await;
+        let document = format!(
+            "version = 1\nid = 'direct'\nmatch = [{{ host = 'direct.test' }}]\nresidency.allow = ['any']
+            pools.eu-central.backends = ['{address}']"
+        );
+        fs::write(fleet.documents().join("tenants/direct.toml"), document).unwrap();
+        let edge = fleet.edge("eu-central");
+        until_outcome(edge, TestRequest::get("direct.test", "/"), "no-compliant-region").await;
+        assert!(engine.seen.borrow().is_empty());
+        assert_eq!(outcome(edge, get("/passwd")).await, "waf-blocked");
+    });
+}
+
+#[test]
 fn firewall_that_only_the_edge_knows_is_not_bypassed() {
     run_test(LIMIT, async {
         let mut fleet = Fleet::prepare(plan(&[("acme", "")])).await;

@@ -7,14 +7,14 @@ use graticule_node_core::config::NodeConfig;
 use graticule_node_link::firewall::{AffectedTenants, Firewall};
 use graticule_node_link::node_state::NodeState;
 use graticule_node_runtime::task::{self, Background};
-use graticule_node_runtime::world::World;
+use graticule_node_runtime::world::{Net, World};
 use graticule_node_waf::{EngineQueue, Tally};
 
-pub(super) fn configure(firewall: &Firewall, config: &NodeConfig, workers: usize) {
+pub(super) fn configure(firewall: &Firewall, net: Arc<dyn Net>, config: &NodeConfig, workers: usize) {
     let requests_max = config.waf.requests_max.map_or(workers, usize::from);
     let queue =
         EngineQueue::new(config.waf.engines.iter().copied(), requests_max, config.waf.queue_max.into());
-    firewall.configure(queue, Tally::new(config.metrics.tenants_max as usize));
+    firewall.configure(net, queue, Tally::new(config.metrics.tenants_max as usize));
 }
 
 /// Keeps [`Firewall::affected`] current. Never ends.

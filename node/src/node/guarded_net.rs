@@ -27,10 +27,10 @@ impl GuardedNet {
     }
 
     /// Replaces the configured listeners by those that are bound. They differ for port 0 and inherited sockets.
-    pub(super) fn set_listeners(&self, addresses: Addresses, tcp: &[SocketAddr]) {
+    pub(super) fn set_listeners(&self, addresses: Addresses, others: &[SocketAddr]) {
         let Addresses { http, https, admin, metrics, .. } = addresses;
         let listeners =
-            [admin, http].into_iter().chain(https).chain(metrics).chain(tcp.iter().copied()).collect();
+            [admin, http].into_iter().chain(https).chain(metrics).chain(others.iter().copied()).collect();
         let allow_link_local = self.rules.load().allow_link_local.clone();
         self.rules.store(Arc::new(DestinationRules { listeners, allow_link_local }));
     }

@@ -100,10 +100,10 @@ impl Resources {
 
     /// Completes the resources of a node whose documents have been read.
     fn bind(loader: Loader, read: ReadFiles, history: Option<Box<DriverParts>>) -> Result<Self, StartError> {
-        let Loader { world, config, .. } = &loader;
+        let Loader { world, net, config, .. } = &loader;
         let (shared, refusals) = NodeState::new(read.snapshot, worker::workers(config));
         shared.cache.write().set_bytes_max(usize::try_from(config.cache.bytes_max).unwrap_or(usize::MAX));
-        super::firewall::configure(&shared.firewall, config, worker::workers(config));
+        super::firewall::configure(&shared.firewall, net.unguarded(), config, worker::workers(config));
         let generation = generation::next(world, &config.data);
         let sockets = loader.bind_sockets()?;
         let certificates =

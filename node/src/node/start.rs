@@ -62,7 +62,9 @@ impl Started {
     async fn start_control(self, codec: GossipCodec) -> Result<Node, StartError> {
         let addresses = self.addresses();
         let drain_control = self.drain_control();
-        self.resources.net.set_listeners(addresses, &self.resources.config.ingress.tcp);
+        let config = &self.resources.config;
+        let others: Vec<_> = config.ingress.tcp.iter().chain(&config.waf.engines).copied().collect();
+        self.resources.net.set_listeners(addresses, &others);
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, traces } = recording;
         let shared = Arc::clone(&resources.shared);

@@ -190,6 +190,7 @@ impl NodeConfig {
                 .chain(https)
                 .chain(self.ingress.tcp.iter().copied())
                 .chain(self.metrics.listen)
+                .chain(self.waf.engines.iter().copied())
                 .collect(),
             allow_link_local: self.backends.allow_link_local.clone(),
         }

@@ -8,7 +8,7 @@ use graticule_node_base::network_set::{NetworkSet, reached_address};
 /// The rules of one node, which apply to all documents.
 #[derive(Debug, Clone)]
 pub struct DestinationRules {
-    /// The addresses of the node's TCP listeners.
+    /// The addresses of the node's TCP listeners and firewall engines.
     pub listeners: Vec<SocketAddr>,
     /// The link-local addresses that are allowed.
     pub allow_link_local: NetworkSet,
@@ -17,8 +17,8 @@ pub struct DestinationRules {
 /// Why a node does not connect to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum DestinationRefusal {
-    /// The connection would arrive at the node itself.
-    #[error("it is a listener of this node; name another address or port")]
+    /// The connection would arrive at the node itself, or at an engine without waiting for its turn.
+    #[error("it is a listener of this node or its firewall; name another address or port")]
     OwnListener,
     /// Clouds serve the credentials of machines at such addresses.
     #[error(

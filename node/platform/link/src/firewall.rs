@@ -3,7 +3,7 @@
 //! An inspection takes milliseconds, and its few turns at the one lock take microseconds.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use graticule_node_base::Moment;
 use graticule_node_policy::policy::{Policy, TenantId, Waf};
 use graticule_node_runtime::task;
-use graticule_node_runtime::world::World;
+use graticule_node_runtime::world::{Net, World};
 use graticule_node_waf::protocol::Reply;
 use graticule_node_waf::{Engine, EngineQueue, Health, Tally, Ticket, WafOutcome, WafResult};
 use tokio::sync::{Notify, oneshot};
@@ -24,6 +24,8 @@ pub use exchange::{EngineError, exchange, probe};
 #[derive(Debug, Default)]
 pub struct Firewall {
     state: Mutex<State>,
+    /// Reaches the engines, which the network for documents refuses.
+    net: OnceLock<Arc<dyn Net>>,
     pub health_changed: Notify,
     /// Empty while an engine is usable.
     pub affected: ArcSwap<AffectedTenants>,
@@ -53,7 +55,13 @@ struct Place {
 
 impl Firewall {
     /// Must be called before the first request.
-    pub fn configure(&self, queue: EngineQueue<oneshot::Sender<SocketAddr>>, tally: Tally) {
+    pub fn configure(
+        &self,
+        net: Arc<dyn Net>,
+        queue: EngineQueue<oneshot::Sender<SocketAddr>>,
+        tally: Tally,
+    ) {
+        self.net.get_or_init(|| net);
         *self.state() = State { queue, tally };
     }
 
@@ -99,7 +107,7 @@ impl Firewall {
     }
 
     async fn check(&self, world: &World, engine: SocketAddr) -> Health {
-        let health = probe(&*world.net, engine).await;
+        let health = probe(self.net(world), engine).await;
         if self.change(world.clock.now(), |state| state.queue.set_health(engine, &health)) {
             if let Some(fault) = health.fault() {
                 tracing::warn!(%engine, fault, "firewall engine is unusable");
@@ -148,6 +156,10 @@ impl Firewall {
         result
     }
 
+    fn net<'a>(&'a self, world: &'a World) -> &'a dyn Net {
+        &**self.net.get().unwrap_or(&world.net)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -156,7 +168,7 @@ impl Firewall {
 impl Place {
     /// Fails with the result of a probe, because a failure that one request provokes says nothing about the engine.
     async fn inspect(self, engine: SocketAddr, message: &[u8]) -> Result<Reply, Health> {
-        match timeout(Waf::TIMEOUT_MAX, exchange(&*self.world.net, engine, message)).await {
+        match timeout(Waf::TIMEOUT_MAX, exchange(self.firewall.net(&self.world), engine, message)).await {
             Ok(Ok(reply)) => return Ok(reply),
             Ok(Err(error)) => tracing::debug!(%engine, %error, "inspection failed"),
             Err(_) => {}
