@@ -59,7 +59,7 @@ fn firewall(state: &AdminState) -> Option<Finding> {
     let faults =
         engines.iter().filter_map(|engine| Some(format!("{}: {}", engine.address, engine.health.fault()?)));
     let tenants = firewall.affected.load().all.iter().map(ToString::to_string).collect();
-    local::firewall(state.node.as_str(), &faults.collect::<Vec<_>>(), tenants)
+    local::firewall(state.node.as_str(), state.region.as_str(), &faults.collect::<Vec<_>>(), tenants)
 }
 
 fn certificates(state: &AdminState) -> Vec<Certificate> {

@@ -68,6 +68,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let routed = decided.decision;
     let gate = document.gate.as_deref();
     let mut gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
+    gate.check_engines(&decided, state.shared.firewall.outage());
     let question = ModelQuestion {
         snapshot: &snapshot,
         tenant: document,

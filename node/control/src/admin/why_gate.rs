@@ -1,12 +1,16 @@
 //! Explains what a tenant's request policies would do with a request.
 
+use std::borrow::Cow;
+
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_base::Reason;
 use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_link::node_state::IssuerKeys;
 use graticule_node_policy::document::reading::listed;
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
-use graticule_node_policy::policy::{ClaimName, Consumer, Gate, TokenKeys};
+use graticule_node_policy::policy::{ClaimName, Consumer, Gate, TokenKeys, Waf};
+use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict};
+use graticule_node_waf::WafResult;
 use http::Method;
 use http::uri::PathAndQuery;
 use serde_json::{Map, Value};
@@ -68,12 +72,49 @@ pub(super) struct GateExplanation {
     pub(super) stages: Vec<WhyStage>,
     /// The reason for which the access rules refuse the request.
     pub(super) refusal: Option<Reason>,
+    waf: Option<Waf>,
 }
 
 impl GateExplanation {
+    /// Adds to the stage `waf` what a lack of engines does. `outage` is the state of those of this node.
+    pub(super) fn check_engines(&mut self, decided: &ExplainedDecision, outage: Option<WafResult>) {
+        let stage = self.stages.iter_mut().find(|stage| stage.stage == "waf");
+        let Some((stage, waf)) = stage.zip(self.waf.as_ref()) else { return };
+        let mut verdicts = decided.rationale.candidates.iter().map(|candidate| candidate.verdict);
+        if let (Decision::Local { .. }, Some(outage)) = (decided.decision, outage) {
+            let has_alternative = verdicts.any(|verdict| {
+                matches!(
+                    verdict,
+                    Verdict::Cordoned | Verdict::LaterTier | Verdict::Overloaded | Verdict::CostsMore
+                )
+            });
+            let consequence = match graticule_node_waf::refusal(waf, outage) {
+                None => "is served uninspected",
+                Some(_) if has_alternative => "goes on to another region",
+                Some(reason) => {
+                    "refuses".clone_into(&mut stage.result);
+                    self.refusal.get_or_insert(reason);
+                    "is refused"
+                }
+            };
+            stage.detail =
+                format!("this node has no usable engine, so the request {consequence}; {}", stage.detail);
+        } else if waf.blocks
+            && !waf.fails_open
+            && verdicts.any(|verdict| verdict == Verdict::NoHealthyBackend)
+        {
+            stage
+                .detail
+                .push_str("; a region without engines also has no-healthy-backend: see `graticule status`");
+        }
+    }
+
     /// Adds to the stage `cache` which node caches. `may_store_here` is the verdict of the residency rules.
     pub(super) fn locate_cache(&mut self, may_store_here: bool) {
-        let place = if self.stages.iter().any(|stage| stage.stage == "ask") {
+        let has_stage = |name: &str| self.stages.iter().any(|stage| stage.stage == name);
+        let place = if has_stage("waf") {
+            "at the serving node, after the firewall"
+        } else if has_stage("ask") {
             "at the serving node, after the authorizer"
         } else if may_store_here {
             "at this edge"
@@ -109,7 +150,8 @@ pub(super) fn explain(
         && explain_access(gate, &routes, &Hypothesis { consumer: None, ..request }).is_some();
     let refusal =
         if needs_keys { Some(Reason::IssuerUnavailable) } else { explain_access(gate, &routes, &request) };
-    Ok(GateExplanation { stages: unavailable.into_iter().chain(stages).collect(), refusal })
+    let waf = gate.waf(&routes).map(Cow::into_owned);
+    Ok(GateExplanation { stages: unavailable.into_iter().chain(stages).collect(), refusal, waf })
 }
 
 fn describe(Stage { name, route, result, detail }: Stage) -> WhyStage {

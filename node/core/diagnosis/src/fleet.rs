@@ -48,7 +48,13 @@ fn unreported_backends(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for region in reports.regions.iter().filter(|region| region.tenants_down > 0) {
         let name = region.name.as_str();
-        if !known.iter().any(|finding| Kind::BackendsDown.is_of(finding) && finding.subject == name) {
+        let explains = |finding: &Finding| {
+            // Probes do not tell a lack of backends from that of an engine.
+            let lacks_engine = Kind::WafEngineDown.is_of(finding) && !finding.tenants.is_empty();
+            Kind::BackendsDown.is_of(finding) && finding.subject == name
+                || lacks_engine && finding.region.as_deref() == Some(name)
+        };
+        if !known.iter().any(explains) {
             let summary = format!("backends are down in {name}");
             let cause = format!("tenants without a usable backend there: {}", region.tenants_down);
             let finding = Kind::BackendsDown.finding(Severity::Critical, name, summary, cause);

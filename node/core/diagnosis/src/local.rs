@@ -171,7 +171,7 @@ pub fn refused_files(reload: &Reload, directory: &str) -> Option<Finding> {
 }
 
 /// Returns the problem of a node whose firewall engines have `faults`, or that has no usable one for `tenants`.
-pub fn firewall(node: &str, faults: &[String], mut tenants: Vec<String>) -> Option<Finding> {
+pub fn firewall(node: &str, region: &str, faults: &[String], mut tenants: Vec<String>) -> Option<Finding> {
     let summary = match (tenants.is_empty(), faults.is_empty()) {
         (true, true) => return None,
         (true, false) => format!("a firewall engine of {node} is down"),
@@ -180,7 +180,11 @@ pub fn firewall(node: &str, faults: &[String], mut tenants: Vec<String>) -> Opti
     let cause = faults.first().map_or("node.toml has no `waf.engines`", String::as_str).to_owned();
     let severity = Severity::critical_if(!tenants.is_empty());
     tenants.truncate(NAMES_MAX);
-    Some(Finding { tenants, ..Kind::WafEngineDown.finding(severity, node, summary, cause) })
+    Some(Finding {
+        tenants,
+        region: Some(region.to_owned()),
+        ..Kind::WafEngineDown.finding(severity, node, summary, cause)
+    })
 }
 
 /// Returns the problem of a provider of models that fails for `tenants`, which are sorted.

@@ -88,6 +88,19 @@ fn edge_that_may_not_serve_names_the_region_of_the_shared_pool_instead_of_its_ow
 }
 
 #[test]
+fn serving_node_without_an_engine_says_what_becomes_of_the_request() {
+    let local = DOCUMENT.replace("country:US", "any").replace("pools.us", "pools.eu");
+    for (waf, reason) in [("true", Some("waf-unavailable")), ("{ on_failure = 'allow' }", None)] {
+        let why =
+            why_with(policy(&[format!("cache = true\nwaf = {waf}{local}")]), "consumer=reports").unwrap();
+        assert_eq!(why.reason.as_deref(), reason);
+        for text in ["no usable engine", "at the serving node, after the firewall"] {
+            assert!(why.stages.iter().any(|stage| stage.detail.contains(text)), "{why:?}");
+        }
+    }
+}
+
+#[test]
 fn method_is_get_by_default_and_may_be_in_lower_case() {
     let status = |method: &str| why(&format!("consumer=reports&path=/orders&{method}")).unwrap().status;
     assert_eq!(["", "method=get", "method=post"].map(status), [None, None, Some(403)]);

@@ -257,6 +257,17 @@ fn lost_node_does_not_hide_dead_backends_and_is_no_link_fault() {
 }
 
 #[test]
+fn backends_are_not_blamed_for_the_firewall_of_their_region() {
+    let mut reports = healthy();
+    reports.regions[1].tenants_down = 1;
+    for (node, region, is_blamed) in [("eu-1", "eu", false), ("us-1", "us", true)] {
+        reports.findings =
+            vec![by(node, local::firewall(node, region, &[], vec!["acme".to_owned()]).unwrap())];
+        assert_eq!(diagnose(&reports).iter().any(|finding| Kind::BackendsDown.is_of(finding)), is_blamed);
+    }
+}
+
+#[test]
 fn maintenance_of_cordoned_nodes_is_only_a_notice() {
     let mut reports = healthy();
     lose(&mut reports, "eu-1");
