@@ -19,7 +19,7 @@ RUN useradd --uid 10001 --user-group --home-dir /var/lib/graticule --shell /usr/
 ARG WAF=false
 RUN if [ "$WAF" = true ]; then \
         apt-get update \
-        && apt-get install --yes --no-install-recommends nginx libnginx-mod-http-modsecurity modsecurity-crs \
+        && apt-get install --yes --no-install-recommends nginx libjemalloc2 libnginx-mod-http-modsecurity modsecurity-crs \
         && rm -rf /var/lib/apt/lists/*; \
     fi
 COPY --from=build /programs/ /usr/bin/

@@ -20,7 +20,8 @@ class Engine(Process):
         self.home = home
         self.address = "127.0.0.1", port
         run("graticule", "waf", "config", f"--rules={rules}", f"--out={home}", f"--listen=127.0.0.1:{port}", *options)
-        super().__init__(home / "engine.log", "nginx", "-c", home / "nginx.conf", "-g", "user root; master_process off;")
+        nginx = "env", "LD_PRELOAD=libjemalloc.so.2", "nginx"
+        super().__init__(home / "engine.log", *nginx, "-c", home / "nginx.conf", "-g", "user root; master_process off;")
 
     def start(self):
         super().start()

@@ -14,7 +14,7 @@ command:
     command -v nginx >/dev/null || { echo "the image has no engine; build it with --build-arg WAF=true" >&2; exit 1; }
     rm -f /run/graticule-waf/nginx.pid
     graticule waf config --out=/run/graticule-waf "$@"
-    exec nginx -c /run/graticule-waf/nginx.conf
+    exec env LD_PRELOAD=libjemalloc.so.2 nginx -c /run/graticule-waf/nginx.conf
   - waf
 args:
   - --listen=127.0.0.1:{{ .Values.waf.port }}
