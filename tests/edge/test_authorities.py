@@ -91,7 +91,8 @@ class Authorities(Case):
 
     def test_rejected_nonces_are_retried(self):
         pebble = Pebble(self.directory)
-        pebble.environment["PEBBLE_WFE_NONCEREJECT"] = "25"
+        # Pebble takes no seed. Three rejections in a row fail an order, which then backs off for longer than a test waits.
+        pebble.environment["PEBBLE_WFE_NONCEREJECT"] = "10"
         self.enterContext(pebble)
         hosts = [f"shop-{number}.test" for number in range(10)]
         node = self.node(pebble.authority(), hosts=hosts)
