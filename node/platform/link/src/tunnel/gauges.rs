@@ -1,7 +1,7 @@
 //! What the congestion controller of a request tunnel observes, for its worker and for the control runtime.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::{Duration, Instant};
 
 use graticule_node_mesh::mesh::{Limit, TrafficCounts};
@@ -11,10 +11,10 @@ use tokio::sync::Notify;
 #[derive(Debug)]
 pub(super) struct PathGauges {
     created_at: Instant,
-    /// Whether anything was read from the peer since the time in `acknowledged_micros`.
-    has_received: AtomicBool,
-    /// When the last acknowledgement arrived that proves the peer to be alive, in microseconds after `created_at`.
+    /// When the last acknowledgement arrived, in microseconds after `created_at`.
     acknowledged_micros: AtomicU64,
+    /// The same for the last one that was followed by data, which proves that the peer was alive.
+    proven_micros: AtomicU64,
     window_bytes: AtomicU64,
     delivered_bytes: [AtomicU64; Limit::ALL.len()],
     lost_bytes: AtomicU64,
@@ -31,8 +31,8 @@ impl PathGauges {
     pub(super) fn new(now: Instant, window_bytes: u64) -> Self {
         Self {
             created_at: now,
-            has_received: AtomicBool::new(false),
             acknowledged_micros: AtomicU64::new(0),
+            proven_micros: AtomicU64::new(0),
             window_bytes: AtomicU64::new(window_bytes),
             delivered_bytes: Default::default(),
             lost_bytes: AtomicU64::new(0),
@@ -59,18 +59,17 @@ impl PathGauges {
         self.set_unsent(0);
     }
 
-    /// Records that a head, a part of a body or credit was read from the peer.
+    /// Records that a head, a part of a body or credit was read from the peer. It shows that the peer still processed
+    /// requests at the last acknowledgement, and says nothing about later ones.
     pub(super) fn received(&self) {
-        self.has_received.store(true, Relaxed);
+        self.proven_micros.store(self.acknowledged_micros.load(Relaxed), Relaxed);
     }
 
     /// Records an acknowledgement, after which the congestion window has `window_bytes`. It proves that packets pass in
-    /// both directions, and the data before it that the peer processes requests.
+    /// both directions.
     pub(super) fn acknowledged(&self, now: Instant, window_bytes: u64) {
-        if self.has_received.swap(false, Relaxed) {
-            self.acknowledged_micros
-                .store(now.saturating_duration_since(self.created_at).as_micros() as u64, Relaxed);
-        }
+        self.acknowledged_micros
+            .store(now.saturating_duration_since(self.created_at).as_micros() as u64, Relaxed);
         self.window_bytes.store(window_bytes, Relaxed);
     }
 
@@ -129,10 +128,29 @@ impl PathGauges {
         }
     }
 
+    /// Returns when the last acknowledgement arrived that was followed by data.
     pub(super) fn acknowledged_at(&self) -> Instant {
-        self.created_at + Duration::from_micros(self.acknowledged_micros.load(Relaxed))
+        self.created_at + Duration::from_micros(self.proven_micros.load(Relaxed))
     }
 }
 
 /// A little more than the headers of a packet and of one frame, and the authentication tag.
 const PACKET_OVERHEAD_BYTES: u64 = 48;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn acknowledgement_counts_only_when_data_follows() {
+        let start = tokio::time::Instant::now().into_std();
+        let [early, late] = [10, 900].map(|millis| start + Duration::from_millis(millis));
+        let gauges = PathGauges::new(start, 1);
+        gauges.acknowledged(early, 1);
+        gauges.received();
+        gauges.acknowledged(late, 1);
+        assert_eq!(gauges.acknowledged_at(), early);
+        gauges.received();
+        assert_eq!(gauges.acknowledged_at(), late);
+    }
+}

@@ -62,7 +62,7 @@ impl Paths {
         self.lock().get(node).map(|paths| paths.dialled_ports.clone()).unwrap_or_default()
     }
 
-    /// Returns how long ago `node` last acknowledged a packet after it had sent data; `None` if there is no tunnel to it.
+    /// Returns how long ago `node` last acknowledged a packet and then sent data; `None` if there is no tunnel to it.
     pub fn since_acknowledgement(&self, node: &NodeName) -> Option<Duration> {
         let latest = self.lock().get(node)?.open.iter().map(|gauges| gauges.acknowledged_at()).max()?;
         Some(tokio::time::Instant::now().into_std().saturating_duration_since(latest))
