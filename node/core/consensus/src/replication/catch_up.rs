@@ -102,7 +102,9 @@ impl CatchUp {
         let needs_snapshot =
             consensus.replica.last().index < own && consensus.leader(now).as_ref() == Some(from);
         let can_wait = self.startup.is_over() && !consensus.is_leader() && now.since(lagging_since) < LAG_MAX;
-        let is_ahead = progress.index > own.max(consensus.replica.committed().index);
+        // Elections take indexes too, at which another branch may have changes, so only commands count.
+        let last_command = consensus.committed().last().map_or(0, |(index, _)| *index);
+        let is_ahead = progress.index > own.max(last_command);
         progress.is_needed || is_retry || needs_snapshot || is_ahead && !can_wait
     }
 

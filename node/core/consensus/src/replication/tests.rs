@@ -278,3 +278,27 @@ fn node_with_a_lost_copied_or_failing_disk_does_not_become_a_voter() {
     assert!(add("d", 0).unwrap_err().contains("has the data directory of `a`"));
     assert!(add("e", 9).unwrap_err().contains("cannot follow the history"));
 }
+
+#[test]
+fn restored_leader_copies_a_change_that_has_the_index_of_its_election() {
+    let (cluster, leader) = Cluster::elected();
+    let consensus = &cluster.voters[leader];
+    let progress = Progress::of(&newer_catalogue());
+    assert!(consensus.replica().committed().index >= progress.index);
+    let mut catch_up = started(&catalogue(), consensus);
+    let transfer = catch_up.handle_progress(&node("d"), progress, consensus, cluster.now);
+    assert_eq!(transfer.map(|transfer| transfer.since), Some(catalogue().index()));
+}
+
+#[test]
+fn leader_does_not_copy_a_change_that_it_is_about_to_apply() {
+    let (mut cluster, leader) = Cluster::elected();
+    let entry = immediate(Author::new(1).revise("acme", 2, [GERMANY, BOTH]));
+    let position = cluster.voters[leader].propose(&entry, cluster.now).unwrap();
+    cluster.run(500);
+    let mut applied = catalogue();
+    applied.apply(position.index, &entry).unwrap();
+    let consensus = &cluster.voters[leader];
+    let mut catch_up = started(&catalogue(), consensus);
+    assert!(catch_up.handle_progress(&node("d"), Progress::of(&applied), consensus, cluster.now).is_none());
+}
