@@ -110,19 +110,23 @@ pub(crate) fn state(fleet: &Fleet, region: &Region) -> (&'static str, Level) {
     let serving = nodes(fleet, region).filter(serving).collect::<Vec<_>>();
     let answering = serving.iter().filter(|node| answers(node)).count();
     let serving = serving.len();
-    let is_slow = fleet.problems.items.values().any(|finding| {
-        finding.kind == "region-slow" && finding.region.as_deref() == Some(region.name.as_str())
-    });
+    let has_problem = |kind| {
+        let mut findings = fleet.problems.items.values();
+        findings
+            .any(|finding| finding.kind == kind && finding.region.as_deref() == Some(region.name.as_str()))
+    };
+    let lacks_only_engine = has_problem("waf-engine-down") && !has_problem("backends-down");
     match (all, serving, answering) {
         (0, ..) => ("no nodes", Level::Error),
         (_, 0, _) if nodes(fleet, region).any(|node| node.alive) => ("draining", Level::Warning),
         (_, 0, _) if nodes(fleet, region).all(|node| node.state == "left") => ("left", Level::Warning),
         (_, 0, _) => ("down", Level::Error),
         (_, _, 0) => ("silent", Level::Error),
+        _ if region.tenants_down > 0 && lacks_only_engine => ("firewall down", Level::Error),
         _ if region.tenants_down > 0 => ("backends down", Level::Error),
         _ if nodes(fleet, region).all(|node| node.cordoned) => ("cordoned", Level::Warning),
         _ if answering < all => ("partial", Level::Warning),
-        _ if is_slow => ("slow", Level::Warning),
+        _ if has_problem("region-slow") => ("slow", Level::Warning),
         _ => ("ok", Level::Normal),
     }
 }
@@ -177,6 +181,8 @@ pub(super) fn load(load: f32) -> Cell {
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_api::Finding;
+
     use super::*;
     use crate::view::testing;
 
@@ -198,6 +204,22 @@ mod tests {
         fleet.nodes.items.get_mut("eu-central-2").unwrap().alive = false;
         fleet.regions.items.get_mut("eu-central").unwrap().tenants_down = 2;
         assert_eq!(state_of(&fleet, "eu-central"), "backends down");
+    }
+
+    #[test]
+    fn stopped_firewall_engine_is_not_blamed_on_backends() {
+        let mut fleet = testing::fleet();
+        fleet.problems.items.clear();
+        fleet.regions.items.get_mut("eu-central").unwrap().tenants_down = 2;
+        for (kind, state) in [("waf-engine-down", "firewall down"), ("backends-down", "backends down")] {
+            let finding = Finding {
+                kind: kind.to_owned(),
+                region: Some("eu-central".to_owned()),
+                ..Finding::default()
+            };
+            fleet.problems.items.insert(finding.key(), finding);
+            assert_eq!(state_of(&fleet, "eu-central"), state);
+        }
     }
 
     #[test]
