@@ -151,12 +151,12 @@ run_step() { # NAME COMMAND...
         return
     fi
     echo "ci: $name"
-    rm -f "$progress/$name"
     # In a condition such as `|| status=$?`, a step that is a function would continue after an error.
     set +e
     { time isolated "$@" 2>&8; } 8>&2 2>"$scratch/$name.time"
     status=$?
     set -e
+    [ "$status" = 0 ] || rm -f "$progress/$name"
     read -r wall user system < <(tail -1 "$scratch/$name.time")
     case "$status" in
     0) record "$name" passed "$wall" $((user + system)) ;;
