@@ -53,6 +53,28 @@ class Accidents(NetworkCase):
             fleet.network.drop("us-1", "eu-1", f"udp dport {port}")
             self.until_all_workers_serve(edge, "eu")
 
+    def test_streams_on_a_spare_port_continue_on_a_detour(self) -> None:
+        fleet = self.new_fleet().start()
+        edge = fleet["us-1"]
+        # Without a way around, the workers dial from other ports.
+        fleet.network.cut("eu-1", "ap-1")
+        fleet.network.drop("eu-1", "us-1", f"udp dport {MESH_PORTS[1]}-{MESH_PORTS[-1]}")
+        self.until_all_workers_serve(edge, "eu")
+        self.assertTrue(edge.has_path("eu-1", via=None))
+        streams = self.open_streams(edge, "only-eu")
+
+        fleet.network.repair()
+        fleet.network.cut("us-1", "eu-1")
+        edge.until_path("eu-1", via="ap-1")
+        until_flowing(streams)
+
+    def test_gossip_works_behind_a_rule_for_source_addresses(self) -> None:
+        fleet = self.new_fleet(TWO_REGIONS)
+        sources = ", ".join([LOCAL_NETWORK, *(node.host.address for node in fleet)])
+        for node in fleet:
+            node.host.set_table("firewall", chain("input", [f"ip saddr {{ {sources} }} accept"], policy="drop"))
+        fleet.start().until_all_served()
+
     def test_fleet_needs_only_the_documented_ports(self) -> None:
         fleet = self.new_fleet()
         for node in fleet:

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use graticule_gossip::Inbound;
 use graticule_gossip_core::{NodeName, View};
 use graticule_node_link::node_state::NodeState;
-use graticule_node_link::tunnel::{self, DetourSocket};
+use graticule_node_link::tunnel::{self};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::refusal::PeerRefusal;
@@ -94,7 +94,6 @@ pub struct Mesh {
     shared: Arc<NodeState>,
     identity: Identity,
     endpoint: Endpoint,
-    socket: Arc<DetourSocket>,
     settings: MeshSettings,
     links: Links,
     tracking: Rc<Tracking>,
@@ -123,8 +122,6 @@ pub struct MeshParts {
     pub identity: Identity,
     /// The control endpoint.
     pub endpoint: Endpoint,
-    /// Its socket.
-    pub socket: Arc<DetourSocket>,
     /// The observed state of peers.
     pub tracking: Rc<Tracking>,
     /// The members of the mesh, including lost ones.
@@ -149,7 +146,6 @@ impl Mesh {
             shared,
             identity,
             endpoint,
-            socket,
             tracking,
             view,
             gossip_in,
@@ -166,7 +162,6 @@ impl Mesh {
             shared,
             identity,
             endpoint,
-            socket,
             settings,
             links,
             tracking,

@@ -17,7 +17,7 @@ use graticule_node_core::pool::MemberId;
 use graticule_node_core::shared::StreakEvent;
 use graticule_node_link::models::JsonThreads;
 use graticule_node_link::node_state::NodeState;
-use graticule_node_link::tunnel::{DetourSocket, MeshPort, TunnelPurpose};
+use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, ProviderKeyFiles, Secrets, Trust};
 use graticule_node_runtime::world::{Listener, World};
 use graticule_node_tls::certificates::Certificates;
@@ -69,7 +69,6 @@ pub(super) struct Resources {
 pub(super) struct ControlSockets {
     /// The control endpoint.
     pub(super) endpoint: Endpoint,
-    pub(super) socket: Arc<DetourSocket>,
     /// The listener of the admin API.
     pub(super) admin: Box<dyn Listener>,
     pub(super) admin_address: SocketAddr,
@@ -197,10 +196,10 @@ impl Loader {
         let server = self.identity.server_config()?;
         let secret = self.identity.tunnel_secret();
         let port = MeshPort { address: self.config.mesh.listen, number: 0, detours: &shared.detours };
-        let (endpoint, socket) = port.bind(&self.world, server, &secret, TunnelPurpose::Control)?;
+        let (endpoint, _) = port.bind(&self.world, server, &secret, TunnelPurpose::Control)?;
         let (admin, admin_address) = worker::listen(&self.world, self.config.admin.listen, false)?;
         let metrics = self.config.metrics.listen.map(|address| worker::listen(&self.world, address, false));
-        Ok(ControlSockets { endpoint, socket, admin, admin_address, metrics: metrics.transpose()? })
+        Ok(ControlSockets { endpoint, admin, admin_address, metrics: metrics.transpose()? })
     }
 
     /// Loads the TLS files of the pools of `policy`.

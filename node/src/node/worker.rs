@@ -156,7 +156,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let server = identity.server_config()?;
     let requests = RequestAcceptor { server: server.clone(), congestion };
     let port = MeshPort { address: mesh, number: index as u8 + 1, detours: &shared.detours };
-    let (endpoint, _) =
+    let (endpoint, socket) =
         port.bind(&world, server, &identity.tunnel_secret(), TunnelPurpose::Requests(congestion))?;
     let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.counters.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
@@ -185,6 +185,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         shared,
         identity,
         endpoint,
+        socket,
         spare: OnceCell::new(),
         requests,
         index,

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use graticule_gossip_core::{MeshAddress, NodeName};
 use graticule_node_base::Moment;
-use graticule_node_link::tunnel::EchoEvent;
+use graticule_node_link::tunnel::{EchoEvent, PathSummary};
 use graticule_node_mesh::detour::{
-    Detour, Echo, EchoKind, Forwarder, Neighbour, NodeId, PathSelector, Ping, Routes, Standing,
+    Detour, DetourCause, Echo, EchoKind, Forwarder, Neighbour, NodeId, PathSelector, Ping, Routes, Standing,
     WHOLE_BYTES_MIN,
 };
 use graticule_node_mesh::mesh::Condition;
@@ -25,6 +25,8 @@ struct Navigator<'m> {
     /// One for each peer that this node probes.
     selectors: BTreeMap<NodeId, (NodeName, PathSelector, Standing)>,
     forwarders: Vec<Forwarder>,
+    /// The request tunnels at the last review.
+    summaries: Vec<PathSummary>,
     /// The detours that peers have selected, and until when they count. A node that has selected none takes that of its
     /// peer, which it may not probe at all, so that both directions work and have the same round trip.
     followed: BTreeMap<NodeName, (Detour, Moment)>,
@@ -41,6 +43,7 @@ struct Sources {
     view: Arc<graticule_gossip_core::View>,
     links_version: u64,
     forwarded_bytes_per_second_max: u64,
+    cut_off: Vec<NodeName>,
 }
 
 impl Mesh {
@@ -52,6 +55,7 @@ impl Mesh {
             random: self.world.random.generator(),
             selectors: BTreeMap::new(),
             forwarders: Vec::new(),
+            summaries: Vec::new(),
             followed: BTreeMap::new(),
             published: BTreeMap::new(),
             fitting: BTreeMap::new(),
@@ -97,7 +101,12 @@ impl Navigator<'_> {
         let here = mesh.identity.own().region;
         let mut earlier = std::mem::take(&mut self.selectors);
         self.forwarders.clear();
-        for (target, condition, standing) in mesh.tracking.standings() {
+        let earlier_summaries = std::mem::replace(&mut self.summaries, mesh.shared.paths.summaries());
+        let workers = mesh.shared.detours.workers();
+        for (target, condition, mut standing) in mesh.tracking.standings() {
+            standing.workers = target.workers.min(workers.into()) as u8;
+            standing.has_request_trouble = condition == Condition::Usable
+                && has_trouble(&target.node, &earlier_summaries, &self.summaries);
             if rules.may_forward(&target.region) && mesh.links.has_hop_key(&target.node) {
                 let is_usable = condition == Condition::Usable;
                 let (node, region) = (target.node.clone(), target.region.clone());
@@ -117,11 +126,13 @@ impl Navigator<'_> {
             } else {
                 0
             },
+            cut_off: self.published.keys().filter(|node| self.is_cut_off(node)).cloned().collect(),
         };
         let is_known = self.sources.as_ref().is_some_and(|known| {
             Arc::ptr_eq(&known.view, &sources.view)
                 && known.links_version == sources.links_version
                 && known.forwarded_bytes_per_second_max == sources.forwarded_bytes_per_second_max
+                && known.cut_off == sources.cut_off
         });
         self.sources = Some(sources);
         let fitting_count = self.fitting.len();
@@ -138,7 +149,7 @@ impl Navigator<'_> {
         for tested_bytes in TESTED_BYTES {
             let echo =
                 Echo { kind: EchoKind::Ping, token: 0, target: NodeId::of(node), in_use: None, tested_bytes };
-            self.mesh.socket.ping(&echo, Some(NodeId::of(&detour.via)));
+            self.mesh.shared.detours.ping(0, &echo, Some(NodeId::of(&detour.via)));
         }
     }
 
@@ -163,11 +174,12 @@ impl Navigator<'_> {
             }
             let before = selector.detour().cloned();
             let pings = selector.update(*standing, &self.forwarders, || self.random.next_u64(), now);
-            for Ping { via, token } in pings {
+            for Ping { via, token, endpoint } in pings {
                 let in_use = selector.detour().filter(|detour| Some(&detour.via) == via.as_ref());
                 let in_use = in_use.map(|detour| (detour.cause, detour.rtt));
-                let echo = Echo { kind: EchoKind::Ping, token, target: *id, in_use, tested_bytes: 0 };
-                self.mesh.socket.ping(&echo, via.as_ref().map(NodeId::of));
+                let tested_bytes = if endpoint == 0 { 0 } else { WHOLE_BYTES_MIN };
+                let echo = Echo { kind: EchoKind::Ping, token, target: *id, in_use, tested_bytes };
+                self.mesh.shared.detours.ping(endpoint, &echo, via.as_ref().map(NodeId::of));
             }
             is_changed |= selector.detour() != before.as_ref();
             if selector.take_reached_again() {
@@ -264,6 +276,10 @@ impl Navigator<'_> {
         }
     }
 
+    fn is_cut_off(&self, node: &NodeName) -> bool {
+        self.published.get(node).is_some_and(|detour| detour.cause == DetourCause::Broken)
+    }
+
     fn routes(&self, sources: &Sources) -> Routes {
         let mesh = self.mesh;
         let own = mesh.shared.snapshot().here.node.clone();
@@ -276,10 +292,22 @@ impl Navigator<'_> {
             },
             keys: mesh.links.hop_keys(node),
             via: self.published.get(node).map(|detour| NodeId::of(&detour.via)),
+            is_cut_off: self.is_cut_off(node),
             whole_bytes_max: self.fitting.get(node).map_or(WHOLE_BYTES_MIN, |(bytes, _)| *bytes),
         });
         Routes::new(&own, neighbours, sources.forwarded_bytes_per_second_max)
     }
+}
+
+/// Returns whether the request tunnels to `node` are missing, are stalled, or have lost packets between two summaries.
+fn has_trouble(node: &NodeName, earlier: &[PathSummary], current: &[PathSummary]) -> bool {
+    let [earlier, current] = [earlier, current].map(|summaries| {
+        Some(&summaries[summaries.binary_search_by(|summary| summary.node.cmp(node)).ok()?])
+    });
+    current.is_none_or(|current| {
+        let has_lost = earlier.is_some_and(|earlier| earlier.counts.lost_bytes < current.counts.lost_bytes);
+        !current.is_dialled || current.is_stalled || has_lost
+    })
 }
 
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);

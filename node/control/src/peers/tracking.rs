@@ -178,6 +178,7 @@ impl Tracking {
                 is_failing: matches!(peer.condition(), Condition::Suspect | Condition::Unreachable),
                 rtt: peer.rtt().unwrap_or(target.expected_rtt),
                 loss: losses.get(&target.id).copied().unwrap_or_default(),
+                ..Standing::default()
             };
             Some((target.clone(), peer.condition(), standing))
         };

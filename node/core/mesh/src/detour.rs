@@ -7,14 +7,17 @@ mod echo;
 mod envelope;
 mod halves;
 mod path_record;
+mod records;
 mod routes;
 mod selector;
+mod worker_checks;
 
 pub use echo::{Echo, EchoKind};
 pub use envelope::{ENVELOPE_BYTES, HopKey, NodeId, is_quic};
 pub use halves::{Halves, WHOLE_BYTES_MIN, split};
+pub use records::Forwarder;
 pub use routes::{Arrival, Hop, Neighbour, Routes};
-pub use selector::{Forwarder, PathSelector, Ping, Standing};
+pub use selector::{PathSelector, Ping, Standing};
 
 use std::time::Duration;
 
@@ -34,7 +37,7 @@ pub struct Detour {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum DetourCause {
-    /// Nothing passes in at least one direction.
+    /// Tunnels do not pass in at least one direction.
     Broken = 1,
     Slow = 2,
     Lossy = 3,

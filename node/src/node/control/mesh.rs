@@ -90,7 +90,6 @@ pub(super) fn parts(
         shared: Arc::clone(&resources.shared),
         identity: resources.identity.clone(),
         endpoint: resources.sockets.endpoint.clone(),
-        socket: Arc::clone(&resources.sockets.socket),
         tracking: Rc::clone(&fleet.tracking),
         view: fleet.view.clone(),
         gossip_in,

@@ -9,7 +9,8 @@ use graticule_gossip_core::MeshAddress;
 use graticule_node_core::mesh::{Backoff, PortChoice};
 use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::{
-    self, Backlog, Dial, PathGuard, PeeringError, Renewal, RequestAcceptor, Session, TunnelPurpose,
+    self, Backlog, DetourSocket, Dial, PathGuard, PeeringError, Renewal, RequestAcceptor, Session,
+    TunnelPurpose,
 };
 use graticule_node_proxy::gateway::Gateway;
 use graticule_node_proxy::relay::{Tunnel, Tunnels, serve_connection};
@@ -28,6 +29,7 @@ pub(super) struct WorkerEndpoint {
     pub(super) shared: Arc<NodeState>,
     pub(super) identity: Identity,
     pub(super) endpoint: Endpoint,
+    pub(super) socket: Arc<DetourSocket>,
     /// An endpoint at another port, which is bound when the worker's own seems to be blocked.
     pub(super) spare: OnceCell<Option<Endpoint>>,
     pub(super) requests: RequestAcceptor,
@@ -200,11 +202,7 @@ impl WorkerEndpoint {
     }
 
     fn bind_spare(&self) -> Option<Endpoint> {
-        let bind = |local: std::net::SocketAddr| {
-            tunnel::bind_spare(&self.world, local.ip(), &self.identity.tunnel_secret())
-        };
-        let bound = self.endpoint.local_addr().and_then(bind);
-        bound
+        tunnel::bind_spare(&self.world, &self.socket, &self.identity.tunnel_secret())
             .inspect_err(|error| tracing::warn!(worker = self.index, %error, "cannot bind a spare port"))
             .ok()
     }

@@ -40,8 +40,7 @@ fn mesh() -> Rc<Mesh> {
     let threads = graticule_node_runtime::task::Threads::Own;
     let port = MeshPort { address: LOOPBACK, number: 0, detours: &shared.detours };
     let server = identity.server_config().unwrap();
-    let (endpoint, socket) =
-        port.bind(&world, server, &identity.tunnel_secret(), TunnelPurpose::Control).unwrap();
+    let (endpoint, _) = port.bind(&world, server, &identity.tunnel_secret(), TunnelPurpose::Control).unwrap();
     let parts = MeshParts {
         cordons: crate::cordons::CordonStore::open(&world, &shared, "/nonexistent".as_ref(), threads),
         members: crate::members::MemberStore::open(
@@ -54,7 +53,6 @@ fn mesh() -> Rc<Mesh> {
         world,
         shared,
         endpoint,
-        socket,
         identity,
         tracking: Rc::new(tracking),
         view: watch::channel(Arc::default()).1,

@@ -14,7 +14,7 @@ pub struct Echo {
     pub target: NodeId,
     /// If the sender's tunnels take the detour that this ping takes: why, and its round trip.
     pub in_use: Option<(DetourCause, Duration)>,
-    /// The length to which a ping is padded to test what a detour carries, or 0. Its pong has no padding.
+    /// The length to which a ping and its pong are padded to test what a path carries, or 0.
     pub tested_bytes: u16,
 }
 
@@ -34,9 +34,7 @@ impl Echo {
         datagram.extend(self.tested_bytes.to_be_bytes());
         datagram.extend(self.target.0.to_be_bytes());
         datagram.extend(self.token.to_be_bytes());
-        if self.kind == EchoKind::Ping {
-            datagram.resize(datagram.len().max(self.tested_bytes.into()), 0);
-        }
+        datagram.resize(datagram.len().max(self.tested_bytes.into()), 0);
         datagram
     }
 
@@ -45,6 +43,10 @@ impl Echo {
         let (&[kind, cause], rest) = datagram.split_first_chunk::<2>()?;
         let (rtt_ms, rest) = rest.split_first_chunk()?;
         let (tested_bytes, rest) = rest.split_first_chunk()?;
+        let tested_bytes = u16::from_be_bytes(*tested_bytes);
+        if datagram.len() < tested_bytes.into() {
+            return None;
+        }
         let (target, rest) = rest.split_first_chunk()?;
         let rtt = Duration::from_millis(u16::from_be_bytes(*rtt_ms).into()).min(RTT_MAX);
         let cause = DetourCause::ALL.into_iter().find(|known| *known as u8 == cause);
@@ -53,7 +55,7 @@ impl Echo {
             token: u64::from_be_bytes(*rest.first_chunk()?),
             target: NodeId(u32::from_be_bytes(*target)),
             in_use: cause.map(|cause| (cause, rtt)),
-            tested_bytes: u16::from_be_bytes(*tested_bytes),
+            tested_bytes,
         })
     }
 

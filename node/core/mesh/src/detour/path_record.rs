@@ -12,8 +12,6 @@ pub(super) struct PathRecord {
     pub(super) pinged_at: Option<Moment>,
     /// The answered ping that was sent last: when, and its round trip.
     pub(super) answered: Option<(Moment, Duration)>,
-    /// Until when the path is not selected, because tunnels did not work on it.
-    pub(super) avoided_until: Moment,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -77,9 +75,21 @@ impl PathRecord {
     /// Returns whether several pings that were sent at `since` or later are overdue. None of them may have been answered.
     /// `rtt` is the usual round trip.
     pub(super) fn has_lost_all_since(&self, since: Moment, rtt: Duration, now: Moment) -> bool {
-        let is_overdue =
-            |ping: &&SentPing| ping.sent_at >= since && now.since(ping.sent_at) >= rtt * 5 / 4 + JITTER;
-        self.pings.iter().filter(is_overdue).count() >= LOST_MIN
+        self.pings.iter().filter(|ping| ping.sent_at >= since && ping.is_overdue(rtt, now)).count()
+            >= LOST_MIN
+    }
+
+    /// Returns how many pings after the last answered one are overdue.
+    pub(super) fn lost_in_a_row(&self, rtt: Duration, now: Moment) -> usize {
+        let unanswered = self.pings.iter().rev().take_while(|ping| ping.rtt.is_none());
+        unanswered.filter(|ping| ping.is_overdue(rtt, now)).count()
+    }
+
+    /// Returns whether pings that were sent after `after` have been answered for `time`, and still are.
+    pub(super) fn has_answered_for(&self, time: Duration, after: Moment, now: Moment) -> bool {
+        let first = self.first_answered_after(Some(after), WINDOW, now);
+        self.has_answered(OUTAGE_MIN, now)
+            && first.zip(self.answered).is_some_and(|(first, (last, _))| last.since(first) >= time)
     }
 
     /// Returns `None` if there are too few recent pings, or none of them was answered.
@@ -92,6 +102,12 @@ impl PathRecord {
         let lost_count = self.pings.iter().filter(is_settled).filter(|ping| ping.rtt.is_none()).count();
         let loss = if lost_count < LOST_MIN { 0.0 } else { lost_count as f32 / settled as f32 };
         (settled >= SAMPLES_MIN).then_some(Quality { rtt, loss })
+    }
+}
+
+impl SentPing {
+    fn is_overdue(&self, rtt: Duration, now: Moment) -> bool {
+        now.since(self.sent_at) >= rtt * 5 / 4 + JITTER
     }
 }
 

@@ -31,6 +31,8 @@ pub struct Neighbour {
     pub keys: Vec<HopKey>,
     /// The node through which it is reached, if any.
     pub via: Option<NodeId>,
+    /// Whether its detour replaces a broken path.
+    pub is_cut_off: bool,
     /// The largest payload that this detour is known to carry.
     pub whole_bytes_max: u16,
 }
@@ -100,20 +102,35 @@ impl Routes {
     /// Returns the hop for a datagram from the endpoint with the number `endpoint`; `None` if it is sent directly.
     /// See [`Hop::takes_whole`].
     pub fn departure(&self, endpoint: u8, destination: SocketAddr) -> Option<Hop<'_>> {
+        self.departure_if(|_| true, endpoint, destination)
+    }
+
+    /// The same for the spare port of that endpoint. Responses return to the usual port, which may be blocked on all paths, so
+    /// a direct path that works at all is kept.
+    pub fn spare_departure(&self, endpoint: u8, destination: SocketAddr) -> Option<Hop<'_>> {
+        self.departure_if(|neighbour| neighbour.is_cut_off, endpoint, destination)
+    }
+
+    fn departure_if(
+        &self,
+        applies: fn(&Neighbour) -> bool,
+        endpoint: u8,
+        destination: SocketAddr,
+    ) -> Option<Hop<'_>> {
         let destination = canonical(destination);
         let (base, id) = self.detoured.range(..=destination).next_back()?;
         let neighbour = self.neighbour(*id)?;
         let offset = destination.port().checked_sub(base.port())?;
-        if base.ip() != destination.ip() || offset > neighbour.address.workers {
+        if base.ip() != destination.ip() || offset > neighbour.address.workers || !applies(neighbour) {
             return None;
         }
         let hop = self.through(neighbour.via?, *id, endpoint, offset.try_into().ok()?)?;
         Some(Hop { whole_bytes_max: neighbour.whole_bytes_max, ..hop })
     }
 
-    /// Returns the hop for an echo that goes to `destination` through `forwarder`.
-    pub fn echo_through(&self, forwarder: NodeId, destination: NodeId) -> Option<Hop<'_>> {
-        self.through(forwarder, destination, 0, 0)
+    /// Returns the hop for an echo that goes to `destination` through `forwarder`, between the endpoints with one number.
+    pub fn echo_through(&self, forwarder: NodeId, destination: NodeId, endpoint: u8) -> Option<Hop<'_>> {
+        self.through(forwarder, destination, endpoint, endpoint)
     }
 
     /// Workers forward, because the control runtime must stay responsive. All datagrams from one node to another use the
@@ -177,7 +194,7 @@ impl Routes {
 
 impl Neighbour {
     /// Returns `None` if the node has no endpoint with this number.
-    fn endpoint(&self, number: u8) -> Option<SocketAddr> {
+    pub fn endpoint(&self, number: u8) -> Option<SocketAddr> {
         let MeshAddress { base, workers } = self.address;
         let port = base.port().checked_add(number.into())?;
         (u16::from(number) <= workers).then(|| SocketAddr::new(base.ip(), port))
@@ -195,7 +212,7 @@ impl Hop<'_> {
         payload_bytes <= self.whole_bytes_max.into()
     }
 
-    /// Returns whether the datagram belongs to a control tunnel, or is an echo.
+    /// Returns whether the datagram is for the control endpoint.
     pub fn is_control(&self) -> bool {
         self.envelope.destination_endpoint == 0
     }

@@ -2,6 +2,8 @@
 //!
 //! - **A healthy direct path** is not pinged. Now and then, one ping tries a forwarder that could be faster.
 //! - **If the peer fails,** the current path and some others are pinged. One that answers replaces one that does not.
+//! - **If request tunnels are in trouble,** the same happens with [`WorkerChecks`].
+//! - **A path that passes pings but no tunnels** is avoided for a while.
 //! - **A path that is clearly better** is pinged beside the current one, and replaces it if it stays so.
 //! - **On a detour,** the direct path is pinged, too. It is used again when it has been about as good for a while, and that
 //!   while doubles with each relapse.
@@ -12,18 +14,25 @@ use std::time::Duration;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::Moment;
 
-use super::path_record::{OUTAGE_MIN, PathRecord, Quality};
+use super::path_record::{OUTAGE_MIN, Quality};
+use super::records::{
+    ALTERNATIVES_MAX, Forwarder, INTERVAL, Path, Pong, Records, SEARCH_TIME, SILENCE_MAX, SLOW_INTERVAL,
+};
+use super::worker_checks::WorkerChecks;
 use super::{Detour, DetourCause};
 
 /// The selection of the path to one peer.
 #[derive(Debug)]
 pub struct PathSelector {
     peer: NodeName,
-    /// The regions of this node and of the peer, whose other nodes usually share the fate of the direct path.
-    ends: [RegionName; 2],
     detour: Option<Detour>,
     selected_at: Moment,
-    records: BTreeMap<Path, PathRecord>,
+    records: Records,
+    checks: WorkerChecks,
+    /// Until when paths are not selected, because tunnels did not work on them.
+    avoided: BTreeMap<Path, Moment>,
+    /// How long the direct path was last avoided.
+    direct_avoidance: Duration,
     standing: Standing,
     failing_since: Option<Moment>,
     /// Until when several paths are pinged quickly.
@@ -38,13 +47,15 @@ pub struct PathSelector {
     explored_at: Moment,
     /// The lowest cost that the tunnels have had.
     cost_min: Duration,
+    /// The round trip of the direct path when it was left for being slow.
+    left_at_rtt: Duration,
+    /// A round trip that the tunnels cause with their own queue, which they would take along to a detour, and until when
+    /// that counts.
+    self_inflicted: (Duration, Moment),
     is_reached_again: bool,
 }
 
-/// The forwarder of a path; `None` for the direct one.
-type Path = Option<NodeName>;
-
-/// What the probes in the control tunnel show.
+/// What the tunnels to the peer show.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Standing {
     /// Whether the peer is suspect or unreachable.
@@ -53,17 +64,10 @@ pub struct Standing {
     pub rtt: Duration,
     /// The share of packets that are lost on the way to the peer.
     pub loss: f32,
-}
-
-/// A peer that may forward, and has a tunnel to this node.
-#[derive(Debug, Clone)]
-pub struct Forwarder {
-    pub node: NodeName,
-    pub region: RegionName,
-    /// The round trip between this node and the forwarder.
-    pub rtt: Duration,
-    /// Whether it responds and does not drain.
-    pub is_usable: bool,
+    /// Whether request tunnels are missing, stalled or losing packets.
+    pub has_request_trouble: bool,
+    /// The number of workers that both nodes have.
+    pub workers: u8,
 }
 
 /// A ping to send.
@@ -71,6 +75,8 @@ pub struct Forwarder {
 pub struct Ping {
     pub via: Option<NodeName>,
     pub token: u64,
+    /// The number of the endpoint at both nodes. Pings between workers are as large as the packets that QUIC needs.
+    pub endpoint: u8,
 }
 
 /// A detour that seems clearly better than the current path.
@@ -84,13 +90,16 @@ struct Challenger {
 }
 
 impl PathSelector {
+    /// `ends` are the regions of this node and of the peer.
     pub fn new(peer: NodeName, ends: [RegionName; 2], now: Moment) -> Self {
         Self {
             peer,
-            ends,
             detour: None,
             selected_at: now,
-            records: BTreeMap::new(),
+            records: Records::new(ends.clone()),
+            checks: WorkerChecks::new(ends),
+            avoided: BTreeMap::new(),
+            direct_avoidance: Duration::ZERO,
             standing: Standing::default(),
             failing_since: None,
             searching_until: now,
@@ -101,6 +110,8 @@ impl PathSelector {
             pinged_at: now,
             explored_at: now,
             cost_min: Duration::MAX,
+            left_at_rtt: Duration::ZERO,
+            self_inflicted: (Duration::ZERO, now),
             is_reached_again: false,
         }
     }
@@ -117,7 +128,7 @@ impl PathSelector {
 
     /// Returns when to call [`update`](Self::update); `None` if once a second is enough.
     pub fn poll_timeout(&self, now: Moment) -> Option<Moment> {
-        self.ping_interval(now).map(|interval| self.pinged_at + interval)
+        self.pings_due(now).into_iter().chain(self.checks.poll_timeout(now)).min()
     }
 
     /// Selects the path, and returns the pings to send. `token` returns random numbers.
@@ -133,25 +144,32 @@ impl PathSelector {
             self.select(None, DetourCause::Broken, now);
         }
         self.review(now);
-        let paths = self.paths_to_ping(forwarders, now);
-        let ping = |via: Path| {
+        let mut pings = Vec::new();
+        for via in self.paths_to_ping(forwarders, now) {
             let token = token();
-            self.records.entry(via.clone()).or_default().sent(token, now);
-            Ping { via, token }
-        };
-        paths.into_iter().map(ping).collect()
+            self.records.sent(&via, token, now);
+            pings.push(Ping { via, token, endpoint: 0 });
+        }
+        let checked =
+            self.checks.paths_to_check(&self.path(), self.standing.rtt, self.candidates(forwarders), now);
+        if !checked.is_empty() {
+            let endpoint = self.checks.begin_round(standing.workers, now);
+            for via in checked {
+                let token = token();
+                self.checks.records.sent(&via, token, now);
+                pings.push(Ping { via, token, endpoint });
+            }
+        }
+        pings
     }
 
     /// Handles a pong. Returns whether to call [`update`](Self::update) at once.
     pub fn handle_pong(&mut self, token: u64, now: Moment) -> bool {
-        let Some((path, rtt, was_silent)) = self.records.iter_mut().find_map(|(path, record)| {
-            let was_silent = !record.has_answered(SILENCE_MAX, now);
-            record.pong(token, now).map(|rtt| (path.clone(), rtt, was_silent))
-        }) else {
-            return false;
+        let Some(Pong { path, rtt, ends_silence }) = self.records.pong(token, now) else {
+            return self.checks.handle_pong(token, &self.path(), now);
         };
         let is_current = path == self.path();
-        if self.standing.is_failing && was_silent {
+        if self.standing.is_failing && ends_silence {
             self.searching_until = now + SEARCH_TIME;
             // If the first pings are answered, the path was never down, and a handshake may be under way.
             let was_down = self.failing_since.is_some_and(|since| since + rtt + INTERVAL * 2 < now);
@@ -183,56 +201,104 @@ impl PathSelector {
             self.failing_since = Some(now);
             self.searching_until = now + SEARCH_TIME;
         }
+        // Workers are not checked on a path that passes nothing.
+        let path = self.path();
+        if standing.is_failing && !self.records.answers(&path, now) {
+            self.checks.end_doubt();
+        } else {
+            self.checks.set_trouble(standing.is_failing || standing.has_request_trouble, &path, now);
+        }
+        self.checks.watches_direct_path = self.detour.is_some() && self.records.answers(&None, now);
+        self.avoided.retain(|_, until| now < *until);
     }
 
     fn review(&mut self, now: Moment) {
         if let Some(failing_since) = self.failing_since {
-            if let Some(path) = self.replacement(now) {
-                self.select(path, DetourCause::Broken, now);
-                self.is_reached_again = true;
-            } else if self.detour.is_some()
-                && now.since(failing_since.max(self.selected_at)) >= FAILING_DETOUR_MAX
-            {
-                // A forwarder that passes pings but no tunnels must not keep them. Without pongs, the peer is down.
-                if let Some(record) = self.records.get_mut(&self.path())
-                    && record.has_answered(SILENCE_MAX, now)
-                {
-                    record.avoided_until = now + AVOIDANCE;
-                }
-                self.select(None, DetourCause::Broken, now);
+            self.review_failure(failing_since.max(self.selected_at), now);
+        }
+        if self.checks.is_in_doubt()
+            && let Some(path) = self.replacement(&self.checks.records, now)
+        {
+            if self.detour.is_some() {
+                self.avoided.insert(self.path(), now + AVOIDANCE_MIN);
             }
+            self.replace(path, now);
         }
         self.review_challenger(now);
         self.review_direct_path(now);
     }
 
-    /// Returns the fastest path that has answered since the current one has stopped doing so.
-    fn replacement(&self, now: Moment) -> Option<Path> {
-        let current = self.records.get(&self.path())?;
-        let last_answered = current.answered.map(|(sent_at, _)| sent_at);
-        let is_proven = |record: &PathRecord| {
-            let since = record.first_answered_after(last_answered, PROOF_VALIDITY, now);
-            record.avoided_until <= now
-                && since.is_some_and(|since| current.has_lost_all_since(since, self.standing.rtt, now))
-        };
-        let proven = self.records.iter().filter(|(_, record)| is_proven(record));
-        proven.min_by_key(|(_, record)| record.answered.map(|(_, rtt)| rtt)).map(|(path, _)| path.clone())
+    /// Leaves a path on which the peer has failed `since` then, if the path is to blame.
+    fn review_failure(&mut self, since: Moment, now: Moment) {
+        if let Some(path) = self.replacement(&self.records, now) {
+            self.replace(path, now);
+        } else if self.detour.is_none() {
+            self.review_filtering(since, now);
+        } else if now.since(since) >= FAILING_DETOUR_MAX {
+            // A forwarder that passes pings but no tunnels must not keep them. Without pongs, the peer is down.
+            if self.records.answers(&self.path(), now) {
+                self.avoided.insert(self.path(), now + AVOIDANCE_MIN);
+            }
+            self.avoided.remove(&None);
+            self.select(None, DetourCause::Broken, now);
+        }
+    }
+
+    /// Leaves a direct path that passes pings but drops QUIC. Only tunnels can test it, and suffer from each test, so it is
+    /// avoided twice as long after each relapse.
+    fn review_filtering(&mut self, since: Moment, now: Moment) {
+        let is_relapse = self.is_relapse(now) && !self.direct_avoidance.is_zero();
+        let time = if is_relapse { FILTERED_AGAIN_TIME } else { FILTERED_TIME };
+        if !self.records.get(&None).is_some_and(|direct| direct.has_answered_for(time, since, now)) {
+            return;
+        }
+        let detour = self.records.fastest(|path, record| {
+            path.is_some() && !self.avoided.contains_key(path) && record.has_answered_for(time, since, now)
+        });
+        if let Some(detour) = detour {
+            self.direct_avoidance =
+                if is_relapse { (self.direct_avoidance * 2).min(AVOIDANCE_MAX) } else { AVOIDANCE_MIN };
+            self.avoided.insert(None, now + self.direct_avoidance);
+            self.replace(detour, now);
+        }
+    }
+
+    fn replacement(&self, records: &Records, now: Moment) -> Option<Path> {
+        records.replacement(&self.path(), self.standing.rtt, |path| !self.avoided.contains_key(path), now)
+    }
+
+    /// Selects a path in place of one that does not work.
+    fn replace(&mut self, path: Path, now: Moment) {
+        self.select(path, DetourCause::Broken, now);
+        self.is_reached_again = true;
+    }
+
+    fn is_relapse(&self, now: Moment) -> bool {
+        self.returned_at.is_some_and(|at| now.since(at) < RELAPSE_TIME)
     }
 
     fn review_challenger(&mut self, now: Moment) {
         let Some(mut challenger) = self.challenger.take() else { return };
         let via = Some(challenger.via.clone());
-        let is_avoided = self.records.get(&via).is_some_and(|record| record.avoided_until > now);
-        if is_avoided || now.since(challenger.seen_at) > SILENCE_MAX {
+        if self.avoided.contains_key(&via) || now.since(challenger.seen_at) > SILENCE_MAX {
             return;
         }
-        if let Some((current, other)) = self.quality(&self.path(), now).zip(self.quality(&via, now)) {
-            if !is_clearly_below(other.cost(), current.cost()) {
+        if let Some((current, other)) =
+            self.records.quality(&self.path(), now).zip(self.records.quality(&via, now))
+        {
+            let (queue_rtt, until) = self.self_inflicted;
+            let is_self_inflicted = self.detour.is_none() && now < until && current.cost() <= queue_rtt * 2;
+            if is_self_inflicted || !is_clearly_below(other.cost(), current.cost()) {
                 return;
             }
             if now.since(*challenger.better_since.get_or_insert(now)) >= STEADY_TIME {
                 let cause = if current.is_lossy() { DetourCause::Lossy } else { DetourCause::Slow };
-                return self.select(via, self.detour.as_ref().map_or(cause, |detour| detour.cause), now);
+                let was_direct = self.detour.is_none();
+                self.select(via, self.detour.as_ref().map_or(cause, |detour| detour.cause), now);
+                if was_direct && cause == DetourCause::Slow {
+                    self.left_at_rtt = current.rtt;
+                }
+                return;
             }
         }
         self.challenger = Some(challenger);
@@ -244,9 +310,13 @@ impl PathSelector {
         }
         let answers = self.records.get(&None).is_some_and(|record| record.has_answered(OUTAGE_MIN, now));
         let cost_max = self.current_quality(now).cost() * 11 / 10 + RETURN_SLACK;
-        let cause = match self.quality(&None, now) {
-            _ if !answers => Some(DetourCause::Broken),
+        let cause = match self.records.quality(&None, now) {
+            _ if !answers || self.avoided.contains_key(&None) => Some(DetourCause::Broken),
+            Some(direct) if self.checks.is_direct_path_blocked(direct.rtt, now) => Some(DetourCause::Broken),
             Some(direct) if direct.cost() <= cost_max => {
+                if now.since(self.selected_at) <= DRAIN_TIME && !self.left_at_rtt.is_zero() {
+                    self.self_inflicted = (self.left_at_rtt, now + SELF_INFLICTED_MEMORY);
+                }
                 if now.since(*self.direct_good_since.get_or_insert(now)) >= self.hold {
                     self.select(None, DetourCause::Broken, now);
                 }
@@ -267,35 +337,35 @@ impl PathSelector {
         if path.is_none() {
             self.returned_at = Some(now);
         } else if self.detour.is_none() {
-            let is_relapse = self.returned_at.is_some_and(|at| now.since(at) < RELAPSE_TIME);
-            self.hold = if is_relapse { (self.hold * 2).min(HOLD_MAX) } else { HOLD_MIN };
+            self.hold = if self.is_relapse(now) { (self.hold * 2).min(HOLD_MAX) } else { HOLD_MIN };
         }
-        let rtt = self
-            .records
-            .get(&path)
-            .and_then(|record| record.answered)
-            .map_or(self.standing.rtt, |(_, rtt)| rtt);
+        let answered = |records: &Records| records.get(&path)?.answered;
+        let answered = answered(&self.records).max(answered(&self.checks.records));
+        let rtt = answered.map_or(self.standing.rtt, |(_, rtt)| rtt);
         self.detour = path.map(|via| Detour { via, cause, rtt });
         self.selected_at = now;
         self.challenger = None;
+        self.checks.end_doubt();
+        self.left_at_rtt = Duration::ZERO;
         self.direct_good_since = None;
         self.standing.rtt = rtt;
         // The next ping tells the peer.
         self.pinged_at = Moment::default();
     }
 
-    fn ping_interval(&self, now: Moment) -> Option<Duration> {
-        match self.failing_since {
-            Some(since) if now.since(since) < FIRST_INTERVAL * 2 => Some(FIRST_INTERVAL),
-            Some(_) if now >= self.searching_until => Some(SLOW_INTERVAL),
-            None if self.detour.is_none() && self.challenger.is_none() => None,
-            _ => Some(INTERVAL),
-        }
+    fn pings_due(&self, now: Moment) -> Option<Moment> {
+        let interval = match self.failing_since {
+            Some(since) if now.since(since) < FIRST_INTERVAL * 2 => FIRST_INTERVAL,
+            Some(_) if now >= self.searching_until => SLOW_INTERVAL,
+            None if self.detour.is_none() && self.challenger.is_none() => return None,
+            _ => INTERVAL,
+        };
+        Some(self.pinged_at + interval)
     }
 
     fn paths_to_ping(&mut self, forwarders: &[Forwarder], now: Moment) -> Vec<Path> {
         let mut paths = Vec::new();
-        if self.poll_timeout(now).is_some_and(|due| due <= now) {
+        if self.pings_due(now).is_some_and(|due| due <= now) {
             self.pinged_at = now;
             paths.extend([
                 None,
@@ -303,36 +373,14 @@ impl PathSelector {
                 self.challenger.as_ref().map(|challenger| challenger.via.clone()),
             ]);
             if self.standing.is_failing {
-                paths.extend(self.alternatives(forwarders, now).into_iter().map(Some));
+                let count = if now < self.searching_until { ALTERNATIVES_MAX } else { 1 };
+                paths.extend(self.records.alternatives(self.candidates(forwarders), count, now));
             }
         }
         paths.extend(self.exploration(forwarders, now).map(Some));
         paths.sort();
         paths.dedup();
-        if !paths.is_empty() {
-            self.records.retain(|_, record| record.pinged_at.is_some_and(|at| now.since(at) < MEMORY));
-        }
         paths
-    }
-
-    /// Returns forwarders of different regions to try for a failing peer: those that answer, then the others in turn.
-    fn alternatives(&self, forwarders: &[Forwarder], now: Moment) -> Vec<NodeName> {
-        let answers =
-            |path: &Path| self.records.get(path).is_some_and(|record| record.has_answered(SILENCE_MAX, now));
-        let count =
-            if now < self.searching_until { ALTERNATIVES_MAX } else { usize::from(!answers(&self.path())) };
-        let mut candidates: Vec<_> = self.candidates(forwarders, now).collect();
-        candidates
-            .sort_by_cached_key(|forwarder| (!answers(&Some(forwarder.node.clone())), self.turn(forwarder)));
-        let mut regions = Vec::new();
-        candidates.retain(|forwarder| {
-            let is_taken = regions.len() < count && !regions.contains(&&forwarder.region);
-            if is_taken {
-                regions.push(&forwarder.region);
-            }
-            is_taken
-        });
-        candidates.into_iter().map(|forwarder| forwarder.node.clone()).collect()
     }
 
     /// Returns the next forwarder that may be clearly better than a working path, if it is time to try one.
@@ -341,45 +389,33 @@ impl PathSelector {
             return None;
         }
         let cost = self.current_quality(now).cost();
-        let is_degraded = is_clearly_below(self.cost_min, cost) || self.records.keys().all(Option::is_none);
+        let is_degraded = is_clearly_below(self.cost_min, cost) || !self.records.has_tried_detours();
         if !is_degraded && now.since(self.explored_at) < EXPLORATION_INTERVAL_MAX {
             return None;
         }
         self.explored_at = now;
-        let promising =
-            self.candidates(forwarders, now).filter(|forwarder| is_clearly_below(forwarder.rtt, cost));
-        promising.min_by_key(|forwarder| self.turn(forwarder)).map(|forwarder| forwarder.node.clone())
+        let promising = self.candidates(forwarders).filter(|forwarder| is_clearly_below(forwarder.rtt, cost));
+        promising.min_by_key(|forwarder| self.records.turn(forwarder)).map(|forwarder| forwarder.node.clone())
     }
 
-    fn candidates<'f>(
-        &self,
-        forwarders: &'f [Forwarder],
-        now: Moment,
-    ) -> impl Iterator<Item = &'f Forwarder> {
-        forwarders.iter().filter(move |forwarder| {
+    fn candidates<'f>(&self, forwarders: &'f [Forwarder]) -> impl Iterator<Item = &'f Forwarder> {
+        forwarders.iter().filter(|forwarder| {
             let path = Some(forwarder.node.clone());
-            let is_avoided = self.records.get(&path).is_some_and(|record| record.avoided_until > now);
-            forwarder.is_usable && forwarder.node != self.peer && path != self.path() && !is_avoided
+            forwarder.is_usable
+                && forwarder.node != self.peer
+                && path != self.path()
+                && !self.avoided.contains_key(&path)
         })
-    }
-
-    /// Returns the rank of a forwarder: first the one that was tried longest ago, those of third regions, and near ones.
-    fn turn(&self, forwarder: &Forwarder) -> (Option<Moment>, bool, Duration) {
-        let pinged_at = self.records.get(&Some(forwarder.node.clone())).and_then(|record| record.pinged_at);
-        (pinged_at, self.ends.contains(&forwarder.region), forwarder.rtt)
     }
 
     fn path(&self) -> Path {
         self.detour.as_ref().map(|detour| detour.via.clone())
     }
 
-    fn quality(&self, path: &Path, now: Moment) -> Option<Quality> {
-        self.records.get(path)?.quality(now)
-    }
-
     fn current_quality(&self, now: Moment) -> Quality {
         // Probes measure the loss of one direction.
-        self.quality(&self.path(), now)
+        self.records
+            .quality(&self.path(), now)
             .unwrap_or(Quality { rtt: self.standing.rtt, loss: self.standing.loss * 2.0 })
     }
 }
@@ -400,24 +436,19 @@ const HOLD_MAX: Duration = Duration::from_secs(80);
 const RELAPSE_TIME: Duration = Duration::from_mins(1);
 /// The interval of the first three pings after a failure.
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
-const INTERVAL: Duration = Duration::from_millis(100);
-/// The interval for a peer that seems to be down.
-const SLOW_INTERVAL: Duration = Duration::from_secs(1);
-const SEARCH_TIME: Duration = Duration::from_secs(2);
-/// How many forwarders are tried at once.
-const ALTERNATIVES_MAX: usize = 4;
-/// A path that answers does so at least this often, whatever the interval.
-const SILENCE_MAX: Duration = Duration::from_millis(2_500);
-/// How old the pong may be that shows that another path works.
-const PROOF_VALIDITY: Duration = Duration::from_secs(1);
 /// How long a peer may fail on a detour, which is enough for two handshakes.
 const FAILING_DETOUR_MAX: Duration = Duration::from_secs(8);
-const AVOIDANCE: Duration = Duration::from_secs(30);
+/// How long a peer must fail while it answers pings on the direct path and on a detour, and how long after a relapse.
+const FILTERED_TIME: Duration = Duration::from_secs(3);
+const FILTERED_AGAIN_TIME: Duration = Duration::from_millis(300);
+const AVOIDANCE_MIN: Duration = Duration::from_secs(30);
+const AVOIDANCE_MAX: Duration = Duration::from_mins(16);
+/// A direct path that is fast this soon after the tunnels have left it was slow because of their queue.
+const DRAIN_TIME: Duration = Duration::from_secs(3);
+const SELF_INFLICTED_MEMORY: Duration = Duration::from_mins(30);
 /// The interval of exploration if the current path has become worse, or no other has been tried.
 const EXPLORATION_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const EXPLORATION_INTERVAL_MAX: Duration = Duration::from_secs(20);
-/// How long it is remembered that a forwarder has had its turn.
-const MEMORY: Duration = Duration::from_mins(30);
 
 #[cfg(test)]
 mod tests;

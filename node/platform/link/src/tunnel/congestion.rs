@@ -116,10 +116,13 @@ impl Controller for TunnelController {
 
     fn on_end_acks(&mut self, now: Instant, _in_flight: u64, app_limited: bool, _largest: Option<u64>) {
         if let Some((bytes, sent)) = self.acknowledged.take() {
-            if let Control::Backbone(backbone) = &mut self.control {
-                if self.gauges.take_path_change(sent) {
-                    backbone.handle_outage(self.congestion.moment(now));
+            if self.gauges.take_path_change(sent) {
+                match &mut self.control {
+                    Control::Backbone(backbone) => backbone.handle_outage(self.congestion.moment(now)),
+                    Control::Cubic(cubic) => *cubic = Cubic::new(Arc::default(), now, self.mtu),
                 }
+            }
+            if let Control::Backbone(backbone) = &mut self.control {
                 let sent_at = self.congestion.moment(sent);
                 let acknowledgement = Acknowledgement { bytes, sent_at, is_backlogged: !app_limited };
                 backbone.handle_acknowledgement(acknowledgement, self.congestion.moment(now));

@@ -2,20 +2,23 @@
 //! forwards those of other nodes, and responds to pings.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 
+use futures_util::task::AtomicWaker;
 use graticule_node_mesh::detour::{Arrival, ENVELOPE_BYTES, Echo, Halves, NodeId, Routes, is_quic, split};
 use graticule_node_runtime::world::Clock;
 use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
+use quinn_proto::{ConnectionId, ConnectionIdGenerator, HashedConnectionIdGenerator};
 
-use super::detours::{Detours, EchoEvent, in_family_of};
+use super::detours::{Detours, EchoEvent, Pinger, in_family_of};
 
 /// The socket of one endpoint.
 #[derive(Debug)]
@@ -27,10 +30,25 @@ pub struct DetourSocket {
     detours: Arc<Detours>,
     clock: Arc<dyn Clock>,
     /// Datagrams for QUIC that one call has received among or in envelopes. They are returned before the next call. Only
-    /// the task of the endpoint takes the lock.
+    /// the thread of the endpoint takes the lock.
     unwrapped: Mutex<VecDeque<Batch>>,
     has_unwrapped: AtomicBool,
     halves: Mutex<Halves>,
+    spare: OnceLock<Arc<Self>>,
+    /// Present if this is the socket of a spare port.
+    handover: Option<Handover>,
+}
+
+/// How the socket of the usual port recognises and delivers the datagrams of the spare port.
+struct Handover {
+    connection_ids: HashedConnectionIdGenerator,
+    receiver: AtomicWaker,
+}
+
+impl fmt::Debug for Handover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Handover")
+    }
 }
 
 /// Datagrams with one address, of which only the last may be shorter than the first.
@@ -57,21 +75,44 @@ impl DetourSocket {
             unwrapped: Mutex::default(),
             has_unwrapped: AtomicBool::new(false),
             halves: Mutex::default(),
+            spare: OnceLock::new(),
+            handover: None,
         })
     }
 
-    /// Sends a ping to its target, directly or through the node `via`.
-    pub fn ping(&self, echo: &Echo, via: Option<NodeId>) {
-        let routes = self.detours.routes();
-        if let Some(via) = via {
-            self.send_through(&routes, via, echo.target, echo);
-        } else if let Some(target) = routes.neighbour(echo.target) {
-            let _ = self.send(target.address.base, &echo.encode(), None, None);
+    /// Returns the socket of this endpoint's spare port. On a detour, its tunnels appear to come from the usual port, and
+    /// this socket hands over what returns with one of `connection_ids`.
+    pub(super) fn add_spare(
+        &self,
+        socket: Arc<dyn AsyncUdpSocket>,
+        connection_ids: HashedConnectionIdGenerator,
+    ) -> io::Result<Arc<Self>> {
+        let mut spare = Self::new(socket, self.endpoint, Arc::clone(&self.detours), Arc::clone(&self.clock))?;
+        spare.handover = Some(Handover { connection_ids, receiver: AtomicWaker::new() });
+        Ok(Arc::clone(self.spare.get_or_init(|| Arc::new(spare))))
+    }
+
+    /// Queues a datagram if it belongs to a tunnel of this spare port. Returns whether it does.
+    fn take_over(&self, datagram: &[u8], meta: RecvMeta) -> bool {
+        let Some(Handover { connection_ids, receiver }) = &self.handover else { return false };
+        let is_own = has_short_header(datagram)
+            && datagram
+                .get(1..=connection_ids.cid_len())
+                .is_some_and(|id| connection_ids.validate(&ConnectionId::new(id)).is_ok());
+        if is_own {
+            let mut unwrapped = self.unwrapped();
+            if unwrapped.len() < HANDED_OVER_BATCHES_MAX {
+                batch_for(&mut unwrapped, meta, datagram.len(), self.socket.max_receive_segments())
+                    .extend_from_slice(datagram);
+            }
+            self.has_unwrapped.store(true, Relaxed);
+            receiver.wake();
         }
+        is_own
     }
 
     fn send_through(&self, routes: &Routes, via: NodeId, destination: NodeId, echo: &Echo) {
-        if let Some(hop) = routes.echo_through(via, destination) {
+        if let Some(hop) = routes.echo_through(via, destination, self.endpoint) {
             let mut datagram = Vec::new();
             hop.seal(&echo.encode(), &mut datagram);
             let _ = self.send(hop.address, &datagram, None, None);
@@ -101,7 +142,15 @@ impl DetourSocket {
     #[cold]
     fn send_with_detours(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let routes = self.detours.routes();
-        let Some(hop) = routes.departure(self.endpoint, transmit.destination) else {
+        let hop = match self.handover {
+            None => routes.departure(self.endpoint, transmit.destination),
+            Some(_) if has_short_header(transmit.contents) => {
+                routes.spare_departure(self.endpoint, transmit.destination)
+            }
+            // A handshake cannot move to another address.
+            Some(_) => None,
+        };
+        let Some(hop) = hop else {
             return self.socket.try_send(transmit);
         };
         let payload_bytes = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
@@ -147,8 +196,10 @@ impl DetourSocket {
                         payload = joined;
                     }
                     let meta = RecvMeta { addr: in_family_of(self.local, from), ..*meta };
-                    batch_for(&mut unwrapped, meta, payload.len(), received_segments_max)
-                        .extend_from_slice(payload);
+                    if !self.spare.get().is_some_and(|spare| spare.take_over(payload, meta)) {
+                        batch_for(&mut unwrapped, meta, payload.len(), received_segments_max)
+                            .extend_from_slice(payload);
+                    }
                 }
                 Some(Arrival::Forward { hop, payload }) => {
                     let is_admitted = self.detours.admit(
@@ -163,11 +214,17 @@ impl DetourSocket {
                     }
                 }
                 Some(Arrival::Ping { echo, detour }) => self.respond(&routes, &echo, detour, meta),
-                Some(Arrival::Pong { echo, detour: Some((peer, via)) }) if echo.tested_bytes > 0 => {
+                Some(Arrival::Pong { echo, detour: Some((peer, via)) })
+                    if echo.tested_bytes > 0 && self.endpoint == 0 =>
+                {
                     self.detours.report(EchoEvent::Fits { peer, via, bytes: echo.tested_bytes });
                 }
-                Some(Arrival::Pong { echo, .. }) => {
-                    self.detours.report(EchoEvent::Pong { peer: echo.target, token: echo.token, at: now });
+                Some(Arrival::Pong { echo, detour }) => {
+                    let event = EchoEvent::Pong { peer: echo.target, token: echo.token, at: now };
+                    match detour {
+                        Some(_) => self.detours.report(event),
+                        None => self.detours.report_unauthenticated(event),
+                    }
                 }
                 None => {}
             }
@@ -219,6 +276,24 @@ impl DetourSocket {
     }
 }
 
+impl Pinger for DetourSocket {
+    fn ping(&self, echo: &Echo, via: Option<NodeId>) {
+        let routes = self.detours.routes();
+        if let Some(via) = via {
+            self.send_through(&routes, via, echo.target, echo);
+        } else if let Some(address) =
+            routes.neighbour(echo.target).and_then(|target| target.endpoint(self.endpoint))
+        {
+            let _ = self.send(address, &echo.encode(), None, None);
+        }
+    }
+}
+
+/// Returns whether a datagram of QUIC belongs to an established connection.
+fn has_short_header(datagram: &[u8]) -> bool {
+    datagram.first().is_some_and(|first| *first < 0x80)
+}
+
 /// Returns the contents to which a datagram of `bytes` is to be appended: those of the last batch if it fits there.
 fn batch_for(
     batches: &mut VecDeque<Batch>,
@@ -259,6 +334,9 @@ impl AsyncUdpSocket for DetourSocket {
         buffers: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
+        if let Some(handover) = &self.handover {
+            handover.receiver.register(cx.waker());
+        }
         if self.has_unwrapped.load(Relaxed) {
             return Poll::Ready(Ok(self.take_unwrapped(buffers, metas)));
         }
@@ -292,6 +370,7 @@ impl AsyncUdpSocket for DetourSocket {
 }
 
 const SENT_SEGMENTS_MAX: usize = 32;
+const HANDED_OVER_BATCHES_MAX: usize = 1_024;
 /// Less than the kernel sends with one call.
 const BATCH_BYTES_MAX: usize = 60_000;
 

@@ -1,14 +1,15 @@
 //! The state of detours that all endpoints of a node share: the routes, the limit on forwarding, and pings.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use graticule_node_base::Moment;
-use graticule_node_mesh::detour::{DetourCause, NodeId, Routes};
+use graticule_node_mesh::detour::{DetourCause, Echo, NodeId, Routes};
 use tokio::sync::mpsc;
 
 /// The control runtime sets the routes, and the endpoints follow them.
@@ -21,11 +22,13 @@ pub struct Detours {
     allowances: [Allowance; 2],
     forwarded_bytes: AtomicU64,
     dropped_bytes: AtomicU64,
+    /// The sockets of the endpoints, by their numbers.
+    sockets: Mutex<BTreeMap<u8, Weak<dyn Pinger>>>,
     events: mpsc::Sender<EchoEvent>,
     receiver: Mutex<Option<mpsc::Receiver<EchoEvent>>>,
 }
 
-/// What the control endpoint has learned from an echo.
+/// What an endpoint has learned from an echo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EchoEvent {
     Pong {
@@ -48,6 +51,12 @@ pub enum EchoEvent {
     },
 }
 
+/// The socket of an endpoint.
+pub(super) trait Pinger: Send + Sync {
+    /// Sends a ping to the target's endpoint with the same number, directly or through the node `via`.
+    fn ping(&self, echo: &Echo, via: Option<NodeId>);
+}
+
 /// A rate limit on bytes. It holds the time at which everything that has passed is paid for, in nanoseconds.
 #[derive(Debug, Default)]
 struct Allowance(AtomicU64);
@@ -61,6 +70,7 @@ impl Default for Detours {
             allowances: Default::default(),
             forwarded_bytes: AtomicU64::new(0),
             dropped_bytes: AtomicU64::new(0),
+            sockets: Mutex::default(),
             events,
             receiver: Mutex::new(Some(receiver)),
         }
@@ -76,6 +86,27 @@ impl Detours {
 
     pub fn routes(&self) -> Guard<Arc<Routes>> {
         self.routes.load()
+    }
+
+    /// Sends a ping between the endpoints with the number `endpoint`, directly or through the node `via`.
+    pub fn ping(&self, endpoint: u8, echo: &Echo, via: Option<NodeId>) {
+        let socket = self.sockets().get(&endpoint).and_then(Weak::upgrade);
+        if let Some(socket) = socket {
+            socket.ping(echo, via);
+        }
+    }
+
+    /// Returns how many workers have bound their ports.
+    pub fn workers(&self) -> u8 {
+        self.sockets().last_key_value().map_or(0, |(endpoint, _)| *endpoint)
+    }
+
+    pub(super) fn register(&self, endpoint: u8, socket: Weak<dyn Pinger>) {
+        self.sockets().insert(endpoint, socket);
+    }
+
+    fn sockets(&self) -> MutexGuard<'_, BTreeMap<u8, Weak<dyn Pinger>>> {
+        self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the events to the first caller.
@@ -101,6 +132,13 @@ impl Detours {
     /// An event that finds the queue full is lost, like its datagram could have been.
     pub(super) fn report(&self, event: EchoEvent) {
         let _ = self.events.try_send(event);
+    }
+
+    /// The same for an event that anybody could have forged, which leaves half of the queue to the others.
+    pub(super) fn report_unauthenticated(&self, event: EchoEvent) {
+        if self.events.capacity() > EVENTS_MAX / 2 {
+            self.report(event);
+        }
     }
 
     /// Counts a datagram of another node, and returns whether it may be forwarded at the given limit.

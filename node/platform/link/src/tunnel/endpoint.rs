@@ -1,7 +1,7 @@
 //! Binds QUIC endpoints, which accept and dial on the same UDP port.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ pub struct MeshPort<'a> {
 }
 
 impl MeshPort<'_> {
-    /// Like [`bind`]. Also returns the socket, which sends pings.
+    /// Like [`bind`]. Also returns the socket, for [`bind_spare`].
     pub fn bind(
         self,
         world: &World,
@@ -73,16 +73,20 @@ impl MeshPort<'_> {
             DetourSocket::new(socket, number, Arc::clone(detours), Arc::clone(&world.clock))
                 .map_err(failed)?,
         );
+        detours.register(number, Arc::<DetourSocket>::downgrade(&socket));
         let endpoint = start(world, Arc::<DetourSocket>::clone(&socket), address, server, secret, carries)
             .map_err(failed)?;
         Ok((endpoint, socket))
     }
 }
 
-/// Binds an endpoint at any free port of `address`. It only dials, and takes no detours.
-pub fn bind_spare(world: &World, address: IpAddr, secret: &TunnelSecret) -> io::Result<Endpoint> {
-    let socket = world.net.bind_udp(SocketAddr::new(address, 0))?;
-    let config = config(world, secret, socket.local_addr()?.port());
+/// Binds an endpoint at any free port beside the socket `usual`, which can have only one. It only dials.
+pub fn bind_spare(world: &World, usual: &DetourSocket, secret: &TunnelSecret) -> io::Result<Endpoint> {
+    let socket = world.net.bind_udp(SocketAddr::new(usual.local_addr()?.ip(), 0))?;
+    let port = socket.local_addr()?.port();
+    let socket =
+        usual.add_spare(socket, HashedConnectionIdGenerator::from_key(secret.connection_id_key(port)))?;
+    let config = config(world, secret, port);
     Endpoint::new_with_abstract_socket(config, None, socket, Arc::new(TokioRuntime))
 }
 

@@ -29,6 +29,8 @@ pub(super) struct PathGauges {
     /// When the path has changed, in microseconds after `created_at`; 0 once congestion control knows it.
     path_changed_micros: AtomicU64,
     may_exceed_window: AtomicBool,
+    /// Whether a large packet was sent after the last acknowledgement.
+    awaits_acknowledgement: AtomicBool,
 }
 
 impl PathGauges {
@@ -46,6 +48,7 @@ impl PathGauges {
             streams_without_credit: AtomicU32::new(0),
             path_changed_micros: AtomicU64::new(0),
             may_exceed_window: AtomicBool::new(false),
+            awaits_acknowledgement: AtomicBool::new(false),
         }
     }
 
@@ -57,6 +60,9 @@ impl PathGauges {
     /// Records that the library has sent packets with `bytes` in all, each of at most `mtu`.
     pub(super) fn sent(&self, bytes: u64, mtu: u16) {
         self.may_exceed_window.store(false, Relaxed);
+        if bytes >= LARGE_PACKET_BYTES_MIN {
+            self.awaits_acknowledgement.store(true, Relaxed);
+        }
         let overhead = bytes.div_ceil(u64::from(mtu.max(1))) * PACKET_OVERHEAD_BYTES;
         self.set_unsent(self.unsent_bytes().saturating_sub(bytes.saturating_sub(overhead)));
     }
@@ -77,6 +83,13 @@ impl PathGauges {
     pub(super) fn acknowledged(&self, now: Instant, window_bytes: u64) {
         self.acknowledged_micros.store(self.micros(now), Relaxed);
         self.window_bytes.store(window_bytes, Relaxed);
+        self.awaits_acknowledgement.store(false, Relaxed);
+    }
+
+    /// Returns whether large packets are waiting, and nothing was acknowledged after `since`.
+    pub(super) fn is_stalled_since(&self, since: Instant) -> bool {
+        self.awaits_acknowledgement.load(Relaxed)
+            && self.acknowledged_micros.load(Relaxed) < self.micros(since)
     }
 
     /// Records that packets take another path from `now` on.
@@ -172,6 +185,8 @@ impl PathGauges {
 
 /// A little more than the headers of a packet and of one frame, and the authentication tag.
 const PACKET_OVERHEAD_BYTES: u64 = 48;
+/// Smaller packets may contain only acknowledgements, which nobody acknowledges.
+const LARGE_PACKET_BYTES_MIN: u64 = 500;
 
 #[cfg(test)]
 mod tests {

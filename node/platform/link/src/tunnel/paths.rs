@@ -35,6 +35,10 @@ pub struct PathSummary {
     pub counts: TrafficCounts,
     /// The sum of their congestion windows.
     pub window_bytes: u64,
+    /// Whether this node has dialled one of them, and uses it for new requests.
+    pub is_dialled: bool,
+    /// Whether one of them has waited long for an acknowledgement.
+    pub is_stalled: bool,
 }
 
 /// Keeps a tunnel in [`Paths`] until this is dropped.
@@ -92,10 +96,14 @@ impl Paths {
 
     /// Returns the tunnels of each peer, ordered by its name.
     pub fn summaries(&self) -> Vec<PathSummary> {
+        let now = tokio::time::Instant::now().into_std();
+        let since = now.checked_sub(STALL_MIN).unwrap_or(now);
         let summary = |(node, paths): (&NodeName, &PeerPaths)| PathSummary {
             node: node.clone(),
             counts: paths.open.iter().fold(paths.closed, |counts, (gauges, _)| counts + gauges.counts()),
             window_bytes: paths.open.iter().map(|(gauges, _)| gauges.window_bytes()).sum(),
+            is_dialled: !paths.dialled_ports.is_empty(),
+            is_stalled: paths.open.iter().any(|(gauges, _)| gauges.is_stalled_since(since)),
         };
         self.lock().iter().map(summary).collect()
     }
@@ -131,4 +139,5 @@ impl Drop for PathGuard {
     }
 }
 
+const STALL_MIN: Duration = Duration::from_secs(1);
 const SILENCE_MIN: Duration = Duration::from_millis(200);

@@ -28,6 +28,7 @@ fn routes(own: u8, rate: u64) -> Routes {
         address: MeshAddress { base: at(other, 7400), workers: 2 },
         keys: vec![HopKey::new([own * other; 17])],
         via: (own + other == 4).then(|| id(2)),
+        is_cut_off: own == 1,
         whole_bytes_max: 1_200,
     };
     Routes::new(&name(own), (1..=3).filter(|other| *other != own).map(neighbour), rate)
@@ -95,14 +96,22 @@ fn envelope_in_an_envelope_is_not_forwarded_again() {
 fn ping_names_its_path_and_only_its_target_responds() {
     let in_use = Some((DetourCause::Lossy, Duration::from_millis(360)));
     let ping = Echo { kind: EchoKind::Ping, token: 7, target: id(3), in_use, tested_bytes: 1_452 };
-    let (_, through) = forwarded(&sealed(routes(1, 1).echo_through(id(2), id(3)).unwrap(), &ping.encode()));
+    let (_, through) =
+        forwarded(&sealed(routes(1, 1).echo_through(id(2), id(3), 0).unwrap(), &ping.encode()));
     for (datagram, path) in [(ping.encode(), None), (through, Some((id(1), id(2))))] {
         let routes = routes(3, 1);
         let arrival = routes.arrival(&datagram);
         assert!(matches!(arrival, Some(Arrival::Ping { echo, detour }) if echo == ping && detour == path));
     }
     assert!(routes(2, 1).arrival(&ping.encode()).is_none());
-    assert_eq!([ping.encode().len(), ping.pong().encode().len()], [1_452, 18]);
+    assert_eq!([ping.encode().len(), ping.pong().encode().len()], [1_452; 2]);
+    assert!(routes(3, 1).arrival(&ping.encode()[..1_451]).is_none(), "a pong is no longer than its ping");
+}
+
+#[test]
+fn spare_port_takes_only_the_detour_around_a_broken_path() {
+    assert_eq!(sealed(routes(1, 1).spare_departure(2, at(3, 7401)).unwrap(), PAYLOAD), first_leg());
+    assert!(routes(3, 1).spare_departure(2, at(1, 7401)).is_none());
 }
 
 proptest! {

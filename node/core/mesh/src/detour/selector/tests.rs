@@ -17,8 +17,13 @@ struct Network {
     pongs: Vec<(Moment, u64)>,
     now: Moment,
     random: u64,
-    /// Whether tunnels fail on every detour, although pings pass.
-    has_black_holes: bool,
+    /// The paths on which tunnels fail, although pings pass.
+    black_holes: Vec<Path>,
+    /// The endpoints that a path drops. There are two workers.
+    blocked: Vec<(Path, u8)>,
+    /// The delay that the tunnels add to the path that they take.
+    queue_ms: u64,
+    failed_steps: u64,
     cut_since: Option<Moment>,
     pings: usize,
     changes: usize,
@@ -36,7 +41,10 @@ impl Network {
             pongs: Vec::new(),
             now,
             random: seed,
-            has_black_holes: false,
+            black_holes: Vec::new(),
+            blocked: Vec::new(),
+            queue_ms: 0,
+            failed_steps: 0,
             cut_since: None,
             pings: 0,
             changes: 0,
@@ -71,22 +79,26 @@ impl Network {
             self.selector.handle_pong(token, now);
         }
         let path = self.selector.path();
-        let link = if self.has_black_holes && path.is_some() { CUT } else { self.links[&path] };
+        let link = if self.black_holes.contains(&path) { CUT } else { self.links[&path] };
+        self.failed_steps += u64::from(link == CUT);
         self.cut_since = (link == CUT).then(|| self.cut_since.unwrap_or(now));
         let standing = Standing {
             is_failing: self.cut_since.is_some_and(|since| now.since(since) >= Duration::from_millis(250)),
-            rtt: Duration::from_millis(if link == CUT { 90 } else { link.0 }),
+            rtt: Duration::from_millis(if link == CUT { 90 } else { link.0 + self.queue_ms }),
             loss: if link == CUT { 0.0 } else { link.1 as f32 / 200.0 },
+            has_request_trouble: link.1 > 0 || self.blocked.iter().any(|(blocked, _)| *blocked == path),
+            workers: 2,
         };
         let token = || {
             self.random =
                 self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             self.random
         };
-        for Ping { via, token } in self.selector.update(standing, &self.forwarders, token, now) {
+        for Ping { via, token, endpoint } in self.selector.update(standing, &self.forwarders, token, now) {
             let (rtt_ms, loss_percent) = self.links[&via];
+            let rtt_ms = rtt_ms + if via == path { self.queue_ms } else { 0 };
             self.pings += 1;
-            if (token >> 33) % 100 >= loss_percent {
+            if (token >> 33) % 100 >= loss_percent && !self.blocked.contains(&(via, endpoint)) {
                 self.pongs.push((now + Duration::from_millis(rtt_ms), token));
             }
         }
@@ -158,10 +170,69 @@ fn dead_peer_gets_no_detour_and_few_pings_and_is_noticed_when_it_returns() {
 #[test]
 fn forwarder_that_passes_only_pings_is_given_up() {
     let mut network = Network::new(1);
-    network.has_black_holes = true;
+    network.black_holes.push("ap-1".parse().ok());
     assert!(network.direct(CUT).run(2_000).detour().is_some());
     assert_eq!(network.run(10_000).detour(), None);
     assert_eq!(network.run(20_000).changes, 2);
+}
+
+#[test]
+fn direct_path_that_passes_only_pings_is_tried_ever_more_rarely() {
+    let mut network = Network::new(1);
+    network.black_holes.push(None);
+    assert_eq!(network.run(3_000).detour(), None);
+    assert_eq!(network.run(3_000).detour(), Some(("ap-1", DetourCause::Broken)));
+    network.failed_steps = 0;
+    // It is avoided for 30, 60, 120 and 240 s, and each trial takes about a second.
+    assert_eq!(network.run(600_000).changes, 1 + 2 * 4);
+    assert!(network.failed_steps <= 4 * 120, "{}", network.failed_steps);
+    network.black_holes.clear();
+    // The fifth avoidance, and the longest hold.
+    assert_eq!(network.run(480_000 + 80_000).detour(), None);
+}
+
+#[test]
+fn path_that_drops_the_ports_of_workers_is_left_until_they_are_open() {
+    let mut network = Network::new(1);
+    network.blocked = vec![(None, 1), (None, 2)];
+    assert_eq!(network.run(1_500).detour(), Some(("ap-1", DetourCause::Broken)));
+    assert_eq!((network.run(600_000).changes, network.detour()), (1, Some(("ap-1", DetourCause::Broken))));
+    network.blocked.clear();
+    assert_eq!(network.run(7_000).detour(), None);
+}
+
+#[test]
+fn detour_remains_if_only_the_control_port_is_repaired() {
+    let mut network = Network::new(1);
+    network.direct(CUT).run(5_000).blocked = vec![(None, 1), (None, 2)];
+    assert_eq!(network.direct((90, 0)).run(120_000).changes, 1);
+}
+
+#[test]
+fn forwarder_that_drops_the_ports_of_workers_is_replaced_by_a_slower_one() {
+    let mut network = Network::new(1);
+    network.add("au-1", 250, (500, 0));
+    network.blocked = vec![("ap-1".parse().ok(), 1), ("ap-1".parse().ok(), 2)];
+    assert_eq!(network.direct(CUT).run(5_000).detour(), Some(("au-1", DetourCause::Broken)));
+}
+
+#[test]
+fn no_detour_is_taken_for_one_blocked_port_or_for_workers_that_no_path_reaches() {
+    let via = "ap-1".parse().ok();
+    for blocked in [vec![(None, 1)], vec![(None, 2)], vec![(None, 1), (None, 2), (via.clone(), 1), (via, 2)]]
+    {
+        let mut network = Network::new(1);
+        network.blocked.clone_from(&blocked);
+        assert_eq!(network.run(60_000).changes, 0, "{blocked:?}");
+    }
+}
+
+#[test]
+fn tunnels_flee_their_own_queue_only_once() {
+    let mut network = Network::new(1);
+    network.run(10_000).queue_ms = 600;
+    assert_eq!((network.run(600_000).changes, network.detour()), (2, None));
+    assert_eq!(network.direct((1_500, 0)).run(30_000).detour(), Some(("ap-1", DetourCause::Slow)));
 }
 
 #[test]
