@@ -5,7 +5,8 @@
 //! the encoding, and datagrams in the other direction are decoded. Both sockets ignore other senders.
 //!
 //! A firewall that opens only the node's ports may filter loopback too. So the sockets are tested, and
-//! take the numbers of the first two mesh ports if datagrams do not arrive at others.
+//! take the numbers of the first two mesh ports if datagrams do not arrive at others, or else the node's
+//! own address, which a rule for the members of the fleet permits.
 //!
 //! `recv` of chitchat's socket silently skips malformed datagrams. So every message is followed by a
 //! fence, which is a valid message of a length that no other can have. If the fence is received first,
@@ -38,14 +39,19 @@ pub struct LoopbackCodec {
 }
 
 impl LoopbackCodec {
-    /// Creates a codec that binds its sockets on first use. `mesh_port` and the port after it must be
-    /// bound by then, so that the codec takes their numbers only on an address that they leave free.
-    pub fn new(mesh_port: Option<u16>) -> Self {
-        let mesh_ports = mesh_port.and_then(|port| Some([port, port.checked_add(1)?]));
+    /// Creates a codec that binds its sockets on first use. The port of the node's `mesh_address` and the one
+    /// after it must be bound by then, so that the codec takes their numbers only on an address that they leave free.
+    pub fn new(mesh_address: Option<SocketAddr>) -> Self {
         let hosts = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
-        let places = [[0, 0]].into_iter().chain(mesh_ports);
-        let places = places.flat_map(|ports| hosts.map(|host| ports.map(|port| SocketAddr::new(host, port))));
-        Self { places: places.collect(), pair: None }
+        let mut places = Vec::from(hosts.map(|host| [SocketAddr::new(host, 0); 2]));
+        if let Some(address) = mesh_address {
+            let ports = [address.port(), address.port().saturating_add(1)];
+            places.extend(hosts.map(|host| ports.map(|port| SocketAddr::new(host, port))));
+            let own = SocketAddr::new(address.ip(), 0);
+            let host = hosts[usize::from(own.is_ipv6())];
+            places.extend([[SocketAddr::new(host, address.port()), own], [own; 2]]);
+        }
+        Self { places, pair: None }
     }
 
     async fn take_pair(&mut self) -> io::Result<Pair> {

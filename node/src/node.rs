@@ -1,6 +1,6 @@
 //! Assembles a node from its parts, and starts and stops it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -236,10 +236,10 @@ impl Drop for Node {
 }
 
 impl GossipCodec {
-    fn open(self, mesh_port: u16) -> Box<dyn Codec> {
+    fn open(self, own: IpAddr, mesh_port: u16) -> Box<dyn Codec> {
         match self {
             Self::Other(codec) => codec,
-            Self::Bytes => Box::new(LoopbackCodec::new(Some(mesh_port))),
+            Self::Bytes => Box::new(LoopbackCodec::new(Some(SocketAddr::new(own, mesh_port)))),
         }
     }
 }

@@ -70,6 +70,7 @@ impl Started {
         let config = &self.resources.config;
         let others: Vec<_> = config.ingress.tcp.iter().chain(&config.waf.engines).copied().collect();
         self.resources.net.set_listeners(addresses, &others);
+        let codec = codec.open(config.mesh.advertise.ip(), addresses.mesh.port());
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
         let Recording { access_log, usage, traces } = recording;
         let shared = Arc::clone(&resources.shared);
@@ -89,8 +90,7 @@ impl Started {
             spans: traces.map(|(sender, spans)| (Arc::clone(sender.counts()), spans)),
             usage: usage.clone(),
         };
-        let Control { tasks: control, view, history } =
-            control::start(setup, codec.open(addresses.mesh.port())).await?;
+        let Control { tasks: control, view, history } = control::start(setup, codec).await?;
         let (ending, ended) = watch::channel(None);
         let mut node = Node {
             addresses,
