@@ -176,53 +176,18 @@ impl Route {
 
     /// Returns whether the route changes something and therefore requires `POST`.
     pub const fn is_change(self) -> bool {
-        matches!(
-            self,
-            Self::Drain
-                | Self::Undrain
-                | Self::Cordon
-                | Self::Uncordon
-                | Self::Forget
-                | Self::QuotaReset
-                | Self::DomainRenew
-                | Self::Purge
-                | Self::Disconnect
-                | Self::UsageAcknowledge
-                | Self::HistoryFound
-                | Self::HistoryRecover
-                | Self::HistoryChanges
-                | Self::HistoryVoters
-                | Self::HistoryHalt
-        )
+        self.effect().is_some()
     }
 
     /// Returns whether the route adds an entry to the history, and takes the parameter `no_wait`.
     pub const fn changes_history(self) -> bool {
-        matches!(
-            self,
-            Self::HistoryFound
-                | Self::HistoryRecover
-                | Self::HistoryChanges
-                | Self::HistoryVoters
-                | Self::HistoryHalt
-        )
+        matches!(self.effect(), Some(Effect::History))
     }
 
     /// Returns whether the route names the nodes that have not confirmed its change, and takes the parameter
     /// `require_all`.
     pub const fn is_confirmed_by_nodes(self) -> bool {
-        self.changes_history()
-            || matches!(
-                self,
-                Self::Drain
-                    | Self::Undrain
-                    | Self::Cordon
-                    | Self::Uncordon
-                    | Self::Forget
-                    | Self::QuotaReset
-                    | Self::Purge
-                    | Self::Disconnect
-            )
+        matches!(self.effect(), Some(Effect::Nodes | Effect::History))
     }
 
     /// Returns whether the route is available without a token and without a rate limit: probes, and
@@ -230,6 +195,37 @@ impl Route {
     pub const fn is_open(self) -> bool {
         matches!(self, Self::Health | Self::Ready | Self::OpenApi)
     }
+
+    /// Returns `None` if the route only reads.
+    const fn effect(self) -> Option<Effect> {
+        match self {
+            Self::DomainRenew | Self::UsageAcknowledge => Some(Effect::OneNode),
+            Self::Drain
+            | Self::Undrain
+            | Self::Cordon
+            | Self::Uncordon
+            | Self::Forget
+            | Self::QuotaReset
+            | Self::Purge
+            | Self::Disconnect => Some(Effect::Nodes),
+            Self::HistoryFound
+            | Self::HistoryRecover
+            | Self::HistoryChanges
+            | Self::HistoryVoters
+            | Self::HistoryHalt => Some(Effect::History),
+            _ => None,
+        }
+    }
+}
+
+/// What a route changes.
+enum Effect {
+    /// The state of one node, which no other has to confirm.
+    OneNode,
+    /// The state of several nodes, each of which confirms the order.
+    Nodes,
+    /// The history, whose new entry every node confirms.
+    History,
 }
 
 /// The functions that generate the schemas of a route.
