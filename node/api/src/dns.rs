@@ -61,6 +61,7 @@ pub struct DnsCandidate {
     pub distance_km: f64,
     /// Its `ingress.public`.
     pub addresses: Vec<IpAddr>,
-    /// `chosen`, `farther`, `not-receiving`, `cut-off` if it reaches no region that serves the tenant, or the state that makes it a last resort.
+    /// `chosen`, `farther`, `not-receiving`, `cut-off` if it reaches no region that serves the tenant,
+    /// `rules-unconfirmed` if the tenant's `unconfirmed_max` has passed there, or the state that makes it a last resort.
     pub verdict: String,
 }

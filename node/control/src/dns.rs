@@ -97,6 +97,7 @@ impl Publisher {
             self.notices.clear();
             self.reach = Reach::default();
             self.mesh.descriptions.unreached.take();
+            self.mesh.descriptions.expired_limit_ms.take();
             self.directory.take();
             self.patient_until = None;
             return None;
@@ -129,8 +130,9 @@ impl Publisher {
         }))
     }
 
-    /// Returns whether the regions that this node cannot reach have changed, and then tells all peers.
-    fn update_reach(&mut self) -> bool {
+    /// Returns whether the regions that this node cannot reach, or the tenants that it refuses, have changed, and then
+    /// tells all peers.
+    fn update_description(&mut self) -> bool {
         let shared = self.mesh.shared();
         let snapshot = shared.snapshot();
         // A firewall can let probes pass, and block the ports of all workers.
@@ -144,10 +146,16 @@ impl Publisher {
             region == snapshot.here.region || peers.any(is_reached)
         };
         let unreached = self.reach.update(&snapshot.policy.fleet, responds, self.clock.now());
-        if *self.mesh.descriptions.unreached.borrow() == unreached {
+        let tenants = if snapshot.policy.needs_confirmations { &snapshot.policy.tenants[..] } else { &[] };
+        let confirmations = shared.confirmations.current();
+        let expired = confirmations.and_then(|known| known.longest_expired_limit(tenants, self.clock.now()));
+        let expired_ms = expired.map(|limit| limit.as_millis() as u64);
+        let own = &self.mesh.descriptions;
+        if *own.unreached.borrow() == unreached && own.expired_limit_ms.get() == expired_ms {
             return false;
         }
-        self.mesh.descriptions.unreached.replace(unreached);
+        own.unreached.replace(unreached);
+        own.expired_limit_ms.set(expired_ms);
         let peers = self.mesh.links().all().into_iter().filter(|link| link.follows_descriptions());
         let notice = |link: Rc<Link>| {
             task::spawn("public addresses", notify(Rc::clone(&self.mesh), link.peer.node.clone()))
@@ -157,13 +165,13 @@ impl Publisher {
     }
 
     fn update_directory(&mut self) {
-        let has_new_reach = self.update_reach();
+        let has_changed = self.update_description();
         let shared = self.mesh.shared();
         let snapshot = shared.snapshot();
         let fleet = &snapshot.policy.fleet;
         let now = self.clock.now();
         let mut directory = self.directory.borrow_mut();
-        if (has_new_reach || directory.has_joined(&snapshot.here.node) != Some(true))
+        if (has_changed || directory.has_joined(&snapshot.here.node) != Some(true))
             && let Some(region) = fleet.region(snapshot.here.region)
         {
             directory.handle_description(&snapshot.here.node, &region.name, self.mesh.description(), now);

@@ -53,6 +53,7 @@ fn authority() -> Authority {
         addresses,
         standing: Standing::Healthy,
         unreached: BTreeSet::new(),
+        expired_limit: None,
     };
     let edges =
         vec![edge("eu", vec![[192, 0, 2, 1].into(), [1_u16; 8].into()]), edge("us", vec![OUTSIDE.into()])];

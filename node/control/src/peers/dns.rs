@@ -1,6 +1,6 @@
 //! Makes and answers calls about the zone: the public addresses of nodes, and the challenges of DNS-01.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,6 +20,8 @@ use super::{Link, Mesh};
 pub(crate) struct Descriptions {
     /// The regions that this node cannot reach.
     pub(crate) unreached: RefCell<Vec<RegionKey>>,
+    /// The longest `unconfirmed_max` that has passed at this node.
+    pub(crate) expired_limit_ms: Cell<Option<u64>>,
     /// The peers that have said in the last moment that their descriptions have changed.
     pub(crate) outdated: RefCell<BTreeSet<NodeName>>,
 }
@@ -49,6 +51,7 @@ impl Mesh {
             addresses: self.settings.public.clone(),
             has_joined: !*self.shared.readiness.joining.borrow(),
             unreached: self.descriptions.unreached.borrow().clone(),
+            expired_limit_ms: self.descriptions.expired_limit_ms.get(),
         }
     }
 

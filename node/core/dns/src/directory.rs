@@ -49,6 +49,8 @@ pub struct Edge {
     pub standing: Standing,
     /// The regions that it says it cannot reach.
     pub unreached: BTreeSet<RegionKey>,
+    /// It says that it refuses the tenants whose `unconfirmed_max` is at most this long.
+    pub expired_limit: Option<Duration>,
 }
 
 /// What probes show of a node.
@@ -93,6 +95,7 @@ impl Directory {
             addresses: addresses.into_iter().collect(),
             standing: before.as_ref().map_or(Standing::Starting, |before| before.edge.standing),
             unreached: description.unreached.into_iter().take(RegionSet::REGIONS_MAX).collect(),
+            expired_limit: description.expired_limit_ms.map(Duration::from_millis),
         };
         let last_responsive = before.as_ref().map_or(now, |before| before.last_responsive);
         let last_relaxed =

@@ -1,9 +1,10 @@
 //! Selects the addresses for a client: those of the nearest region among the allowed ones with the best standing.
 //!
-//! Nodes that reach none of the regions that serve the tenant come after all others.
+//! Nodes that reach none of the regions that serve the tenant, or whose rules are too old for it, come after all others.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use graticule_geo::{Coordinates, Country, Location};
 use graticule_node_base::resolved::Family;
@@ -26,12 +27,15 @@ pub(crate) struct Edges {
     reaches: Vec<Option<EdgeReach>>,
     /// The regions that every responding node reaches.
     reached_by_all: RegionSet,
+    /// The longest `unconfirmed_max` that has passed at any responding node.
+    expired_limit: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct EdgeReach {
     region: RegionIndex,
     reached: RegionSet,
+    expired_limit: Option<Duration>,
 }
 
 /// The addresses of one family.
@@ -74,6 +78,7 @@ impl Edges {
         let sets = responding.filter_map(|(_, reach)| Some(reach.as_ref()?.reached));
         Self {
             reached_by_all: sets.fold(all_regions(fleet), RegionSet::intersection),
+            expired_limit: reaches.iter().flatten().filter_map(|reach| reach.expired_limit).max(),
             reaches,
             places: fleet
                 .regions
@@ -98,7 +103,7 @@ impl Edges {
             return Some(Cow::default());
         }
         let allowed = profile.receivers.for_client(client);
-        if !profile.is_served_within(self.reached_by_all)
+        if (!profile.is_served_within(self.reached_by_all) || profile.has_expired(self.expired_limit))
             && let Some(addresses) = self.select_connected(profile, allowed, family, client)
         {
             return Some(addresses.into());
@@ -109,7 +114,8 @@ impl Edges {
         Some(Cow::Borrowed(&addresses.best[self.nearest(tier, client)?.position()]))
     }
 
-    /// Selects among the nodes that reach one of the tenant's regions. Returns `None` if there is no such node.
+    /// Selects among the nodes that reach one of the tenant's regions, and do not refuse it. Returns `None` if there is
+    /// no such node.
     fn select_connected(
         &self,
         profile: &Profile,
@@ -122,6 +128,7 @@ impl Edges {
             self.with_reach().filter(move |(edge, reach)| {
                 allowed.contains(reach.region)
                     && profile.is_served_within(reach.reached)
+                    && !profile.has_expired(reach.expired_limit)
                     && edge.addresses.iter().any(|address| is_of(family, address))
             })
         };
@@ -196,28 +203,31 @@ impl Edges {
             .map(|family| self.select(profile, family, location).unwrap_or_default())
             .concat();
         let allowed = profile.receivers.for_client(location);
-        let explained = self.with_reach().filter_map(|(edge, &EdgeReach { region, reached })| {
-            let origin = match location {
-                Location::Known { coordinates: Some(point), .. } => point,
-                _ => fleet.region(self.here)?.coordinates,
-            };
-            let verdict = if !allowed.contains(region) {
-                "not-receiving"
-            } else if edge.standing != Standing::Healthy {
-                edge.standing.label()
-            } else if !profile.is_served_within(reached) {
-                "cut-off"
-            } else if edge.addresses.iter().any(|address| addresses.contains(address)) {
-                "chosen"
-            } else {
-                "farther"
-            };
-            Some(ExplainedEdge {
-                edge,
-                distance_km: origin.distance(fleet.region(region)?.coordinates).0,
-                verdict,
-            })
-        });
+        let explained =
+            self.with_reach().filter_map(|(edge, &EdgeReach { region, reached, expired_limit })| {
+                let origin = match location {
+                    Location::Known { coordinates: Some(point), .. } => point,
+                    _ => fleet.region(self.here)?.coordinates,
+                };
+                let verdict = if !allowed.contains(region) {
+                    "not-receiving"
+                } else if edge.standing != Standing::Healthy {
+                    edge.standing.label()
+                } else if !profile.is_served_within(reached) {
+                    "cut-off"
+                } else if profile.has_expired(expired_limit) {
+                    "rules-unconfirmed"
+                } else if edge.addresses.iter().any(|address| addresses.contains(address)) {
+                    "chosen"
+                } else {
+                    "farther"
+                };
+                Some(ExplainedEdge {
+                    edge,
+                    distance_km: origin.distance(fleet.region(region)?.coordinates).0,
+                    verdict,
+                })
+            });
         let mut edges: Vec<_> = explained.collect();
         edges.sort_by(|one, other| one.distance_km.total_cmp(&other.distance_km));
         Explanation { location, addresses, edges }
@@ -234,6 +244,7 @@ impl EdgeReach {
         Some(Self {
             region,
             reached: others.filter_map(|(at, _)| RegionIndex::new(at)).chain([region]).collect(),
+            expired_limit: if responds { edge.expired_limit } else { None },
         })
     }
 }

@@ -38,6 +38,9 @@ pub struct Description {
     /// The regions that it cannot reach, not even over a detour. Earlier releases name none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreached: Vec<RegionKey>,
+    /// The longest `unconfirmed_max` that has passed there, in milliseconds. Earlier releases name none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired_limit_ms: Option<u64>,
 }
 
 impl Call {

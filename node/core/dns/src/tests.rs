@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_geo::{Coordinates, Location, Locator};
 use graticule_node_base::Moment;
@@ -32,6 +33,8 @@ fn policy() -> Arc<Policy> {
     );
     let mut secure = tenant("secure", "allow = ['any']");
     secure.text = [b"redirect_http = true\n", &secure.text[..]].concat();
+    let mut bank = tenant("bank", "allow = ['any']");
+    bank.text = [b"unconfirmed_max = '1m'\n", &bank.text[..]].concat();
     let split = "allow = ['country:US']\nreceive = 'allowed'\nunknown = 'refuse'
         client = [{ when = ['set:EU'], allow = ['country:FR'] }]";
     let tenants = [
@@ -40,6 +43,7 @@ fn policy() -> Arc<Policy> {
         tenant("union", "allow = ['set:EU']\nreceive = 'allowed'"),
         tenant("split", split),
         secure,
+        bank,
         tenant("berlin", "allow = ['country:DE']"),
     ];
     Arc::new(load(&Source::new("fleet.toml", fleet), &tenants).unwrap().policy)
@@ -52,19 +56,24 @@ fn server_in(here: &str, nodes: &[(&str, &str, Standing)]) -> Authority {
 
 /// Each cut is the position of a node, and the regions that it cannot reach.
 fn server_with_cuts(here: &str, nodes: &[(&str, &str, Standing)], cuts: &[(usize, &str)]) -> Authority {
-    let policy = policy();
     let edges = nodes.iter().enumerate().map(|(at, (region, addresses, standing))| Edge {
         node: format!("n{at}").parse().unwrap(),
         region: region.parse().unwrap(),
         addresses: addresses.split(' ').map(|address| address.parse().unwrap()).collect(),
         standing: *standing,
         unreached: cuts.iter().filter(|cut| cut.0 == at).flat_map(|cut| cut.1.split(' ')).map(key).collect(),
+        expired_limit: None,
     });
+    server_with_edges(here, edges.collect())
+}
+
+fn server_with_edges(here: &str, edges: Vec<Edge>) -> Authority {
+    let policy = policy();
     let seattle =
         Location::Known { country: "US".parse().unwrap(), coordinates: Coordinates::new(47.6, -122.3).ok() };
     let locator = Locator::builder().with_override("10.9.0.0/16".parse().unwrap(), seattle).build().unwrap();
     let here = policy.fleet.region_by_name(&here.parse().unwrap()).unwrap();
-    let served = ServedZone::new(Zone::new(&policy).unwrap().into(), locator.into(), here, edges.collect());
+    let served = ServedZone::new(Zone::new(&policy).unwrap().into(), locator.into(), here, edges);
     Authority { is_ready: true, served: Some(served.into()), ..Authority::default() }
 }
 
@@ -192,6 +201,31 @@ fn node_that_reaches_no_region_of_a_tenant_is_not_named_for_it() {
     let explanation = server.served.as_ref().unwrap().explain(&"berlin".parse().unwrap(), None).unwrap();
     let verdicts: Vec<_> = explanation.edges.iter().map(|edge| edge.verdict).collect();
     assert_eq!(verdicts, ["cut-off", "chosen", "farther", "farther"]);
+}
+
+#[test]
+fn node_is_not_named_for_a_tenant_whose_limit_has_passed_there_unless_no_other_is_left() {
+    let server = |expired_s: [Option<u64>; 2]| {
+        let mut edges: Vec<_> = server().served.unwrap().edges().iter().skip(1).cloned().collect();
+        for (edge, expired_s) in edges.iter_mut().zip(expired_s) {
+            edge.expired_limit = expired_s.map(Duration::from_secs);
+        }
+        server_with_edges("us", edges)
+    };
+    for (expired_s, expected) in [
+        ([None, Some(59)], "1.0.0.1"),
+        ([None, Some(60)], "1.0.0.33"),
+        ([Some(5), Some(3_600)], "1.0.0.33"),
+        ([Some(60), Some(60)], "1.0.0.1"),
+    ] {
+        let server = server(expired_s);
+        assert_eq!(values(&ask(&server, "bank", A, USA)), [expected], "{expired_s:?}");
+        assert_eq!(values(&ask(&server, "globe", A, USA)), ["1.0.0.1"], "{expired_s:?}");
+    }
+    let zone = server([None, Some(60)]).served.unwrap();
+    let explanation = zone.explain(&"bank".parse().unwrap(), None).unwrap();
+    let verdicts: Vec<_> = explanation.edges.iter().map(|edge| edge.verdict).collect();
+    assert_eq!(verdicts, ["rules-unconfirmed", "chosen"]);
 }
 
 #[test]
@@ -458,8 +492,11 @@ fn standing_follows_lasting_changes_only() {
     let mut directory = Directory::default();
     // The fleet document revokes `eu-1`, and lacks `mars`.
     for (node, region) in [("n", "de"), ("eu-1", "de"), ("m", "mars")] {
-        let description =
-            Description { addresses: vec![GERMAN_RESOLVER.into()], has_joined: true, unreached: Vec::new() };
+        let description = Description {
+            addresses: vec![GERMAN_RESOLVER.into()],
+            has_joined: true,
+            ..Description::default()
+        };
         directory.handle_description(&node.parse().unwrap(), &region.parse().unwrap(), description, START);
     }
     for (second, condition, region_load, expected) in [

@@ -1,6 +1,7 @@
 //! The names of the zone, prepared once for each policy.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_geo::Location;
 use graticule_node_base::{RegionIndex, RegionSet};
@@ -29,6 +30,7 @@ pub(crate) struct Profile {
     pub(crate) receivers: Receivers,
     /// A node that reaches none of these regions cannot get the tenant's requests served.
     pub(crate) served_in: RegionSet,
+    pub(crate) unconfirmed_max: Option<Duration>,
     /// Browsers that see an HTTPS record stop using HTTP.
     pub(crate) has_https_record: bool,
 }
@@ -63,7 +65,8 @@ impl Zone {
             let next = zone.profiles.len();
             let at = match profile.receivers {
                 Receivers::Fixed(regions) => {
-                    *shared.entry((regions, profile.served_in, profile.has_https_record)).or_insert(next)
+                    let key = (regions, profile.served_in, profile.unconfirmed_max, profile.has_https_record);
+                    *shared.entry(key).or_insert(next)
                 }
                 Receivers::ByCountry(_) => next,
             };
@@ -130,6 +133,7 @@ impl Profile {
         Self {
             receivers: Receivers::of(tenant, all),
             served_in: tenant.served_in(),
+            unconfirmed_max: tenant.unconfirmed_max,
             has_https_record: tenant.redirect_http && tenant.mode == Mode::Http,
         }
     }
@@ -137,6 +141,11 @@ impl Profile {
     /// Returns whether a node that reaches these regions can get requests served. A tenant without pools needs none.
     pub(crate) fn is_served_within(&self, reached: RegionSet) -> bool {
         self.served_in.is_empty() || !self.served_in.intersection(reached).is_empty()
+    }
+
+    /// Returns whether a node refuses the tenant if this is the longest limit that has passed there.
+    pub(crate) fn has_expired(&self, expired_limit: Option<Duration>) -> bool {
+        self.unconfirmed_max.is_some() && self.unconfirmed_max <= expired_limit
     }
 }
 

@@ -1,6 +1,8 @@
 //! When a node has last confirmed that its documents are current, and until when it may therefore serve a tenant.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_node_base::Moment;
 use graticule_node_policy::policy::{Tenant, TenantId};
@@ -52,12 +54,20 @@ impl Confirmations {
         let limit = tenant.unconfirmed_max?;
         Some(self.confirmed_at(&tenant.id).map_or(Moment::from_micros(0), |at| at + limit))
     }
+
+    /// Returns the longest limit among the `tenants` that may not be served `now`. It does not look at them while the
+    /// last confirmation is recent, and covers all.
+    pub fn longest_expired_limit(&self, tenants: &[Arc<Tenant>], now: Moment) -> Option<Duration> {
+        if self.refused.is_empty() && self.latest.is_some_and(|at| now < at + Tenant::UNCONFIRMED_MIN) {
+            return None;
+        }
+        let expired = tenants.iter().filter(|tenant| self.expiry(tenant).is_some_and(|expiry| now >= expiry));
+        expired.filter_map(|tenant| tenant.unconfirmed_max).max()
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use graticule_node_policy::policy::testing::document;
 
     use super::*;
@@ -86,6 +96,19 @@ mod tests {
         let known = known.confirmed(at(14), refused());
         assert_eq!(tenants.each_ref().map(|tenant| known.expiry(tenant)), [Some(at(15)), Some(at(19))]);
         assert_eq!(known.confirmed(at(16), []).expiry(&tenants[0]), Some(at(21)));
+    }
+
+    #[test]
+    fn longest_expired_limit_grows_with_the_age_of_the_confirmation() {
+        let patient = Tenant { unconfirmed_max: Some(Duration::from_secs(20)), ..limited("b") };
+        let tenants = [limited("a"), patient, document("free", &[&[0]])].map(Arc::new);
+        let longest = |known: &Confirmations, now| {
+            known.longest_expired_limit(&tenants, at(now)).map(|limit| limit.as_secs())
+        };
+        let known = Confirmations::default().confirmed(at(10), []);
+        assert_eq!([14, 15, 29, 30].map(|now| longest(&known, now)), [None, Some(5), Some(5), Some(20)]);
+        assert_eq!(longest(&known.confirmed(at(40), [tenants[0].id.clone()]), 40), Some(5));
+        assert_eq!(longest(&Confirmations::default(), 1), Some(20));
     }
 
     #[test]
