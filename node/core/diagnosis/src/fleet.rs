@@ -20,6 +20,7 @@ pub fn diagnose(reports: &Reports) -> Vec<Finding> {
     findings.extend(slow_regions::findings(&reports.traffic));
     findings.extend(tenants::findings(reports, &findings));
     findings.extend(reports.history.iter().flat_map(history));
+    findings.extend(absent_voters(reports));
     findings.sort_by_cached_key(|finding| {
         (Severity::of(finding), Kind::position(finding), Reverse(finding.tenants.len()), finding.key())
     });
@@ -96,6 +97,17 @@ fn history(history: &History) -> Vec<Finding> {
         findings.push(Finding { nodes: change.nodes.clone(), ..finding });
     }
     findings
+}
+
+/// Finds silent voters that no problem of a node or a region covers, because they are forgotten or have left long ago.
+fn absent_voters(reports: &Reports) -> Option<Finding> {
+    let is_absent = |voter: &&String| reports.nodes.iter().all(|node| node.name.as_str() != voter.as_str());
+    let nodes: Vec<_> = reports.history.as_ref()?.silent_voters.iter().filter(is_absent).cloned().collect();
+    let action = format!("Run `graticule voter remove {}`, and add another voter.", nodes.first()?);
+    let summary = "the history has voters that are no members".to_owned();
+    let cause = format!("no answer from {}, so it takes fewer failures to lose the majority", listed(&nodes));
+    let finding = Kind::HistoryImpaired.finding(Severity::Warning, "voters", summary, cause);
+    Some(Finding { action, nodes, ..finding })
 }
 
 /// Limits the texts of a finding, which may come from a peer, to one short line each.

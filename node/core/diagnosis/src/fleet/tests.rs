@@ -365,3 +365,16 @@ fn certificate_on_several_nodes_is_listed_once_by_urgency() {
         ]
     );
 }
+
+#[test]
+fn silent_voter_is_a_problem_of_the_history_once_it_is_no_member() {
+    let problems = |silent: &str| {
+        let leader = Some("eu-1".to_owned());
+        let history = History { leader, silent_voters: vec![silent.to_owned()], ..History::default() };
+        diagnose(&Reports { history: Some(history), ..healthy() })
+    };
+    assert_eq!(problems("us-1"), []);
+    let forgotten = problems("ap-9");
+    assert_eq!(keys(&forgotten), ["history-impaired/voters"]);
+    assert!(forgotten[0].action.contains("`graticule voter remove ap-9`"), "{forgotten:?}");
+}
