@@ -147,7 +147,7 @@ impl PlanOptions {
         }
         files.check(self.overwrite)?;
         files.notes().for_each(print_error);
-        restoration::add(draft, missing, published);
+        restoration::add(draft, missing);
         Ok(files.paths().cloned().collect())
     }
 }

@@ -7,9 +7,9 @@ use std::path::Path;
 use graticule_node_api::client;
 use graticule_node_api::history::{DocumentText, TextsQuery};
 use graticule_node_core::document::{Source, check_tenant, with_life, without_life, written_life};
-use graticule_node_core::history::DocumentPath;
+use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_core::policy::Life;
-use graticule_node_editing::{from_toml, is_managed, to_toml};
+use graticule_node_editing::{Object, from_toml, is_managed, to_toml};
 
 use super::Failure;
 use super::client::{Caller, call_as};
@@ -22,11 +22,13 @@ use super::published::PublishedDocuments;
 #[derive(Debug, Default)]
 pub(super) struct ManagedFiles(BTreeMap<DocumentPath, ManagedFile>);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct ManagedFile {
     /// Whether it says what an export has said. Otherwise somebody wrote or edited it, and expects an effect.
     is_exported: bool,
     tenant: Presence,
+    /// What the document of a missing tenant said when it was removed, if the history knows it.
+    last_text: Option<String>,
 }
 
 /// What has become of the tenant of a file.
@@ -71,9 +73,10 @@ impl ManagedFiles {
         Ok(Self(files))
     }
 
-    /// Removes and returns the files of tenants that can be restored.
-    pub(super) fn take_missing(&mut self) -> Vec<DocumentPath> {
-        self.0.extract_if(.., |_, file| file.tenant == Presence::Missing).map(|(path, _)| path).collect()
+    /// Removes and returns the files of tenants that can be restored, each with the last text of its tenant.
+    pub(super) fn take_missing(&mut self) -> Vec<(DocumentPath, Option<String>)> {
+        let missing = self.0.extract_if(.., |_, file| file.tenant == Presence::Missing);
+        missing.map(|(path, file)| (path, file.last_text)).collect()
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &DocumentPath> {
@@ -178,14 +181,16 @@ impl Evidence<'_> {
     fn judge(&self, kept: &[DocumentText]) -> ManagedFile {
         let mut earlier =
             kept.iter().filter_map(|kept| kept.text.as_deref()).chain(self.published.previous(self.path));
+        let last_text = if self.exists() { None } else { earlier.find(|text| self.is_of(text)) };
         let tenant = if self.exists() {
             Presence::Existing
-        } else if !self.published.was_published(self.path) || earlier.any(|text| self.is_of(text)) {
+        } else if !self.published.was_published(self.path) || last_text.is_some() {
             Presence::Missing
         } else {
             Presence::Erased
         };
-        ManagedFile { is_exported: self.is_in_base() || self.has_mark() && self.was_in_force(kept), tenant }
+        let is_exported = self.is_in_base() || self.has_mark() && self.was_in_force(kept);
+        ManagedFile { is_exported, tenant, last_text: last_text.map(str::to_owned) }
     }
 
     /// Returns whether the document said in the file's version what the file says.
@@ -240,6 +245,19 @@ pub(super) fn restored_text(exported: &str) -> String {
     with_life(&exported.replace("\r\n", "\n"), &life_of(exported))
 }
 
+/// Returns the text of an exported file with the suspension of its tenant's `last` text; `None` if it lifts none.
+pub(super) fn with_suspension(path: &DocumentPath, exported: &str, last: &str) -> Option<String> {
+    let is_suspended = |keys: &Object| keys.get(SUSPENDED).is_some_and(|value| *value == true);
+    let mut keys = from_toml(exported).ok()?;
+    if is_suspended(&keys) || !is_suspended(&from_toml(last).ok()?) {
+        return None;
+    }
+    keys.insert(SUSPENDED.to_owned(), true.into());
+    let DocumentKind::Tenant(id) = path.kind() else { return None };
+    // Publishing replaces the version.
+    Some(with_life(&to_toml(id.as_str(), 1, &keys), &life_of(exported)))
+}
+
 /// Returns whether two documents differ at most in their version, comments and layout.
 pub(super) fn has_same_keys(one: &str, other: &str) -> bool {
     one == other || from_toml(one).is_ok_and(|keys| from_toml(other) == Ok(keys))
@@ -249,6 +267,8 @@ pub(super) fn has_same_keys(one: &str, other: &str) -> bool {
 fn life_of(text: &str) -> Life {
     written_life(text).unwrap_or_default()
 }
+
+const SUSPENDED: &str = "suspended";
 
 #[cfg(test)]
 mod tests;

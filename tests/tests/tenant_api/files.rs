@@ -97,3 +97,29 @@ fn restore_brings_back_only_tenants_that_are_missing_and_not_erased() {
         saas.command("tenant suspend removed").await.succeeded();
     });
 }
+
+#[test]
+fn restored_tenant_keeps_a_suspension_from_after_the_export() {
+    run_test(LIMIT, async {
+        let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
+        let [key, _] = join_all(["acme", "beta"].map(|id| sign_up(&saas, id))).await.try_into().unwrap();
+        let backup = saas.published.export(OTHER, "backup").await;
+        for line in [
+            "suspend acme",
+            "remove acme",
+            "suspend beta",
+            "key revoke beta app ci",
+            "remove beta",
+            "add beta --plan pro --allow any",
+            "remove beta",
+        ] {
+            saas.command(&format!("tenant {line}")).await.succeeded();
+        }
+        let said = saas.published.apply(OTHER, &backup, &["--now", "--restore"]).await.succeeded().stderr;
+        assert!(said.contains("at their removal: tenants/acme.toml, tenants/beta.toml;"), "{said}");
+        assert!(said.contains("may return: tenants/beta.toml;"), "{said}");
+        saas.assert_everywhere("acme", Some(&key), 403).await;
+        saas.command("tenant resume acme").await.succeeded();
+        saas.assert_everywhere("acme", Some(&key), 200).await;
+    });
+}

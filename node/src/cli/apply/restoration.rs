@@ -6,25 +6,39 @@ use graticule_node_core::history::DocumentPath;
 
 use super::draft::Draft;
 use crate::cli::managed::Adoption;
-use crate::cli::managed_files::{has_same_keys, restored_text};
+use crate::cli::managed_files::{has_same_keys, restored_text, with_suspension};
 use crate::cli::output::{listed, print_error};
 use crate::cli::published::{PublishedDocuments, named_files};
 
-/// Makes the draft publish the `missing` tenants as those of the tenant API.
-pub(super) fn add(draft: &mut Draft, missing: Vec<DocumentPath>, published: &PublishedDocuments) {
+/// Makes the draft publish the `missing` tenants as those of the tenant API. Each comes with its last text, and stays
+/// suspended if that says so.
+pub(super) fn add(draft: &mut Draft, missing: Vec<(DocumentPath, Option<String>)>) {
+    let mut suspended = Vec::new();
     let mut outdated = Vec::new();
-    for path in missing {
+    for (path, last_text) in missing {
         let Some(text) = draft.texts.get_mut(&path) else { continue };
         *text = restored_text(text);
-        if published.previous(&path).is_some_and(|last| !has_same_keys(last, text)) {
-            outdated.push(path.clone());
+        if let Some(last_text) = last_text {
+            if let Some(changed) = with_suspension(&path, text, &last_text) {
+                *text = changed;
+                suspended.push(path.clone());
+            }
+            if !has_same_keys(&last_text, text) {
+                outdated.push(path.clone());
+            }
         }
         draft.restored.insert(path);
     }
+    if !suspended.is_empty() {
+        print_error(format_args!(
+            "still suspended, as at their removal: {}; `graticule tenant resume ID` lifts that",
+            listed(&suspended)
+        ));
+    }
     if !outdated.is_empty() {
         print_error(format_args!(
-            "warning: changed between the export and their removal, so revoked keys may return: {}; \
-             `graticule history rollback ID` restores the last text instead",
+            "warning: changed between the export and their removal, so revoked keys, earlier regions and earlier \
+             limits may return: {}; `graticule history rollback ID` restores the last text instead",
             listed(&outdated)
         ));
     }

@@ -40,7 +40,7 @@ fn judge(file: &str, kept: &[(u64, Option<String>)], exported: Option<&str>) -> 
     let evidence =
         Evidence { published: &published, base: base.as_ref(), path: &PATH.parse().unwrap(), text: file };
     let kept: Vec<_> = kept.filter(|_| evidence.needs_kept_texts()).collect();
-    let ManagedFile { is_exported, tenant } = evidence.judge(&kept);
+    let ManagedFile { is_exported, tenant, .. } = evidence.judge(&kept);
     (!evidence.is_in_force()).then_some((is_exported, tenant))
 }
 
