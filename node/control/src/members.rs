@@ -109,7 +109,9 @@ impl MemberStore {
             let gossiped = Arc::clone(&gossip.borrow_and_update());
             self.update(&gossiped);
             rosters.mark_unchanged();
-            if partitions.has_ended(gossiped) {
+            let has_joined = !*self.shared.readiness.joining.borrow();
+            let was_unknown = has_joined && partitions.meets_older_node(&gossiped, &self.own);
+            if partitions.has_ended(gossiped) || was_unknown {
                 self.shared.cache.write().purge_all_tenants();
             }
             tokio::select! {

@@ -1,5 +1,5 @@
 //! Notices the end of a partition that has outlasted the memory of gossip. Nodes that started on its other side may never
-//! have known this one, so its cache may have missed their purges.
+//! have known this one, so its cache may have missed their purges. The same holds if this one has started during a partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,12 @@ pub(super) struct LongPartitions {
 }
 
 impl LongPartitions {
+    /// Returns whether the next view of gossip is the first with a live node that has started before the node `own`.
+    pub(super) fn meets_older_node(&self, gossip: &View, own: &NodeName) -> bool {
+        let own = gossip.member(own).map(|own| own.announcement.generation);
+        gossip.live().any(|live| Some(live.generation) < own && self.before.member(&live.node).is_none())
+    }
+
     /// Takes the next view of gossip. Returns whether a node that it had dropped is back without having restarted.
     pub(super) fn has_ended(&mut self, gossip: Arc<View>) -> bool {
         let mut has_returned = false;
@@ -39,6 +45,23 @@ mod tests {
         let announcement =
             Announcement::new("eu-1".parse().unwrap(), "eu".parse().unwrap(), Generation(generation), mesh);
         Arc::new(View { members: [(announcement.node.clone(), Member { announcement, alive })].into() })
+    }
+
+    #[test]
+    fn only_the_first_contact_with_an_older_node_counts() {
+        let own: NodeName = "us-1".parse().unwrap();
+        let with_own = |generation| {
+            let mut gossip = View::clone(&view(generation, true));
+            let mut member = view(5, true).members.values().next().unwrap().clone();
+            member.announcement.node = own.clone();
+            gossip.members.insert(own.clone(), member);
+            Arc::new(gossip)
+        };
+        let mut partitions = LongPartitions::default();
+        assert!(!partitions.meets_older_node(&with_own(6), &own));
+        assert!(partitions.meets_older_node(&with_own(4), &own));
+        partitions.has_ended(with_own(4));
+        assert!(!partitions.meets_older_node(&with_own(4), &own));
     }
 
     #[test]
