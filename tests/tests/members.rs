@@ -35,6 +35,7 @@ fn lost_region_stays_critical_across_restarts_until_it_is_forgotten() {
         let partly = command(first, "forget eu-central-1 --require-all").await.ended_with(1);
         assert!(partly.stdout.contains("confirmed by: us-east-1, us-east-2"), "{partly:?}");
         assert!(partly.stderr.contains("eu-central-2 has not confirmed: it is down"), "{partly:?}");
+        assert!(partly.stderr.contains("the machines are gone: eu-central-1\n"), "{partly:?}");
         until_absent(second, "eu-central-2 dead").await;
 
         second.kill();

@@ -106,6 +106,11 @@ pub struct QuotaUsage {
     /// After a reset, the known nodes that have not confirmed it, also dead ones. All counts have the same list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_nodes: Option<Vec<crate::confirmation::UnconfirmedNode>>,
+    /// The nodes that were not asked, because they have left in order. One that starts again while it is cut off goes
+    /// on as before, so `require_all` fails until they are back or forgotten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub left_nodes: Vec<NodeName>,
 }
 
 /// The amounts of a quota of cost, as decimal numbers with up to 9 places.

@@ -22,6 +22,16 @@ pub struct UnconfirmedNode {
     pub error: String,
 }
 
+impl UnconfirmedNode {
+    /// Describes a node that has left in order, for a caller that requires all nodes to confirm.
+    pub fn left(node: NodeName) -> Self {
+        let error = format!(
+            "it has left, but may have started again while cut off; if it is gone for good, run `graticule forget {node}`"
+        );
+        Self { node, error }
+    }
+}
+
 /// The response to a change with `require_all` that some nodes have not confirmed. The change is not undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnconfirmedProblem {
@@ -49,5 +59,4 @@ impl UnconfirmedProblem {
 }
 
 /// Describes [`REQUIRE_ALL`].
-pub(crate) const REQUIRE_ALL_SUMMARY: &str =
-    "Waits for the end of a rollout, and fails unless all known nodes confirm the change, also dead ones";
+pub(crate) const REQUIRE_ALL_SUMMARY: &str = "Waits for the end of a rollout, and fails unless all known nodes confirm the change, also dead ones and those that have left";

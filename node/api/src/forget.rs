@@ -29,6 +29,14 @@ pub struct Forgotten {
     pub confirmed: Vec<NodeName>,
     /// The nodes that may still remember them. They learn it from their peers when they are reachable.
     pub unconfirmed: Vec<UnconfirmedForget>,
+    /// Those of `forgotten` that are still voters of the history.
+    #[serde(default)]
+    #[schemars(with = "Vec<String>")]
+    pub voters: Vec<NodeName>,
+    /// Those of `forgotten` that had not left in order, so that they may only be cut off, and still serve clients.
+    #[serde(default)]
+    #[schemars(with = "Vec<String>")]
+    pub lost: Vec<NodeName>,
 }
 
 impl Forgotten {

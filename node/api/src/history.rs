@@ -282,6 +282,11 @@ pub struct Committed {
     /// `no_wait`, and for earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_nodes: Option<Vec<UnconfirmedNode>>,
+    /// The nodes that were not asked, because they have left in order. One that starts again while it is cut off goes
+    /// on as before, so `require_all` fails until they are back or forgotten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub left_nodes: Vec<NodeName>,
 }
 
 /// The query of `GET /v1/history/unconfirmed`.

@@ -36,6 +36,11 @@ pub struct Purged {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<String>")]
     pub unknown_regions: Vec<RegionName>,
+    /// The nodes that were not asked, because they have left in order. One that starts again while it is cut off goes
+    /// on as before, so `require_all` fails until they are back or forgotten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub left_nodes: Vec<NodeName>,
 }
 
 impl Purged {

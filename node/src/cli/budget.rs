@@ -38,7 +38,8 @@ pub(super) fn run(
         } else {
             print(quotas(&usage));
         }
-        return confirmation.report(usage.first().and_then(|count| count.unconfirmed_nodes.as_deref()));
+        let left = usage.first().map_or(&[][..], |count| &count.left_nodes);
+        return confirmation.report(usage.first().and_then(|count| count.unconfirmed_nodes.as_deref()), left);
     }
     let query = BudgetQuery { tenant };
     let mut states = block_on(call_as(admin.at(), &client::budgets(&query)))??;

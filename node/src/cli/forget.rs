@@ -4,7 +4,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_api::{ForgetQuery, UnconfirmedForget, client};
 
 use super::client::{Caller, block_on, call_as};
-use super::confirmation::Confirmation;
+use super::confirmation::{Confirmation, print_unconfirmed};
 use super::output::{print, print_error, print_json};
 use super::{AdminOptions, Failure, drain};
 
@@ -32,8 +32,20 @@ pub(super) fn run(ForgetOptions { target, confirmation, admin }: &ForgetOptions)
             listed(&result.confirmed)
         ));
     }
+    if !result.lost.is_empty() {
+        print_error(format_args!(
+            "warning: a node that is only cut off still serves clients with its old rules, and no command names it any \
+             more; make sure that the machines are gone: {}",
+            listed(&result.lost)
+        ));
+    }
+    for voter in &result.voters {
+        print_error(format_args!(
+            "warning: {voter} is still a voter of the history; run `graticule voter remove {voter}`, and add another one"
+        ));
+    }
     for UnconfirmedForget { node, error } in &result.unconfirmed {
-        print_error(format!("{node} has not confirmed: {error}").replace(char::is_control, " "));
+        print_unconfirmed(node, error);
     }
     confirmation.check(result.is_complete())
 }

@@ -114,7 +114,7 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
     match &options.command {
         HistoryCommand::Found { directory, publish, admin } => found(directory, publish, admin),
         HistoryCommand::Recover { others_are_gone: _, key, confirmation, admin } => {
-            confirmation.report(block_on(recover(key, admin))??.unconfirmed_nodes.as_deref())
+            confirmation.report_entry(&block_on(recover(key, admin))??)
         }
         HistoryCommand::Halt { change, confirmation, admin } => {
             let committed = block_on(halt(*change, admin))??;
@@ -123,7 +123,7 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
             } else {
                 show(None, admin)?;
             }
-            confirmation.report(committed.unconfirmed_nodes.as_deref())
+            confirmation.report_entry(&committed)
         }
         HistoryCommand::Export { directory, admin } => {
             let published = block_on(PublishedDocuments::get_latest(admin.at()))??;
@@ -158,7 +158,7 @@ fn found(directory: &Path, publish: &PublishOptions, admin: &AdminOptions) -> Re
         print(format_args!("began the history with {} documents", history.documents.len()));
         print_error("the node at --admin is its only voter; add two more with `graticule voter add NODE`");
     }
-    publish.confirmation.report(committed.unconfirmed_nodes.as_deref())
+    publish.confirmation.report_entry(&committed)
 }
 
 async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<Committed, Failure> {

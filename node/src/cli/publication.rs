@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use graticule_node_api::history::{History, HistoryChange, NewChange, NewRevision, TextsQuery};
+use graticule_gossip_core::NodeName;
+use graticule_node_api::history::{Committed, History, HistoryChange, NewChange, NewRevision, TextsQuery};
 use graticule_node_api::{UnconfirmedNode, client};
 use graticule_node_core::history::DocumentPath;
 use serde::Serialize;
@@ -79,17 +80,19 @@ pub(super) async fn follow(
         }
         seen.clone_from(&change);
         let mut unconfirmed_nodes = None;
+        let mut left_nodes = Vec::new();
         if let Some(change) = &change {
             if change.state == ACTIVE {
-                unconfirmed_nodes = confirmation::unconfirmed_nodes(admin.at(), Some(index)).await;
+                Committed { unconfirmed_nodes, left_nodes, .. } =
+                    confirmation::ask_nodes(admin.at(), Some(index)).await;
             }
-            let progress = Some(progress(change, now, unconfirmed_nodes.as_deref()));
+            let progress = Some(progress(change, now, unconfirmed_nodes.as_deref(), &left_nodes));
             progress.iter().filter(|_| progress != last).for_each(print_error);
             last = progress;
         }
         match &change {
             Some(change) if change.state != ROLLING => {
-                return conclude(&Conclusion { change, unconfirmed_nodes }, admin.json);
+                return conclude(&Conclusion { change, unconfirmed_nodes, left_nodes }, admin.json);
             }
             Some(_) if history.leader.is_some() || history.unreachable_leader.is_some() => {
                 led = Instant::now();
@@ -131,6 +134,8 @@ struct Conclusion<'c> {
     change: &'c HistoryChange,
     #[serde(skip_serializing_if = "Option::is_none")]
     unconfirmed_nodes: Option<Vec<UnconfirmedNode>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    left_nodes: Vec<NodeName>,
 }
 
 fn conclude(conclusion: &Conclusion<'_>, json: bool) -> Result<(), Failure> {
@@ -142,9 +147,15 @@ fn conclude(conclusion: &Conclusion<'_>, json: bool) -> Result<(), Failure> {
 
 /// Describes how far a change has been rolled out. `now` means that it had no stages. `unconfirmed` is `None` if it is
 /// unknown which nodes use it.
-fn progress(change: &HistoryChange, now: bool, unconfirmed: Option<&[UnconfirmedNode]>) -> String {
+fn progress(
+    change: &HistoryChange,
+    now: bool,
+    unconfirmed: Option<&[UnconfirmedNode]>,
+    left: &[NodeName],
+) -> String {
     let reach = match unconfirmed {
-        Some([]) => "in force on all nodes".to_owned(),
+        Some([]) if left.is_empty() => "in force on all nodes".to_owned(),
+        Some([]) => "in force on all nodes that have not left".to_owned(),
         Some(nodes) => format!("published, but not confirmed by {}", confirmation::names(nodes)),
         None => "rolled out".to_owned(),
     };
@@ -217,6 +228,7 @@ mod tests {
                 &HistoryChange { reason: Some("5xx".to_owned()), ..change(4, state, nodes) },
                 false,
                 None,
+                &[],
             )
         };
         assert_eq!(said("rolling", &[]), "change 4 is published");
@@ -227,21 +239,26 @@ mod tests {
 
     #[test]
     fn change_is_in_force_on_all_nodes_only_if_all_have_confirmed() {
-        let said = |unconfirmed| progress(&change(4, "active", &[]), false, unconfirmed);
+        let said = |unconfirmed| progress(&change(4, "active", &[]), false, unconfirmed, &[]);
         let dead = [UnconfirmedNode { node: "us-1".parse().unwrap(), error: String::new() }];
         assert_eq!(said(Some(&dead[..0])), "change 4 is in force on all nodes");
         assert_eq!(said(Some(&dead[..])), "change 4 is published, but not confirmed by us-1");
         assert_eq!(said(None), "change 4 is rolled out");
+        let with_left = progress(&change(4, "active", &[]), false, Some(&[]), &["us-1".parse().unwrap()]);
+        assert_eq!(with_left, "change 4 is in force on all nodes that have not left");
     }
 
     #[test]
     fn change_is_untested_if_requests_could_have_used_it_and_none_did() {
         let mut change = change(4, "active", &[]);
-        assert!(!progress(&change, false, None).contains("untested"));
+        assert!(!progress(&change, false, None, &[]).contains("untested"));
         change.requests = 0;
-        assert!(progress(&change, false, None).contains("untested"));
-        assert!(!progress(&change, true, None).contains("untested"), "--now observes nothing");
+        assert!(progress(&change, false, None, &[]).contains("untested"));
+        assert!(!progress(&change, true, None, &[]).contains("untested"), "--now observes nothing");
         change.documents[0].removed = true;
-        assert!(!progress(&change, false, None).contains("untested"), "no request can use a removed tenant");
+        assert!(
+            !progress(&change, false, None, &[]).contains("untested"),
+            "no request can use a removed tenant"
+        );
     }
 }

@@ -3,7 +3,7 @@
 use graticule_node_api::{NewPurge, UnconfirmedPurge, client};
 
 use super::client::{block_on, call_as};
-use super::confirmation::Confirmation;
+use super::confirmation::{Confirmation, print_unconfirmed};
 use super::output::{print, print_error, print_json};
 use super::{AdminOptions, Failure};
 
@@ -47,15 +47,15 @@ pub(super) fn run(
         });
     }
     for UnconfirmedPurge { node, error } in &purged.unconfirmed {
-        print_error(format!("{node} has not confirmed: {error}").replace(char::is_control, " "));
+        print_unconfirmed(node, error);
     }
     for region in &purged.unknown_regions {
         print_error(format!("no node of region {region} is known; purge again when one is back"));
     }
     if purged.is_complete() {
-        return Ok(());
+        return confirmation.check_order(true, &purged.left_nodes);
     }
     print_error("some nodes may still serve the responses; the called node keeps trying those that it knows");
     // This is a failure without the option too.
-    confirmation.check(false).and(Err(Failure::Found))
+    confirmation.check_order(false, &purged.left_nodes).and(Err(Failure::Found))
 }

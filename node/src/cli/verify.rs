@@ -14,7 +14,7 @@ use super::output::{print, print_error, print_json};
 use super::plan::Plan;
 use super::published::PublishedDocuments;
 use super::status::history_notes;
-use super::{AdminOptions, Failure};
+use super::{AdminOptions, Failure, confirmation};
 
 /// Compare the documents of a directory with those that the nodes use.
 #[derive(Debug, clap::Args)]
@@ -22,6 +22,9 @@ pub(super) struct VerifyOptions {
     /// The directory with fleet.toml and tenants/
     #[arg(value_name = "DIR")]
     directory: PathBuf,
+    /// Fail unless all known nodes confirm the documents, also those that are down, cut off or have left
+    #[arg(long)]
+    require_all: bool,
     #[command(flatten)]
     admin: AdminOptions,
 }
@@ -53,7 +56,8 @@ pub(super) fn run(options: &VerifyOptions) -> Result<(), Failure> {
         print(drift.text(&options.directory));
         history_notes(History { leader: drift.leader.clone(), ..history }).iter().for_each(print);
     }
-    if drift.is_none() { Ok(()) } else { Err(Failure::Found) }
+    let is_confirmed = !options.require_all || confirmation::have_all_confirmed(options.admin.at())?;
+    if drift.is_none() && is_confirmed { Ok(()) } else { Err(Failure::Found) }
 }
 
 /// Compares the documents, except for the tenants that the tenant API manages.

@@ -63,7 +63,7 @@ pub(super) fn run(options: VoterOptions) -> Result<(), Failure> {
     } else {
         list(&admin, committed.index)?;
     }
-    confirmation.report(committed.unconfirmed_nodes.as_deref())
+    confirmation.report_entry(&committed)
 }
 
 /// Prints the voters once the called node has applied the entry at `index`.

@@ -134,3 +134,81 @@ fn node_without_a_majority_stops_serving_only_tenants_with_a_limit() {
         assert_eq!(refusal("/").await, None, "a node with a majority refuses nothing after its start");
     });
 }
+
+#[test]
+fn node_that_has_left_fails_whatever_requires_all_until_it_is_back_or_forgotten() {
+    run_test(LIMIT, async {
+        let mut saas = Saas::start([EU_CENTRAL, US_EAST, AP_SOUTHEAST]).await;
+        saas.call("PUT tenants/acme", on("pro")).await.has(201);
+        saas.command("tenant key add acme app --name first").await.succeeded();
+        leave(&mut saas).await;
+
+        let revoke = "tenant key revoke acme app first --require-all";
+        let said = saas.command(revoke).await.ended_with(1).stderr;
+        assert!(said.contains(&format!("run `graticule forget {ABSENT}`")), "{said}");
+        let said = saas.command(revoke).await.ended_with(2).stderr;
+        assert!(said.contains(ABSENT) && said.contains("nothing was revoked"), "{said}");
+        assert!(!said.contains("published"), "{said}");
+
+        let suspended = saas.call("PATCH tenants/acme", json!({ "suspended": true })).await.has(200);
+        assert_eq!(suspended["rollout"]["unconfirmed_nodes"], json!([]));
+        assert_eq!(suspended["rollout"]["left_nodes"], json!([ABSENT]));
+        for call in
+            ["DELETE tenants/acme/consumers/app?require_all", "POST disconnect?tenant=acme&require_all"]
+        {
+            assert_eq!(names(&saas.call(call, NONE).await.has(504)["unconfirmed_nodes"]), [ABSENT], "{call}");
+        }
+        assert!(saas.command("purge acme --all").await.succeeded().stderr.contains(ABSENT));
+
+        let exported = saas.published.export(OTHER, "exported").await;
+        let commands = [
+            "purge acme --all".to_owned(),
+            "tenant disconnect acme".to_owned(),
+            format!("verify {}", exported.display()),
+            format!("apply {} --key {}", exported.display(), saas.published.key),
+        ];
+        for command in &commands {
+            saas.command(command).await.succeeded();
+            let said = saas.command(&format!("{command} --require-all")).await.ended_with(1).stderr;
+            assert!(said.contains(&format!("{ABSENT} has not confirmed: it has left")), "{command}: {said}");
+        }
+
+        let node = saas.published.fleet.node_mut(ABSENT);
+        node.start();
+        node.until_ready().await;
+        eventually("the node is back", SOON, async || {
+            let asked = saas.call("GET history/unconfirmed", NONE).await.has(200);
+            let is_back = asked["unconfirmed_nodes"] == json!([]) && asked["left_nodes"].is_null();
+            if is_back { Ok(()) } else { Err(asked) }
+        })
+        .await;
+
+        leave(&mut saas).await;
+        let said = saas.command(&format!("forget {ABSENT} --require-all")).await.succeeded().stderr;
+        assert!(said.contains(&format!("`graticule voter remove {ABSENT}`")), "{said}");
+        assert!(!said.contains("cut off"), "{said}");
+        for command in &commands {
+            saas.command(&format!("{command} --require-all")).await.succeeded();
+        }
+        eventually("the forgotten voter is a problem", SOON, async || {
+            let problems = saas.published.fleet.node(OTHER).call(&client::problems()).await.unwrap();
+            let found = problems.iter().any(|one| one.kind == "history-impaired" && one.nodes == [ABSENT]);
+            if found { Ok(()) } else { Err(problems) }
+        })
+        .await;
+    });
+}
+
+/// Ends the node [`ABSENT`] in order, and waits until the others know it.
+async fn leave(saas: &mut Saas) {
+    let node = saas.published.fleet.node_mut(ABSENT);
+    node.signal("TERM");
+    assert!(node.until_ended(SOON).await.success());
+    for observer in [LEADER, OTHER] {
+        eventually("the node has left", SOON, async || {
+            let nodes = saas.published.fleet.node(observer).call(&client::nodes()).await.unwrap();
+            if nodes.iter().any(|node| node.state == "left") { Ok(()) } else { Err(nodes) }
+        })
+        .await;
+    }
+}

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use graticule_gossip_core::NodeName;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -89,10 +90,15 @@ pub struct Rollout {
     /// The live nodes that have not confirmed in time that they serve an active change.
     pub pending_nodes: Vec<String>,
     /// All known nodes that have not confirmed that they serve the version, also dead ones; during a rollout, every
-    /// node. Only an empty list says that it is in force everywhere. Missing for dry runs, failed rollouts, the
+    /// node. Only an empty list says that it is in force on all members. Missing for dry runs, failed rollouts, the
     /// reading of tenants, and earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unconfirmed_nodes: Option<Vec<UnconfirmedNode>>,
+    /// The nodes that were not asked, because they have left in order. One that starts again while it is cut off goes
+    /// on as before, so `require_all` fails until they are back or forgotten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub left_nodes: Vec<NodeName>,
     /// Probable mistakes in the document.
     pub warnings: Vec<FieldError>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use graticule_gossip_core::{Member, MemberState, NodeName, View};
+use graticule_gossip_core::{Announcement, Member, MemberState, NodeName, View};
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use tokio::sync::oneshot;
@@ -92,6 +92,24 @@ pub(super) fn dead_members(state: &AdminState) -> Vec<Member> {
 pub(super) fn dead_nodes(state: &AdminState) -> Vec<UnconfirmedNode> {
     let nodes = dead_members(state).into_iter().map(|member| member.announcement.node);
     nodes.map(|node| UnconfirmedNode { node, error: DEAD.to_owned() }).collect()
+}
+
+/// Returns the nodes that have left in order, and are neither back nor forgotten. Nobody can tell whether one has ended
+/// for good, or has started again where it reaches no other node.
+pub(super) fn departed(state: &AdminState) -> Vec<Announcement> {
+    let snapshot = state.shared.snapshot();
+    let view = Arc::clone(&state.view.borrow());
+    let may_return = |left: &Announcement| {
+        left.node != state.node
+            && view.member(&left.node).is_none_or(|member| member.state() == MemberState::Left)
+            && snapshot.policy.fleet.region_by_name(&left.region).is_some()
+    };
+    state.members.roster().departed().filter(may_return).collect()
+}
+
+/// Returns the names of the [`departed`] nodes.
+pub(super) fn left_nodes(state: &AdminState) -> Vec<NodeName> {
+    departed(state).into_iter().map(|left| left.node).collect()
 }
 
 /// Calls a node without a token until `read` accepts its response.

@@ -15,7 +15,7 @@ use graticule_node_link::node_state::Disconnection;
 use graticule_node_mesh::framing::AdminCall;
 use tokio::time::timeout;
 
-use super::{AdminState, access, problem, problems, remote, responses};
+use super::{AdminState, access, confirmation, problem, problems, remote, responses};
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
@@ -93,7 +93,8 @@ async fn everywhere(state: &AdminState, disconnection: &Disconnection, token: Op
     results.push((state.node.clone(), own.map_err(|problem| problem.detail)));
     results.sort();
 
-    let mut disconnected = Disconnected::default();
+    let mut disconnected =
+        Disconnected { left_nodes: confirmation::left_nodes(state), ..Disconnected::default() };
     for (node, result) in results {
         match result {
             Ok(ended) => {

@@ -1,6 +1,6 @@
 //! Forgets nodes that are gone for good, and has every other member confirm that it has saved this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -81,13 +81,15 @@ fn selected(state: &AdminState, view: &View, query: ForgetQuery) -> Result<Vec<N
         }
         (None, Some(region)) => {
             let members = view.members.iter().filter(|(_, member)| member.announcement.region == region);
-            let lost: Vec<_> =
-                members.map(|(node, _)| node).filter(|node| !is_alive(node)).cloned().collect();
+            let roster = state.members.roster();
+            let departed = roster.departed().filter(|left| left.region == region).map(|left| left.node);
+            let nodes = members.map(|(node, _)| node.clone()).chain(departed);
+            let lost: BTreeSet<_> = nodes.filter(|node| !is_alive(node)).collect();
             if lost.is_empty() {
                 let detail = format!("this node knows no node of region `{region}` that is down");
                 return Err(problem(409, "forget-refused", "No node is down", detail));
             }
-            Ok(lost)
+            Ok(lost.into_iter().collect())
         }
         _ => Err(problem(400, "bad-query", "Bad query", "expected node=NODE, or region=REGION".to_owned())),
     }
@@ -114,7 +116,11 @@ async fn at_peers(state: &AdminState, view: &View, nodes: Vec<NodeName>, token: 
         *error = error.take().or(result.err());
     }
 
-    let mut result = Forgotten { forgotten: nodes, ..Forgotten::default() };
+    let is_lost =
+        |node: &&NodeName| view.member(node).is_some_and(|member| member.state() == MemberState::Dead);
+    let lost = nodes.iter().filter(is_lost).cloned().collect();
+    let mut result =
+        Forgotten { voters: voters(state, &nodes), lost, forgotten: nodes, ..Forgotten::default() };
     for (node, error) in errors {
         match error {
             None => result.confirmed.push(node),
@@ -122,6 +128,15 @@ async fn at_peers(state: &AdminState, view: &View, nodes: Vec<NodeName>, token: 
         }
     }
     result
+}
+
+/// Returns those of `nodes` that are voters.
+fn voters(state: &AdminState, nodes: &[NodeName]) -> Vec<NodeName> {
+    let Some(history) = &state.history else { return Vec::new() };
+    let history = history.state();
+    let votes =
+        |node: &&NodeName| history.catalogue.voters().any(|voter| voter.is_voter && voter.node == **node);
+    nodes.iter().filter(votes).cloned().collect()
 }
 
 /// Has `peer` forget `nodes`. The error says why it has not confirmed.

@@ -336,7 +336,9 @@ async fn respond(state: &AdminState, requirement: Requirement, index: Result<u64
             Requirement::Nothing => None,
             _ => Some(confirm(state, history, index, requirement == Requirement::All).await?),
         };
-        Ok(Json(api::Committed { index, unconfirmed_nodes }).into_response())
+        let left_nodes =
+            if unconfirmed_nodes.is_some() { confirmation::left_nodes(state) } else { Vec::new() };
+        Ok(Json(api::Committed { index, unconfirmed_nodes, left_nodes }).into_response())
     };
     confirming.await.unwrap_or_else(problem)
 }
@@ -378,7 +380,8 @@ pub(super) async fn unconfirmed(
         let history = state.history.as_ref().ok_or_else(no_history)?;
         let index = parameters(query)?.index.unwrap_or_else(|| history.state().catalogue.index());
         let nodes = history_position::unconfirmed_nodes(&state, history, index, UNCONFIRMED_WAIT_MAX).await;
-        Ok(Json(api::Committed { index, unconfirmed_nodes: Some(nodes) }).into_response())
+        let left_nodes = confirmation::left_nodes(&state);
+        Ok(Json(api::Committed { index, unconfirmed_nodes: Some(nodes), left_nodes }).into_response())
     };
     asking.await.unwrap_or_else(problem)
 }

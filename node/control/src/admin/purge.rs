@@ -14,7 +14,7 @@ use graticule_node_api::{NewPurge, Problem, Purged, UnconfirmedPurge};
 use graticule_node_cache::{Mark, Purge};
 use graticule_node_policy::policy::{Cache, Gate, HostPattern, Tenant, TenantId};
 
-use super::{AdminState, access, problem, problems, responses};
+use super::{AdminState, access, confirmation, problem, problems, responses};
 
 mod order;
 mod retries;
@@ -104,6 +104,9 @@ async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>
         }
     }
     purged.confirmed.sort();
+    let departed = confirmation::departed(state).into_iter();
+    let is_permitted = |region| fleet.region_by_name(&region).is_some_and(|region| regions.contains(region));
+    purged.left_nodes = departed.filter_map(|left| is_permitted(left.region).then_some(left.node)).collect();
     tracing::info!(tenant = %order.tenant, confirmed = purged.confirmed.len(), unconfirmed = purged.unconfirmed.len(), "purged the cache");
     Ok(purged)
 }

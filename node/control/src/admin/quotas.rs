@@ -66,8 +66,10 @@ pub(super) async fn reset(
         inquire(state, tenant, &select(state, tenant, Some(budget), consumer)?, Call::Reset).await?;
     tracing::info!(tenant, budget, consumer, "reset a quota");
     let unconfirmed = without_reset(state).await;
+    let left_nodes = confirmation::left_nodes(state);
     for count in &mut usage {
         count.unconfirmed_nodes = Some(unconfirmed.clone());
+        count.left_nodes.clone_from(&left_nodes);
     }
     Ok(usage)
 }
@@ -154,6 +156,7 @@ async fn inquire(
                 unit: unit_shown(*unit),
                 cost,
                 unconfirmed_nodes: None,
+                left_nodes: Vec::new(),
             });
         }
     }

@@ -5,6 +5,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use graticule_gossip_core::NodeName;
 use graticule_node_api::history::Committed;
 use graticule_node_api::{
     Disconnected, Drained, Forgotten, NO_WAIT, Problem, Purged, QuotaUsage, REQUIRE_ALL, Route,
@@ -58,6 +59,12 @@ pub(super) async fn require_all(unconfirmed: Vec<UnconfirmedNode>, response: Res
     result.map_or_else(|_| problem(panicked()), |result| failure(unconfirmed, Vec::new(), &result))
 }
 
+/// Returns all nodes that make a change with `require_all` fail.
+pub(super) fn with_left(mut unconfirmed: Vec<UnconfirmedNode>, left: &[NodeName]) -> Vec<UnconfirmedNode> {
+    unconfirmed.extend(left.iter().cloned().map(UnconfirmedNode::left));
+    unconfirmed
+}
+
 /// Returns the requirement in a query, and the target without it.
 fn take(route: Route, uri: &Uri) -> Result<(Requirement, Uri), Problem> {
     let mut requirement = Requirement::Names;
@@ -88,28 +95,41 @@ fn take(route: Route, uri: &Uri) -> Result<(Requirement, Uri), Problem> {
 /// Returns the nodes that a response names as unconfirmed, and the regions of which no node is known.
 fn missing(route: Route, body: &[u8]) -> serde_json::Result<(Vec<UnconfirmedNode>, Vec<String>)> {
     let mut regions = Vec::new();
-    let nodes = match route {
+    let (nodes, left) = match route {
         Route::Purge => {
-            let Purged { unconfirmed, unknown_regions, .. } = from_slice(body)?;
+            let Purged { unconfirmed, unknown_regions, left_nodes, .. } = from_slice(body)?;
             regions.extend(unknown_regions.iter().map(|region| format!("region {region}")));
-            unconfirmed.into_iter().map(|one| UnconfirmedNode { node: one.node, error: one.error }).collect()
+            let nodes =
+                unconfirmed.into_iter().map(|one| UnconfirmedNode { node: one.node, error: one.error });
+            (nodes.collect(), left_nodes)
         }
         Route::Disconnect => {
-            let Disconnected { unconfirmed, .. } = from_slice(body)?;
-            unconfirmed.into_iter().map(|one| UnconfirmedNode { node: one.node, error: one.error }).collect()
+            let Disconnected { unconfirmed, left_nodes, .. } = from_slice(body)?;
+            let nodes =
+                unconfirmed.into_iter().map(|one| UnconfirmedNode { node: one.node, error: one.error });
+            (nodes.collect(), left_nodes)
         }
         Route::Forget => {
             let Forgotten { unconfirmed, .. } = from_slice(body)?;
-            unconfirmed.into_iter().map(|one| UnconfirmedNode { node: one.node, error: one.error }).collect()
+            let nodes =
+                unconfirmed.into_iter().map(|one| UnconfirmedNode { node: one.node, error: one.error });
+            (nodes.collect(), Vec::new())
         }
-        Route::QuotaReset => from_slice::<Vec<QuotaUsage>>(body)?
-            .pop()
-            .and_then(|usage| usage.unconfirmed_nodes)
-            .unwrap_or_default(),
-        _ if route.changes_history() => from_slice::<Committed>(body)?.unconfirmed_nodes.unwrap_or_default(),
-        _ => from_slice::<Vec<Drained>>(body)?.iter().filter_map(Drained::unconfirmed).collect(),
+        Route::QuotaReset => {
+            let usage = from_slice::<Vec<QuotaUsage>>(body)?.pop();
+            usage
+                .map(|usage| (usage.unconfirmed_nodes.unwrap_or_default(), usage.left_nodes))
+                .unwrap_or_default()
+        }
+        _ if route.changes_history() => {
+            let Committed { unconfirmed_nodes, left_nodes, .. } = from_slice(body)?;
+            (unconfirmed_nodes.unwrap_or_default(), left_nodes)
+        }
+        _ => {
+            (from_slice::<Vec<Drained>>(body)?.iter().filter_map(Drained::unconfirmed).collect(), Vec::new())
+        }
     };
-    Ok((nodes, regions))
+    Ok((with_left(nodes, &left), regions))
 }
 
 /// `result` is the JSON of the successful response.

@@ -14,7 +14,7 @@ use graticule_node_identity::signing_key::SigningKey;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::{AdminState, domains, quotas};
+use super::{AdminState, domains, quotas, requirement};
 
 mod batches;
 mod call;
@@ -99,7 +99,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
                 Some(budget) => quotas::reset(&state, tenant, budget, consumer).await?,
                 None => quotas::read(&state, tenant, consumer).await?,
             };
-            let unconfirmed = usage.first().and_then(|count| count.unconfirmed_nodes.clone());
+            let unconfirmed = usage.first().and_then(|count| {
+                Some(requirement::with_left(count.unconfirmed_nodes.clone()?, &count.left_nodes))
+            });
             return Ok(call.options.conclude(unconfirmed, Json(usage).into_response()).await);
         }
         TenantRoute::CreateKey => {

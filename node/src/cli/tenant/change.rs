@@ -78,12 +78,19 @@ impl ChangeOptions {
     }
 
     /// Names the nodes that have not confirmed a change, and fails if all have to.
-    pub(super) fn confirm<T: Changed>(&self, changed: &T) -> Result<(), Failure> {
+    fn confirm<T: Changed>(&self, changed: &T) -> Result<(), Failure> {
         match changed.rollout() {
             Some(rollout) if !rollout.dry_run => {
-                self.confirmation.report(rollout.unconfirmed_nodes.as_deref())
+                self.confirmation.report(rollout.unconfirmed_nodes.as_deref(), &rollout.left_nodes)
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Names the nodes that an earlier change has not reached, for a command that has changed nothing and fails anyway.
+    pub(super) fn name_unconfirmed(&self, rollout: &Rollout) {
+        if !rollout.dry_run {
+            self.confirmation.name(rollout.unconfirmed_nodes.as_deref(), &rollout.left_nodes);
         }
     }
 

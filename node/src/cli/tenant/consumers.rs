@@ -137,8 +137,7 @@ pub(super) fn run_consumer(command: &ConsumerCommand) -> Result<(), Failure> {
         ConsumerCommand::Remove(ConsumerChange { consumer, change }) => {
             let removal: Removal = change.request(consumer.call(TenantRoute::DeleteConsumer, ""))?;
             if !removal.existed {
-                // An earlier attempt may not have reached all nodes. The command fails in any case.
-                let _ = change.confirm(&removal);
+                change.name_unconfirmed(&removal.rollout);
                 return Err(Failure::with_cause("nothing was removed", consumer.missing("", &change.admin)));
             }
             change.report(&consumer.id, &removal)
@@ -160,8 +159,7 @@ pub(super) fn run_key(command: &KeyCommand) -> Result<(), Failure> {
         KeyCommand::Revoke { target: ConsumerChange { consumer, change }, name } => {
             let removal: Removal = change.request(consumer.call(TenantRoute::DeleteKey, name))?;
             if !removal.existed {
-                // An earlier attempt may not have reached all nodes. The command fails in any case.
-                let _ = change.confirm(&removal);
+                change.name_unconfirmed(&removal.rollout);
                 return Err(Failure::with_cause(
                     "nothing was revoked",
                     consumer.missing(name, &change.admin),

@@ -4,7 +4,7 @@ use graticule_node_api::{DisconnectQuery, UnconfirmedDisconnect, client};
 use graticule_node_core::policy::TenantId;
 
 use crate::cli::client::{block_on, call_as};
-use crate::cli::confirmation::Confirmation;
+use crate::cli::confirmation::{Confirmation, print_unconfirmed};
 use crate::cli::output::{print, print_error, print_json};
 use crate::cli::{AdminOptions, Failure};
 
@@ -34,14 +34,14 @@ pub(super) fn run(
         print(format!("ended {} {noun}; confirmed by {}", disconnected.ended, names.join(", ")));
     }
     for UnconfirmedDisconnect { node, error } in &disconnected.unconfirmed {
-        print_error(format!("{node} has not confirmed: {error}").replace(char::is_control, " "));
+        print_unconfirmed(node, error);
     }
     if disconnected.is_complete() {
-        return Ok(());
+        return confirmation.check_order(true, &disconnected.left_nodes);
     }
     print_error(
         "these nodes may still have connections of the tenant; run the command again when they are back",
     );
     // This is a failure without the option too.
-    confirmation.check(false).and(Err(Failure::Found))
+    confirmation.check_order(false, &disconnected.left_nodes).and(Err(Failure::Found))
 }

@@ -150,10 +150,10 @@ class Fleet:
             self.update(node, [peer for peer in serving if peer is not node])
 
     def forget_removed(self, contact: Node) -> None:
-        """Forgets the nodes that were removed without draining, which the others would consider lost."""
+        """Forgets the nodes that were removed, which the others would consider lost or expect back."""
         names = {node.name for node in self.nodes}
         for member in contact.get("/v1/nodes"):
-            if member.get("state") == "dead" and member["name"] not in names:
+            if member.get("state") in ("dead", "left") and member["name"] not in names:
                 try:
                     contact.command("forget", member["name"])
                     print(f"{member['name']}: forgotten, because it is down and not part of the fleet")

@@ -36,11 +36,11 @@ class Recovery(unittest.TestCase):
         Fleet.update_members(fleet, [unconfirmed, stopped])
         self.assertEqual([call.args[0].node for call in fleet.replace_revision.call_args_list], [stopped, unconfirmed])
 
-    def test_only_dead_nodes_outside_of_the_fleet_are_forgotten(self):
+    def test_only_stopped_nodes_outside_of_the_fleet_are_forgotten(self):
         states = {"eu-1": "dead", "us-1": "dead", "us-2": "alive", "us-3": "left"}
         contact = Mock(get=lambda _: [{"name": name, "state": state} for name, state in states.items()])
         Fleet.forget_removed(mock_fleet(nodes=[node()]), contact)
-        contact.command.assert_called_once_with("forget", "us-1")
+        self.assertEqual([call.args for call in contact.command.call_args_list], [("forget", "us-1"), ("forget", "us-3")])
 
     def test_new_node_waits_only_if_its_whole_region_is_drained(self):
         members = [node(is_running=False), node(), node(is_running=False, region="us")]

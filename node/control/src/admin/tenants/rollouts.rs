@@ -13,7 +13,7 @@ use super::call::Call;
 use super::refusal::Refusal;
 use super::resources::Latest;
 use super::serving;
-use crate::admin::{AdminState, confirmation};
+use crate::admin::{AdminState, confirmation, requirement};
 use crate::history::{HistoryHandle, HistoryState};
 
 /// Responds with the rollout of the change in the path.
@@ -38,7 +38,9 @@ pub(super) async fn respond(
         check_not_failed(&rollout)?;
     }
     let response = Json(&rollout).into_response();
-    Ok(call.options.conclude(rollout.unconfirmed_nodes, response).await)
+    let unconfirmed =
+        rollout.unconfirmed_nodes.map(|nodes| requirement::with_left(nodes, &rollout.left_nodes));
+    Ok(call.options.conclude(unconfirmed, response).await)
 }
 
 /// Fails for a change that was rolled back or halted.
@@ -79,6 +81,7 @@ pub(super) async fn follow(
             let serving = serving::until_served(state, tenant, rollout.version).await;
             rollout.pending_nodes = serving.pending_nodes;
             rollout.warnings.extend(serving.warning);
+            rollout.left_nodes = confirmation::left_nodes(state);
             Some(serving.unconfirmed_nodes)
         }
         RolloutState::Rolling => Some(confirmation::during_rollout(state)),

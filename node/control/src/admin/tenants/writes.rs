@@ -20,8 +20,8 @@ use super::draft::{Draft, Proposal, conflict};
 use super::refusal::{IN_PROGRESS, Refusal};
 use super::resources::Shown;
 use super::{TenantPublisher, rollouts};
-use crate::admin::AdminState;
 use crate::admin::problems::panicked;
+use crate::admin::{AdminState, requirement};
 use crate::history::{HistoryHandle, HistoryState};
 
 /// Applies an action to the target of a call.
@@ -136,7 +136,8 @@ impl<'w> Write<'w> {
             rollout = rollouts::follow(self.state, self.history, tenant, rollout, options.wait).await;
         }
         rollouts::check_not_failed(&rollout)?;
-        let unconfirmed = rollout.unconfirmed_nodes.clone();
+        let unconfirmed =
+            rollout.unconfirmed_nodes.clone().map(|nodes| requirement::with_left(nodes, &rollout.left_nodes));
         let Draft { existed, result, life, .. } = outcome.draft;
         let status = match &result {
             _ if !rollout.has_ended() => StatusCode::ACCEPTED,
