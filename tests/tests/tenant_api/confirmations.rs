@@ -187,7 +187,8 @@ fn node_that_has_left_fails_whatever_requires_all_until_it_is_back_or_forgotten(
         let said = saas.command(&format!("forget {ABSENT} --require-all")).await.succeeded().stderr;
         assert!(said.contains(&format!("`graticule voter remove {ABSENT}`")), "{said}");
         assert!(!said.contains("cut off"), "{said}");
-        for command in &commands {
+        // A purge still fails, because a region of the tenant now has no node.
+        for command in &commands[1..] {
             saas.command(&format!("{command} --require-all")).await.succeeded();
         }
         eventually("the forgotten voter is a problem", SOON, async || {

@@ -115,7 +115,7 @@ fn restored_tenant_keeps_a_suspension_from_after_the_export() {
         ] {
             saas.command(&format!("tenant {line}")).await.succeeded();
         }
-        let said = saas.published.apply(OTHER, &backup, &["--now", "--restore"]).await.succeeded().stderr;
+        let said = saas.published.apply(OTHER, &backup, &["--restore"]).await.succeeded().stderr;
         assert!(said.contains("at their removal: tenants/acme.toml, tenants/beta.toml;"), "{said}");
         assert!(said.contains("may return: tenants/beta.toml;"), "{said}");
         saas.assert_everywhere("acme", Some(&key), 403).await;
