@@ -39,7 +39,7 @@ pub struct UpstreamRequest {
     pub is_upgrade: bool,
     /// The whole body of a request for an upgrade, which is sent with the head; usually empty.
     pub upgrade_body: Bytes,
-    /// Whether it has an `Idempotency-Key`, and its tenant has declared that backends honour these.
+    /// Whether it has an `Idempotency-Key` that backends receive and honour.
     pub is_deduplicated: bool,
 }
 
@@ -50,15 +50,11 @@ impl UpstreamRequest {
         self.method.is_idempotent() || self.is_deduplicated
     }
 
-    /// Makes a request with an `Idempotency-Key` repeatable. Must be called only if the tenant has `idempotency_keys`, and
-    /// before `body` is read.
+    /// Makes the request repeatable because of its `Idempotency-Key`. Must be called before `body` is read.
     #[cold]
     pub(crate) fn honour_idempotency_key(self: &mut Rc<Self>, body: &RequestBody) {
-        // The value is a structured string, so `""` is empty too.
-        if self.headers.get("idempotency-key").is_some_and(|key| !key.is_empty() && key != b"\"\"") {
-            Rc::make_mut(self).is_deduplicated = true;
-            body.allow_repeats();
-        }
+        Rc::make_mut(self).is_deduplicated = true;
+        body.allow_repeats();
     }
 
     /// Turns a request for an upgrade into an ordinary one, as the protocol allows. Returns the body that it had.

@@ -23,7 +23,7 @@ use graticule_node_base::shared::InFlightGuard;
 use graticule_node_base::{Reason, Revocation};
 use graticule_node_http::headers::{self, Headers};
 use graticule_node_policy::gate;
-use graticule_node_policy::policy::{PoolIndex, TenantIndex};
+use graticule_node_policy::policy::{PoolIndex, Tenant, TenantIndex};
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot};
 use graticule_node_routing::retry::{Alternative, Failure, Step};
 use graticule_node_runtime::pinned_in_place;
@@ -49,6 +49,7 @@ mod failover;
 mod firewall;
 mod guards;
 mod handler;
+mod idempotency;
 mod immediate;
 mod last_message;
 mod model_responses;
@@ -241,8 +242,11 @@ impl EdgeRequest {
             }
 
             // Serve in this region, or relay.
-            self.record_decision(&snapshot, &routed, true);
             let tenant = routed.rationale.tenant.and_then(|tenant| snapshot.policy.tenant(tenant));
+            if let Err(reason) = self.review_idempotency_key(tenant.map(AsRef::as_ref)) {
+                return self.give_up(reason);
+            }
+            self.record_decision(&snapshot, &routed, true);
             let passes_on_informational =
                 tenant.is_some_and(|tenant| tenant.informational) && self.facts.informational.is_some();
             let result = if self.deadline.is_none() && !passes_on_informational {
@@ -255,18 +259,21 @@ impl EdgeRequest {
             // Fail over.
             let step = self.next_step(&snapshot, routed.decision, &result);
             match (result, step) {
-                (Ok(mut response), _) => {
-                    return match self.body.complete_upgrade(self.facts.upgrade.as_ref(), &mut response) {
-                        Ok(()) => response,
-                        Err(reason) => self.refuse(reason),
-                    };
-                }
+                (Ok(response), _) => return self.complete_upgrade(response),
                 (Err(failure), Step::Stop) => return self.give_up(failure.reason),
                 (Err(_), Step::Retry { pause: None, .. }) => {}
                 (Err(_), Step::Retry { pause: Some(pause), .. }) => {
                     Box::pin(tokio::time::sleep(pause.draw(self.gateway.random.next_u32()))).await;
                 }
             }
+        }
+    }
+
+    #[inline]
+    fn complete_upgrade(&mut self, mut response: Response<ResponseBody>) -> Response<ResponseBody> {
+        match self.body.complete_upgrade(self.facts.upgrade.as_ref(), &mut response) {
+            Ok(()) => response,
+            Err(reason) => self.refuse(reason),
         }
     }
 
@@ -300,7 +307,7 @@ impl EdgeRequest {
             .request_timeout
             .map(|timeout| self.failover.waiting_since().unwrap_or_else(Instant::now) + timeout);
         self.body.limit(limits.body_bytes_max)?;
-        if tenant.idempotency_keys {
+        if self.is_deduplicated_by(tenant) {
             self.facts.request.honour_idempotency_key(&self.body.stream);
         }
         self.record.slot().assign(snapshot, index)?;
@@ -312,6 +319,23 @@ impl EdgeRequest {
         }
         let Self { gateway, facts, gate, record, budgets, .. } = self;
         budgets.charge(Charging { gateway, facts, gate, record }, snapshot, index)
+    }
+
+    #[inline]
+    fn is_deduplicated_by(&self, tenant: &Tenant) -> bool {
+        let request = &self.facts.request;
+        tenant.idempotency_keys
+            && idempotency::is_deduplicated(tenant, &request.method, self.facts.path(), &request.headers)
+    }
+
+    /// Checks that the documents of the next attempt still pass on a key that the request relies on.
+    #[inline]
+    fn review_idempotency_key(&mut self, tenant: Option<&Tenant>) -> Result<(), Reason> {
+        if !self.facts.request.is_deduplicated || tenant.is_some_and(|tenant| self.is_deduplicated_by(tenant))
+        {
+            return Ok(());
+        }
+        idempotency::withdraw(&mut self.facts, &self.failover)
     }
 
     /// Does what the edge owes a request before it is forwarded. Returns the response if the request ends here.
@@ -477,7 +501,7 @@ impl EdgeRequest {
         let tenant = routed.rationale.tenant.filter(|_| !self.is_admitted);
         let Self { gateway, facts, record, budgets, .. } = self;
         let reason = budgets.charge_refused(gateway, &snapshot.budgets, tenant, facts, record, reason);
-        self.refuse(reason)
+        self.give_up(reason)
     }
 
     /// Refuses a request whose last decision or attempt has failed for `reason`.

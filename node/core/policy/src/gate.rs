@@ -12,6 +12,7 @@ mod credential_cache;
 mod fingerprint;
 mod forwarding;
 mod held_credential;
+mod idempotency_key;
 pub mod issuer;
 mod own_response;
 mod presented;
@@ -33,6 +34,7 @@ pub use forwarding::{
     CONSUMER, SUBJECT, add_identity, prepare_for_backend, remove_api_keys, remove_reserved_headers,
 };
 pub use held_credential::{HeldCredential, Secrets};
+pub use idempotency_key::{IDEMPOTENCY_KEY, passes_on_idempotency_key};
 pub use own_response::own_response;
 pub use presented::verified_token_field;
 pub use response::finish_response;

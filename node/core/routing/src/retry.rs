@@ -241,10 +241,21 @@ impl Retries {
         }
     }
 
-    /// Like [`refusal`](Self::refusal), for a method that is not idempotent. If a backend may have processed such a request,
+    /// Like [`refusal`](Self::refusal), for a method that is not safe. If a backend may have processed such a request,
     /// the refusal says so, whatever has happened to later attempts.
     pub fn refusal_of_write(&self, last: Reason) -> Reason {
         self.failure_in_doubt.unwrap_or_else(|| self.refusal(last))
+    }
+
+    /// Records that a node may have forwarded the request, although the attempt that has failed for `reason` counts as
+    /// unprocessed. An idempotent request leaves a node without a proof.
+    pub fn note_doubt(&mut self, reason: Reason) {
+        self.failure_in_doubt = Some(reason);
+    }
+
+    /// Returns whether a backend may have processed the request in an attempt that has failed.
+    pub fn is_in_doubt(&self) -> bool {
+        self.failure_in_doubt.is_some()
     }
 
     /// Returns whether backends have failed in an attempt.

@@ -14,7 +14,7 @@ use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve};
 
 use super::regional::CacheDuty;
 use super::relayed_gate::RelayedGate;
-use super::{cache, firewall};
+use super::{cache, firewall, idempotency};
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
 use crate::relay::EdgeNode;
 
@@ -31,6 +31,8 @@ pub struct AdmittedRelay {
     /// The stages of the tenant's request policies that remain, if it has any.
     pub(super) gate: Option<Box<RelayedGate>>,
     pub(super) cache_duty: Option<CacheDuty>,
+    /// Whether the request is safe to repeat because of its `Idempotency-Key`.
+    pub(super) is_deduplicated: bool,
     pub(super) record: Box<RequestRecord>,
 }
 
@@ -71,9 +73,12 @@ pub(super) fn relayed(
         })
     };
     let (tenant, mut pool) = select(&relayed)?;
-    if snapshot.policy.tenant(tenant).is_some_and(|tenant| is_for_another_life(tenant, head)) {
+    let document = snapshot.policy.tenant(tenant).ok_or(Reason::PolicySkew)?;
+    if is_for_another_life(document, head) {
         return Err(Reason::PolicySkew);
     }
+    idempotency::check_relayed(document, head, &path.path)?;
+    let is_deduplicated = idempotency::is_deduplicated(document, &head.method, &path.path, &head.headers);
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
     let mut gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
     let mut cache_duty = None;
@@ -106,6 +111,7 @@ pub(super) fn relayed(
         edge: Rc::clone(&edge.region),
         gate,
         cache_duty,
+        is_deduplicated,
         record,
     })
 }

@@ -135,13 +135,23 @@ impl Failover {
         self.retries.refusal(reason)
     }
 
-    /// Like [`refusal`](Self::refusal), for an HTTP request.
+    /// Like [`refusal`](Self::refusal), for an HTTP request. One that may have changed something is not refused as untried.
     pub(super) fn refusal_of(&self, facts: &RequestFacts, reason: Reason) -> Reason {
-        if facts.request.method.is_idempotent() {
+        if facts.request.method.is_safe() {
             self.refusal(reason)
         } else {
             self.retries.refusal_of_write(reason)
         }
+    }
+
+    /// Records that a node which has failed for `reason` may have forwarded the request.
+    pub(super) fn note_doubt(&mut self, reason: Reason) {
+        self.retries.note_doubt(reason);
+    }
+
+    /// Returns whether a backend may have processed the request.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.retries.is_in_doubt()
     }
 
     pub(super) fn tried_peers(&self) -> &[PeerId] {

@@ -1,5 +1,6 @@
 //! Sends a client's request to a node of another region.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use graticule_node_base::{Reason, RegionIndex};
@@ -15,7 +16,7 @@ use graticule_node_routing::retry::Failure;
 use super::edge_gate::EdgeGate;
 use super::failover::Failover;
 use super::parse::{CacheStage, RequestFacts};
-use super::{AttemptResult, responses};
+use super::{AttemptResult, idempotency, responses};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, Slot};
 use crate::informational::InformationalSender;
@@ -55,19 +56,21 @@ impl RelayAttempt<'_> {
             // Only the body shows whether the peer has a usable provider.
             gateway.buffers.keep(self.body, &tenant.id);
         }
-        let may_leave = || {
-            self.failover.has_other_node(gateway, tenant, region)
-                || self.failover.has_other_region(gateway, self.facts, region)
-        };
-        let version = match tunnel.version() {
-            Some(version) => version,
+        let version = if let Some(version) = tunnel.version() {
+            version
+        } else {
+            let may_leave = || self.may_leave(tenant, region);
             // Boxed, because it would enlarge the future of every request.
-            None => match Box::pin(relay::session(&tunnel, may_leave, gateway.settings.open_timeout)).await {
+            match Box::pin(relay::session(&tunnel, may_leave, gateway.settings.open_timeout)).await {
                 Ok(session) => session.version(),
                 Err(failure) => return Err(self.handle_failure(failure, peer, tenant)),
-            },
+            }
         };
         let protects_identity = version.protects_identity();
+        if self.facts.request.is_deduplicated && !protects_identity {
+            // Such a peer cannot read the tenant's document, so it has another one, and does not check that.
+            idempotency::withdraw(self.facts, self.failover).map_err(Failure::not_sent)?;
+        }
         let mut attested = self.gate.applied().map(|gate| {
             let mut caching = self.facts.cache.attested();
             if !protects_identity && gate.has_key_caller() {
@@ -93,16 +96,21 @@ impl RelayAttempt<'_> {
             let request = attested.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
             tenant_header::add_life(&mut request.headers, life);
         }
+        if self.facts.request.is_deduplicated {
+            let request = attested.get_or_insert_with(|| UpstreamRequest::clone(&self.facts.request));
+            idempotency::announce(&mut request.headers);
+        }
         let mut head = self.tunnel_head(snapshot, tenant, rationale.client);
         if let Some(attested) = &attested {
             head.headers = &attested.headers;
         }
         let outcome = self.gate.authorizer_outcome();
+        let is_unanswered = Cell::new(false);
         let request = TunnelRequest {
             head,
             body: &*self.body,
-            is_repeatable: self.facts.request.is_repeatable(),
-            may_leave,
+            may_leave: || self.may_leave(tenant, region),
+            is_unanswered: &is_unanswered,
             open_timeout: gateway.settings.open_timeout,
             client: self.slot.client(),
             informational,
@@ -110,7 +118,12 @@ impl RelayAttempt<'_> {
         };
         let result =
             relay::send(&gateway.world, &tunnel, request, |at| gateway.shared.peers.suspect(peer, at)).await;
-        let response = result.map_err(|failure| self.handle_failure(failure, peer, tenant))?;
+        let response = result.map_err(|failure| {
+            if is_unanswered.get() {
+                self.failover.note_doubt(failure.reason);
+            }
+            self.handle_failure(failure, peer, tenant)
+        })?;
         if is_for_model {
             self.body.stop_keeping();
             if let Some(provider) = responses::marked_provider(response.headers()) {
@@ -137,6 +150,12 @@ impl RelayAttempt<'_> {
         if let Some(gate) = self.gate.applied() {
             gate.remove_withheld_headers(&mut request.headers);
         }
+    }
+
+    /// Returns whether another node of `region`, or another region, could serve the request.
+    fn may_leave(&self, tenant: &Tenant, region: RegionIndex) -> bool {
+        self.failover.has_other_node(self.gateway, tenant, region)
+            || self.failover.has_other_region(self.gateway, self.facts, region)
     }
 
     fn is_for_model(&self) -> bool {

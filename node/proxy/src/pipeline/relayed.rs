@@ -43,10 +43,20 @@ impl RelayHandler for Gateway {
         body: RequestBody,
         informational: Option<InformationalSender>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, Reason>> {
-        let AdmittedRelay { snapshot, tenant, pool, client, edge, gate, cache_duty, mut record } = admission;
+        let AdmittedRelay {
+            snapshot,
+            tenant,
+            pool,
+            client,
+            edge,
+            gate,
+            cache_duty,
+            is_deduplicated,
+            mut record,
+        } = admission;
         record.set_traffic(body.traffic());
         let mut request = parse::relayed_request(&self, head);
-        if snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.idempotency_keys) {
+        if is_deduplicated {
             request.honour_idempotency_key(&body);
         }
         record.describe(|| LoggedHead {

@@ -1,9 +1,10 @@
 //! Sends a request through a tunnel, and waits for the head of the response.
 //!
 //! A missing `accepted` does not show that the peer lacks the request. So once a request whose method is not idempotent has
-//! been written, it counts as processed unless the peer proves otherwise.
+//! been written, it counts as processed unless the peer proves otherwise. One with an `Idempotency-Key` waits as long as any
+//! other, because a backend rejects a repeat while it still processes the first attempt.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -38,10 +39,11 @@ use crate::message::Response;
 pub struct TunnelRequest<'a, M> {
     pub head: RequestHeadRef<'a>,
     pub body: &'a RequestBody,
-    /// Whether the request may be sent again although a backend may have processed it.
-    pub is_repeatable: bool,
     /// Returns whether the request could and should be sent elsewhere if this peer does not respond.
     pub may_leave: M,
+    /// Is set if an idempotent request leaves a peer that has neither accepted nor refused it. Its failure then counts as
+    /// unprocessed, although a backend may have it.
+    pub is_unanswered: &'a Cell<bool>,
     /// How long the request waits for a free stream in the tunnel.
     pub open_timeout: Duration,
     /// The client that sent it.
@@ -53,9 +55,9 @@ pub struct TunnelRequest<'a, M> {
 }
 
 impl<M: Fn() -> bool> TunnelRequest<'_, M> {
-    /// Returns whether the request can be sent elsewhere, whatever this peer has done with it.
+    /// Returns whether the request can be sent elsewhere at once, whatever this peer is doing with it.
     fn can_be_repeated_elsewhere(&self) -> bool {
-        self.body.replay(self.is_repeatable) == Replay::Always && (self.may_leave)()
+        self.body.replay(self.head.method.is_idempotent()) == Replay::Always && (self.may_leave)()
     }
 }
 
@@ -147,7 +149,9 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
             suspect();
             // Boxed, because they would enlarge the future of every request.
             if self.request.head.method.is_idempotent() {
-                Box::pin(self.late_frame(clock)).await?
+                Box::pin(self.late_frame(clock))
+                    .await
+                    .inspect_err(|_| self.request.is_unanswered.set(true))?
             } else {
                 Box::pin(self.late_frame_of_write()).await?
             }
@@ -161,8 +165,11 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
                 Err(Failure::unprocessed(self.exact_reason(reason).await))
             }
             Err(error) if error.is_after_accepted() => Err(Failure::sent(Reason::BackendFailed)),
-            _ if self.request.head.method.is_idempotent() => Err(UNSENT),
             Err(error) if error.is_before_accepted() => Err(UNSENT),
+            _ if self.request.head.method.is_idempotent() => {
+                self.request.is_unanswered.set(true);
+                Err(UNSENT)
+            }
             Err(error) if error.is_tunnel_lost() => Err(Box::pin(self.failure_of_lost_write()).await),
             Ok(_) | Err(_) => Err(LOST),
         }
@@ -171,9 +178,6 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
     /// Waits for the late first frame of a request whose method is not idempotent. It stays on its stream, because the peer
     /// may have it, and QUIC delivers it once if the peer or the path recovers.
     async fn late_frame_of_write(&mut self) -> Result<FirstFrame, Failure> {
-        if self.request.can_be_repeated_elsewhere() {
-            return Err(TIMED_OUT);
-        }
         let Self { tunnel, session, stream, reader, .. } = self;
         let mut proof = pin!(seal::is_unprocessed(tunnel, session, *stream));
         tokio::select! {
@@ -192,9 +196,6 @@ impl<M: Fn() -> bool> Exchange<'_, M> {
                 Some(first) if self.stream.index() >= first => Failure::unprocessed(Reason::Draining),
                 _ => LOST,
             };
-        }
-        if self.request.can_be_repeated_elsewhere() {
-            return LOST;
         }
         let proof = timeout(PROOF_TIMEOUT, seal::is_unprocessed(self.tunnel, self.session, self.stream));
         if proof.await == Ok(true) { REPLACED } else { LOST }

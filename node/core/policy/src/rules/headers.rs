@@ -95,7 +95,7 @@ impl GateRoute {
     }
 
     /// Returns the names of the request headers whose values clients cannot choose.
-    fn controlled_request_headers(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn controlled_request_headers(&self) -> impl Iterator<Item = &str> {
         self.named_request_headers().chain(self.withheld_headers.iter().map(AsRef::as_ref))
     }
 }

@@ -108,6 +108,7 @@ struct Edge {
     tunnel: Rc<Tunnel>,
     suspected: Cell<usize>,
     may_leave: bool,
+    is_unanswered: Cell<bool>,
     _serving: Option<Task>,
 }
 
@@ -126,7 +127,14 @@ impl Edge {
         let serving = server.map(|server| {
             task::spawn("serving", serve_connection(connection, "us".parse().unwrap(), server, at_node))
         });
-        Self { pair, tunnel, suspected: Cell::new(0), may_leave: true, _serving: serving }
+        Self {
+            pair,
+            tunnel,
+            suspected: Cell::new(0),
+            may_leave: true,
+            is_unanswered: Cell::new(false),
+            _serving: serving,
+        }
     }
 
     async fn send(
@@ -164,8 +172,8 @@ impl Edge {
         let request = TunnelRequest {
             head,
             body: upload,
-            is_repeatable: method.is_idempotent() || headers.contains("idempotency-key"),
             may_leave: || self.may_leave,
+            is_unanswered: &self.is_unanswered,
             open_timeout: OPEN_TIMEOUT,
             client: ClientKey::of(std::net::Ipv4Addr::LOCALHOST.into()),
             informational: None,

@@ -43,11 +43,14 @@ fn post_to_a_silent_peer_waits_and_then_counts_as_processed() {
 }
 
 #[test]
-fn repeatable_post_leaves_a_silent_peer_but_may_have_been_processed() {
+fn idempotent_request_that_leaves_without_an_answer_may_have_been_processed() {
     run(async {
         let edge = Edge::of(None).await;
-        let sent = edge.send_with(&Method::POST, &nothing(), &fields(&[("idempotency-key", "7")])).await;
-        assert_eq!(sent.unwrap_err(), TIMED_OUT);
+        edge.send(&Method::DELETE, &nothing()).await.unwrap_err();
+        assert!(edge.is_unanswered.take());
+        edge.tunnel.set_connection(None);
+        edge.send(&Method::DELETE, &nothing()).await.unwrap_err();
+        assert!(!edge.is_unanswered.get(), "it was never written");
     });
 }
 

@@ -1,0 +1,52 @@
+//! Which requests are safe to repeat because of their `Idempotency-Key`.
+//!
+//! Such a request is repeatable only while every backend gets its key. The edge checks that at each attempt, and the
+//! serving node again, because their documents may differ.
+
+use std::rc::Rc;
+
+use graticule_node_base::Reason;
+use graticule_node_http::headers::{Headers, tenant_header};
+use graticule_node_mesh::framing::RequestHead;
+use graticule_node_policy::gate::{IDEMPOTENCY_KEY, passes_on_idempotency_key};
+use graticule_node_policy::policy::Tenant;
+use http::Method;
+
+use super::failover::Failover;
+use super::parse::RequestFacts;
+
+/// Returns whether the tenant's backends recognise a repeat of a request whose method is not idempotent.
+#[inline]
+pub(super) fn is_deduplicated(tenant: &Tenant, method: &Method, path: &str, headers: &Headers) -> bool {
+    // The value is a structured string, so `""` is empty too.
+    tenant.idempotency_keys
+        && !method.is_idempotent()
+        && headers.get(IDEMPOTENCY_KEY).is_some_and(|key| !key.is_empty() && key != b"\"\"")
+        && passes_on_idempotency_key(tenant, path)
+}
+
+/// Stops treating a request as repeatable, because the next backend may not get its key. Fails if another one may
+/// already have the request.
+#[cold]
+pub(super) fn withdraw(facts: &mut RequestFacts, failover: &Failover) -> Result<(), Reason> {
+    if failover.is_in_doubt() {
+        return Err(Reason::PolicySkew);
+    }
+    Rc::make_mut(&mut facts.request).is_deduplicated = false;
+    Ok(())
+}
+
+/// Tells a serving node that the edge relies on the key. No client can add or remove this line.
+pub(super) fn announce(headers: &mut Headers) {
+    headers.append(tenant_header::NAME, RELIES_ON_KEY);
+}
+
+/// Fails if the edge relies on a key that this node would not pass on.
+#[inline]
+pub(super) fn check_relayed(tenant: &Tenant, head: &RequestHead, path: &str) -> Result<(), Reason> {
+    let is_relied_on = !head.method.is_idempotent()
+        && head.headers.get_all(tenant_header::NAME).any(|line| line == RELIES_ON_KEY.as_bytes());
+    if is_relied_on && !passes_on_idempotency_key(tenant, path) { Err(Reason::PolicySkew) } else { Ok(()) }
+}
+
+const RELIES_ON_KEY: &str = "+idempotency-key";
