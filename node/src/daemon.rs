@@ -3,16 +3,17 @@
 use std::io::Read;
 use std::path::PathBuf;
 
-use graticule_node_control::telemetry;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::shutdown::ShutdownInput;
+use graticule_node_admin::telemetry;
+use graticule_node_cli::client::block_on;
+use graticule_node_cli::{Failure, environment, output};
+use graticule_node_config::config::NodeConfig;
 use graticule_node_link::tunnel::ShutdownReason;
+use graticule_node_mesh::shutdown::ShutdownInput;
 use graticule_node_runtime::world::{InheritedSockets, Supervisor, SupervisorNotification, World};
 use rustls::crypto::aws_lc_rs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::client::block_on;
-use super::{Failure, descriptors, environment, output};
+use crate::daemon::descriptors;
 use crate::node::{Node, StartError};
 
 mod settings;

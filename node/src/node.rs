@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
-use graticule_node_control::telemetry::AccessLog;
+use graticule_node_admin::telemetry::AccessLog;
+use graticule_node_config::config::NodeConfig;
 use graticule_node_control::usage::UsageLog;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::Diagnostic;
-use graticule_node_link::node_state::{DrainControl, NodeState, Phase};
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
-use graticule_node_runtime::task::Task;
-pub use graticule_node_runtime::task::Threads;
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_runtime::task::{Task, Threads};
 use graticule_node_runtime::world::{InheritedSockets, World};
+use graticule_node_state::{DrainControl, NodeState, Phase};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 

@@ -17,7 +17,7 @@ mod seeds;
 mod show;
 mod source;
 
-use graticule::cli::output::{self, Failure};
+use graticule_node_cli::output::{self, Failure};
 
 /// Simulates failures with the production node in a deterministic environment.
 #[derive(Debug, Parser)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use graticule::world::sha256;
+use graticule_node_runtime::world::sha256;
 
 /// Returns the API key that a scenario calls `name`. It is the same for every seed.
 pub(crate) fn api_key(consumer: &str, name: &str) -> String {

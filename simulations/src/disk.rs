@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use graticule::world::{Disk, DiskFile};
+use graticule_node_runtime::world::{Disk, DiskFile};
 use rand::Rng;
 
 mod unsynced;

@@ -5,7 +5,7 @@
 use std::fmt::Write;
 use std::io;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use rand::Rng;
 use rand::rngs::SmallRng;
 

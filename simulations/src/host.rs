@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule::world::World;
+use graticule_node_runtime::world::World;
 use rand::Rng;
 
 use crate::clock::HostClock;

@@ -5,11 +5,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use graticule::documents::Documents;
-use graticule::world::{Disk, World};
-use graticule_node_core::document::{Diagnostic, LoadedDocuments, Source};
-use graticule_node_core::policy::{Tenant, TenantIndex};
-use graticule_node_core::{Policy, RegionSet};
+use graticule_node_base::RegionSet;
+use graticule_node_control::documents::Documents;
+use graticule_node_policy::document::LoadedDocuments;
+use graticule_node_policy::policy::{Policy, Tenant, TenantIndex};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
+use graticule_node_runtime::world::{Disk, World};
 use toml::{Table, Value};
 
 use crate::plan::RegionPlan;

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule::task;
+use graticule_node_runtime::task;
 use tokio::time::{Instant, sleep};
 
 use crate::outcome::Outcome;

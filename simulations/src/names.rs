@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use graticule::world::{NameRecord, Names};
-use graticule_node_core::pool::Resolved;
+use graticule_node_base::resolved::Resolved;
+use graticule_node_runtime::world::{NameRecord, Names};
 
 /// The table of names. Clones share the same table.
 #[derive(Debug, Clone, Default)]

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use graticule::world::{Listener, Net, Stream};
+use graticule_node_runtime::world::{Listener, Net, Stream};
 
 use crate::network::{HostBoot, Network, tcp, udp};
 

@@ -8,12 +8,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Waker};
 
-use graticule_node_core::Moment;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
-
+use graticule_node_shared::Moment;
 use link::{Delivery, Links};
 use tcp::{Segment, Tcp};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
 use udp::{Datagram, Udp};
 
 mod bindings;

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use graticule::task::{self, Task};
+use graticule_node_runtime::task::{self, Task};
 use tokio::task::LocalSet;
 use tracing::Instrument;
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule::world::Chance;
+use graticule_node_runtime::world::Chance;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use graticule::world::sha256;
+use graticule_node_runtime::world::sha256;
 use serde::Serialize;
 
 use crate::outcome::{Outcome, TRACE_LEGEND};

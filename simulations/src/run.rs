@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::sync::Once;
 use std::time::Duration;
 
-use graticule::task;
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
+use graticule_node_runtime::task;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Simulation;

@@ -5,9 +5,9 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use graticule::task;
-use graticule::world::World;
 use graticule_gossip::{EnvelopeStore, MessageTotals};
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::World;
 use serde::Serialize;
 use tokio::time::sleep;
 

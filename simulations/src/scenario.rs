@@ -7,8 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_core::document::reading::{Diagnostics, Location, Text, parse};
-use graticule_node_core::document::{Diagnostic, Source};
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
+use graticule_node_reader::toml_tree::parse;
 
 use crate::imported::Call;
 use crate::plan::FleetPlan;

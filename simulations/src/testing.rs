@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule::world::{IncomingConnection, Listener, Stream};
 use graticule_geo::Coordinates;
-use graticule_node_core::document::{Diagnostic, Source};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
+use graticule_node_runtime::world::{IncomingConnection, Listener, Stream};
 use quinn::AsyncUdpSocket;
 use quinn::udp::{RecvMeta, Transmit};
 

@@ -8,9 +8,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule::task;
 use graticule_geo::Coordinates;
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
+use graticule_node_runtime::task;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{AcmeCa, AcmeStep, CaFault, ChallengeKind, Fleet, Machine, TenantPlan};
 use graticule_sim::run::{Tamper, run, run_tampered};

@@ -5,8 +5,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use graticule::task;
 use graticule_node_api::NewPurge;
+use graticule_node_runtime::task;
 use graticule_sim::fleet::Fleet;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;

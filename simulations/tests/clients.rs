@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::outcome::{Bucket, Outcome, TraceLine, TunnelChange};
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;

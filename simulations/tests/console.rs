@@ -74,7 +74,7 @@ async fn lose_region(simulation: Simulation) -> Seen {
     let world = fleet.machine("eu-central-1").unwrap().host().world();
     let stream = world.net.connect(address).await.unwrap();
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
-    let _connection = graticule::task::spawn("console", async move { drop(connection.await) });
+    let _connection = graticule_node_runtime::task::spawn("console", async move { drop(connection.await) });
     let path = "/v1/watch?lists=nodes,regions,status,tunnels";
     let request = Request::get(path).header("host", "localhost").body(Empty::<Bytes>::new()).unwrap();
     let mut messages = Messages::new(sender.send_request(request).await.unwrap().into_body());

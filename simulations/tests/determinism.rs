@@ -5,7 +5,7 @@
 
 use std::process::Command;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::outcome::Outcome;
 use graticule_sim::report;
 use graticule_sim::run::run;

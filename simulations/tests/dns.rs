@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use graticule_node_api::Domains;
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{CaFault, ChallengeKind, DetourPlan, Fleet, Machine};
 use graticule_sim::scenario::Scenario;

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::outcome::Outcome;
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::Link;
 use graticule_sim::outcome::Outcome;
 use graticule_sim::run::run;

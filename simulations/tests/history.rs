@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::outcome::{Outcome, TraceLine};
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;

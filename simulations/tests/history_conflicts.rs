@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use graticule::world::Disk;
 use graticule_geo::Coordinates;
 use graticule_node_api::client;
 use graticule_node_api::history::{History, VoterQuery};
+use graticule_node_runtime::world::Disk;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{Fleet, FleetPlan, Machine, RegionPlan, TenantPlan};
 use tokio::time::sleep;

@@ -7,9 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule::task;
 use graticule_geo::Coordinates;
-use graticule_node_core::mesh::Condition;
+use graticule_node_mesh::mesh::Condition;
+use graticule_node_runtime::task;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{Fleet, FleetPlan, RegionPlan, TenantPlan};
 use tokio::time::{Instant, sleep, timeout};

@@ -5,9 +5,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use graticule::world::Disk;
 use graticule_geo::Coordinates;
 use graticule_node_api::{DrainQuery, ForgetQuery, client};
+use graticule_node_runtime::world::Disk;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{DetourPlan, Fleet, FleetPlan, RegionPlan, TenantPlan};
 use tokio::time::sleep;

@@ -10,12 +10,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule::node_state::NodeState;
-use graticule::task;
-use graticule_node_core::document::Source;
-use graticule_node_core::mesh::{Condition, MeshState};
-use graticule_node_core::policy::{DocumentVersion, Permission, Policy};
-use graticule_node_core::{RegionIndex, Snapshot};
+use graticule_node_base::RegionIndex;
+use graticule_node_mesh::mesh::{Condition, MeshState};
+use graticule_node_policy::policy::{DocumentVersion, Permission, Policy};
+use graticule_node_reader::source::Source;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task;
+use graticule_node_state::NodeState;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::Fleet;
 use graticule_sim::outcome::Outcome;

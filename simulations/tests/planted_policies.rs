@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule::task;
-use graticule_node_core::document::Source;
-use graticule_node_core::policy::{DocumentVersion, Policy, Tenant};
+use graticule_node_policy::policy::{DocumentVersion, Policy, Tenant};
+use graticule_node_reader::source::Source;
+use graticule_node_runtime::task;
 use graticule_sim::fleet::Fleet;
 use graticule_sim::outcome::Outcome;
 use graticule_sim::run::{Tamper, run_tampered};

@@ -1,6 +1,6 @@
 //! Tests of request policies that the shipped scenarios do not use: a history, networks and header rules.
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;
 

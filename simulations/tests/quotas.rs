@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::outcome::Outcome;
 use graticule_sim::run::run_tampered;
 use graticule_sim::scenario::Scenario;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::run::run;
 use graticule_sim::scenario::Scenario;
 

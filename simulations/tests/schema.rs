@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::Path;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_sim::generated;
 use graticule_sim::scenario::{Scenario, schema};
 use serde_json::Value;

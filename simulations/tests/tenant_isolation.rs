@@ -8,10 +8,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use graticule::task::{self, Task};
-use graticule::world::{Stream, sha256};
 use graticule_geo::Coordinates;
-use graticule_node_core::policy::Digest;
+use graticule_node_policy::policy::Digest;
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::{Stream, sha256};
 use graticule_sim::fleet::{Answer, Fleet, FleetPlan, RegionPlan, TenantPlan};
 use graticule_sim::{Process, Simulation};
 use http_body_util::Full;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_geo::Coordinates;
-use graticule_node_core::mesh::Condition;
+use graticule_node_mesh::mesh::Condition;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{Answer, DetourPlan, Fleet, FleetPlan, ReceivedRequest, RegionPlan, TenantPlan};
 use http::{Method, Request};

@@ -14,7 +14,7 @@ from openai.types.beta import response_create_params as beta_response_create_par
 from openai.types.chat import completion_create_params
 from openai.types.responses import response_create_params
 
-TABLE = Path(__file__).parents[2] / "node/core/models/src/request/fields.txt"
+TABLE = Path(__file__).parents[2] / "node/features/models/core/src/request/fields.txt"
 REFUSED = {"state", "routing", "account"}
 REQUESTS = [
     ("/chat/completions", completion_create_params.CompletionCreateParams),

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use graticule_local_fleet::wan::Relays;
 use graticule_local_fleet::{self as local_fleet, PeerAddresses, Settings, fleet_document, link_between};
 use graticule_node_api::{Why, WhyQuery, client};
-use graticule_node_identity::{IdentityFiles, ca};
+use graticule_node_tls::identity::{IdentityFiles, ca};
 use tempfile::TempDir;
 
 use crate::certificates::self_signed;

@@ -37,7 +37,7 @@ pub use configurable_backend::{BackendBehaviour, BackendProtocol, ConfigurableBa
 pub use fleet::{AdditionalNode, Fleet};
 pub use fleet_with_history::FleetWithHistory;
 pub use graticule_local_fleet::{AP_SOUTHEAST, EU_CENTRAL, Region, US_EAST};
-pub use graticule_node_identity::IdentityFiles as Certificate;
+pub use graticule_node_tls::identity::IdentityFiles as Certificate;
 pub use issuer::Issuer;
 pub use load::{Load, Outcome, Step, expect_all_served};
 pub use node::{Node, resident_bytes};

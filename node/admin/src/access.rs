@@ -11,10 +11,10 @@ use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{List, Problem, Route, Session};
-use graticule_node_base::Moment;
 use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_policy::policy::TenantId;
+use graticule_node_shared::Moment;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{AdminState, host, problem, problems};

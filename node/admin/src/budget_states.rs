@@ -2,10 +2,10 @@
 
 use graticule_node_api::Budget;
 use graticule_node_consensus::quota::Contact;
-use graticule_node_link::node_state::LeaseStatus;
 use graticule_node_policy::policy::{self, BudgetLimit, BudgetUnit, TenantIndex};
 use graticule_node_routing::budget::{Enforcement, Limiter};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_state::LeaseStatus;
 
 use super::AdminState;
 

@@ -179,7 +179,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::admin::tests::state;
+    use crate::tests::state;
 
     fn names(unconfirmed: &[UnconfirmedNode]) -> Vec<&str> {
         unconfirmed.iter().map(|unconfirmed| unconfirmed.node.as_str()).collect()

@@ -10,17 +10,17 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{Finding, WhyStage};
-use graticule_node_base::Moment;
 use graticule_node_consensus::history::DocumentKind;
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_diagnosis::local;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_policy::policy::{Tenant, TenantId};
+use graticule_node_shared::Moment;
 use rand::seq::IteratorRandom;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::history_position::Position;
 use super::{AdminState, remote};
-use crate::history::HistoryHandle;
 
 /// Runs until the future is dropped.
 pub(super) async fn confirm(state: &AdminState) {

@@ -11,8 +11,8 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use graticule_gossip_core::{MemberState, NodeName};
 use graticule_node_api::{DisconnectQuery, Disconnected, Problem, UnconfirmedDisconnect};
-use graticule_node_link::node_state::Disconnection;
 use graticule_node_mesh::framing::AdminCall;
+use graticule_node_state::Disconnection;
 use tokio::time::timeout;
 
 use super::{AdminState, access, confirmation, problem, problems, remote, responses};

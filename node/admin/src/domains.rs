@@ -9,14 +9,14 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use graticule_gossip_core::NodeName;
-use graticule_node_acme::Request;
+use graticule_node_acme::{Acme, report};
+use graticule_node_acme_core::Request;
 use graticule_node_api::{Domain, DomainQuery, Domains, Problem, RenewQuery};
+use graticule_node_dns::{check_zone, describe_zone};
 use graticule_node_policy::policy::{HostPattern, MisplacedKey, Tenant};
 
 use super::problems::{self, bad_query, by_a_page, parameters};
 use super::{AdminState, problem, responses};
-use crate::acme::{Acme, report};
-use crate::dns::{check_zone, describe_zone};
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,

@@ -23,7 +23,7 @@ pub(super) fn event_stream(mut sent: mpsc::Receiver<Bytes>, end: Arc<OnceLock<By
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_link::testing::collect;
+    use graticule_node_state::testing::collect;
 
     use super::*;
 

@@ -57,7 +57,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         state
             .acme
             .as_ref()
-            .and_then(|acme| local::domains(&crate::acme::report(acme, |_| true).domains, now_s)),
+            .and_then(|acme| local::domains(&graticule_node_acme::report(acme, |_| true).domains, now_s)),
     );
     let misplaced = state.certificates.misplaced_keys(&snapshot.policy.tenants, snapshot.here.region);
     let keys = misplaced.into_iter().map(|key| KeyOutside {

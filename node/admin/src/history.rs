@@ -15,13 +15,13 @@ use graticule_node_consensus::history::{
     Change, ChangeRecord, ChangeState, Contents, DocumentPath, DocumentVersions, Entry, Halt, PartialVersion,
     RecoveryProof, Request, Response as Reply, Revision, SignedDocument, SubmitError,
 };
+use graticule_node_control::history::{HistoryHandle, HistoryState};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::problems::{bad_query, by_a_page, in_background, no_history, panicked, parameters, problem};
 use super::requirement::Requirement;
 use super::{AdminState, confirmation, history_position};
-use crate::history::{HistoryHandle, HistoryState};
 
 /// The limit for the documents in one call.
 pub(super) fn body_limit() -> DefaultBodyLimit {

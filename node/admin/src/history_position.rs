@@ -8,6 +8,7 @@ use bytes::Bytes;
 use graticule_gossip_core::{NodeName, RefusedDocuments};
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_consensus::history::{Catalogue, Notice, Progress, Relation};
+use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::document::DocumentFormat;
 use tokio::sync::watch;
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::AdminState;
 use super::confirmation::{self, ANSWER_DELAY_MAX};
-use crate::history::{HistoryHandle, HistoryState};
 
 /// The last entry of a history, with what tells it from that of a fork or another recovery.
 #[derive(Debug, Clone)]

@@ -13,13 +13,13 @@ use graticule_gossip_core::{NodeName, RefusedDocuments};
 use graticule_node_api::Problem;
 use graticule_node_api::history::UseQuery;
 use graticule_node_consensus::history::{Catalogue, ChangeId, ChangeRecord, ChangeState, DocumentKind};
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_policy::policy::Policy;
 use tokio::time::{sleep, timeout};
 
 use super::problems::{bad_query, parameters, problem};
 use super::{AdminState, remote};
-use crate::history::HistoryHandle;
 
 pub(super) async fn get(
     State(state): State<Arc<AdminState>>,

@@ -9,18 +9,17 @@ use axum::extract::rejection::QueryRejection;
 use axum::routing::{MethodRouter, get, post};
 use graticule_gossip_core::{NodeName, RegionName, View};
 use graticule_node_api::{Problem, Route};
-use graticule_node_link::node_state::{DrainControl, NodeState};
+use graticule_node_control::cordons::CordonStore;
+use graticule_node_control::history::HistoryHandle;
+use graticule_node_control::members::MemberStore;
+use graticule_node_control::usage::UsageLog;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_mesh::mesh::TunnelStatus;
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::{Clock, Listener};
+use graticule_node_state::{DrainControl, NodeState};
 use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-
-use crate::cordons::CordonStore;
-use crate::history::HistoryHandle;
-use crate::members::MemberStore;
-use crate::usage::UsageLog;
 
 mod access;
 mod budget_states;
@@ -124,7 +123,7 @@ pub struct AdminState {
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
     /// The automatic certificates, if they are enabled.
-    pub acme: Option<Arc<crate::acme::Acme>>,
+    pub acme: Option<Arc<graticule_node_acme::Acme>>,
 }
 
 /// An admin call that is sent to another node.

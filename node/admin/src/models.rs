@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_api::{Finding, ModelTraffic};
-use graticule_node_base::Moment;
 use graticule_node_base::cost::Cost;
 use graticule_node_diagnosis::local;
-use graticule_node_link::models::ModelMeters;
+use graticule_node_models::ModelMeters;
+use graticule_node_shared::Moment;
 
 pub(super) fn list(meters: &ModelMeters) -> Vec<ModelTraffic> {
     let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);

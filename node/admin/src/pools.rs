@@ -1,12 +1,12 @@
 //! Describes the pools of this node's region.
 
 use graticule_node_api as api;
-use graticule_node_base::Moment;
-use graticule_node_link::node_state::NodeState;
 use graticule_node_policy::policy::{Pool, PoolIndex, PoolName, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair::{self, Capacity};
 use graticule_node_routing::pool::{Condition, Fault, Member, PoolId, PoolState, SourceStatus};
+use graticule_node_shared::Moment;
+use graticule_node_state::NodeState;
 
 /// Returns the shared pools, each once, and then those of tenants.
 pub(super) fn list(node: &NodeState, now: Moment) -> Vec<api::Pool> {

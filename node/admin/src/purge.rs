@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use graticule_gossip_core::{Member, MemberState, RegionName};
 use graticule_node_api::{NewPurge, Problem, Purged, UnconfirmedPurge};
-use graticule_node_cache::{Mark, Purge};
+use graticule_node_cache_core::{Mark, Purge};
 use graticule_node_policy::policy::{Cache, Gate, HostPattern, Tenant, TenantId};
 
 use super::{AdminState, access, confirmation, problem, problems, responses};

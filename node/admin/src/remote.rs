@@ -28,7 +28,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::admin::tests::state;
+    use crate::tests::state;
 
     fn call() -> AdminCall {
         AdminCall { path: "/v1/drain".to_owned(), token: None }

@@ -155,7 +155,7 @@ mod tests {
     use graticule_node_link::testing::run;
 
     use super::*;
-    use crate::admin::tests::start;
+    use crate::tests::start;
 
     #[test]
     fn requirement_is_taken_from_the_query() {

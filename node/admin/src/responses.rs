@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use graticule_gossip_core::{MeshAddress, NodeName};
 use graticule_node_api as api;
-use graticule_node_link::node_state::Reloadable;
-use graticule_node_mesh::mesh::{self, Cost, PeerId};
+use graticule_node_mesh::mesh::{self, Cost};
 use graticule_node_policy::policy::{Receive, Tenant, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_shared::PeerId;
+use graticule_node_state::Reloadable;
 
 use super::AdminState;
 
@@ -214,7 +215,7 @@ fn condition(snapshot: &Snapshot, peer: PeerId) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::tests::state;
+    use crate::tests::state;
 
     fn peer(condition: mesh::Condition, down: &[&str]) -> mesh::PeerState {
         let exceptions = mesh::Exceptions::new(down.iter().map(|id| id.parse().unwrap()));

@@ -8,7 +8,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, TenantText, TenantTextQuery};
-use graticule_node_policy::document::Source;
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
 
 use super::problems::{in_background, parameters, problem};

@@ -9,8 +9,8 @@ use axum::routing::{MethodFilter, on};
 use axum::{Json, Router};
 use graticule_node_api::tenants::TenantRoute;
 use graticule_node_base::signer_key::SignerKey;
+use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_editing::Action;
-use graticule_node_identity::signing_key::SigningKey;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Mutex, MutexGuard};
 

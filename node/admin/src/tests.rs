@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use graticule_gossip_core::{Announcement, Generation, Member, MeshAddress, RefusedDocuments};
 use graticule_node_api as api;
-use graticule_node_link::node_state::{ReloadRefusal, Reloadable};
-use graticule_node_link::testing::{LOOPBACK, policy, raw, run, snapshot, target, tenant};
-use graticule_node_mesh::mesh::PeerId;
+use graticule_node_link::testing::{LOOPBACK, policy, run, tenant};
 use graticule_node_mesh::shutdown::ShutdownSettings;
 use graticule_node_runtime::task::{self, Task, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_shared::PeerId;
+use graticule_node_state::testing::{raw, snapshot, target};
+use graticule_node_state::{ReloadRefusal, Reloadable};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -80,7 +81,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         acme: None,
         world: World::system(),
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
-        cordons: crate::cordons::CordonStore::open(
+        cordons: graticule_node_control::cordons::CordonStore::open(
             &World::system(),
             &shared,
             "/nonexistent".as_ref(),

@@ -9,13 +9,14 @@ use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, UsageAcknowledgeQuery, UsageAcknowledged, UsagePageQuery, UsageQuery};
+use graticule_node_control::usage::UsageLog;
 use graticule_node_policy::policy::TenantId;
+use graticule_node_storage::usage::{Cursor, UsageError, UsageStore};
 use graticule_node_telemetry::usage::{is_month, month_of};
 use serde::Serialize;
 
 use super::problems::{self, bad_query, parameters};
 use super::{AdminState, problem};
-use crate::usage::{Cursor, UsageError, UsageLog, UsageStore};
 
 pub(super) async fn totals(
     State(state): State<Arc<AdminState>>,

@@ -4,13 +4,13 @@ use std::borrow::Cow;
 
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_base::Reason;
+use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_http::path::{self, NormalizedPath};
-use graticule_node_link::node_state::IssuerKeys;
-use graticule_node_policy::document::reading::listed;
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
 use graticule_node_policy::policy::{ClaimName, Consumer, Gate, TokenKeys, Waf};
+use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict};
-use graticule_node_waf::WafResult;
+use graticule_node_state::IssuerKeys;
 use http::Method;
 use http::uri::PathAndQuery;
 use serde_json::{Map, Value};
@@ -88,7 +88,7 @@ impl GateExplanation {
                     Verdict::Cordoned | Verdict::LaterTier | Verdict::Overloaded | Verdict::CostsMore
                 )
             });
-            let consequence = match graticule_node_waf::refusal(waf, outage) {
+            let consequence = match graticule_node_waf_core::refusal(waf, outage) {
                 None => "is served uninspected",
                 Some(_) if has_alternative => "goes on to another region",
                 Some(reason) => {

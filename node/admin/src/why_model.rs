@@ -1,13 +1,14 @@
 //! Explains what would happen with each target of a model.
 
 use graticule_node_api::{WhyQuery, WhyStage};
-use graticule_node_base::{Moment, Reason};
-use graticule_node_link::models::{ModelState, RestCause, RestId};
-use graticule_node_policy::document::reading::listed;
+use graticule_node_base::Reason;
+use graticule_node_models::{ModelState, RestCause, RestId};
 use graticule_node_policy::policy::{ClientCountry, GateRoute, ModelTarget, Provider, Tenant};
+use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::Member;
 use graticule_node_routing::providers::{Exclusion, PermittedTarget, ProviderRules};
+use graticule_node_shared::Moment;
 
 /// Returns the query with the path and method of a request for its model, unless it has its own.
 pub(super) fn complete(query: &WhyQuery, tenant: &Tenant) -> Result<WhyQuery, String> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use graticule_node_core::document::LoadedDocuments;
-use graticule_node_core::history::{DocumentKind, DocumentPath};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_policy::document::LoadedDocuments;
 
 use super::client::block_on;
 use super::export_base::ExportBase;

@@ -3,15 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{Diagnostic, FleetDocument, Source, check_fleet, check_plan};
+use graticule::node::Node;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_control::documents::Documents;
+use graticule_node_policy::document::{FleetDocument, check_fleet, check_plan};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 use serde::Serialize;
 
 use super::Failure;
 use super::output::{print, print_error, print_json};
-use crate::documents::Documents;
-use crate::node::Node;
 
 /// Check documents or a node's configuration.
 #[derive(Debug, clap::Args)]
@@ -153,7 +155,7 @@ fn finding(diagnostic: Diagnostic) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::document::starter;
+    use graticule_node_policy::document::starter;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! `graticule consumer key`: generates an API key, and its entry in a tenant's document.
 
-use graticule_node_core::policy::ConsumerName;
+use graticule_node_policy::policy::ConsumerName;
 
 use super::token::Secret;
 use super::{Failure, output};
@@ -42,8 +42,9 @@ const KEY_BYTES: usize = 24;
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::document::{Source, check_tenant};
     use graticule_node_link::testing::tenant;
+    use graticule_node_policy::document::check_tenant;
+    use graticule_node_reader::source::Source;
 
     use super::*;
 

@@ -9,10 +9,10 @@ use graticule_node_runtime::task;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::Failure;
-use crate::cli::client::block_on;
-use crate::cli::output::print;
-use crate::cli::run::input_closed;
+use crate::Failure;
+use crate::client::block_on;
+use crate::output::print;
+use crate::run::input_closed;
 
 mod backend;
 mod files;

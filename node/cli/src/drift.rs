@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_node_api::history::{History, UseQuery};
 use graticule_node_api::{Node, client};
-use graticule_node_core::history::DocumentPath;
+use graticule_node_consensus::history::DocumentPath;
 use tokio::time::{Instant, sleep};
 
 use super::Failure;

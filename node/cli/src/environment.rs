@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use graticule_node_core::config::{PathError, check_path, without_line_ends};
+use graticule_node_config::config::{PathError, check_path, without_line_ends};
 
 /// Reads a text without the line ends around it.
 pub(super) fn text() -> impl TypedValueParser<Value = String> {

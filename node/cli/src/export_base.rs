@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use graticule_node_api::history::History;
-use graticule_node_core::document::written_life;
-use graticule_node_core::history::DocumentPath;
-use graticule_node_core::policy::Digest;
-use graticule_node_core::policy::Life;
+use graticule_node_consensus::history::DocumentPath;
+use graticule_node_policy::document::written_life;
+use graticule_node_policy::policy::{Digest, Life};
 use graticule_node_runtime::world::sha256;
 use serde::{Deserialize, Serialize};
 
@@ -181,7 +180,7 @@ const FORMAT: u32 = 1;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::published::testing::{Directory, text};
+    use crate::published::testing::{Directory, text};
 
     #[test]
     fn base_applies_only_to_its_history_and_names_a_damaged_file() {

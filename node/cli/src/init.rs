@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_core::document::{FleetDocument, Source, check_fleet, starter};
-use graticule_node_core::policy::Fleet;
+use graticule_node_policy::document::{FleetDocument, check_fleet, starter};
+use graticule_node_policy::policy::Fleet;
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::IdentityError;
 use graticule_node_tls::identity::ca::{self, Authority};
@@ -233,7 +234,7 @@ pub(super) fn write_new(directory: &Path, files: &[(impl AsRef<Path>, String)]) 
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::config::NodeConfig;
+    use graticule_node_config::config::NodeConfig;
     use graticule_node_link::testing::FLEET;
 
     use super::*;
@@ -257,7 +258,7 @@ mod tests {
         init(home.path(), "us-7", "us-east").unwrap();
         assert_eq!(names(home.path()), ["eu-7.toml", "fleet.toml", "tenants", "us-7.toml"]);
         let config =
-            NodeConfig::parse(&crate::cli::source(&home.path().join("us-7.toml")).unwrap(), &[]).0.unwrap();
+            NodeConfig::parse(&crate::source(&home.path().join("us-7.toml")).unwrap(), &[]).0.unwrap();
         assert_eq!((config.name.as_str(), &*config.data), ("us-7", Path::new("data/us-7")));
         assert_eq!(
             [config.mesh.certificate, config.mesh.key],

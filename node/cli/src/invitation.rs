@@ -6,8 +6,8 @@ use std::io::Read;
 use std::path::Path;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_core::config::HostAndPort;
-use graticule_node_core::history::DocumentPath;
+use graticule_node_config::config::HostAndPort;
+use graticule_node_consensus::history::DocumentPath;
 use serde::{Deserialize, Serialize};
 
 use super::{Failure, display_path};

@@ -8,8 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_core::config::{HostAndPort, NodeConfig};
-use graticule_node_core::document::Source;
+use graticule_node_config::config::{HostAndPort, NodeConfig};
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::ca::{self, Authority};
 

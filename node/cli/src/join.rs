@@ -5,8 +5,11 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use graticule_node_core::config::{HostAndPort, NodeConfig};
-use graticule_node_core::document::{Diagnostic, Source};
+use graticule::node::Node;
+use graticule_node_config::config::{HostAndPort, NodeConfig};
+use graticule_node_control::documents::Documents;
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::{Identity, IdentityFiles};
 use toml::{Table, Value};
@@ -16,8 +19,6 @@ use super::invitation::Invitation;
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::{print, print_error};
 use super::{Failure, display_path, mesh_address, node_config};
-use crate::documents::Documents;
-use crate::node::Node;
 
 mod seeds;
 

@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::Source;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_reader::source::Source;
 
 mod apply;
 mod budget;

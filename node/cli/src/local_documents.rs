@@ -4,15 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use graticule_node_api::history::SignedDocument;
-use graticule_node_core::document::{LoadedDocuments, Source, with_life, written_life};
-use graticule_node_core::history::{DocumentKind, DocumentPath};
-use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_control::documents::Documents;
+use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_policy::document::{LoadedDocuments, with_life, written_life};
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 
 use super::output::print_error;
 use super::signing::DocumentSigner;
 use super::{Failure, display_path};
-use crate::documents::Documents;
 
 /// The valid documents of a directory, and the files that they refer to.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_core::history::{DocumentKind, DocumentPath};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
 use graticule_node_editing::is_managed;
 
 use super::published::PublishedDocuments;

@@ -6,10 +6,11 @@ use std::path::Path;
 
 use graticule_node_api::client;
 use graticule_node_api::history::{DocumentText, TextsQuery};
-use graticule_node_core::document::{Source, check_tenant, with_life, without_life, written_life};
-use graticule_node_core::history::{DocumentKind, DocumentPath};
-use graticule_node_core::policy::Life;
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
 use graticule_node_editing::{Object, from_toml, is_managed, to_toml};
+use graticule_node_policy::document::{check_tenant, with_life, without_life, written_life};
+use graticule_node_policy::policy::Life;
+use graticule_node_reader::source::Source;
 
 use super::Failure;
 use super::client::{Caller, call_as};

@@ -1,7 +1,7 @@
 //! Describes what would change if a directory of documents were published.
 
-use graticule_node_core::document::LoadedDocuments;
-use graticule_node_core::document::changes::{Change, Changed, Effect, changes};
+use graticule_node_policy::document::LoadedDocuments;
+use graticule_node_policy::document::changes::{Change, Changed, Effect, changes};
 use serde::Serialize;
 
 /// What would change if a directory of documents were published.
@@ -87,8 +87,9 @@ impl PlannedChange {
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::document::{Source, load};
     use graticule_node_link::testing::{FLEET, LOOPBACK, tenant};
+    use graticule_node_policy::document::load;
+    use graticule_node_reader::source::Source;
     use serde_json::json;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use graticule_gossip_core::NodeName;
 use graticule_node_api::history::{Committed, History, HistoryChange, NewChange, NewRevision, TextsQuery};
 use graticule_node_api::{UnconfirmedNode, client};
-use graticule_node_core::history::DocumentPath;
+use graticule_node_consensus::history::DocumentPath;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 

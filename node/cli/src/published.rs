@@ -7,13 +7,15 @@ use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_api::client;
 use graticule_node_api::history::{History, HistoryDocument, NewRevision, PartialVersion};
-use graticule_node_core::document::{
-    Diagnostic, LoadedDocuments, Source, check_fleet, check_plan, check_tenant, load_with_files, with_life,
-    with_version, without_life, written_life,
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_policy::document::{
+    LoadedDocuments, check_fleet, check_plan, check_tenant, load_with_files, with_life, with_version,
+    without_life, written_life,
 };
-use graticule_node_core::history::{DocumentKind, DocumentPath};
-use graticule_node_core::policy::{Life, TenantId};
-use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_policy::policy::{Life, TenantId};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 use rand::RngCore;
 

@@ -5,9 +5,12 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{Diagnostic, Severity, Source, load};
-use graticule_node_core::policy::HostPattern;
+use graticule::daemon as run;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_policy::document::load;
+use graticule_node_policy::policy::HostPattern;
+use graticule_node_reader::diagnostics::{Diagnostic, Severity};
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::{World, sha256};
 use graticule_node_tls::identity::ca::{self, Authority};
 use toml::Value;
@@ -15,8 +18,9 @@ use toml::Value;
 use super::invitation::CONFIGURATION_LINK;
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::print_error;
-use super::run::{self, NodeOptions};
+use super::run::NodeOptions;
 use super::{Failure, display_path, mesh_address};
+use crate::run;
 
 /// Serve an app with HTTPS from this machine.
 #[derive(Debug, clap::Args)]

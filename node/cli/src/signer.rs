@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_control::history::signing_key::SigningKey;
 
 use super::output::{print, print_error};
 use super::{Failure, display_path};

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use graticule_gossip_core::MeshName;
 use graticule_node_api::history::SignedDocument;
-use graticule_node_core::history::{Contents, DocumentPath};
-use graticule_node_identity::signing_key::SigningKey;
+use graticule_node_consensus::history::{Contents, DocumentPath};
+use graticule_node_control::history::signing_key::SigningKey;
 
 use super::Failure;
 use super::confirmation::Confirmation;

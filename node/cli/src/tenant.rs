@@ -8,8 +8,8 @@ use graticule_node_api::QuotaUsage;
 use graticule_node_api::tenants::{
     Parameter, Removal, ResolvedTenant, TenantCall, TenantPage, TenantResource, TenantRoute,
 };
-use graticule_node_core::policy::TenantId;
 use graticule_node_editing::{Object, from_toml, parse_object, to_toml, unmanaged};
+use graticule_node_policy::policy::TenantId;
 use serde_json::{Value, json};
 
 use super::output::{print, print_error, print_json, table};

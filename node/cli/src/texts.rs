@@ -3,9 +3,9 @@
 use graticule_node_api::client;
 use graticule_node_api::history::{DocumentText, DocumentTexts, TextsQuery};
 use graticule_node_api::tenants::{TenantCall, TenantRoute};
-use graticule_node_core::history::{Catalogue, DocumentPath};
-use graticule_node_core::policy::TenantId;
+use graticule_node_consensus::history::{Catalogue, DocumentPath};
 use graticule_node_editing::unmanaged;
+use graticule_node_policy::policy::TenantId;
 use similar::TextDiff;
 use time::{Date, Month, Time, UtcDateTime};
 

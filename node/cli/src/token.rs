@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::rand;
-use graticule_node_core::policy::TenantId;
+use graticule_node_policy::policy::TenantId;
 
 use super::{Failure, output};
 
@@ -92,8 +92,8 @@ const TOKEN_BYTES: usize = 32;
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::config::{AdminRole, NodeConfig};
-    use graticule_node_core::document::Source;
+    use graticule_node_config::config::{AdminRole, NodeConfig};
+    use graticule_node_reader::source::Source;
 
     use super::*;
 

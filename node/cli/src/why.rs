@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_api::{DnsCandidate, Why, WhyDns, WhyQuery, client};
-use graticule_node_core::Reason;
+use graticule_node_base::Reason;
 use serde_json::Value;
 
 use super::client::{block_on, call_as};

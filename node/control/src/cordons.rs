@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_gossip_core::View;
-use graticule_node_link::node_state::NodeState;
 use graticule_node_mesh::cordons::{CordonTarget, Cordons};
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 

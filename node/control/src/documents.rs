@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use graticule_node_core::document::{
-    self, AuthorityFile, Diagnostic, DocumentCache, FileReader, LoadedDocuments, Plans, ReloadedDocuments,
-    Severity, Source, Sources,
+use graticule_node_policy::document::{
+    self, AuthorityFile, DocumentCache, FileReader, LoadedDocuments, Plans, ReloadedDocuments, Sources,
 };
+use graticule_node_reader::diagnostics::{Diagnostic, Severity};
+use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::{inspection, read_roots};
 

@@ -25,8 +25,6 @@ mod peek;
 mod prepared;
 pub(crate) mod saved;
 
-pub use graticule_node_identity::signing_key;
-pub use graticule_node_storage::history as store;
 pub use peek::saved_policy;
 pub use prepared::{PreparedNode, prepare};
 

@@ -7,15 +7,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use graticule_node_base::shares::{Lane, ShareLimits};
-use graticule_node_link::node_state::{Issuer, IssuerTable, NodeState};
 use graticule_node_policy::gate::issuer::IssuerState;
 use graticule_node_policy::policy::{KeyId, KeySet, KeySource, Policy, SkippedKey, TenantId};
 use graticule_node_routing::pool::Payer;
 use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::turn_queue::{Turn, TurnQueue};
+use graticule_node_state::{Issuer, IssuerTable, NodeState};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-
-use crate::turn_queue::{Turn, TurnQueue};
 
 mod dial;
 mod fetch;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{MeshName, NodeName, View};
-use graticule_node_link::node_state::NodeState;
 use graticule_node_mesh::roster::Roster;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

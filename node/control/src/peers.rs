@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use graticule_gossip::Inbound;
 use graticule_gossip_core::{NodeName, View};
-use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::{self};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use graticule_node_tls::identity::refusal::PeerRefusal;
 use graticule_node_tls::identity::{Identity, PeerIdentity};
 use quinn::Endpoint;

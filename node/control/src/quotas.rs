@@ -8,11 +8,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_gossip_core::Generation;
-use graticule_node_base::Moment;
 use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Contact};
-use graticule_node_link::node_state::QuotaInbox;
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_shared::Moment;
+use graticule_node_state::QuotaInbox;
 use tokio::time::{sleep, timeout};
 
 use crate::peers::Mesh;

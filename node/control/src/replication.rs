@@ -7,8 +7,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_node_consensus::history::replica::Replica;
 use graticule_node_consensus::history::{Catalogue, DocumentsInForce};
+use graticule_node_consensus::raft::Replica;
 use graticule_node_consensus::replication::{CatchUp, Consensus};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;

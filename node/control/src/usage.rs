@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use graticule_node_config::config::UsageConfig;
-use graticule_node_link::node_state::UsageQueue;
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_state::UsageQueue;
+use graticule_node_storage::usage::{Origin, UsageError, UsageStore};
 use tokio::time::timeout;
 
 mod writer;
 
-pub use graticule_node_storage::usage::{Cursor, Origin, UsageError, UsageStore};
 use writer::Writer;
 
 /// The usage records of this node. Cheap to clone.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::shared::InFlight;
 use graticule_node_http::headers::{ClientAddressRule, NodeHeaders, RecentHosts};
-use graticule_node_link::node_state::NodeState;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::world::World;
+use graticule_node_shared::InFlight;
+use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::Certificates;
 use tokio::sync::broadcast;
 

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-pub use graticule_node_base::BodyError;
 use graticule_node_http::headers::Headers;
 use http::uri::{self, Authority, PathAndQuery};
 use http::{Method, StatusCode, Version};

@@ -19,7 +19,6 @@ use std::rc::Rc;
 
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_base::outcome::Protocol;
-use graticule_node_base::shared::InFlightGuard;
 use graticule_node_base::{Reason, Revocation};
 use graticule_node_http::headers::{self, Headers};
 use graticule_node_policy::gate;
@@ -27,6 +26,7 @@ use graticule_node_policy::policy::{PoolIndex, Tenant, TenantIndex};
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot};
 use graticule_node_routing::retry::{Alternative, Failure, Step};
 use graticule_node_runtime::pinned_in_place;
+use graticule_node_shared::InFlightGuard;
 use http::{Method, StatusCode};
 use tokio::time::{Instant, timeout_at};
 

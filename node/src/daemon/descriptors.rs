@@ -1,6 +1,6 @@
 //! Raises the limit of open files, and checks that it suffices for the node's limits.
 
-use graticule_node_core::config::NodeConfig;
+use graticule_node_config::config::NodeConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Raises the limit as far as the system permits, and warns if that is less than the node's limits can

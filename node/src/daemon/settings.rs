@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use graticule_node_control::telemetry::LogControl;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::Diagnostic;
-use graticule_node_link::node_state::{ReloadRefusal, Reloadable, Reloads};
+use graticule_node_admin::telemetry::LogControl;
+use graticule_node_cli::{Failure, source};
+use graticule_node_config::config::NodeConfig;
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
-
-use crate::cli::{Failure, source};
+use graticule_node_state::{ReloadRefusal, Reloadable, Reloads};
 
 /// The sources of a node's configuration.
 #[derive(Debug)]
@@ -128,7 +127,7 @@ mod tests {
         assert_eq!(settings.changed(), None);
         write(&format!("{LEAST}[log]\nlevel = \"debug\"\n"));
         let level = settings.changed().unwrap().unwrap().log_level;
-        assert_eq!(level, graticule_node_core::config::LogLevel::Debug);
+        assert_eq!(level, graticule_node_config::config::LogLevel::Debug);
         assert_eq!(settings.changed(), None);
         write(&format!("{LEAST}[log]\nlevel = \"loud\"\n"));
         let found = settings.changed().unwrap().unwrap_err();
@@ -146,7 +145,7 @@ mod tests {
         std::fs::write(directory.path().join("node.toml"), LEAST).unwrap();
         let mut settings = settings(directory.path(), &[("log.level", "error")]);
         let config = settings.changed().unwrap().unwrap();
-        assert_eq!(config.log_level, graticule_node_core::config::LogLevel::Error);
+        assert_eq!(config.log_level, graticule_node_config::config::LogLevel::Error);
         assert_eq!(config.documents, directory.path().join("."), "paths are relative to the file");
     }
 }

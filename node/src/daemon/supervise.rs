@@ -53,7 +53,7 @@ mod tests {
     /// unit again.
     #[test]
     fn systemd_unit_has_no_restart_limit() {
-        let unit = include_str!("../../../packaging/systemd/graticule.service");
+        let unit = include_str!("../../packaging/systemd/graticule.service");
         let (before, service) = unit.split_once("[Service]").unwrap();
         assert!(before.lines().any(|line| line == "StartLimitIntervalSec=0"));
         assert!(service.lines().any(|line| line == "Restart=on-failure"));

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_base::RegionIndex;
 use graticule_node_control::peers::Tracking;
-use graticule_node_core::RegionIndex;
-use graticule_node_link::node_state::NodeState;
 use graticule_node_proxy::upstream::checks::CheckedPolicy;
 use graticule_node_runtime::task::{Background, DropQueue};
+use graticule_node_state::NodeState;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

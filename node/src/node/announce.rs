@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use graticule_gossip::Gossip;
 use graticule_gossip_core::{Announcement, Generation, MeshAddress};
 use graticule_node_control::peers::Tracking;
-use graticule_node_core::Snapshot;
-use graticule_node_core::document::DocumentFormat;
-use graticule_node_core::mesh::{Exceptions, Report};
-use graticule_node_core::policy::TenantId;
-use graticule_node_link::node_state::NodeState;
+use graticule_node_mesh::mesh::{Exceptions, Report};
+use graticule_node_policy::document::DocumentFormat;
+use graticule_node_policy::policy::TenantId;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_state::NodeState;
 use graticule_node_tls::identity::PeerIdentity;
 
 /// Returns the first announcement for gossip.

@@ -6,14 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_control::acme::Authority;
-use graticule_node_control::discovery;
+use graticule_node_acme::Authority;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_control::documents::Documents;
 use graticule_node_control::history::saved_policy;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{Diagnostic, DocumentCache, LoadedDocuments};
-use graticule_node_core::policy::DnsZone;
-use graticule_node_core::policy::{MisplacedKey, Policy, Pool, misplaced_keys};
+use graticule_node_discovery as discovery;
+use graticule_node_policy::document::{DocumentCache, LoadedDocuments};
+use graticule_node_policy::policy::{DnsZone, MisplacedKey, Policy, Pool, misplaced_keys};
 use graticule_node_proxy::upstream::{ClientCertificateStore, ProviderKeyFiles, Secrets};
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
@@ -22,7 +23,6 @@ use super::control::signing;
 use super::guarded_net::GuardedNet;
 use super::resources::certificates::{load_identity, read_certificates, unlisted};
 use super::{StartError, reload, warnings};
-use crate::documents::Documents;
 
 /// Checks a configuration and the files that it names without writing files or listening. Returns
 /// errors that would prevent the start of the node or affect some of its clients, and warnings about

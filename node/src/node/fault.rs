@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use graticule_gossip::GossipError;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::Diagnostic;
+use graticule_node_config::config::NodeConfig;
 use graticule_node_link::tunnel::EndpointError;
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_tls::identity::IdentityError;
 
 /// An error that prevents the start of a node. The message contains advice for the operator.
@@ -148,7 +148,7 @@ fn key_of_address(config: &NodeConfig, address: SocketAddr) -> Option<&'static s
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::document::Source;
+    use graticule_node_reader::source::Source;
 
     use super::*;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_core::Policy;
-use graticule_node_link::node_state::NodeState;
+use graticule_node_policy::policy::Policy;
+use graticule_node_state::NodeState;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 

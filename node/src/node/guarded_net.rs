@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use graticule_node_core::destination::{DestinationCheck, DestinationRefusal, DestinationRules};
+use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal, DestinationRules};
 use graticule_node_runtime::world::{CloseMode, DatagramSocket, Listener, Net, Stream};
 
 use super::Addresses;
@@ -88,8 +88,8 @@ impl Net for GuardedNet {
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::policy::NetworkSet;
-    use graticule_node_link::testing::MemoryNet;
+    use graticule_node_base::network_set::NetworkSet;
+    use graticule_node_state::testing::MemoryNet;
 
     use super::*;
 

@@ -3,11 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use graticule_node_core::Policy;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::reading::{Diagnostics, Text};
-use graticule_node_core::document::{Lives, LoadedDocuments, Publishing, Source};
-use graticule_node_core::policy::{Life, Tenant, TenantId};
+use graticule_node_config::config::NodeConfig;
+use graticule_node_policy::document::{Lives, LoadedDocuments, Publishing};
+use graticule_node_policy::policy::{Life, Policy, Tenant, TenantId};
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::source::Source;
+use graticule_node_reader::source_text::Text;
 use graticule_node_runtime::world::World;
 
 /// The lives that this node knows, and their file. All calls block.

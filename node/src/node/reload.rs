@@ -8,10 +8,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_geo::Locator;
-use graticule_node_core::{Policy, RegionIndex};
-use graticule_node_link::node_state::{NodeState, ReloadRefusal, Reloadable};
+use graticule_node_base::RegionIndex;
+use graticule_node_policy::policy::Policy;
 use graticule_node_runtime::task::{Background, DropQueue};
 use graticule_node_runtime::world::Clock;
+use graticule_node_state::{NodeState, ReloadRefusal, Reloadable};
 use graticule_node_tls::identity::PeerIdentity;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval};

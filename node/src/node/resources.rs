@@ -4,22 +4,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
-use graticule_node_control::acme::{Acme, AcmeSetup};
-use graticule_node_control::admin::OwnCertificates;
+use graticule_node_acme::{Acme, AcmeSetup};
+use graticule_node_admin::OwnCertificates;
+use graticule_node_config::config::NodeConfig;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::members::MemberStore;
 use graticule_node_control::replication::{self, DriverParts};
-use graticule_node_core::Policy;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::mesh::PeerId;
-use graticule_node_core::policy::TenantId;
-use graticule_node_core::pool::MemberId;
-use graticule_node_core::shared::StreakEvent;
-use graticule_node_link::models::JsonThreads;
-use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
+use graticule_node_models::JsonThreads;
+use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, ProviderKeyFiles, Secrets, Trust};
+use graticule_node_routing::pool::MemberId;
+use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Listener, World};
+use graticule_node_shared::{PeerId, StreakEvent};
+use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
 use quinn::Endpoint;
@@ -27,7 +26,7 @@ use tokio::sync::mpsc;
 
 use super::guarded_net::GuardedNet;
 use super::reload::ReloadSetup;
-use super::{StartError, Threads, generation, worker};
+use super::{StartError, generation, worker};
 
 pub(super) mod certificates;
 mod files;
@@ -108,7 +107,12 @@ impl Resources {
         let (mut shared, refusals) = NodeState::new(read.snapshot, worker::workers(config));
         shared.models.json_threads = JsonThreads::new(loader.threads, worker::workers(config));
         shared.cache.write().set_bytes_max(usize::try_from(config.cache.bytes_max).unwrap_or(usize::MAX));
-        super::firewall::configure(&shared.firewall, net.unguarded(), config, worker::workers(config));
+        graticule_node_waf::task::configure(
+            &shared.firewall,
+            net.unguarded(),
+            config,
+            worker::workers(config),
+        );
         let generation = generation::next(world, &config.data);
         let sockets = loader.bind_sockets(&shared)?;
         let certificates =

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use graticule_node_core::budget::{Budgets, SavedBuckets};
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::{Policy, RegionIndex, Snapshot};
+use graticule_node_base::RegionIndex;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_policy::policy::Policy;
+use graticule_node_routing::budget::{Budgets, SavedBuckets};
+use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::{Clock, Disk, World};
 use tokio::time::timeout;

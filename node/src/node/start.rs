@@ -3,16 +3,18 @@
 
 use std::sync::Arc;
 
+use graticule_node_admin::telemetry::AccessLog;
+use graticule_node_config::config::{NodeConfig, OtlpConfig};
 use graticule_node_control::history::HistoryHandle;
-use graticule_node_control::telemetry::AccessLog;
-use graticule_node_control::usage::{Origin, UsageLog};
-use graticule_node_core::config::{NodeConfig, OtlpConfig};
-use graticule_node_core::metrics::ConsumerSeries;
-use graticule_node_link::node_state::{DrainControl, Phase, Span, SpanSender};
+use graticule_node_control::usage::UsageLog;
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason};
 use graticule_node_proxy::gateway::Recorders;
-use graticule_node_runtime::task;
+use graticule_node_runtime::task::{self, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_state::{DrainControl, Phase, SpanSender};
+use graticule_node_storage::usage::Origin;
+use graticule_node_telemetry::metrics::ConsumerSeries;
+use graticule_node_telemetry::otlp::Span;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::control::{self, Control, ControlSetup};
@@ -20,7 +22,7 @@ use super::reload::ReloadRequests;
 use super::resources::Resources;
 use super::saved_buckets::BucketFile;
 use super::worker::ClientAddresses;
-use super::{Addresses, GossipCodec, Node, StartError, Threads, shutdown};
+use super::{Addresses, GossipCodec, Node, StartError, shutdown};
 
 mod workers;
 
@@ -38,7 +40,10 @@ pub(super) async fn start(
     let has_history = resources.history.is_some();
     resources.shared.readiness.outdated.send_replace(has_history);
     if has_history {
-        resources.shared.confirmations.replace(graticule_node_core::confirmations::Confirmations::default());
+        resources
+            .shared
+            .confirmations
+            .replace(graticule_node_routing::confirmations::Confirmations::default());
     }
     let has_services = resources.shared.snapshot().pools.awaits_registries();
     let expects_peers = expects_peers(&resources);

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::Diagnostic;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::inspection;

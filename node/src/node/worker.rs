@@ -6,19 +6,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::shared::{InFlight, InFlightGauges};
-use graticule_node_link::node_state::{NodeState, Phase};
+use graticule_node_config::config::NodeConfig;
+use graticule_node_dns::server::{self as dns, DnsSettings};
 use graticule_node_link::tunnel::{
     Backlog, Congestion, EndpointGuard, MeshPort, RequestAcceptor, ShutdownReason, TunnelPurpose,
 };
-use graticule_node_proxy::dns::{self, DnsSettings};
 use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders, Reviewer};
 use graticule_node_proxy::ingress::{self, IngressLimits, ListenerConfig, ListenerProtocol};
 use graticule_node_proxy::relay::Tunnels;
 use graticule_node_proxy::upstream::{Connections, PoolContext};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Listener, World};
+use graticule_node_shared::{InFlight, InFlightGauges};
+use graticule_node_state::{NodeState, Phase};
 use graticule_node_tls::certificates::ServerConfigs;
 use graticule_node_tls::identity::Identity;
 use ipnet::IpNet;

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use graticule_node_core::document::Diagnostic;
+use graticule_node_cli::output::{Failure, print, print_error, print_json};
+use graticule_node_reader::diagnostics::Diagnostic;
 use serde::Serialize;
 
 use super::source;
 use crate::scenario::Scenario;
 use crate::words::counted;
-use graticule::cli::output::{Failure, print, print_error, print_json};
 
 /// Check scenario files.
 #[derive(Debug, clap::Args)]

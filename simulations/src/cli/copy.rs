@@ -1,7 +1,8 @@
 //! `graticule-sim show` and `graticule-sim schema`: print a scenario or the JSON schema.
 
+use graticule_node_cli::output::{Failure, print};
+
 use super::source;
-use graticule::cli::output::{Failure, print};
 
 /// Print a scenario, as a template for new ones.
 #[derive(Debug, clap::Args)]

@@ -1,7 +1,7 @@
 //! `graticule-sim fuzz`: runs faults generated from a seed.
 
 use clap::value_parser;
-use graticule::cli::output::{Failure, print};
+use graticule_node_cli::output::{Failure, print};
 
 use super::seeds::{SEED_MAX, Seeds, run_all};
 use super::show::ShowOptions;

@@ -1,11 +1,11 @@
 //! `graticule-sim list`: lists the scenarios that come with the program.
 
-use graticule_node_core::document::Source;
+use graticule_node_cli::output::{Failure, print, print_json};
+use graticule_node_reader::source::Source;
 use serde::Serialize;
 
 use crate::scenario::Scenario;
 use crate::shipped::SHIPPED;
-use graticule::cli::output::{Failure, print, print_json};
 
 /// Show the scenarios that come with this program.
 #[derive(Debug, clap::Args)]

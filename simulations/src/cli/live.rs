@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use clap::value_parser;
-use graticule::cli::output::{Failure, print_error};
-use graticule::task;
-use graticule_node_core::document::Diagnostic;
+use graticule_node_cli::output::{Failure, print_error};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_runtime::task;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::value_parser;
-use graticule::cli::output::{Failure, print, print_error, print_json};
-use graticule::cli::remote::RemoteAccess;
-use graticule::world::World;
-use graticule_node_core::document::Source;
+use graticule_node_cli::output::{Failure, print, print_error, print_json};
+use graticule_node_cli::remote::RemoteAccess;
+use graticule_node_reader::source::Source;
+use graticule_node_runtime::world::World;
 use serde_json::json;
 
 use super::check::finding;

@@ -1,7 +1,7 @@
 //! `graticule-sim run`: runs one scenario with one or many seeds.
 
 use clap::value_parser;
-use graticule::cli::output::Failure;
+use graticule_node_cli::output::Failure;
 
 use super::seeds::{SEED_MAX, Seeds, run_all};
 use super::show::ShowOptions;

@@ -1,7 +1,7 @@
 //! `graticule-sim scale`: measures the cost and the convergence time of fleets of several sizes.
 
 use clap::value_parser;
-use graticule::cli::output::{Failure, print, print_error, print_json};
+use graticule_node_cli::output::{Failure, print, print_error, print_json};
 
 use super::seeds::SEED_MAX;
 use crate::scale::{self, NODES_MAX, Survey};

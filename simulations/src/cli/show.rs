@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use graticule::cli::output::{Failure, print, print_error, print_json};
+use graticule_node_cli::output::{Failure, print, print_error, print_json};
 
 use super::seeds::Summary;
 use crate::outcome::{DetourFacts, Misses, Outcome, TRACE_LEGEND, TraceLine, Violation};

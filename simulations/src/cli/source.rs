@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use graticule_node_core::document::Source;
-use graticule_node_core::document::reading::nearest;
+use graticule_node_cli::output::print_error;
+use graticule_node_reader::source::Source;
+use graticule_node_reader::suggestions::nearest;
 
 use super::Failure;
 use crate::scenario::Scenario;
 use crate::shipped::SHIPPED;
-use graticule::cli::output::print_error;
 
 /// Loads the scenario that `written` refers to and prints its diagnostics.
 pub(super) fn scenario(written: &str) -> Result<Scenario, Failure> {

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule::world::World;
 use graticule_geo::Coordinates;
+use graticule_node_runtime::world::World;
 use http::StatusCode;
 use tokio::sync::watch;
 use tokio::time::Instant;

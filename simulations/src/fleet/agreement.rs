@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use graticule_node_core::mesh::{Condition, TUNNELS_PER_REGION_MAX};
+use graticule_node_mesh::mesh::{Condition, TUNNELS_PER_REGION_MAX};
 use tokio::time::{Instant, sleep};
 
 use super::{Fleet, Machine};

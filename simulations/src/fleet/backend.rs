@@ -11,10 +11,10 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule::executor::LocalExecutor;
-use graticule::task;
-use graticule::world::{Listener, Stream, World};
-use graticule_node_core::headers::X_REQUEST_ID;
+use graticule_node_http::headers::X_REQUEST_ID;
+use graticule_node_runtime::executor::LocalExecutor;
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::{Listener, Stream, World};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use graticule::world::{Stream, World};
+use graticule_node_runtime::world::{Stream, World};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::acme::validation::AnyCertificate;

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule::task;
-use graticule::world::{Stream, World};
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::{Stream, World};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1;

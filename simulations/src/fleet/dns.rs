@@ -5,7 +5,7 @@ use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use graticule::world::{Datagram, World};
+use graticule_node_runtime::world::{Datagram, World};
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
 use quinn::udp::RecvMeta;

@@ -9,8 +9,10 @@ use graticule_node_api::client::{self, Call, Method};
 use graticule_node_api::history::{
     HistoryDocument, NewChange, NewHistory, NewRecovery, NewRevision, SignedDocument, VoterQuery,
 };
-use graticule_node_core::document::{Source, with_version};
-use graticule_node_core::history::{self, DocumentPath, RecoveryOrder, Signature, SignerKey};
+use graticule_node_base::signer_key::SignerKey;
+use graticule_node_consensus::history::{self, DocumentPath, RecoveryOrder, Signature};
+use graticule_node_policy::document::with_version;
+use graticule_node_reader::source::Source;
 use http::{Request, header};
 use http_body_util::Full;
 use serde::de::DeserializeOwned;

@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule::identity::WallClock;
-use graticule::world::{Stream, World};
+use graticule_node_runtime::world::{Stream, World};
+use graticule_node_tls::identity::WallClock;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};

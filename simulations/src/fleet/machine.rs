@@ -6,16 +6,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use graticule::node::{GossipCodec, Node, Threads};
-use graticule::node_state::{DrainControl, NodeState};
-use graticule::task::{self, Task};
-use graticule::world::Disk;
+use graticule::node::{GossipCodec, Node};
 use graticule_gossip::EnvelopeStore;
 use graticule_gossip_core::View;
-use graticule_node_core::Snapshot;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::Source;
-use graticule_node_core::shutdown::ShutdownInput;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_mesh::shutdown::ShutdownInput;
+use graticule_node_reader::source::Source;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task::{self, Task, Threads};
+use graticule_node_runtime::world::Disk;
+use graticule_node_state::{DrainControl, NodeState};
 use tokio::sync::{oneshot, watch};
 
 use super::waf_engine;

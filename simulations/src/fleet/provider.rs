@@ -7,9 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule::task;
 use graticule_geo::Coordinates;
-use graticule_node_core::models::{Tokens, stand_in};
+use graticule_node_base::model::Tokens;
+use graticule_node_models_core::stand_in;
+use graticule_node_runtime::task;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;

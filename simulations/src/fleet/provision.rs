@@ -6,8 +6,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use graticule::identity::ca::Authority;
 use graticule_gossip::EnvelopeStore;
+use graticule_node_tls::identity::ca::Authority;
 
 use super::backend::{self, Journal, Site};
 use super::issuer::{self, Issuer};

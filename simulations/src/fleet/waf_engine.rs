@@ -3,8 +3,8 @@
 use std::future::poll_fn;
 
 use bytes::Bytes;
-use graticule::task;
-use graticule::world::Listener;
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::Listener;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;

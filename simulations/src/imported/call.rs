@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use graticule_node_core::policy::{Credential, Mode, Receiving};
+use graticule_node_policy::policy::{Credential, Mode, Receiving};
 use http::request::Builder;
 use http::{Request, header};
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::mem::{Discriminant, discriminant};
 
 use graticule_geo::Country;
-use graticule_node_core::policy::{
-    ClientCountry, ContentCondition, Mode, PathPrefix, Permission, Receiving, Residency, Tenant,
-    UnknownLocation,
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_http::path_prefix::PathPrefix;
+use graticule_node_policy::policy::{
+    ClientCountry, ContentCondition, Mode, Permission, Receiving, Residency, Tenant, UnknownLocation,
 };
-use graticule_node_core::{RegionIndex, RegionSet};
 use http::Method;
 
 use super::Directory;

@@ -1,8 +1,9 @@
 //! Turns requests on routes with `model_api` or `prompt` into ones that reach a provider.
 
-use graticule_node_core::models::{Endpoint, Template};
-use graticule_node_core::policy::{ClientCountry, ModelAlias, ModelRoute, Written};
-use graticule_node_core::providers::ProviderRules;
+use graticule_node_base::template::Template;
+use graticule_node_models_core::Endpoint;
+use graticule_node_policy::policy::{ClientCountry, ModelAlias, ModelRoute, Written};
+use graticule_node_routing::providers::ProviderRules;
 use http::Method;
 use serde_json::{Value, json};
 

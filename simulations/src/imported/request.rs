@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_core::RegionSet;
-use graticule_node_core::headers::Headers;
-use graticule_node_core::policy::{
+use graticule_node_base::RegionSet;
+use graticule_node_http::headers::Headers;
+use graticule_node_policy::policy::{
     AccessRule, BudgetLimit, ClaimCondition, ClaimName, Consumer, Consumers, Content, ContentCondition,
     Credential, CredentialMatch, HostPattern, Mode, Recognition, Tenant, TenantIndex, TenantMatch, TokenKeys,
 };

@@ -5,10 +5,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use graticule::documents::Documents;
-use graticule::world::Disk;
-use graticule_node_core::document::reading::{self, Diagnostics, Location, Node};
-use graticule_node_core::policy::HostPattern;
+use graticule_node_control::documents::Documents;
+use graticule_node_policy::document::reading;
+use graticule_node_policy::policy::HostPattern;
+use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::toml_tree::{Node, Value};
+use graticule_node_reader::value_readers;
+use graticule_node_runtime::world::Disk;
 use toml::{Table, Value, toml};
 
 use super::call::{Call, Presented, api_key};
@@ -273,8 +276,8 @@ fn lift(budget: &mut Table) {
 }
 
 fn unix_time(text: &str) -> Option<u64> {
-    let node = Node { location: Location::Document, value: reading::Value::Text(text.to_owned()) };
-    reading::unix_time(&Diagnostics::new(""), &node)
+    let node = Node { location: Location::Document, value: Value::Text(text.to_owned()) };
+    value_readers::unix_time(&Diagnostics::new(""), &node)
 }
 
 fn set(table: &mut Table, key: &str, value: impl Into<Value>) {

@@ -1,6 +1,6 @@
 //! Tests of every kind of objective, with ten requests each.
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 
 use super::*;
 use crate::outcome::Misses;

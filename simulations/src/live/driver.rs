@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use graticule::world::World;
 use graticule_geo::Country;
 use graticule_gossip_core::View;
 use graticule_node_api::{self as api, DrainQuery, client};
+use graticule_node_runtime::world::World;
 use rustix::process::Signal;
 use tokio::time::sleep;
 

@@ -8,10 +8,10 @@ use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule::local_fleet::wan::Relays;
-use graticule::local_fleet::{self, Node, Process, Settings, ports};
-use graticule::world::World;
+use graticule_local_fleet::wan::Relays;
+use graticule_local_fleet::{self as local_fleet, Node, Process, Settings, ports};
 use graticule_node_api::client;
+use graticule_node_runtime::world::World;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use graticule::local_fleet::Process;
+use graticule_local_fleet::Process;
 
 /// Starts `program`, which is this program's own executable, so that it runs [`wait_and_remove`] for
 /// this process.

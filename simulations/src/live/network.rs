@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use graticule::local_fleet::wan::{Direction, LinkConditions};
-use graticule::world::{Clock, World};
+use graticule_local_fleet::wan::{Direction, LinkConditions};
+use graticule_node_runtime::world::{Clock, World};
 
 use crate::Link;
 use crate::fleet::FleetPlan;
@@ -70,9 +70,9 @@ impl LiveNetwork {
 
 #[cfg(test)]
 mod tests {
-    use graticule::local_fleet::wan::{Relays, Route};
-    use graticule::task;
     use graticule_geo::Coordinates;
+    use graticule_local_fleet::wan::{Relays, Route};
+    use graticule_node_runtime::task;
     use tokio::net::UdpSocket;
     use tokio::time::timeout;
 

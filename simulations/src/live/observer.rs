@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule::task::{self, Task};
 use graticule_node_api::{Tunnel, client};
-use graticule_node_core::mesh::Condition;
+use graticule_node_mesh::mesh::Condition;
+use graticule_node_runtime::task::{self, Task};
 use tokio::time::sleep;
 
 use super::fleet::{LiveFleet, LiveNode};

@@ -1,7 +1,6 @@
 //! Rejects scenarios that real processes on one machine cannot run, before anything is started.
 
-use graticule_node_core::document::Diagnostic;
-use graticule_node_core::document::reading::Diagnostics;
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
 
 use crate::scenario::Scenario;
 
@@ -50,7 +49,7 @@ const NODES_MAX: usize = 24;
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::document::Source;
+    use graticule_node_reader::source::Source;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_geo::Coordinates;
-use graticule_node_core::Moment;
+use graticule_node_shared::Moment;
 use rand::Rng;
 use rand::rngs::SmallRng;
 

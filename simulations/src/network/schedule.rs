@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_core::Moment;
+use graticule_node_shared::Moment;
 
 /// Pending events.
 #[derive(Debug)]

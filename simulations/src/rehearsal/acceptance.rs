@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_core::policy::{PlanName, Tenant, TenantId};
+use graticule_node_policy::policy::{PlanName, Tenant, TenantId};
 
 use crate::imported::Directory;
 

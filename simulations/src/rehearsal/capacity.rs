@@ -1,7 +1,7 @@
 //! Adds up the traffic of each region during an incident, and compares it with what the region can take.
 
-use graticule_node_core::RegionIndex;
-use graticule_node_core::mesh::LOAD_HARD_LIMIT;
+use graticule_node_base::RegionIndex;
+use graticule_node_mesh::mesh::LOAD_HARD_LIMIT;
 
 use super::effects::Subject;
 use super::findings::RegionFindings;

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_core::policy::{ClientCountry, Tenant};
-use graticule_node_core::{RegionIndex, RegionSet};
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_policy::policy::{ClientCountry, Tenant};
 
 use super::acceptance::Acceptance;
 use super::findings::{Effect, Group, Latency, Outcome};

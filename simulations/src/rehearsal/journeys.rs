@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_core::RegionIndex;
+use graticule_node_base::RegionIndex;
 
 use super::setting::Setting;
 use super::trial::{Reply, Served, Trial};

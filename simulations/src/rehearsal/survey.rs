@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use graticule::cli::output::Failure;
-use graticule::cli::remote::RemoteAccess;
-use graticule::world::Disk;
 use graticule_node_api::history::History;
 use graticule_node_api::{Node, Reported, Survey, Traffic, client};
+use graticule_node_cli::output::Failure;
+use graticule_node_cli::remote::RemoteAccess;
+use graticule_node_runtime::world::Disk;
 
 use super::setting::Setting;
 use crate::MemoryDisk;

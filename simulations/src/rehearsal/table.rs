@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule::cli::output::table;
+use graticule_node_cli::output::table;
 
 use super::findings::{Detour, Findings, Outcome, RegionFindings};
 use crate::words::counted;

@@ -9,11 +9,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{io, thread};
 
-use graticule::task;
 use graticule_geo::Country;
 use graticule_node_api::client;
 use graticule_node_api::history::VoterQuery;
-use graticule_node_core::policy::ClientCountry;
+use graticule_node_policy::policy::ClientCountry;
+use graticule_node_runtime::task;
 use http_body_util::Full;
 use tokio::time::{sleep, timeout};
 

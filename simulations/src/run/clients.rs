@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule::task;
-use graticule::world::Stream;
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::Stream;
 use http::{Request, StatusCode, header};
 use http_body_util::Full;
 use tokio::time::{Instant, sleep_until, timeout};

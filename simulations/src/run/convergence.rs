@@ -87,7 +87,7 @@ const ALL_KNOWN_NODES_MAX: usize = 9;
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_core::mesh::Condition;
+    use graticule_node_mesh::mesh::Condition;
     use serde_json::json;
 
     use super::*;

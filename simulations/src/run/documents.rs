@@ -6,8 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_core::Policy;
-use graticule_node_core::policy::Tenant;
+use graticule_node_policy::policy::{Policy, Tenant};
 use tokio::sync::Mutex;
 use tokio::time::sleep_until;
 

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use graticule::world::World;
 use graticule_geo::Country;
 use graticule_gossip_core::View;
 use graticule_node_api as api;
-use graticule_node_core::Policy;
-use graticule_node_core::mesh::Condition;
+use graticule_node_mesh::mesh::Condition;
+use graticule_node_policy::policy::Policy;
+use graticule_node_runtime::world::World;
 use http::Request;
 use http_body_util::Full;
 use rustls::ClientConfig;

@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule::task::{self, Task};
+use graticule_node_runtime::task::{self, Task};
 use tokio::time::sleep_until;
 
 use super::truth::life::ProcessState;

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use graticule_geo::Country;
 use graticule_gossip_core::View;
 use graticule_node_api as api;
-use graticule_node_core::Policy;
-use graticule_node_core::mesh::{MeshState, PeerState};
+use graticule_node_mesh::mesh::{MeshState, PeerState};
+use graticule_node_policy::policy::Policy;
 use http::Request;
 use http_body_util::Full;
 

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use graticule_geo::Country;
 use graticule_gossip_core::View;
 use graticule_node_api as api;
-use graticule_node_core::Policy;
+use graticule_node_policy::policy::Policy;
 use http::Method;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
@@ -26,8 +26,9 @@ use crate::judge::{Fate, Sample};
 use crate::network::link::QueueCounts;
 use crate::outcome::{Outcome, World};
 use crate::scenario::{BackendFault, GeoFault};
-pub(super) use crate::testing::ms;
 use crate::testing::scenario;
+
+pub(super) use crate::testing::ms;
 
 /// No violation.
 pub(super) const NONE: [&str; 0] = [];

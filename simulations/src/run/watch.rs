@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, View};
-use graticule_node_core::mesh::Condition;
+use graticule_node_mesh::mesh::Condition;
 use tokio::time::sleep;
 
 use super::driver::{Detours, PeerConditions};

@@ -4,7 +4,7 @@
 use std::fmt::Write;
 use std::io;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 
 use crate::fleet::RegionPlan;
 use crate::scenario::Scenario;

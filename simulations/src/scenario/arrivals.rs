@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use graticule_node_core::document::reading::{Located, Node};
+use graticule_node_reader::diagnostics::Located;
+use graticule_node_reader::toml_tree::Node;
 use rand::Rng;
 
 use super::context::{Context, entry};

@@ -1,6 +1,7 @@
 //! The keys with which a fault changes the document of a tenant.
 
-use graticule_node_core::document::reading::{Located, Node};
+use graticule_node_reader::diagnostics::Located;
+use graticule_node_reader::toml_tree::Node;
 
 use super::context::{Context, entry};
 use super::form::{Flat, table};

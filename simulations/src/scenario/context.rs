@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_core::document::FleetDocument;
-use graticule_node_core::document::reading::{Diagnostics, Entry, Location, Node, shortened};
+use graticule_node_policy::document::FleetDocument;
+use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
+use graticule_node_reader::toml_tree::{Entry, Node};
 
 use super::{Load, Rules, Scenario};
 use crate::imported::Directory;

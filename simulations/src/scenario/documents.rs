@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use graticule_node_core::document::reading::{Location, Node};
-use graticule_node_core::document::{self, Diagnostic, FleetDocument, Source};
+use graticule_node_policy::document::{self, FleetDocument};
+use graticule_node_reader::diagnostics::{Diagnostic, Location};
+use graticule_node_reader::source::Source;
+use graticule_node_reader::toml_tree::Node;
 
 use super::context::{Context, entry};
 use crate::plan::TenantPlan;

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use graticule_geo::{Coordinates, Country, Label};
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_core::document::reading::{Entry, distinct, name, parsed};
-use graticule_node_core::policy::TenantId;
+use graticule_node_policy::policy::TenantId;
+use graticule_node_reader::table_reader::name;
+use graticule_node_reader::toml_tree::Entry;
+use graticule_node_reader::value_readers::{distinct, parsed};
 use serde_json::json;
 
 use super::context::Context;

@@ -3,7 +3,11 @@
 
 use std::borrow::Cow;
 
-use graticule_node_core::document::reading::{self, Entry, Located, Node, Value, entries};
+use graticule_node_policy::document::reading;
+use graticule_node_reader::diagnostics::Located;
+use graticule_node_reader::table_reader::{self, entries};
+use graticule_node_reader::toml_tree::{Entry, Node, Value};
+use graticule_node_reader::value_readers;
 use serde_json::{Value as Json, json};
 
 use super::context::{Context, entry};
@@ -198,7 +202,7 @@ impl Kind {
         let names = || K::KINDS.iter().map(|(name, _)| *name);
         let text = Form::new(
             || json!({ "type": "string" }),
-            |context, node| reading::text(context.diagnostics, node),
+            |context, node| value_readers::text(context.diagnostics, node),
         );
         text.then(move |context, node, written| {
             let known = names().find(|name| *name == written);
@@ -252,7 +256,7 @@ pub(super) fn tables<T: Written>(name: &'static str, max: usize) -> Form<Vec<T>>
             context.diagnostics.error_with(node.location, message, format!("write `[[{name}]]`"));
             return None;
         }
-        let nodes = reading::tables(context.diagnostics, node, max)?;
+        let nodes = table_reader::tables(context.diagnostics, node, max)?;
         Some(nodes.into_iter().filter_map(|node| (table.read)(context, node)).collect())
     })
 }

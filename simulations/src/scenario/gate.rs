@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_core::document::reading::{Entry, Node, entries, parsed};
+use graticule_node_reader::table_reader::entries;
+use graticule_node_reader::toml_tree::{Entry, Node};
+use graticule_node_reader::value_readers::parsed;
 use ipnet::IpNet;
 use serde_json::json;
 

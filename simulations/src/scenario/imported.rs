@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use graticule::world::World;
-use graticule_node_core::RegionSet;
-use graticule_node_core::document::Diagnostic;
-use graticule_node_core::document::reading::{Diagnostics, Entry, Location, Node, Value, text};
-use graticule_node_core::policy::{
+use graticule_node_base::RegionSet;
+use graticule_node_policy::policy::{
     self, BudgetLimit, ClientCountry, ContentCondition, Residency, UnknownLocation,
 };
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::toml_tree::{Entry, Node, Value};
+use graticule_node_reader::value_readers::text;
+use graticule_node_runtime::world::World;
 
 use super::context::{Context, entry};
 use super::{Fault, Gate, Load, Permission, PlaceSet, Receive, Rules, Scenario, Shows, Unknown};

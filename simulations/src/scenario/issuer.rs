@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_core::document::reading::{Entry, shortened};
+use graticule_node_reader::diagnostics::shortened;
+use graticule_node_reader::toml_tree::Entry;
 
 use super::Scenario;
 use super::context::{Context, entry};

@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use graticule_geo::Country;
-use graticule_node_core::document::reading::{Entry, Node, shortened};
+use graticule_node_reader::diagnostics::shortened;
+use graticule_node_reader::toml_tree::{Entry, Node};
 use http::{HeaderName, HeaderValue, Method};
 
 use super::arrivals::{Arrivals, arrivals};

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use graticule_node_core::Reason;
-use graticule_node_core::document::reading::{Located, Node, nearest, shortened};
+use graticule_node_base::Reason;
+use graticule_node_reader::diagnostics::{Located, shortened};
+use graticule_node_reader::suggestions::nearest;
+use graticule_node_reader::toml_tree::Node;
 use serde_json::json;
 
 use super::context::{Context, entry};

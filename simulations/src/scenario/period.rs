@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use graticule_node_core::document::reading::{self, Diagnostics, Located, Node};
+use graticule_node_policy::document::reading;
+use graticule_node_reader::diagnostics::{Diagnostics, Located};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers;
 
 use super::Scenario;
 use super::context::{Context, entry};
@@ -40,6 +43,6 @@ pub(super) fn check_begin(context: &Context<'_>, _table: &Node, begin: &Located<
 
 /// Returns the time at another key of a table, if it is valid.
 pub(super) fn time_at(table: &Node, key: &str) -> Option<Duration> {
-    let read = reading::duration(Duration::ZERO..=Scenario::DURATION_MAX);
+    let read = value_readers::duration(Duration::ZERO..=Scenario::DURATION_MAX);
     read(&Diagnostics::new(""), &entry(table, key)?.node)
 }

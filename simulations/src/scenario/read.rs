@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Duration;
 
-use graticule_node_core::document::reading::{Diagnostics, Location, Node};
+use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::toml_tree::Node;
 use serde_json::{Value as Json, json};
 
 use super::context::Context;

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use graticule_geo::Place;
-use graticule_node_core::document::reading::{Node, shortened};
+use graticule_node_reader::diagnostics::shortened;
+use graticule_node_reader::toml_tree::Node;
 
 use super::context::Context;
 use super::form::{Flat, Form, tables};

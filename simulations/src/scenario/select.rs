@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_core::document::reading::{Node, listed, shortened};
+use graticule_node_reader::diagnostics::{listed, shortened};
+use graticule_node_reader::toml_tree::Node;
 
 use super::context::Context;
 use super::form::Form;

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_core::document::reading::{Location, Node, listed, shortened};
+use graticule_node_reader::diagnostics::{Location, listed, shortened};
+use graticule_node_reader::toml_tree::Node;
 use serde_json::{Map, Value as Json, json};
 
 use super::context::Context;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use graticule_node_core::document::reading::{Located, Location, Node};
+use graticule_node_reader::diagnostics::{Located, Location};
+use graticule_node_reader::toml_tree::Node;
 
 use super::Fault;
 use super::context::{Context, entry};

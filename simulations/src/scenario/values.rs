@@ -4,9 +4,10 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use graticule_geo::{Country, Place};
-use graticule_node_core::document::reading::{
-    self, Diagnostics, Located, Node, intended_country, mismatch_with, parsed, shortened,
-};
+use graticule_node_policy::document::reading;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{self, intended_country, mismatch_with, parsed};
 use serde_json::{Value as Json, json};
 
 use super::Scenario;
@@ -21,24 +22,24 @@ pub(super) fn form<T: 'static>(
 }
 
 pub(super) fn text() -> Form<String> {
-    form(|| json!({ "type": "string" }), reading::text)
+    form(|| json!({ "type": "string" }), value_readers::text)
 }
 
 pub(super) fn boolean() -> Form<bool> {
-    form(|| json!({ "type": "boolean" }), reading::boolean)
+    form(|| json!({ "type": "boolean" }), value_readers::boolean)
 }
 
 pub(super) fn integer<T: TryFrom<i64> + 'static>(range: RangeInclusive<i64>) -> Form<T> {
     let min = *range.start();
     let max = *range.end();
     let schema = move || json!({ "type": "integer", "minimum": min, "maximum": max });
-    form(schema, reading::integer(range)).then(|_, _, value| value.try_into().ok())
+    form(schema, value_readers::integer(range)).then(|_, _, value| value.try_into().ok())
 }
 
 pub(super) fn number(range: RangeInclusive<f64>) -> Form<f64> {
     let min = *range.start();
     let max = *range.end();
-    form(move || json!({ "type": "number", "minimum": min, "maximum": max }), reading::number(range))
+    form(move || json!({ "type": "number", "minimum": min, "maximum": max }), value_readers::number(range))
 }
 
 /// A share from 0 to 1.
@@ -69,7 +70,7 @@ pub(super) fn time(range: RangeInclusive<Duration>) -> Form<Duration> {
             format!("A whole number and ms, s, m or h: \"{}\" to \"{}\".", shown_time(min), shown_time(max));
         json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h)$", "description": about })
     };
-    form(schema, reading::duration(range))
+    form(schema, value_readers::duration(range))
 }
 
 /// A time within the scenario.
@@ -97,14 +98,14 @@ pub(super) fn country() -> Form<Country> {
     let about = "An assigned ISO 3166-1 alpha-2 code.";
     form(
         move || json!({ "type": "string", "pattern": "^[A-Z]{2}$", "description": about }),
-        reading::assigned_country,
+        value_readers::assigned_country,
     )
 }
 
 /// One of several words, each with its value.
 pub(super) fn one_of<T: Copy + 'static>(words: &'static [(&'static str, T)]) -> Form<T> {
     let schema = move || json!({ "enum": words.iter().map(|(word, _)| word).collect::<Vec<_>>() });
-    form(schema, reading::one_of(words))
+    form(schema, value_readers::one_of(words))
 }
 
 /// The name of a table in the scenario's table `group`. Errors call it a `what`.
@@ -124,7 +125,7 @@ pub(super) fn list<T: 'static>(max: usize, item: Form<T>) -> Form<Vec<Located<T>
         move || json!({ "type": "array", "maxItems": max, "items": (item.schema)() }),
         move |context, node| {
             let item = |_: &Diagnostics, node: &Node| (item.read)(context, node);
-            reading::list(max, item)(context.diagnostics, node)
+            value_readers::list(max, item)(context.diagnostics, node)
         },
     )
 }

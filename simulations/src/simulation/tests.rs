@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use graticule::world::Disk;
 use graticule_geo::Coordinates;
+use graticule_node_runtime::world::Disk;
 use rand::RngCore;
 use tokio::time::{Instant, sleep};
 

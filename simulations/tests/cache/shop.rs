@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use graticule::world::sha256;
 use graticule_geo::Coordinates;
-use graticule_node_core::policy::Digest;
+use graticule_node_policy::policy::Digest;
+use graticule_node_runtime::world::sha256;
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{Answer, Fleet, FleetPlan, RegionPlan, TenantPlan};
 use graticule_sim::scenario::{BackendFault, Checks};

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use graticule::task;
+use graticule_node_runtime::task;
 use graticule_sim::fleet::{Fleet, Provider, Reaction};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule::task;
+use graticule_node_runtime::task;
 use graticule_sim::fleet::{Fleet, Provider, Reaction, ReceivedPrompt};
 use http::StatusCode;
 use rand::rngs::SmallRng;

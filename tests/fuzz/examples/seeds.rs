@@ -6,15 +6,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use graticule_node_core::decide::ClientCountry;
-use graticule_node_core::framing::{
-    AdminAnswer, AdminCall, BodyLength, HeadForm, Probe, RequestHead, ResponseHead, encode_accepted, encode_data,
+use graticule_node_base::Reason;
+use graticule_node_consensus::raft::{Replica, SavedLog, VoterId, VoterMessage};
+use graticule_node_http::headers::Headers;
+use graticule_node_mesh::framing::{
+    AdminAnswer, AdminCall, BodyLength, HeadForm, RequestHead, ResponseHead, encode_accepted, encode_data,
     encode_end, encode_exceptions, encode_informational, encode_refused, encode_trailers,
 };
-use graticule_node_core::headers::Headers;
-use graticule_node_core::history::replica::{Replica, SavedLog, VoterId, VoterMessage};
-use graticule_node_core::mesh::{Exceptions, ExceptionsDigest, Report};
-use graticule_node_core::{Moment, Reason};
+use graticule_node_mesh::mesh::{Exceptions, ExceptionsDigest, Probe, Report};
+use graticule_node_policy::policy::ClientCountry;
+use graticule_node_shared::Moment;
 use http::{Method, StatusCode};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -39,9 +40,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     })?;
     write("response-ok", 1, |out| {
         encode_accepted(out);
-        encode_informational(StatusCode::EARLY_HINTS, &headers(&[("link", "</a.css>")]), HeadForm::Texts, out)?;
+        encode_informational(
+            StatusCode::EARLY_HINTS,
+            &headers(&[("link", "</a.css>")]),
+            HeadForm::Texts,
+            out,
+        )?;
         let headers = headers(&[("content-type", "text/plain"), ("content-length", "5")]);
-        ResponseHead { status: StatusCode::OK, headers, body: BodyLength::Known(5) }.as_ref().encode(HeadForm::Texts, out)?;
+        ResponseHead { status: StatusCode::OK, headers, body: BodyLength::Known(5) }
+            .as_ref()
+            .encode(HeadForm::Texts, out)?;
         encode_data(b"hello", out);
         Ok(())
     })?;
@@ -66,7 +74,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let exceptions = ExceptionsDigest(9);
         let report =
             Report { load: 0.5, draining: false, fleet_version: 3, policy_digest: [7; 32], exceptions };
-        let probe = Probe { seq: 7, received_seq: 6, at_once: true, wants_answer: false, deaf: false, report };
+        let probe =
+            Probe { seq: 7, received_seq: 6, at_once: true, wants_answer: false, deaf: false, report };
         out.extend_from_slice(&probe.encode()?);
         Ok(())
     })?;

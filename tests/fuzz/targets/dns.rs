@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use graticule_node_core::dns::{
+use graticule_node_base::RegionIndex;
+use graticule_node_dns_core::{
     Arrival, Authority, Challenge, Code, Edge, Outcome, RateLimiter, ServedZone, Standing, Transport, Zone,
 };
-use graticule_node_core::document::{Source, load};
-use graticule_node_core::{Moment, RegionIndex};
+use graticule_node_policy::document::load;
+use graticule_node_reader::source::Source;
+use graticule_node_shared::Moment;
 use hickory_proto::op::Message;
 
 #[cfg(not(test))]

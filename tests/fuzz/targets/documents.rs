@@ -1,7 +1,8 @@
 //! Loading arbitrary bytes as documents never panics, and errors have diagnostics.
 #![cfg_attr(not(test), no_main)]
 
-use graticule_node_core::document::{Source, load};
+use graticule_node_policy::document::load;
+use graticule_node_reader::source::Source;
 
 #[cfg(not(test))]
 libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));

@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use graticule_node_core::headers::{
+use graticule_node_http::headers::{
     ClientAddressHeader, ClientAddressRule, Headers, client_address, forward_client_address, strip_hop_by_hop,
 };
 use http::HeaderName;

@@ -4,11 +4,12 @@
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
-use graticule_node_core::framing::{
+use graticule_node_mesh::framing::{
     AdminAnswerDecoder, AdminCallDecoder, ConnectionDecoder, ConnectionFrame, ExceptionsDecoder,
-    FramingError, HeadForm, Probe, RequestDecoder, RequestFrame, ResponseDecoder, ResponseFrame, SealDecoder,
+    FramingError, HeadForm, RequestDecoder, RequestFrame, ResponseDecoder, ResponseFrame, SealDecoder,
     decode_gossip, encode_exceptions,
 };
+use graticule_node_mesh::mesh::Probe;
 
 #[cfg(not(test))]
 libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz(input));

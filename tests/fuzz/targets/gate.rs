@@ -8,10 +8,11 @@ use std::sync::{Arc, LazyLock};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use graticule_node_core::document::{Source, load_with_files};
-use graticule_node_core::gate::{issuer, rewritten_target, verify_token};
-use graticule_node_core::path;
-use graticule_node_core::policy::{Gate, KeySet};
+use graticule_node_http::path;
+use graticule_node_policy::document::load_with_files;
+use graticule_node_policy::gate::{issuer, rewritten_target, verify_token};
+use graticule_node_policy::policy::{Gate, KeySet};
+use graticule_node_reader::source::Source;
 use http::uri::PathAndQuery;
 
 #[cfg(not(test))]

@@ -2,8 +2,8 @@
 #![cfg_attr(not(test), no_main)]
 
 use bytes::BytesMut;
-use graticule_node_core::headers::Headers;
-use graticule_node_core::http1::{
+use graticule_node_http::headers::Headers;
+use graticule_node_http::http1::{
     BodyDecoder, BodyPart, Framing, HeadReader, read_response, write_chunk_size, write_last_chunk,
 };
 use http::StatusCode;

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use graticule_node_core::models::{Endpoint, ModelApi, ModelRequest, Target, Template};
+use graticule_node_base::model::ModelApi;
+use graticule_node_base::template::Template;
+use graticule_node_models_core::{Endpoint, ModelRequest, Target};
 use serde_json::value::RawValue;
 
 #[cfg(not(test))]

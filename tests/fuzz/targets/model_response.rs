@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use graticule_node_core::models::{ApiError, Endpoint, ModelApi, ModelRequest, Target, Tokens, retry_after};
+use graticule_node_base::model::{ModelApi, Tokens};
+use graticule_node_models_core::{ApiError, Endpoint, ModelRequest, Target, retry_after};
 use http::StatusCode;
 use serde_json::value::RawValue;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use graticule_node_api::{Refusals, Traffic};
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use crate::departure::{is_slower, is_unusual_rate};
 

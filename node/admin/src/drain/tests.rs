@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use graticule_node_link::testing::{raw, run};
+use graticule_node_link::testing::run;
 use graticule_node_mesh::shutdown::{ShutdownOutput, ShutdownStage};
+use graticule_node_state::testing::raw;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 
 use super::*;
-use crate::admin::tests::{Server, member, start, start_with, state};
-use crate::admin::{LIMITS, RemoteCall, answer_remote};
+use crate::tests::{Server, member, start, start_with, state};
+use crate::{LIMITS, RemoteCall, answer_remote};
 
 impl Server {
     async fn post(&self, path: &str) -> (u16, Value) {

@@ -15,7 +15,7 @@ use super::super::{AdminState, pools, responses};
 
 /// The node state that events report, at one moment.
 #[derive(Debug)]
-pub(in crate::admin) struct ObservedState {
+pub(crate) struct ObservedState {
     /// Everything except the backends.
     state: State,
     policy: Arc<Policy>,
@@ -28,7 +28,7 @@ pub(in crate::admin) struct ObservedState {
 type State = BTreeMap<(&'static str, String), String>;
 
 impl ObservedState {
-    pub(in crate::admin) fn now(state: &AdminState) -> Self {
+    pub(crate) fn now(state: &AdminState) -> Self {
         let snapshot = state.shared.snapshot();
         let mut conditions = State::new();
         let ready = responses::ready(state);
@@ -52,7 +52,7 @@ impl ObservedState {
     }
 
     /// Returns whether nothing can have changed since `before`.
-    pub(in crate::admin) fn is_same(&self, before: &Self) -> bool {
+    pub(crate) fn is_same(&self, before: &Self) -> bool {
         self.state == before.state
             && Arc::ptr_eq(&self.policy, &before.policy)
             && Arc::ptr_eq(&self.pools, &before.pools)
@@ -64,7 +64,7 @@ impl ObservedState {
     }
 
     /// Returns what has changed since `before`.
-    pub(in crate::admin) fn changes_since(&self, before: &Self) -> Vec<Change> {
+    pub(crate) fn changes_since(&self, before: &Self) -> Vec<Change> {
         let (was, is) = if Arc::ptr_eq(&self.policy, &before.policy) {
             let changed: Vec<_> = self.pools.changed_since(&before.pools).collect();
             (before.with_backends(changed.iter().copied()), self.with_backends(changed.iter().copied()))
@@ -121,11 +121,10 @@ fn event(change: &Change) -> String {
 mod tests {
     use std::net::SocketAddr;
 
-    use graticule_node_base::Moment;
-    use graticule_node_base::shared::StreakEvent;
     use graticule_node_link::testing::{policy, tenant};
     use graticule_node_policy::policy::PoolIndex;
     use graticule_node_routing::pool::{Pools, Sources};
+    use graticule_node_shared::{Moment, StreakEvent};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Tests of the inputs and the description of forecasts.
 
 use super::*;
-use crate::admin::tests::{member, state};
+use crate::tests::{member, state};
 
 fn selected(nodes: Option<&str>, regions: Option<&str>) -> Result<Vec<String>, Problem> {
     let query = ForecastQuery { nodes: nodes.map(str::to_owned), regions: regions.map(str::to_owned) };

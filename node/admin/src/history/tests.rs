@@ -4,7 +4,7 @@ use graticule_node_consensus::history::{Catalogue, Signature, VoterChange};
 use graticule_node_link::testing::{fields, run};
 
 use super::*;
-use crate::admin::tests::{start, state};
+use crate::tests::{start, state};
 
 fn document(version: u64, text: Option<&str>) -> api::SignedDocument {
     api::SignedDocument {

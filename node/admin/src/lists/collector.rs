@@ -212,7 +212,7 @@ const UNUSED_TIME_MAX: Duration = Duration::from_secs(30);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::tests::{member, state};
+    use crate::tests::{member, state};
 
     fn names(reporters: Vec<Reporter>) -> Vec<String> {
         reporters.into_iter().map(|reporter| reporter.node.to_string()).collect()

@@ -30,7 +30,7 @@ impl std::fmt::Debug for Token {
 
 /// One list. It is collected as long as there are references to it.
 #[derive(Debug)]
-pub(in crate::admin) struct FleetList {
+pub(crate) struct FleetList {
     /// Only the background thread takes the lock.
     log: Mutex<ChangeLog>,
     /// Changes when there may be new data; `false` until there is any data.
@@ -50,13 +50,13 @@ impl FleetList {
     }
 
     /// Changes the list. Call this on the background thread.
-    pub(in crate::admin) fn update<T>(&self, change: impl FnOnce(&mut ChangeLog) -> T) -> T {
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut ChangeLog) -> T) -> T {
         // A panic leaves entries that the next round corrects.
         change(&mut self.log.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns all items. Call this on the background thread.
-    pub(in crate::admin) fn items<T: DeserializeOwned>(&self) -> Vec<T> {
+    pub(crate) fn items<T: DeserializeOwned>(&self) -> Vec<T> {
         self.update(|log| log.entries().filter_map(|(_, item)| serde_json::from_str(item).ok()).collect())
     }
 
@@ -83,7 +83,7 @@ impl FleetList {
     }
 
     /// Returns a receiver that changes when all nodes have been queried once more.
-    pub(in crate::admin) fn rounds(&self) -> watch::Receiver<u64> {
+    pub(crate) fn rounds(&self) -> watch::Receiver<u64> {
         self.rounds.subscribe()
     }
 }

@@ -7,9 +7,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use graticule_gossip_core::MemberState;
 use graticule_node_api as api;
 use graticule_node_api::List;
-use graticule_node_base::{Moment, Reason};
-use graticule_node_link::node_state::TailReader;
+use graticule_node_base::Reason;
 use graticule_node_policy::policy::TenantIndex;
+use graticule_node_shared::Moment;
+use graticule_node_state::TailReader;
 use graticule_node_telemetry::access_log::EntryFilter;
 use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
 use serde::Serialize;
@@ -32,23 +33,23 @@ struct Lists {
 
 /// Identifies a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::admin) struct ListKey {
-    pub(in crate::admin) list: List,
+pub(crate) struct ListKey {
+    pub(crate) list: List,
     /// Selects requests, or budgets by their tenant; unused for other lists.
-    pub(in crate::admin) filter: EntryFilter,
-    pub(in crate::admin) audience: Audience,
+    pub(crate) filter: EntryFilter,
+    pub(crate) audience: Audience,
 }
 
 impl ListKey {
     /// Returns the key of an unfiltered list for the clients of this node.
-    pub(in crate::admin) fn whole(list: List) -> Self {
+    pub(crate) fn whole(list: List) -> Self {
         Self { list, filter: EntryFilter::default(), audience: Audience::Own }
     }
 }
 
 /// The readers of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::admin) enum Audience {
+pub(crate) enum Audience {
     /// Clients that are connected to this node.
     Own,
     /// Other nodes. Their regions may not be permitted to know the client and the content of a request.
@@ -185,7 +186,8 @@ fn items(state: &AdminState, key: &ListKey) -> BTreeMap<String, String> {
             by_key(changes.unwrap_or_default(), |change| change.index.to_string())
         }
         List::Domains => {
-            let domains = state.acme.iter().flat_map(|acme| crate::acme::report(acme, |_| true).domains);
+            let domains =
+                state.acme.iter().flat_map(|acme| graticule_node_acme::report(acme, |_| true).domains);
             by_key(domains, |domain| format!("{}/{}", domain.tenant, domain.host))
         }
         List::Status => {
@@ -193,12 +195,10 @@ fn items(state: &AdminState, key: &ListKey) -> BTreeMap<String, String> {
             by_key([status], |_| STATUS_KEY.to_owned())
         }
         List::Tunnels => by_key(responses::tunnels(state), |tunnel| tunnel.node.to_string()),
-        List::Pools => by_key(crate::admin::pools::list(&state.shared, now), |pool| {
+        List::Pools => by_key(crate::pools::list(&state.shared, now), |pool| {
             format!("{}/{}", pool.tenant, pool.name.as_deref().unwrap_or_default())
         }),
-        List::Models => {
-            by_key(crate::admin::models::list(&state.shared.models.meters), api::ModelTraffic::key)
-        }
+        List::Models => by_key(crate::models::list(&state.shared.models.meters), api::ModelTraffic::key),
         List::Reloads => by_key(responses::reloads(state), |reload| reload.what.clone()),
         List::Traffic => by_key(traffic(state), |traffic| traffic.tenant.clone()),
         List::Refusals => by_key(&state.own_lists.rates.report().refusals, |refusals| {

@@ -4,12 +4,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use graticule_node_api::Traffic;
+use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
-use graticule_node_base::{Moment, Reason};
 use graticule_node_diagnosis::traffic::{Counter, Counts, Cumulative, TrafficMonitor, TrafficReport};
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::TenantCounters;
+use graticule_node_shared::Moment;
 use tokio::time::sleep;
 
 use super::super::AdminState;
@@ -26,7 +27,7 @@ struct Sampled {
 }
 
 /// Takes samples until the future is dropped.
-pub(in crate::admin) async fn sample_rates(state: &Arc<AdminState>) {
+pub(crate) async fn sample_rates(state: &Arc<AdminState>) {
     loop {
         let sampled = Arc::clone(state);
         let sample = move || sampled.own_lists.rates.sample(&sampled.shared.snapshot(), sampled.clock.now());
@@ -91,8 +92,9 @@ const INTERVAL_PER_TENANT: Duration = Duration::from_micros(200);
 #[cfg(test)]
 mod tests {
     use graticule_node_base::outcome::Outcome;
-    use graticule_node_link::testing::{policy, snapshot, tenant};
+    use graticule_node_link::testing::{policy, tenant};
     use graticule_node_routing::request_counters::RequestCounters;
+    use graticule_node_state::testing::snapshot;
 
     use super::*;
 

@@ -16,12 +16,7 @@ pub struct FleetLists(Mutex<BTreeMap<FleetKey, Weak<FleetList>>>);
 
 impl FleetLists {
     /// Returns a list for clients with `token`, and starts to collect it.
-    pub(in crate::admin) fn open(
-        &self,
-        state: &Arc<AdminState>,
-        list: ListKey,
-        token: Option<&str>,
-    ) -> Arc<FleetList> {
+    pub(crate) fn open(&self, state: &Arc<AdminState>, list: ListKey, token: Option<&str>) -> Arc<FleetList> {
         let key = FleetKey { list, token: token.map(|token| Token(token.into())) };
         // The lock guards pointers, which are valid even if its holder has panicked.
         let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -47,8 +42,8 @@ mod tests {
     use graticule_node_telemetry::access_log::EntryFilter;
 
     use super::*;
-    use crate::admin::lists::Audience;
-    use crate::admin::tests::state;
+    use crate::lists::Audience;
+    use crate::tests::state;
 
     #[test]
     fn list_is_shared_only_by_clients_with_the_same_token() {

@@ -59,7 +59,7 @@ pub(super) fn call(key: &ListKey, after: Option<&str>, token: Option<&str>) -> A
 }
 
 /// Responds to a call from another node. Returns `None` if the call is not for a list.
-pub(in crate::admin) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
+pub(crate) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
     let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == REPORT_PATH)?;
     Some(match read_own(state, &uri).await {
         Ok(report) => AdminAnswer { status: 200, body: Bytes::from(report) },

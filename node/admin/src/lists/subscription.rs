@@ -39,7 +39,7 @@ struct Subscription {
 type EndReason = &'static str;
 
 /// Streams the lists of `query`, and then their changes.
-pub(in crate::admin) fn watch(
+pub(crate) fn watch(
     state: &Arc<AdminState>,
     query: &WatchQuery,
     token: Option<&str>,
@@ -158,7 +158,7 @@ async fn send(events: &mpsc::Sender<Bytes>, event: Bytes) -> Result<(), EndReaso
 }
 
 /// The maximum number of clients that watch lists.
-pub(in crate::admin) const WATCHERS_MAX: usize = 32;
+pub(crate) const WATCHERS_MAX: usize = 32;
 /// Larger updates are sent as several events.
 const EVENT_BYTES_MAX: usize = 256 * 1024;
 /// How long an event may wait for the client to read the one before it.

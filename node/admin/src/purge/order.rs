@@ -2,16 +2,16 @@
 
 use graticule_gossip_core::NodeName;
 use graticule_node_api::Problem;
-use graticule_node_cache::Purge;
+use graticule_node_cache_core::Purge;
 use graticule_node_mesh::framing::AdminCall;
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::oneshot;
 
-use crate::admin::{AdminState, RemoteCall};
+use crate::{AdminState, RemoteCall};
 
 #[derive(Clone, PartialEq, Eq)]
-pub(in crate::admin) struct Order {
-    pub(in crate::admin) tenant: TenantId,
+pub(crate) struct Order {
+    pub(crate) tenant: TenantId,
     pub(super) purge: Purge,
     /// The caller's token, which each node verifies.
     pub(super) token: Option<String>,
@@ -19,12 +19,12 @@ pub(in crate::admin) struct Order {
 
 impl Order {
     /// Returns `None` for other calls.
-    pub(in crate::admin) fn of(call: &AdminCall) -> Option<Self> {
+    pub(crate) fn of(call: &AdminCall) -> Option<Self> {
         let (tenant, purge) = call.path.strip_prefix(PREFIX)?.split_once('/')?;
         Some(Self { tenant: tenant.parse().ok()?, purge: purge.parse().ok()?, token: call.token.clone() })
     }
 
-    pub(in crate::admin) fn apply(&self, state: &AdminState) {
+    pub(crate) fn apply(&self, state: &AdminState) {
         state.shared.cache.write().purge(&self.tenant, &self.purge);
     }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
-use graticule_node_cache::Purge;
+use graticule_node_cache_core::Purge;
+use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 use super::order::Order;
-use crate::admin::AdminState;
+use crate::AdminState;
 
 /// The purges that nodes have not confirmed.
 #[derive(Default)]
@@ -61,7 +61,7 @@ impl Queue {
 }
 
 /// Never ends.
-pub(in crate::admin) async fn retry(state: &AdminState) {
+pub(crate) async fn retry(state: &AdminState) {
     let retries = &state.purge_retries;
     loop {
         let nodes: Vec<_> = {

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use graticule_node_link::node_state::{AccessLogBuffer, LogMessage};
 use graticule_node_runtime::task::{self, Task, Threads};
 use graticule_node_runtime::world::{Disk, World};
+use graticule_node_state::{AccessLogBuffer, LogMessage};
 use tokio::sync::mpsc::{self, Receiver, Sender};
 use tokio::sync::oneshot;
 use tokio::time::timeout;

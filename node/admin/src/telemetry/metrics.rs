@@ -4,12 +4,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_gossip_core::View;
 use graticule_node_base::outcome::Role;
-use graticule_node_link::node_state::{NodeState, SpanCounts};
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_mesh::mesh::TunnelStatus;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Polls};
 use graticule_node_runtime::world::Clock;
+use graticule_node_state::{NodeState, SpanCounts};
 use graticule_node_telemetry::metrics::{
     Exposition, Kind, PoolCounters, TenantSeries, write_mesh, write_pools, write_requests,
 };
@@ -18,7 +19,6 @@ use graticule_node_tls::identity::Identity;
 use tokio::sync::watch;
 
 use super::LogCounts;
-use crate::history::HistoryHandle;
 
 mod accounting;
 mod activity;
@@ -40,7 +40,7 @@ mod shared_pools;
 #[derive(Debug)]
 pub struct MetricsSources {
     /// The automatic certificates, if they are enabled.
-    pub acme: Option<Arc<crate::acme::Acme>>,
+    pub acme: Option<Arc<graticule_node_acme::Acme>>,
     /// Snapshot, gauges and counters.
     pub shared: Arc<NodeState>,
     /// The members of the mesh that gossip knows.

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use graticule_node_consensus::history::{Change, Entry, Request, Response, SubmitError};
+use graticule_node_control::history::HistoryHandle;
 use graticule_node_runtime::task;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
-
-use crate::history::HistoryHandle;
 
 /// The queue of changes.
 #[derive(Debug)]

@@ -12,14 +12,14 @@ use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
 use graticule_node_editing::{Object, Precondition, Target, parse_object};
-use graticule_node_policy::document::Source;
 use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
+use graticule_node_reader::source::Source;
 use tokio::time::timeout;
 
 use super::refusal::{Refusal, field_error};
-use crate::admin::access::Caller;
-use crate::admin::problems::panicked;
-use crate::admin::{AdminState, requirement};
+use crate::access::Caller;
+use crate::problems::panicked;
+use crate::{AdminState, requirement};
 
 /// A call that its caller may make, without its body.
 #[derive(Debug, Clone)]

@@ -9,15 +9,17 @@ use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, Revision, RootSigners,
     SignedDocument, check_change_with, check_tenant_document,
 };
+use graticule_node_control::history::HistoryState;
+use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_editing::{Action, Edit, EditError, Object, Target, is_managed, pointer_of, to_toml};
-use graticule_node_identity::signing_key::SigningKey;
-use graticule_node_policy::document::{Diagnostic, Documents, Source, with_life, with_version};
+use graticule_node_policy::document::{Documents, with_life, with_version};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
+use graticule_node_reader::diagnostics::Diagnostic;
+use graticule_node_reader::source::Source;
 
 use super::call::Call;
 use super::refusal::{Refusal, field_error};
 use super::resources::Latest;
-use crate::history::HistoryState;
 
 /// Signs on behalf of callers.
 pub(super) struct Signer {

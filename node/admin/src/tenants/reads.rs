@@ -6,18 +6,18 @@ use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, ResolvedKey, ResolvedTenant, TenantPage,
 };
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions};
+use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_editing::{self as editing, Object, Target};
-use graticule_node_policy::document::Source;
 use graticule_node_policy::policy::{PlanName, TenantId};
+use graticule_node_reader::source::Source;
 
 use super::call::{Call, Options};
 use super::draft::NOTE_PREFIX;
 use super::refusal::Refusal;
 use super::resources::{self, Latest, Shown};
-use crate::admin::AdminState;
-use crate::admin::history::document_texts;
-use crate::admin::problems::panicked;
-use crate::history::{HistoryHandle, HistoryState};
+use crate::AdminState;
+use crate::history::document_texts;
+use crate::problems::panicked;
 
 type Read = fn(&HistoryState, &Call) -> Result<Response, Refusal>;
 

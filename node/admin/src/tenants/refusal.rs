@@ -11,7 +11,7 @@ use graticule_node_consensus::history::SubmitError;
 use graticule_node_editing::{InvalidValue, Target};
 use graticule_node_policy::policy::TenantId;
 
-use crate::admin::problem;
+use crate::problem;
 
 /// The response to a call that has failed.
 #[derive(Debug)]

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{Rollout, RolloutState};
 use graticule_node_consensus::history::{ChangeState, DocumentPath};
+use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_policy::policy::TenantId;
 use tokio::time::{sleep, timeout};
 
@@ -13,8 +14,7 @@ use super::call::Call;
 use super::refusal::Refusal;
 use super::resources::Latest;
 use super::serving;
-use crate::admin::{AdminState, confirmation, requirement};
-use crate::history::{HistoryHandle, HistoryState};
+use crate::{AdminState, confirmation, requirement};
 
 /// Responds with the rollout of the change in the path.
 pub(super) async fn respond(

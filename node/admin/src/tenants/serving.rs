@@ -12,8 +12,8 @@ use graticule_node_mesh::framing::AdminAnswer;
 use graticule_node_policy::policy::{HostPattern, MisplacedKey, TenantId};
 use tokio::time::timeout;
 
-use crate::admin::AdminState;
-use crate::admin::confirmation::{self, ANSWER_DELAY_MAX, Answers};
+use crate::AdminState;
+use crate::confirmation::{self, ANSWER_DELAY_MAX, Answers};
 
 /// What the known nodes say about a version.
 pub(super) struct Serving {
@@ -55,7 +55,7 @@ pub(super) async fn until_served(state: &AdminState, tenant: &TenantId, version:
 
 /// Responds to another node that asks whether this one serves a version. The call needs no token, because every node
 /// may copy the history. The body is empty, or has a host of the tenant whose key this node must not have.
-pub(in crate::admin) async fn answer_remote(state: &AdminState, path: &str) -> AdminAnswer {
+pub(crate) async fn answer_remote(state: &AdminState, path: &str) -> AdminAnswer {
     let waiting = async {
         let (tenant, version) = path.strip_prefix(PATH)?.split_once('/')?;
         let tenant = tenant.parse().ok()?;
@@ -68,7 +68,7 @@ pub(in crate::admin) async fn answer_remote(state: &AdminState, path: &str) -> A
 }
 
 /// Returns whether a call of another node is one for [`answer_remote`].
-pub(in crate::admin) fn is_remote_call(path: &str) -> bool {
+pub(crate) fn is_remote_call(path: &str) -> bool {
     path.starts_with(PATH)
 }
 
@@ -117,7 +117,8 @@ fn is_served_here(state: &AdminState, tenant: &TenantId, version: u64) -> bool {
     if let Some(served) = snapshot.policy.tenant_by_id(tenant).and_then(|at| snapshot.policy.tenant(at)) {
         return served.version.0 >= version;
     }
-    let Some(history) = state.history.as_ref().map(crate::history::HistoryHandle::state) else {
+    let Some(history) = state.history.as_ref().map(graticule_node_control::history::HistoryHandle::state)
+    else {
         return false;
     };
     let active = history.catalogue.versions_of(&DocumentPath::tenant(tenant)).and_then(|known| known.active);

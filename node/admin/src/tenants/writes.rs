@@ -9,6 +9,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState};
 use graticule_node_consensus::history::{Change, ChangeRefusal, SubmitError};
+use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_editing::{Action, Edit, Object, Target};
 use graticule_node_policy::document::DocumentFormat;
 use graticule_node_policy::policy::TenantId;
@@ -20,9 +21,8 @@ use super::draft::{Draft, Proposal, conflict};
 use super::refusal::{IN_PROGRESS, Refusal};
 use super::resources::Shown;
 use super::{TenantPublisher, rollouts};
-use crate::admin::problems::panicked;
-use crate::admin::{AdminState, requirement};
-use crate::history::{HistoryHandle, HistoryState};
+use crate::problems::panicked;
+use crate::{AdminState, requirement};
 
 /// Applies an action to the target of a call.
 pub(super) async fn change(

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use graticule_node_link::node_state::NodeState;
-use graticule_node_link::testing::{FLEET, policy, snapshot};
+use graticule_node_link::testing::{FLEET, policy};
 use graticule_node_mesh::framing::AdminAnswer;
-use graticule_node_policy::document::{Source, load};
+use graticule_node_policy::document::load;
 use graticule_node_policy::policy::Policy;
+use graticule_node_reader::source::Source;
 use graticule_node_routing::budget::Budgets;
+use graticule_node_state::NodeState;
+use graticule_node_state::testing::snapshot;
 
 use super::*;
-use crate::admin::tests::state;
+use crate::tests::state;
 
 const DOCUMENT: &str = r#"
 version = 1
@@ -43,7 +45,7 @@ fn why(query: &str) -> Result<Why, Problem> {
 
 fn why_with(policy: Policy, query: &str) -> Result<Why, Problem> {
     let peer =
-        graticule_node_link::testing::target(0, "edge-1", "us", graticule_node_link::testing::LOOPBACK);
+        graticule_node_state::testing::target(0, "edge-1", "us", graticule_node_link::testing::LOOPBACK);
     let mut snapshot = snapshot(policy, ("node-1", "eu"), &[peer]);
     snapshot.budgets = Arc::new(Budgets::new(&snapshot.policy, 1));
     let state = AdminState { shared: Arc::new(NodeState::new(snapshot, 1).0), ..state().0 };

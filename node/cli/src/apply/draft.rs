@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use graticule_gossip_core::MeshName;
-use graticule_node_core::document::{
-    Diagnostic, check_fleet, check_plan, check_tenant, check_tenant_with_files, starter, with_life,
-    written_life,
-};
-use graticule_node_core::history::{DocumentKind, DocumentPath};
-use graticule_node_core::policy::Life;
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_control::documents::Documents;
 use graticule_node_editing::{is_managed, unmanaged};
+use graticule_node_policy::document::{
+    check_fleet, check_plan, check_tenant, check_tenant_with_files, starter, with_life, written_life,
+};
+use graticule_node_policy::policy::Life;
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
 
-use crate::cli::local_documents::{LocalDocuments, named_text, text_of};
-use crate::cli::managed::Adoption;
-use crate::cli::output::print_error;
-use crate::cli::{Failure, display_path, source};
-use crate::documents::Documents;
+use crate::local_documents::{LocalDocuments, named_text, text_of};
+use crate::managed::Adoption;
+use crate::output::print_error;
+use crate::{Failure, display_path, source};
 
 /// Documents that are each valid by themselves.
 #[derive(Debug, Default)]

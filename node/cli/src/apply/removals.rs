@@ -2,10 +2,10 @@
 
 use std::io::{self, IsTerminal};
 
-use graticule_node_core::policy::{Policy, TenantId};
+use graticule_node_policy::policy::{Policy, TenantId};
 
-use crate::cli::Failure;
-use crate::cli::output::{listed, print_error};
+use crate::Failure;
+use crate::output::{listed, print_error};
 
 /// Fails if more than `removals_max` tenants are removed, or if the operator at a terminal does not agree.
 pub(super) fn check(removed: &[TenantId], removals_max: Option<u32>) -> Result<(), Failure> {

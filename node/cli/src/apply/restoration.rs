@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_core::history::DocumentPath;
+use graticule_node_consensus::history::DocumentPath;
 
 use super::draft::Draft;
-use crate::cli::managed::Adoption;
-use crate::cli::managed_files::{has_same_keys, restored_text, with_suspension};
-use crate::cli::output::{listed, print_error};
-use crate::cli::published::{PublishedDocuments, named_files};
+use crate::managed::Adoption;
+use crate::managed_files::{has_same_keys, restored_text, with_suspension};
+use crate::output::{listed, print_error};
+use crate::published::{PublishedDocuments, named_files};
 
 /// Makes the draft publish the `missing` tenants as those of the tenant API. Each comes with its last text, and stays
 /// suspended if that says so.

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_core::document::{with_life, written_life};
-use graticule_node_core::history::{DocumentKind, DocumentPath};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath};
+use graticule_node_policy::document::{with_life, written_life};
 
 use super::draft::{DesiredText, Draft};
-use crate::cli::Failure;
-use crate::cli::export_base::ExportBase;
-use crate::cli::output::listed;
-use crate::cli::published::{Difference, PublishedDocuments, Rolling, is_same_text};
+use crate::Failure;
+use crate::export_base::ExportBase;
+use crate::output::listed;
+use crate::published::{Difference, PublishedDocuments, Rolling, is_same_text};
 
 /// What becomes of the documents that the draft and the fleet do not agree on.
 #[derive(Debug, Default)]

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_local_fleet::Process;
 use graticule_node_runtime::task;
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Full};
@@ -24,7 +25,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use super::models;
-use crate::local_fleet::Process;
 
 /// A running backend.
 #[derive(Debug)]

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::{fs, io};
 
 use graticule_gossip_core::MeshName;
+use graticule_local_fleet::{Node, fleet_document};
+use graticule_node_consensus::history::{Contents, DocumentPath};
+use graticule_node_control::history::signing_key::SigningKey;
 use graticule_node_control::history::{PreparedNode, prepare};
-use graticule_node_core::history::{Contents, DocumentPath};
-use graticule_node_identity::signing_key::SigningKey;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::ca::HostAuthority;
 
@@ -14,7 +15,6 @@ use super::backend::Backend;
 use super::incidents::Incidents;
 use super::models::provider_table;
 use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant, ZONE};
-use crate::local_fleet::{Node, fleet_document};
 
 /// Writes the fleet document, the plans and the tenant documents to `documents`.
 pub(super) fn write_documents(

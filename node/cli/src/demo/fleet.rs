@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use graticule_local_fleet::wan::Relays;
+use graticule_local_fleet::{self as local_fleet, Node, Settings, link_between};
 use tempfile::TempDir;
 
 use super::DemoOptions;
@@ -12,8 +14,6 @@ use super::backend::{Backend, this_program};
 use super::files::{MESH, SIGNER_KEY, write_certificates, write_documents, write_history};
 use super::incidents::Incidents;
 use super::plan::{self, REGIONS};
-use crate::local_fleet::wan::Relays;
-use crate::local_fleet::{self, Node, Settings, link_between};
 
 /// A running fleet. Dropping it ends every process and removes every file.
 #[derive(Debug)]

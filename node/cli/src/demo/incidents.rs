@@ -4,16 +4,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_local_fleet::wan::LinkConditions;
+use graticule_local_fleet::{AP_SOUTHEAST, Node, US_EAST};
 use graticule_node_runtime::world::World;
 use rand::Rng;
 use rustix::process::Signal;
 
 use super::backend::Backend;
-use crate::local_fleet::wan::LinkConditions;
-use crate::local_fleet::{AP_SOUTHEAST, Node, US_EAST};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(in crate::cli) enum Incident {
+pub(crate) enum Incident {
     /// The backends of ap-southeast are killed
     DeadBackends,
     /// The clients of zurich lack the key that it requires

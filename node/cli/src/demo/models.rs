@@ -1,7 +1,7 @@
 //! The demo's model API: stand-in providers in the EU and the USA, which the backends serve, and their tenant.
 
 use bytes::Bytes;
-use graticule_node_core::models::stand_in;
+use graticule_node_models_core::stand_in;
 use http::{Method, Response};
 use http_body_util::{BodyExt, Collected, Full, Limited};
 use hyper::body::Incoming;

@@ -4,9 +4,10 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use graticule_local_fleet::ports::reserve_ports;
+use graticule_local_fleet::{AP_SOUTHEAST, EU_CENTRAL, MESH_PORTS, Node, Region, US_EAST};
+
 use super::models;
-use crate::local_fleet::ports::reserve_ports;
-use crate::local_fleet::{AP_SOUTHEAST, EU_CENTRAL, MESH_PORTS, Node, Region, US_EAST};
 
 /// A tenant of the demo.
 #[derive(Debug, Clone, Copy)]
@@ -172,8 +173,9 @@ const NODES_MAX: u16 = 24;
 mod tests {
     use std::collections::BTreeSet;
 
+    use graticule_local_fleet::wan;
+
     use super::*;
-    use crate::local_fleet::wan;
 
     /// Returns all ports of a fleet of 24 nodes.
     fn ports_of(base: Option<u16>) -> BTreeSet<u16> {

@@ -4,16 +4,16 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use graticule_geo::{Country, Location, Locator};
+use graticule_local_fleet::{Node, Region};
 use graticule_node_api::{Why, WhyQuery, client};
 use http::{HeaderName, header};
 use tokio::time::{sleep, timeout};
 
 use super::fleet::Fleet;
 use super::plan::{REGIONS, TENANTS, Tenant};
-use crate::cli::Failure;
-use crate::cli::client::{call, get};
-use crate::cli::output::{print, table};
-use crate::local_fleet::{Node, Region};
+use crate::Failure;
+use crate::client::{call, get};
+use crate::output::{print, table};
 
 /// Sends the requests, and prints the region that served each one with the reasons.
 pub(super) async fn show(fleet: &Fleet) -> Result<(), Failure> {

@@ -1,14 +1,14 @@
 //! The output of the demo: its processes and addresses, and commands to try.
 
+use graticule_local_fleet::Node;
 use serde_json::{Value, json};
 
 use super::backend::Backend;
 use super::fleet::Fleet;
 use super::models::{CHAT_BODY, CHAT_PATH, HOST};
 use super::plan::{REGIONS, TENANTS, Tenant, ZONE};
-use crate::cli::Failure;
-use crate::cli::output::table;
-use crate::local_fleet::Node;
+use crate::Failure;
+use crate::output::table;
 
 /// Returns the description of the fleet as one line of JSON.
 pub(super) fn ready_line(fleet: &Fleet) -> Result<String, Failure> {

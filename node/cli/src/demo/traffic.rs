@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use graticule_local_fleet::Node;
 use graticule_node_runtime::task::{self, Task};
 use http::header;
 use tokio::time::{MissedTickBehavior, interval};
@@ -10,8 +11,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::incidents::Incidents;
 use super::models;
 use super::plan::{REGIONS, TENANTS};
-use crate::cli::client::{get, post};
-use crate::local_fleet::Node;
+use crate::client::{get, post};
 
 /// Starts the clients, which end when their tasks are dropped.
 pub(super) fn start(nodes: &[Node], incidents: Incidents<'_>) -> Vec<Task> {

@@ -5,16 +5,16 @@ use std::num::NonZero;
 use std::time::Duration;
 
 use graticule_gossip_core::MeshAddress;
+use graticule_node_config::config::{HostAndPort, NodeConfig};
 use graticule_node_control::peers::{PortReport, request_port_check, unreachable_ports};
-use graticule_node_core::config::{HostAndPort, NodeConfig};
 use graticule_node_link::tunnel::{self, Dial, PeeringError, TUNNEL_CLOSE_TIMEOUT, TunnelPurpose};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::{ExpectedPeer, Identity, PeerIdentity};
 use quinn::{Connection, Endpoint};
 
-use crate::cli::Failure;
-use crate::cli::output::{print, print_error, udp_ports};
+use crate::Failure;
+use crate::output::{print, print_error, udp_ports};
 
 /// Tests every seed, and prints the results. Returns the digests of the seeds' documents if there is no problem.
 pub(super) async fn check(config: &NodeConfig, identity: &Identity) -> Result<Vec<String>, Failure> {

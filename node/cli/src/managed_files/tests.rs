@@ -4,7 +4,7 @@ use graticule_node_editing::unmanaged;
 use serde_json::json;
 
 use super::*;
-use crate::cli::published::testing::Directory;
+use crate::published::testing::Directory;
 
 const PATH: &str = "tenants/beta.toml";
 

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_node_api::history::{NewRevision, SignedDocument};
-use graticule_node_core::document::{Source, TenantDocument, check_tenant};
-use graticule_node_core::history::{DocumentKind, DocumentPath, Entry};
+use graticule_node_consensus::history::{DocumentKind, DocumentPath, Entry};
+use graticule_node_policy::document::{TenantDocument, check_tenant};
+use graticule_node_reader::source::Source;
 
-use crate::cli::Failure;
-use crate::cli::published::{Difference, PublishedDocuments, named_files};
+use crate::Failure;
+use crate::published::{Difference, PublishedDocuments, named_files};
 
 /// Returns the changes that publish `revisions`. Fails before anything is published if there are no such changes.
-pub(in crate::cli) fn batches(
+pub(crate) fn batches(
     published: &PublishedDocuments,
     revisions: Vec<NewRevision>,
 ) -> Result<Vec<Vec<NewRevision>>, Failure> {
@@ -136,7 +137,7 @@ mod tests {
     use graticule_node_link::testing::FLEET;
 
     use super::*;
-    use crate::cli::published::testing::{Directory, text};
+    use crate::published::testing::{Directory, text};
 
     /// Returns the paths in each batch that publishes the directory.
     fn divided(directory: &Directory, published: &PublishedDocuments) -> Vec<String> {

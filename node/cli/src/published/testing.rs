@@ -22,13 +22,13 @@ pub(super) fn document(
 }
 
 /// A directory with the tenant acme, and a signer's key.
-pub(in crate::cli) struct Directory {
+pub(crate) struct Directory {
     home: tempfile::TempDir,
     pub(super) key: SigningKey,
 }
 
 impl Directory {
-    pub(in crate::cli) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let home = tempfile::tempdir().unwrap();
         std::fs::create_dir(home.path().join("tenants")).unwrap();
         let directory = Self { key: SigningKey::create(&home.path().join("root.key")).unwrap(), home };
@@ -37,11 +37,11 @@ impl Directory {
         directory
     }
 
-    pub(in crate::cli) fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
     }
 
-    pub(in crate::cli) fn write(&self, name: &str, text: &str) {
+    pub(crate) fn write(&self, name: &str, text: &str) {
         std::fs::write(self.path(name), text).unwrap();
     }
 
@@ -50,7 +50,7 @@ impl Directory {
     }
 
     /// Returns the documents of a history that has begun with this directory.
-    pub(in crate::cli) fn found(&self) -> PublishedDocuments {
+    pub(crate) fn found(&self) -> PublishedDocuments {
         let documents = self.read().signed(&self.key).unwrap().into_iter().map(|signed| {
             let (_, document) = document(&signed.path, signed.text.as_deref(), None);
             HistoryDocument { latest: signed.version, version: signed.version, key: signed.key, ..document }
@@ -59,19 +59,19 @@ impl Directory {
         PublishedDocuments::new(history, documents.collect()).unwrap()
     }
 
-    pub(in crate::cli) fn revisions(&self, published: &PublishedDocuments) -> Vec<NewRevision> {
+    pub(crate) fn revisions(&self, published: &PublishedDocuments) -> Vec<NewRevision> {
         published.revisions(&self.key, &published.differences(&self.read())).unwrap()
     }
 }
 
 impl PublishedDocuments {
     /// Puts a text into force on all nodes.
-    pub(in crate::cli) fn set(&mut self, path: &str, text: Option<&str>) {
+    pub(crate) fn set(&mut self, path: &str, text: Option<&str>) {
         self.by_path.extend([document(path, text, None)]);
     }
 
     /// Puts a version of a published document into force on some nodes.
-    pub(in crate::cli) fn add_partial(&mut self, path: &str, version: PartialVersion) {
+    pub(crate) fn add_partial(&mut self, path: &str, version: PartialVersion) {
         self.by_path.get_mut(&path.parse().unwrap()).unwrap().partial.push(version);
     }
 }
@@ -79,6 +79,6 @@ impl PublishedDocuments {
 pub(super) const ACME: &str = "tenants/acme.toml";
 
 /// Returns a tenant's document in version 5.
-pub(in crate::cli) fn text(id: &str) -> String {
+pub(crate) fn text(id: &str) -> String {
     tenant(id, &["DE"], &[("eu", "127.0.0.1:1".parse().unwrap())])
 }

@@ -3,7 +3,7 @@
 
 use graticule_node_api::history::{History, HistoryChange};
 
-use crate::cli::published::{ROLLING, conflict_notes};
+use crate::published::{ROLLING, conflict_notes};
 
 /// Removes all changes that need no attention. Returns `None` if the fleet has no history.
 pub(super) fn unfinished(mut history: History) -> Option<History> {
@@ -30,7 +30,7 @@ pub(super) fn notes(history: &History) -> Vec<String> {
 }
 
 /// Returns the lines of `graticule status` about a history.
-pub(in crate::cli) fn history_notes(history: History) -> Vec<String> {
+pub(crate) fn history_notes(history: History) -> Vec<String> {
     unfinished(history)
         .as_ref()
         .map(notes)
@@ -41,7 +41,7 @@ pub(in crate::cli) fn history_notes(history: History) -> Vec<String> {
 }
 
 /// Returns a warning if the history has no leader, or lacks a voter.
-pub(in crate::cli) fn voter_warning(history: &History) -> Option<String> {
+pub(crate) fn voter_warning(history: &History) -> Option<String> {
     let voters = history.voters.join(", ");
     let silent = history.silent_voters.join(", ");
     if let Some(leader) = &history.unreachable_leader {

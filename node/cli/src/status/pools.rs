@@ -3,7 +3,7 @@
 
 use graticule_node_api::Pool;
 
-use crate::cli::output::table;
+use crate::output::table;
 
 /// Returns the table, or `None` if the region has no pool.
 pub(super) fn summary(pools: &[Pool]) -> Option<String> {

@@ -4,18 +4,18 @@ use graticule_node_api::ClientError;
 use graticule_node_api::tenants::{
     ConsumerResource, KeyResource, Parameter, Removal, Rollout, RolloutState, TenantCall, TenantResource,
 };
-use graticule_node_core::policy::TenantId;
+use graticule_node_policy::policy::TenantId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::cli::client::{block_on, call_tenants};
-use crate::cli::confirmation::Confirmation;
-use crate::cli::output::{listed, print, print_error, print_json};
-use crate::cli::{AdminOptions, Failure};
+use crate::client::{block_on, call_tenants};
+use crate::confirmation::Confirmation;
+use crate::output::{listed, print, print_error, print_json};
+use crate::{AdminOptions, Failure};
 
 /// The options of commands that change a tenant.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct ChangeOptions {
+pub(crate) struct ChangeOptions {
     /// Check the change without publishing it
     #[arg(long)]
     pub(super) dry_run: bool,

@@ -6,19 +6,22 @@ use clap::Subcommand;
 use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, KeyResource, Removal, TenantCall, TenantRoute,
 };
-use graticule_node_core::document::reading::{self, Diagnostics, Location, Node};
-use graticule_node_core::policy::{ConsumerName, TenantId};
 use graticule_node_editing::Object;
+use graticule_node_policy::document::reading;
+use graticule_node_policy::policy::{ConsumerName, TenantId};
+use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::toml_tree::{Node, Value};
+use graticule_node_reader::value_readers;
 use graticule_node_runtime::world::World;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::change::{ChangeOptions, all_pages, find};
-use crate::cli::output::{listed, print, print_error, print_json, table};
-use crate::cli::{AdminOptions, Failure};
+use crate::output::{listed, print, print_error, print_json, table};
+use crate::{AdminOptions, Failure};
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum ConsumerCommand {
+pub(crate) enum ConsumerCommand {
     /// List the consumers in a tenant's document
     List {
         /// The tenant
@@ -46,7 +49,7 @@ pub(in crate::cli) enum ConsumerCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum KeyCommand {
+pub(crate) enum KeyCommand {
     /// List the keys of a consumer
     List {
         #[command(flatten)]
@@ -84,7 +87,7 @@ pub(in crate::cli) enum KeyCommand {
 }
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Consumer {
+pub(crate) struct Consumer {
     /// The tenant
     id: TenantId,
     /// The name of the consumer
@@ -92,7 +95,7 @@ pub(in crate::cli) struct Consumer {
 }
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct ConsumerChange {
+pub(crate) struct ConsumerChange {
     #[command(flatten)]
     consumer: Consumer,
     #[command(flatten)]
@@ -217,9 +220,9 @@ fn add_key(
 
 /// Returns whether a time, written as in documents, is not in the future.
 fn has_passed(time: &str) -> bool {
-    let node = Node { location: Location::Document, value: reading::Value::Text(time.to_owned()) };
+    let node = Node { location: Location::Document, value: Value::Text(time.to_owned()) };
     let now = World::system().clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-    reading::unix_time(&Diagnostics::new(""), &node).is_some_and(|seconds| seconds <= now.as_secs())
+    value_readers::unix_time(&Diagnostics::new(""), &node).is_some_and(|seconds| seconds <= now.as_secs())
 }
 
 fn list_consumers(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {

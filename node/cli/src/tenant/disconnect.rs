@@ -1,15 +1,15 @@
 //! `graticule tenant disconnect`: ends the requests in flight and open connections of a tenant at all nodes.
 
 use graticule_node_api::{DisconnectQuery, UnconfirmedDisconnect, client};
-use graticule_node_core::policy::TenantId;
+use graticule_node_policy::policy::TenantId;
 
-use crate::cli::client::{block_on, call_as};
-use crate::cli::confirmation::{Confirmation, print_unconfirmed};
-use crate::cli::output::{print, print_error, print_json};
-use crate::cli::{AdminOptions, Failure};
+use crate::client::{block_on, call_as};
+use crate::confirmation::{Confirmation, print_unconfirmed};
+use crate::output::{print, print_error, print_json};
+use crate::{AdminOptions, Failure};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct DisconnectOptions {
+pub(crate) struct DisconnectOptions {
     /// The tenant
     id: TenantId,
     /// End only those of this consumer

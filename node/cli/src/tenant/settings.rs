@@ -3,11 +3,11 @@
 use graticule_node_editing::{Object, from_toml};
 use serde_json::{Value, json};
 
-use crate::cli::Failure;
+use crate::Failure;
 
 /// Keys of a tenant's document.
 #[derive(Debug, Default, clap::Args)]
-pub(in crate::cli) struct Settings {
+pub(crate) struct Settings {
     /// The plan
     #[arg(long)]
     plan: Option<String>,

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use graticule_node_api::{Usage, UsageRecord};
-use graticule_node_core::policy::Digest;
+use graticule_node_policy::policy::Digest;
 use graticule_node_runtime::world::sha256;
 
 use super::format::{Amounts, ID_DIGITS, amounts};

@@ -6,17 +6,17 @@
 use std::path::{Path, PathBuf};
 
 use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, UsageRecord, client};
-use graticule_node_control::usage::UsageStore;
 use graticule_node_runtime::world::{Disk, World};
+use graticule_node_storage::usage::UsageStore;
 use serde::Serialize;
 
 use super::NodesOptions;
 use super::billed::Billed;
 use super::export_file::ExportFile;
 use super::format::Format;
-use crate::cli::client::{Caller, call_as};
-use crate::cli::output::{print, print_error, print_json};
-use crate::cli::{Failure, display_path};
+use crate::client::{Caller, call_as};
+use crate::output::{print, print_error, print_json};
+use crate::{Failure, display_path};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ExportOptions {

@@ -7,7 +7,7 @@ use graticule_node_api::UsageRecord;
 use graticule_node_runtime::world::{Disk, DiskFile};
 
 use super::format::Format;
-use crate::cli::{Failure, display_path};
+use crate::{Failure, display_path};
 
 /// A file of records. It is locked, so that only one export appends to it.
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! The usage of models as numbers, as sums of several nodes, and as rows.
 
 use graticule_node_api::{ModelTotal, ModelUsage};
-use graticule_node_core::cost::Cost;
+use graticule_node_base::cost::Cost;
 
 use super::{csv, tenant_label};
-use crate::cli::output::table;
+use crate::output::table;
 
 /// The numbers of a [`ModelUsage`] in the order of its fields. The cost is in billionths, and 0 without a price.
 pub(super) type Numbers = [u64; 7];

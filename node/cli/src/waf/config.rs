@@ -15,12 +15,12 @@ use std::thread;
 
 use self::engine::Engine;
 use self::rule_set::RuleSet;
-use crate::cli::output::{print, print_error};
-use crate::cli::{Failure, display_path};
+use crate::output::{print, print_error};
+use crate::{Failure, display_path};
 
 /// Write the configuration of the firewall's engine, an nginx that scores requests.
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct ConfigOptions {
+pub(crate) struct ConfigOptions {
     /// Directory of the OWASP Core Rule Set, version 3 or 4
     #[arg(long, value_name = "DIR", default_value = "/usr/share/modsecurity-crs")]
     rules: PathBuf,

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
-use crate::cli::Failure;
+use crate::Failure;
 
 /// Calls `read` with the file, or with standard input for `-`.
 pub(super) fn read<T>(

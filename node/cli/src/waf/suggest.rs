@@ -3,15 +3,15 @@
 use std::io::{BufRead, Read};
 use std::path::PathBuf;
 
-use graticule_node_core::policy::TenantId;
-use graticule_node_waf::{Evidence, Exclusion, LogLine, Observations, Suggestion};
+use graticule_node_policy::policy::TenantId;
+use graticule_node_waf_core::{Evidence, Exclusion, LogLine, Observations, Suggestion};
 
 use super::input;
-use crate::cli::Failure;
-use crate::cli::output::{print, print_error, print_json};
+use crate::Failure;
+use crate::output::{print, print_error, print_json};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct SuggestOptions {
+pub(crate) struct SuggestOptions {
     /// Access logs of the nodes that serve the tenant; `-` is standard input
     #[arg(required = true, value_name = "FILE")]
     logs: Vec<PathBuf>,

@@ -5,26 +5,28 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use graticule_node_core::headers::{self, Headers};
-use graticule_node_core::http1::{Framing, read_request};
-use graticule_node_core::policy::{TenantId, Waf};
-use graticule_node_core::{gate, path};
-use graticule_node_link::firewall::{exchange, probe};
+use graticule_node_base::waf_outcome::{Verdict, WafOutcome, WafResult};
+use graticule_node_control::documents::Documents;
+use graticule_node_http::headers::{self, Headers};
+use graticule_node_http::http1::{Framing, read_request};
+use graticule_node_http::path;
+use graticule_node_policy::gate;
+use graticule_node_policy::policy::{TenantId, Waf};
 use graticule_node_runtime::world::World;
-use graticule_node_waf::{RequestCopy, Verdict, WafOutcome, WafResult, check_body, judge, protocol};
+use graticule_node_waf::{exchange, probe};
+use graticule_node_waf_core::{RequestCopy, check_body, judge, protocol};
 use http::Method;
 use http::uri::PathAndQuery;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::input;
-use crate::cli::Failure;
-use crate::cli::client::block_on;
-use crate::cli::output::{print, print_error, print_json, table};
-use crate::documents::Documents;
+use crate::Failure;
+use crate::client::block_on;
+use crate::output::{print, print_error, print_json, table};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct TestOptions {
+pub(crate) struct TestOptions {
     /// An HTTP/1.1 request: first line, headers, an empty line and the body; `-` is standard input
     #[arg(value_name = "FILE")]
     request: PathBuf,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_core::document::DocumentCache;
-use graticule_node_core::policy::Digest;
+use graticule_node_policy::document::DocumentCache;
+use graticule_node_policy::policy::Digest;
 
 use super::Documents;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_node_core::document::FileReader;
+use graticule_node_policy::document::FileReader;
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::parse_listed;
 

@@ -163,10 +163,10 @@ mod tests {
     use std::fs;
 
     use graticule_node_consensus::history::{Catalogue, Contents, DocumentPath};
-    use graticule_node_identity::signing_key::SigningKey;
     use graticule_node_runtime::world::World;
 
     use super::*;
+    use crate::history::signing_key::SigningKey;
 
     #[test]
     fn documents_of_the_history_replace_those_of_the_directory() {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::DocumentPath;
-use graticule_node_consensus::history::replica::SavedLog;
+use graticule_node_consensus::raft::SavedLog;
 use graticule_node_runtime::world::Disk;
+use graticule_node_storage::history::{Contents, Store, StoreError, StoreProblem, Transaction};
 
 use super::saved::{self, SavedHistory};
-use super::store::{Contents, Store, StoreError, StoreProblem, Transaction};
 
 /// The file of the history. Its calls block until the disk responds.
 #[derive(Debug)]

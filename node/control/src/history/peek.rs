@@ -7,9 +7,9 @@ use graticule_node_consensus::history::{DocumentPath, SignedDocument};
 use graticule_node_policy::document::load;
 use graticule_node_policy::policy::Policy;
 use graticule_node_runtime::world::Disk;
+use graticule_node_storage::history::{Contents, Store, StoreError, StoreProblem};
 
 use super::saved::{self, SavedHistory};
-use super::store::{Contents, Store, StoreError, StoreProblem};
 
 /// Returns the policy of the active documents in the data directory; `None` if it has no history yet. Signatures and
 /// named files are not checked, so the policy is not fit to serve requests.

@@ -5,13 +5,13 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::UNIX_EPOCH;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_consensus::history::replica::{Ballot, Position, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_consensus::history::{Catalogue, Entry, SignedDocument, VoterChange};
+use graticule_node_consensus::raft::{Ballot, Position, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_runtime::world::{Disk, World};
+use graticule_node_storage::history::{Store, Transaction};
 use rand::RngCore;
 
 use super::saved;
-use super::store::{Store, Transaction};
 
 /// A node that is to start with a history.
 #[derive(Debug)]
@@ -79,10 +79,10 @@ const BEGINNING: Position = Position { term: 1, index: 1 };
 #[cfg(test)]
 mod tests {
     use graticule_node_consensus::history::{Contents, DocumentPath};
-    use graticule_node_identity::signing_key::SigningKey;
 
     use super::*;
     use crate::history::saved::SavedHistory;
+    use crate::history::signing_key::SigningKey;
 
     #[test]
     fn all_nodes_begin_with_the_documents_and_only_voters_with_a_log() {

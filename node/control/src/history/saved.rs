@@ -2,13 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
 use graticule_node_consensus::history::Catalogue;
-use graticule_node_consensus::history::replica::{
+use graticule_node_consensus::raft::{
     Ballot, LogEntry, Position, Replica, Save, SavedLog, SnapshotMeta, VoterId, VoterSet,
 };
-
-use super::store::{Contents, Transaction};
+use graticule_node_shared::Moment;
+use graticule_node_storage::history::{Contents, Transaction};
 
 /// The history as it was saved.
 #[derive(Debug, Default)]

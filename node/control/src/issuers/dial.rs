@@ -144,8 +144,8 @@ mod tests {
 
     use async_trait::async_trait;
     use graticule_node_base::resolved::Resolved;
-    use graticule_node_link::testing::MemoryNet;
     use graticule_node_runtime::world::Names;
+    use graticule_node_state::testing::MemoryNet;
 
     use super::*;
 

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::BytesMut;
-use graticule_node_base::{BodyError, Moment};
+use graticule_node_base::BodyError;
 use graticule_node_consensus::fleet_clock::{ClockReading, FleetClock};
 use graticule_node_mesh::framing::{AdminAnswer, AdminAnswerDecoder, AdminCall, StreamKind};
 use graticule_node_runtime::world::Clock;
+use graticule_node_shared::Moment;
 use graticule_node_tls::identity::protocol_version;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

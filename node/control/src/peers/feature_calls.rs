@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use graticule_gossip_core::{RegionName, View};
-use graticule_node_acme::{Answer, Call};
+use graticule_node_acme_core::{Answer, Call};
 use graticule_node_base::BodyError;
 use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
 use graticule_node_tls::identity::protocol_version;

@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule_node_link::node_state::PeerTarget;
 use graticule_node_link::tunnel::{self, Dial, PeeringError, Renewal, ShutdownReason, TunnelPurpose};
 use graticule_node_mesh::mesh::Backoff;
 use graticule_node_runtime::task;
+use graticule_node_state::PeerTarget;
 use graticule_node_tls::identity::{ExpectedPeer, PeerIdentity};
 use quinn::Connection;
 use rand::RngCore;

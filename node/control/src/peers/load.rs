@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_link::node_state::NodeState;
 use graticule_node_mesh::mesh::Load;
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Tracking;

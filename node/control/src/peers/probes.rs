@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
-use graticule_node_base::{BodyError, Moment};
-use graticule_node_mesh::framing::{ExceptionsDecoder, Probe, StreamKind};
-use graticule_node_mesh::mesh::{Exceptions, PROBE_INTERVAL_MAX, PeerId, ProbedTunnel, Probing};
+use graticule_node_base::BodyError;
+use graticule_node_mesh::framing::{ExceptionsDecoder, StreamKind};
+use graticule_node_mesh::mesh::{Exceptions, PROBE_INTERVAL_MAX, Probe, ProbedTunnel, Probing};
 use graticule_node_runtime::task;
+use graticule_node_shared::{Moment, PeerId};
 use quinn::Connection;
 use tokio::sync::Notify;
 use tokio::time::sleep;

@@ -4,12 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::{BodyError, Moment};
+use graticule_node_base::BodyError;
 use graticule_node_consensus::count::CountKey;
 use graticule_node_consensus::history::{Entry, Request, Response};
 use graticule_node_consensus::quota::{Answer, Bookkeeper, Call, Ledger, Surroundings};
 use graticule_node_mesh::framing::StreamKind;
 use graticule_node_policy::document::DocumentFormat;
+use graticule_node_shared::Moment;
 use quinn::{RecvStream, SendStream};
 use tokio::sync::Notify;
 

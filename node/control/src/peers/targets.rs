@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use graticule_gossip_core::{Announcement, NodeName, View};
 use graticule_node_base::RegionIndex;
-use graticule_node_link::node_state::PeerTarget;
-use graticule_node_mesh::mesh::{self, PeerId};
+use graticule_node_mesh::mesh;
 use graticule_node_policy::policy::Fleet;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Task};
+use graticule_node_shared::PeerId;
+use graticule_node_state::PeerTarget;
 
 use super::Mesh;
 
@@ -91,7 +92,7 @@ impl Mesh {
                 by_region.entry((&announcement.region, alive, is_cordoned)).or_default().push(announcement);
             }
         }
-        let leaders = graticule_node_acme::regional_leaders(view.live());
+        let leaders = graticule_node_acme_core::regional_leaders(view.live());
         let mut targets = Vec::new();
         for ((region, ..), members) in by_region {
             let Some(index) = fleet.region_by_name(region) else { continue };

@@ -8,16 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_base::Moment;
-use graticule_node_link::node_state::{NodeState, PeerTarget};
 use graticule_node_link::tunnel::Paths;
 use graticule_node_mesh::detour::{Detour, Standing};
-use graticule_node_mesh::framing::Probe;
 use graticule_node_mesh::mesh::{
-    Condition, Exceptions, MeshEvent, MeshState, Peer, PeerId, Report, Tracker, TunnelStatus,
+    Condition, Exceptions, MeshEvent, MeshState, Peer, Probe, Report, Tracker, TunnelStatus,
 };
 use graticule_node_policy::policy::{Fleet, TenantId};
 use graticule_node_runtime::world::World;
+use graticule_node_shared::{Moment, PeerId};
+use graticule_node_state::{NodeState, PeerTarget};
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::traffic::TrafficMeter;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use graticule_node_consensus::quota::{Answer, Call};
-use graticule_node_link::node_state::{QuotaInquiry, UsedAmounts};
+use graticule_node_state::{QuotaInquiry, UsedAmounts};
 use tokio::time::{sleep, timeout};
 
 use crate::peers::Mesh;

@@ -6,18 +6,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
 use graticule_node_consensus::history::Catalogue;
-use graticule_node_consensus::history::replica::Replica;
 use graticule_node_consensus::lease::{Answer, IncomingAsk};
+use graticule_node_consensus::raft::Replica;
 use graticule_node_consensus::replication::{Consensus, LeadershipEvent, Output, Verdict};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::Clock;
+use graticule_node_shared::Moment;
+use graticule_node_storage::history::{StoreError, Transaction};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
 
 use crate::history::file::HistoryFile;
-use crate::history::store::{StoreError, Transaction};
 use crate::history::{ConsensusCall, saved};
 use crate::peers::Mesh;
 

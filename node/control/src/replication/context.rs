@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
-use graticule_node_consensus::history::replica::{Replica, SavedLog, VoterId};
+use graticule_node_consensus::raft::{Replica, SavedLog, VoterId};
 use graticule_node_consensus::replication::{CatchUp, Consensus};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
+use graticule_node_shared::Moment;
 use rand::RngCore;
 use tokio::sync::mpsc;
 

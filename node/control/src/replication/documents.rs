@@ -4,15 +4,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_node_consensus::history::replica::Replica;
 use graticule_node_consensus::history::{Catalogue, DocumentsInForce, Entry, Rejection};
+use graticule_node_consensus::raft::Replica;
 use graticule_node_runtime::task::DropQueue;
+use graticule_node_storage::history::Transaction;
 use tokio::sync::{mpsc, oneshot};
 
 use super::context::Context;
 use crate::history::documents_disk::DocumentsDisk;
 use crate::history::saved;
-use crate::history::store::Transaction;
 
 /// The documents of the history on this node.
 pub(super) struct Documents {

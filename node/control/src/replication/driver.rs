@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_consensus::history::replica::Replica;
 use graticule_node_consensus::history::{Reconciled, Response};
+use graticule_node_consensus::raft::Replica;
 use graticule_node_consensus::replication::CatchUp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;

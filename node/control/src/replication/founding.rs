@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use graticule_node_consensus::history::replica::{
-    Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId,
-};
 use graticule_node_consensus::history::{
     Catalogue, Entry, RecoveryProof, SignedDocument, VoterChange, check_founding, check_readable,
 };
+use graticule_node_consensus::raft::{Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_consensus::replication::CatchUp;
 
 use super::context::Context;

@@ -6,14 +6,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
-use graticule_node_consensus::history::replica::{Replica, ReplicaError};
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Progress, Request, Response,
     SubmitError, VoterChange, check_change_with, check_readable, summary,
 };
+use graticule_node_consensus::raft::{Replica, ReplicaError};
 use graticule_node_consensus::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
 use graticule_node_runtime::task;
+use graticule_node_shared::Moment;
 use tokio::sync::oneshot;
 
 use super::context::Context;

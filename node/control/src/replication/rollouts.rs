@@ -12,10 +12,10 @@ use graticule_node_consensus::history::{
     Request, Response, RolloutStep, Rollouts, TenantReport, rollback_permits_more, serving_regions,
 };
 use graticule_node_consensus::replication::CatchUp;
-use graticule_node_link::node_state::Reloadable;
 use graticule_node_policy::policy::{TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task;
+use graticule_node_state::Reloadable;
 
 use super::context::Context;
 use super::documents::Documents;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_config::config::{HistoryConfig, NodeConfig};
-use graticule_node_consensus::history::replica::{Replica, SavedLog, VoterId};
 use graticule_node_consensus::history::{
     Adoption, Catalogue, CatalogueUpdate, DocumentKind, DocumentPath, DocumentsInForce, Reconciled,
     RejectedDocument,
 };
+use graticule_node_consensus::raft::{Replica, SavedLog, VoterId};
 use graticule_node_reader::diagnostics::{Diagnostic, Severity};
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;

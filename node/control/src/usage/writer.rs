@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::{fmt, io};
 
-use graticule_node_link::node_state::UsageQueue;
 use graticule_node_runtime::world::{Disk, World};
+use graticule_node_state::UsageQueue;
 use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
 use graticule_node_telemetry::usage::Amounts;
 use rand::RngCore;

@@ -20,8 +20,6 @@ pub mod text;
 pub mod turns;
 pub mod waf_outcome;
 
-pub use graticule_node_shared as shared;
-pub use graticule_node_time::Moment;
 pub use refusal::Reason;
 pub use region_set::{RegionIndex, RegionSet};
 pub use revocation::Revocation;

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::Moment;
+use graticule_node_shared::Moment;
+
 use crate::shares::{Lane, ShareLimits, Shares, Standing};
 
 /// The jobs `J` of tenants `T`, each with the time at which it is due.

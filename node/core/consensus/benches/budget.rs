@@ -10,13 +10,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use graticule_gossip_core::Generation;
-use graticule_node_core::Moment;
-use graticule_node_core::budget::{BudgetRequest, Budgets};
-use graticule_node_core::document::{Source, load};
-use graticule_node_core::headers::Headers;
-use graticule_node_core::lease::Holder;
-use graticule_node_core::policy::{Content, TenantIndex};
-use graticule_node_core::slots::ClientKey;
+use graticule_node_base::client_key::ClientKey;
+use graticule_node_consensus::lease::Holder;
+use graticule_node_http::headers::Headers;
+use graticule_node_policy::document::load;
+use graticule_node_policy::policy::{Content, TenantIndex};
+use graticule_node_reader::source::Source;
+use graticule_node_routing::budget::{BudgetRequest, Budgets};
+use graticule_node_shared::Moment;
 use http::Method;
 
 fn main() {

@@ -24,8 +24,6 @@ mod summary;
 #[cfg(test)]
 pub(crate) mod testing;
 
-pub use graticule_node_raft as replica;
-
 pub use acceptance::{
     ChangeRefusal, MANAGED_MARK, check_change, check_change_with, check_founding, check_readable,
     check_tenant_document,
@@ -38,7 +36,6 @@ pub use catalogue::{
 pub use claim_index::ClaimIndex;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
 pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
-pub use graticule_node_base::signer_key::{SignerKey, SignerKeyError};
 pub use in_force::DocumentsInForce;
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
 pub use peer_histories::{Offer, PeerHistories};

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_shared::Moment;
 use noraft::{CommitStatus, Log, LogIndex, Message, Node, NodeId, Term};
 
 use self::election::Election;
@@ -18,7 +19,6 @@ use self::payloads::Payloads;
 use self::rounds::Rounds;
 use self::saving::Durability;
 use self::sending::Flight;
-use graticule_node_time::Moment;
 
 mod election;
 mod entry;

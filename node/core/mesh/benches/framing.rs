@@ -3,12 +3,12 @@
 use bytes::{Bytes, BytesMut};
 use divan::counter::BytesCount;
 use divan::{Bencher, black_box};
-use graticule_node_core::decide::ClientCountry;
-use graticule_node_core::framing::{
+use graticule_node_http::headers::Headers;
+use graticule_node_mesh::framing::{
     BodyLength, HeadForm, RequestDecoder, RequestHead, ResponseDecoder, ResponseHead, encode_accepted,
     encode_data,
 };
-use graticule_node_core::headers::Headers;
+use graticule_node_policy::policy::ClientCountry;
 use http::uri::{Authority, PathAndQuery};
 use http::{Method, StatusCode};
 

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 mod loss;
 mod round;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_base::{Moment, RegionIndex};
+use graticule_node_base::RegionIndex;
+use graticule_node_shared::{Moment, PeerId};
 
 use crate::detour::Detour;
 
@@ -31,7 +32,6 @@ mod traffic;
 pub use backoff::Backoff;
 pub use cost::{Cost, LOAD_HARD_LIMIT, LOAD_SOFT_LIMIT, rtt_by_distance};
 pub use exceptions::{ExceptionSet, Exceptions, ExceptionsDigest, TenantLookup};
-pub use graticule_node_shared::PeerId;
 pub use load::Load;
 pub use peer::Peer;
 pub use ports::{PortChoice, worker_address};

@@ -7,7 +7,8 @@
 
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
+use graticule_node_reader::source::Source;
 
 use crate::policy::{Policy, TenantId};
 use crate::rules::shared::files;
@@ -36,8 +37,6 @@ pub use admission::Admission;
 pub use file_names::misnamed;
 pub use fleet::FleetDocument;
 pub use formats::DocumentFormat;
-pub use graticule_node_reader::diagnostics::{Diagnostic, Severity};
-pub use graticule_node_reader::source::Source;
 pub use life_text::{with_life, without_life, written_life};
 pub use lives::{Lives, LivesError, Publishing};
 pub use parsed_documents::DocumentCache;
@@ -51,20 +50,6 @@ pub use version_text::with_version;
 
 pub use crate::digest::Canonical;
 pub use crate::rules::shared::files::FileReader;
-
-/// The parts that read a document: text, tree, tables, values and diagnostics with locations. Also used
-/// for other files of this form, such as scenarios, so that they report errors in the same way.
-pub mod reading {
-    pub use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, listed, shortened};
-    pub use graticule_node_reader::source_text::Text;
-    pub use graticule_node_reader::suggestions::nearest;
-    pub use graticule_node_reader::table_reader::{Key, Table, entries, key, name, tables};
-    pub use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
-    pub use graticule_node_reader::value_readers::{
-        assigned_country, boolean, country, distinct, duration, expecting, integer, intended_country, list,
-        mismatch, mismatch_with, number, one_of, parsed, text, unix_time,
-    };
-}
 
 /// All documents, each valid by itself.
 #[derive(Debug, Clone)]

@@ -40,11 +40,6 @@ pub use content::{Content, ContentCondition, ContentRule, CookieMatch, PoolShare
 pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
 pub use fleet::{Fleet, Region};
-pub use graticule_node_base::network_set::NetworkSet;
-pub use graticule_node_base::signer_key::{SignedBy, SignerKey, SignerKeyError};
-pub use graticule_node_http::path_prefix::PathPrefix;
-pub use graticule_node_http::url::IssuerUrl;
-pub use graticule_node_shared::{Quota, Rate, RateError};
 pub use mode::Mode;
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use divan::{Bencher, black_box};
-use graticule_node_core::Moment;
-use graticule_node_core::policy::{Balance, HashKey, Pool};
-use graticule_node_core::pool::{Condition, Loads, Member, MemberId, PeakEwma, PoolState, SelectionContext};
-use graticule_node_core::shared::{Breaker, RetryBudget, Streak};
+use graticule_node_policy::policy::{Balance, HashKey, Pool};
+use graticule_node_routing::pool::{
+    Condition, Loads, Member, MemberId, PeakEwma, PoolState, SelectionContext,
+};
+use graticule_node_shared::{Breaker, Moment, RetryBudget, Streak};
 
 fn main() {
     divan::main();
@@ -115,7 +116,7 @@ fn copy_of_a_head(bencher: Bencher<'_, '_>) {
         "traceparent",
         "x-request-id",
     ];
-    let headers: graticule_node_core::headers::Headers =
+    let headers: graticule_node_http::headers::Headers =
         names.iter().map(|name| (name, "0123456789abcdef")).collect();
     bencher.bench_local(|| black_box(&headers).clone());
 }

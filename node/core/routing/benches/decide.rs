@@ -10,16 +10,18 @@ use std::time::Duration;
 
 use divan::{Bencher, black_box};
 use graticule_geo::{Coordinates, Locator};
-use graticule_node_core::decide::{LocalNode, Request};
-use graticule_node_core::headers::Headers;
-use graticule_node_core::mesh::{
-    Condition, Cost, Exceptions, MeshState, PeerId, PeerState, PreferenceMachine, RegionMetrics, RegionState,
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_http::headers::Headers;
+use graticule_node_mesh::mesh::{
+    Condition, Cost, Exceptions, MeshState, PeerState, PreferenceMachine, RegionMetrics, RegionState,
 };
-use graticule_node_core::policy::{
-    Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Pool, Region, Tenant, TenantIndex,
+use graticule_node_policy::policy::{
+    Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Policy, Pool, Region, Tenant,
+    TenantIndex,
 };
-use graticule_node_core::pool::{Pools, Sources};
-use graticule_node_core::{Moment, Policy, RegionIndex, RegionSet, Snapshot, decide};
+use graticule_node_routing::decide::{self, LocalNode, Request, Snapshot};
+use graticule_node_routing::pool::{Pools, Sources};
+use graticule_node_shared::{Moment, PeerId};
 use http::Method;
 
 fn main() {
@@ -65,7 +67,7 @@ fn request(headers: &Headers) -> Request<'_> {
         query: "",
         headers,
         client: Some([192, 0, 2, 1].into()),
-        arrival: graticule_node_core::decide::ClientTransport::Cleartext,
+        arrival: graticule_node_routing::decide::ClientTransport::Cleartext,
         tried: RegionSet::EMPTY,
         random: 0x7654_3210,
     }
@@ -78,7 +80,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         fleet: fleet(),
         claims: Claims::build(claims).unwrap(),
         plans: Vec::new(),
-        client_authorities: graticule_node_core::policy::ClientAuthorities::default(),
+        client_authorities: graticule_node_policy::policy::ClientAuthorities::default(),
         preserves_header_case: false,
         needs_confirmations: false,
         tenants,
@@ -141,7 +143,7 @@ fn fleet() -> Fleet {
     Fleet {
         providers: Vec::new(),
         dns: None,
-        detours: graticule_node_core::policy::DetourRules::DEFAULT,
+        detours: graticule_node_policy::policy::DetourRules::DEFAULT,
         version: DocumentVersion(1),
         mesh: "bench".parse().unwrap(),
         regions: (0..REGIONS).map(region).collect(),

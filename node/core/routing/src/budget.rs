@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use graticule_node_base::shared::ClientBuckets;
 use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
+use graticule_node_shared::ClientBuckets;
 
 use crate::quota::Quotas;
 

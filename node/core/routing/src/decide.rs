@@ -7,16 +7,18 @@ use std::sync::Arc;
 
 use graticule_geo::Locator;
 use graticule_gossip_core::NodeName;
-use graticule_node_base::{Moment, Reason, RegionIndex, RegionSet};
+use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_mesh::cordons::Cordons;
 use graticule_node_mesh::framing::ConnectionHead;
-use graticule_node_mesh::mesh::{Condition, MeshState, PeerId, PeerState, TenantLookup};
+use graticule_node_mesh::mesh::{Condition, MeshState, PeerState, TenantLookup};
 use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
 use graticule_node_policy::policy::{
-    AddressMask, Content, Mode, Permission, Policy, PoolIndex, Residency, Tenant, TenantId, TenantIndex,
+    AddressMask, ClientCountry, Content, Mode, Permission, Policy, PoolIndex, Residency, Tenant, TenantId,
+    TenantIndex,
 };
+use graticule_node_shared::{Moment, PeerId};
 use http::Method;
 
 use crate::budget::Budgets;
@@ -34,7 +36,6 @@ mod tenant;
 mod two_choices;
 
 pub use decision::{Decision, ExplainedDecision};
-pub use graticule_node_policy::policy::ClientCountry;
 pub use rationale::{Candidate, Rationale, Verdict};
 pub use request::{ClientTransport, RelayedRequest, Request};
 

@@ -9,8 +9,8 @@
 //! put load on failing backends are paid from the tenant's [`RetryBudget`].
 
 use graticule_node_base::Reason;
-use graticule_node_base::shared::RetryBudget;
 use graticule_node_policy::policy::RetryRule;
+use graticule_node_shared::RetryBudget;
 
 use crate::pool::Fault;
 

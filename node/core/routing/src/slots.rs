@@ -19,7 +19,6 @@ mod requests;
 mod shared_slots;
 
 pub use crowding::Crowding;
-pub use graticule_node_base::client_key::ClientKey;
 pub use holder_key::{HolderKey, Resource};
 pub use holders::{SlotHolders, WorkerSlotHolders};
 pub use progress::{Progress, SAMPLE_INTERVAL, Sample, Turn};

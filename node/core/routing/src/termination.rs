@@ -5,9 +5,10 @@ use std::net::IpAddr;
 
 use graticule_geo::Location;
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_base::{Moment, RegionIndex, RegionSet};
-use graticule_node_mesh::mesh::{Condition, PeerId, PeerState, TenantLookup};
+use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_mesh::mesh::{Condition, PeerState, TenantLookup};
 use graticule_node_policy::policy::{ClientCountry, Mode, Receiving, Tenant};
+use graticule_node_shared::{Moment, PeerId};
 
 use crate::decide::Snapshot;
 

@@ -2,10 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "helper functions of tests may panic like tests")]
 
-use graticule_node_core::Reason;
-use graticule_node_core::decide::Verdict;
+use graticule_node_base::Reason;
+use graticule_node_routing::decide::Verdict;
 
-const PAGE: &str = include_str!("../../../docs/reference/refusals.md");
+const PAGE: &str = include_str!("../../../../docs/reference/refusals.md");
 
 /// Returns the cells of every row of the first table below `heading`.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {

@@ -6,10 +6,8 @@
 
 use std::time::Duration;
 
-use graticule_node_time::Moment;
-
 use crate::atomic::{AtomicU64, Ordering};
-use crate::{BucketLevel, Quota};
+use crate::{BucketLevel, Moment, Quota};
 
 /// A lock-free, set-associative table of token buckets. Keys must be uniformly distributed hashes.
 #[derive(Debug)]

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_time::Moment;
-
+use crate::Moment;
 use crate::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// The demand of all workers of a node. Reading resets nothing, so several autoscalers get the same value.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use graticule_node_time::Moment;
 use loom::sync::atomic::{AtomicBool, Ordering};
 use loom::thread;
 
 use super::*;
+use crate::Moment;
 
 #[test]
 fn limit_holds_for_two_threads_and_no_count_leaks() {

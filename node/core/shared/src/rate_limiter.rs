@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_time::Moment;
-
+use crate::Moment;
 use crate::atomic::{AtomicU64, Ordering};
 
 /// Limits the rate of events at all workers of a node together. In any period, events <= rate x period +

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_time::Moment;
-
+use crate::Moment;
 use crate::atomic::{AtomicU64, Ordering};
 
 /// The longest duration of the last minute. One thread records durations, and any thread can read the

@@ -1,7 +1,6 @@
 //! Reports peers that have not responded to a worker in time.
 
-use graticule_node_time::Moment;
-
+use crate::Moment;
 use crate::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The number of a peer within this process. The number of a removed peer is reused as late as possible.

@@ -8,10 +8,8 @@
 
 use std::time::Duration;
 
-use graticule_node_time::Moment;
-
-use crate::BucketLevel;
 use crate::atomic::{AtomicU64, Ordering};
+use crate::{BucketLevel, Moment};
 
 /// A lock-free token bucket.
 #[derive(Debug)]

@@ -8,11 +8,10 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use graticule_node_config::config::AcmeAuthority;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
+use graticule_node_tls::http_client::tls_config;
 use graticule_node_tls::identity::parse_listed;
 use instant_acme::ExternalAccountKey;
 use rustls::ClientConfig;
-
-use crate::issuers::tls_config;
 
 pub struct Authority {
     pub(super) directory: String,

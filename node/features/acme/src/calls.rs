@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_acme::{Account, Answer, Call};
+use graticule_node_acme_core::{Account, Answer, Call};
+use graticule_node_control::peers::CertificateHandler;
 
 use super::handle::Acme;
 use super::state::State;
-use crate::peers::CertificateHandler;
 
 pub(super) struct Responder(pub(super) Arc<Acme>);
 

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use graticule_gossip_core::NodeName;
-use graticule_node_acme::{Accounts, Answer, BUCKETS, Call, Leaders};
+use graticule_node_acme_core::{Accounts, Answer, BUCKETS, Call, Leaders};
+use graticule_node_control::peers::{Link, Mesh};
 use graticule_node_runtime::task::{self, Task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls;
 use super::handle::{Acme, Renewal};
-use crate::peers::{Link, Mesh};
 
 pub(super) struct Copier {
     acme: Arc<Acme>,

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use graticule_gossip_core::RegionName;
-use graticule_node_acme::Record;
-use graticule_node_dns::{Answer, Call, Challenge};
+use graticule_node_acme_core::Record;
+use graticule_node_control::peers::Mesh;
+use graticule_node_dns_core::{Answer, Call, Challenge};
 use graticule_node_policy::policy::{DnsZone, HostPattern, TenantId};
 use graticule_node_runtime::task;
+use graticule_node_runtime::world::follow_aliases;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::handle::Acme;
-use crate::dns::follow_aliases;
-use crate::peers::Mesh;
 
 /// Returns the tenant to whose challenge name that of `host` leads, if this tenant matches the host.
 pub(super) async fn delegate_of(acme: &Acme, host: &str) -> Option<TenantId> {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_acme::{Accounts, Record, Secret, stable_hash};
+use graticule_node_acme_core::{Accounts, Record, Secret, stable_hash};
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::certificates::IssuedChain;
 use rustls::sign::CertifiedKey;

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_acme::Request;
+use graticule_node_acme_core::Request;
 use graticule_node_config::config::{AcmeConfig, NodeConfig};
-use graticule_node_link::node_state::NodeState;
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use graticule_node_tls::certificates::Certificates;
 use tokio::sync::{mpsc, oneshot};
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use graticule_node_acme::{Failure, Job, Record};
+use graticule_node_acme_core::{Failure, Job, Record};
 use tokio::time::timeout;
 
 use super::dns01;

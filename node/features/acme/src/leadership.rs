@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, View};
-use graticule_node_acme::{Job, Leaders, Surroundings, regional_leaders};
+use graticule_node_acme_core::{Job, Leaders, Surroundings, regional_leaders};
 use graticule_node_runtime::task::{self, Task};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -1,13 +1,13 @@
 //! Automatic certificates: orders them from CAs, and copies them between the nodes that may have them.
 //!
-//! `graticule_node_acme` decides. The records are used only on a thread of their own, because there can be many, and
+//! `graticule_node_acme_core` decides. The records are used only on a thread of their own, because there can be many, and
 //! handshakes depend on nothing here but the table of certificates.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::issuers::Dialer;
-use crate::peers::Mesh;
+use graticule_node_control::issuers::Dialer;
+use graticule_node_control::peers::Mesh;
 
 mod authority;
 mod calls;

@@ -9,10 +9,12 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::future::join_all;
-use graticule_node_acme::{
+use graticule_node_acme_core::{
     Account as StoredAccount, Answer, Call, Certificate, ChallengeKind, Failure, Record, Secret,
 };
-use graticule_node_dns::Challenge;
+use graticule_node_control::issuers::Dialer;
+use graticule_node_control::peers::{Link, Mesh};
+use graticule_node_dns_core::Challenge;
 use graticule_node_tls::certificates::{IssuedChain, new_key_and_request};
 use http::StatusCode;
 use instant_acme::{
@@ -28,8 +30,6 @@ use super::authority::Authority;
 use super::handle::Acme;
 use super::transport::Transport;
 use super::{calls, dns01};
-use crate::issuers::Dialer;
-use crate::peers::{Link, Mesh};
 
 /// What the jobs of a node share.
 pub(super) struct Orderer {

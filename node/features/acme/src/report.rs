@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use graticule_node_acme::{Account, Host, Record, why_unmanaged};
+use graticule_node_acme_core::{Account, Host, Record, why_unmanaged};
 use graticule_node_api::{Domain, Domains};
 use graticule_node_policy::policy::{DnsZone, HostPattern, Tenant};
 
@@ -86,7 +86,7 @@ pub(crate) fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Doma
         let accounts = regions
             .into_iter()
             .filter_map(|region| state.accounts.get(region))
-            .flat_map(graticule_node_acme::Accounts::all);
+            .flat_map(graticule_node_acme_core::Accounts::all);
         let is_configured = |account: &&Account| {
             acme.authorities.iter().any(|authority| authority.directory == account.directory)
         };

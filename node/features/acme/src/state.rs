@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_acme::{Account, Accounts, Hosts, Inventory, Leaders, Queue, Record};
+use graticule_node_acme_core::{Account, Accounts, Hosts, Inventory, Leaders, Queue, Record};
 use graticule_node_policy::policy::Policy;
 use graticule_node_tls::certificates::Certificates;
 

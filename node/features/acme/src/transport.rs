@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
+use graticule_node_control::issuers::Dialer;
 use graticule_node_http::headers::gateway_mark;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_runtime::task;
@@ -20,7 +21,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::authority::Authority;
-use crate::issuers::Dialer;
 
 /// Sends the requests of one job, one at a time.
 #[derive(Clone)]

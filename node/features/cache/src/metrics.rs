@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use graticule_node_link::node_state::ResponseCache;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
+
+use crate::ResponseCache;
 
 pub(super) fn write(cache: &ResponseCache, page: &mut Exposition) {
     let store = cache.read().statistics();

@@ -8,17 +8,15 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use graticule_node_base::BodyError;
 use graticule_node_config::config::{NodeConfig, RegistryConfig, RegistryUrl};
-use graticule_node_discovery::ResponseError;
+use graticule_node_discovery_core::ResponseError;
 use graticule_node_policy::policy::Registry;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
-use graticule_node_tls::http_client::{self, HttpError, HttpResponse};
+use graticule_node_tls::http_client::{self, HttpError, HttpResponse, connect_to_any, tls_config};
 use graticule_node_tls::identity::parse_listed;
 use http::{HeaderValue, Request, StatusCode, header};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
-
-use crate::issuers::{connect_to_any, tls_config};
 
 #[derive(Clone, Copy)]
 pub(super) struct Client<'a> {

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use graticule_node_base::shares::{Lane, ShareLimits};
 use graticule_node_config::config::DiscoveryConfig;
-use graticule_node_discovery::{Backoff, ResponseError};
+use graticule_node_discovery_core::{Backoff, ResponseError};
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, ServiceReport, SourceReport};
 use graticule_node_runtime::task::Background;
+use graticule_node_runtime::turn_queue::{Turn, TurnQueue};
 use graticule_node_runtime::world::World;
 use rand::RngCore;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::client::{Client, QueryError};
-use crate::turn_queue::{Turn, TurnQueue};
 
 /// The dependencies of discovery.
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use graticule_node_base::Moment;
-use graticule_node_link::node_state::NodeState;
 use graticule_node_policy::policy::{PoolName, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{PoolId, SourceState, SourceStatus};
+use graticule_node_shared::Moment;
+use graticule_node_state::NodeState;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 pub(super) fn write(node: &NodeState, snapshot: &Snapshot, now: Moment, page: &mut Exposition) {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use graticule_node_base::resolved::Instance;
 use graticule_node_base::shares::Lane;
-use graticule_node_discovery::{Backoff, ResponseError, consul, eureka};
+use graticule_node_discovery_core::registries::{consul, eureka};
+use graticule_node_discovery_core::{Backoff, ResponseError};
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, SourceReport};
 use http::StatusCode;

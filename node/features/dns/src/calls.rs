@@ -7,13 +7,12 @@ use std::sync::atomic::Ordering;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::BodyError;
-use graticule_node_dns::{Answer, Authority, Call, Description, RegionKey};
+use graticule_node_control::peers::streams::{exchange, read_all};
+use graticule_node_control::peers::{Link, Mesh};
+use graticule_node_dns_core::{Answer, Authority, Call, Description, RegionKey};
 use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
 use graticule_node_tls::identity::protocol_version;
 use quinn::{RecvStream, SendStream};
-
-use super::streams::{exchange, read_all};
-use super::{Link, Mesh};
 
 /// What changes in the descriptions of nodes while their processes run.
 #[derive(Debug, Default)]

@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_dns::{Code, Standing};
-use graticule_node_link::node_state::NameServer;
+use graticule_node_dns_core::{Code, Standing};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
+
+use crate::NameServer;
 
 /// Adds the metric families, without samples if the node is no name server.
 pub(super) fn write(state: &NameServer, page: &mut Exposition) {

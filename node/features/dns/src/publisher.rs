@@ -11,15 +11,14 @@ use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::RegionIndex;
-use graticule_node_dns::{Answer, Authority, Call, Directory, Observation, Reach, ServedZone, Zone};
-use graticule_node_link::node_state::NodeState;
+use graticule_node_control::peers::{Link, Mesh};
+use graticule_node_dns_core::{Answer, Authority, Call, Directory, Observation, Reach, ServedZone, Zone};
 use graticule_node_mesh::mesh::{Condition, PeerState};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background, Task};
 use graticule_node_runtime::world::Clock;
+use graticule_node_state::NodeState;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::peers::{Link, Mesh};
 
 mod aliases;
 mod report;

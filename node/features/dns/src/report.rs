@@ -6,18 +6,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use graticule_node_acme::why_unmanaged;
+use graticule_node_acme_core::why_unmanaged;
 use graticule_node_api::{DnsCandidate, DnsRecord, WhyDns, Zone};
-use graticule_node_dns::ExplainedEdge;
-use graticule_node_link::node_state::NameServer;
+use graticule_node_dns_core::ExplainedEdge;
 use graticule_node_policy::policy::{DnsZone, Policy, Tenant};
-use graticule_node_runtime::world::{NameRecord, World};
+use graticule_node_runtime::world::{NameRecord, World, follow_aliases};
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::aliases::follow_aliases;
+use crate::NameServer;
 
 /// Returns `None` if the tenant has no name in a zone.
 pub(crate) fn explain(state: &NameServer, tenant: &str, client: Option<IpAddr>) -> Option<WhyDns> {

@@ -1,4 +1,4 @@
-//! Serves DNS queries over UDP and TCP, also while the node drains. `graticule_node_dns` decides the responses.
+//! Serves DNS queries over UDP and TCP, also while the node drains. `graticule_node_dns_core` decides the responses.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use graticule_node_dns::{Arrival, Code, Outcome, RateLimiter, Transport};
-use graticule_node_link::node_state::NodeState;
+use graticule_node_dns_core::{Arrival, Code, Outcome, RateLimiter, Transport};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Datagram, DatagramSocket, IncomingConnection, Listener, Stream, World};
+use graticule_node_state::NodeState;
 use quinn::udp::RecvMeta;
 use rand::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};

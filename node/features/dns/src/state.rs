@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use graticule_node_dns::{Authority, Code, Outcome, Transport};
+use graticule_node_dns_core::{Authority, Code, Outcome, Transport};
 
 #[derive(Debug, Default)]
 pub struct NameServer {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_link::models::{ModelMeter, ModelMeters};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
+
+use crate::{ModelMeter, ModelMeters};
 
 pub(super) fn write(meters: &ModelMeters, page: &mut Exposition) {
     let mut counter = |name, help, value: fn(&ModelMeter) -> f64| {

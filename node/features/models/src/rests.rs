@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use arc_swap::ArcSwap;
-use graticule_node_base::Moment;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::providers::PermittedTarget;
+use graticule_node_shared::Moment;
 use http::HeaderValue;
 
 #[derive(Debug, Default)]

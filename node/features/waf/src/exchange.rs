@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use graticule_node_runtime::world::Net;
-use graticule_node_waf::Health;
-use graticule_node_waf::protocol::{self, ProtocolError, Reply};
+use graticule_node_waf_core::Health;
+use graticule_node_waf_core::protocol::{self, ProtocolError, Reply};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 

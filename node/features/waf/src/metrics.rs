@@ -1,9 +1,10 @@
 //! The metrics of the web application firewall.
 
-use graticule_node_link::firewall::Firewall;
 use graticule_node_policy::policy::Policy;
 use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
-use graticule_node_waf::Health;
+use graticule_node_waf_core::Health;
+
+use crate::Firewall;
 
 pub(super) fn write(firewall: &Firewall, policy: &Policy, page: &mut Exposition) {
     let tally = firewall.tally(policy);

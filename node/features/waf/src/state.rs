@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use graticule_node_base::Moment;
+use graticule_node_base::waf_outcome::{WafOutcome, WafResult};
 use graticule_node_policy::policy::{Policy, TenantId, Waf};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Net, World};
-use graticule_node_waf::protocol::Reply;
-use graticule_node_waf::{Engine, EngineQueue, Health, Tally, Ticket, WafOutcome, WafResult};
+use graticule_node_shared::Moment;
+use graticule_node_waf_core::protocol::Reply;
+use graticule_node_waf_core::{Engine, EngineQueue, Health, Tally, Ticket};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use graticule_node_core::Snapshot;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_link::firewall::{AffectedTenants, Firewall};
-use graticule_node_link::node_state::NodeState;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background};
 use graticule_node_runtime::world::{Net, World};
-use graticule_node_waf::{EngineQueue, Tally};
+use graticule_node_state::NodeState;
+use graticule_node_waf_core::{EngineQueue, Tally};
+
+use crate::{AffectedTenants, Firewall};
 
 pub(super) fn configure(firewall: &Firewall, net: Arc<dyn Net>, config: &NodeConfig, workers: usize) {
     let requests_max = config.waf.requests_max.map_or(workers, usize::from);

@@ -10,9 +10,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use graticule_geo::Locator;
-use graticule_node_base::Moment;
 use graticule_node_base::resolved::Resolved;
-use graticule_node_mesh::mesh::{Condition, Cost, MeshState, PeerId, PeerState, Preference, RegionState};
+use graticule_node_mesh::mesh::{Condition, Cost, MeshState, PeerState, Preference, RegionState};
 use graticule_node_policy::document;
 use graticule_node_policy::policy::Policy;
 use graticule_node_reader::source::Source;
@@ -20,6 +19,8 @@ use graticule_node_routing::decide::{LocalNode, Snapshot};
 use graticule_node_routing::pool::{self, Pools};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Names, World};
+use graticule_node_shared::{Moment, PeerId};
+use graticule_node_state::PeerTarget;
 use graticule_node_tls::identity::testing::{authority, identity};
 use graticule_node_tls::identity::{ExpectedPeer, Identity};
 use http::HeaderMap;
@@ -29,7 +30,6 @@ use quinn::{Connection, Endpoint};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::node_state::PeerTarget;
 use crate::tunnel::{self, Dial, TunnelPurpose};
 
 mod backend;

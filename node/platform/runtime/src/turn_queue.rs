@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-use graticule_node_base::Moment;
 use graticule_node_base::shares::{Lane, ShareLimits};
 use graticule_node_base::turns::Turns;
 use graticule_node_routing::pool::Payer;
+use graticule_node_shared::Moment;
 
 #[derive(Debug)]
 pub(crate) struct TurnQueue(RefCell<State>);

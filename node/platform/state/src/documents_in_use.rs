@@ -50,8 +50,9 @@ const READ_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_link::testing::policy;
+
     use super::*;
-    use crate::testing::policy;
 
     #[test]
     fn presentation_is_in_use_once_its_policy_or_a_later_one_is_active() {

@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use graticule_node_base::Moment;
 use graticule_node_mesh::shutdown::{
     Occupancy, ShutdownInput, ShutdownMachine, ShutdownOutput, ShutdownSettings, ShutdownStage, UndrainError,
 };
 use graticule_node_runtime::world::{Clock, World};
+use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
 use super::NodeState;

@@ -4,18 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use graticule_node_base::Moment;
-use graticule_node_base::shared::{Drain, RejectionCounts};
 use graticule_node_http::frame_meter::FloodCounts;
+use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
+use graticule_node_models::ModelState;
 use graticule_node_policy::policy::{Policy, Pool, PoolName};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair;
 use graticule_node_routing::pool::{PoolEventCounts, PoolState};
+use graticule_node_shared::{Drain, Moment, RejectionCounts};
+use graticule_node_waf::Firewall;
 use tokio::sync::watch;
-
-use crate::firewall::Firewall;
-use crate::models::ModelState;
-use crate::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
 
 mod access_log_buffer;
 mod accounting;

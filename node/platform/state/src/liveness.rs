@@ -59,10 +59,10 @@ mod tests {
     use std::cell::Cell;
     use std::rc::Rc;
 
+    use graticule_node_link::testing::run;
     use graticule_node_runtime::task;
 
     use super::*;
-    use crate::testing::run;
 
     #[test]
     fn unresponsive_and_unhealthy_workers_are_returned() {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_base::Moment;
-use graticule_node_base::shared::{PeerId, Suspects};
 use graticule_node_policy::policy::TenantId;
+use graticule_node_shared::{Moment, PeerId, Suspects};
 use tokio::sync::{Notify, mpsc, watch};
 
 /// The control runtime names the peers to dial. Workers report those that do not answer, or refuse a tenant.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 use graticule_node_telemetry::access_log::{Entry, EntryFilter, Timestamps};
 use tokio::sync::mpsc;
 

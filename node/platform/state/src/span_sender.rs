@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_base::Moment;
-use graticule_node_base::shared::RateLimit;
 use graticule_node_http::headers::TraceContext;
-pub use graticule_node_telemetry::otlp::Span;
+use graticule_node_shared::{Moment, RateLimit};
+use graticule_node_telemetry::otlp::Span;
 use tokio::sync::mpsc;
 
 /// Samples requests and sends spans to the exporter. Never blocks: spans for a full queue are dropped

@@ -1,12 +1,12 @@
 //! Tests which changes of the shared state are published.
 
-use graticule_node_base::Moment;
-use graticule_node_base::shared::PeerId;
+use graticule_node_link::testing::{policy, run};
 use graticule_node_policy::policy::TenantId;
+use graticule_node_shared::{Moment, PeerId};
 
 use super::peer_reports::REFUSALS_MAX;
 use super::*;
-use crate::testing::{policy, run, snapshot, target};
+use crate::testing::{snapshot, target};
 
 fn shared() -> (NodeState, Refusals) {
     NodeState::new(snapshot(policy(&[]), ("node-1", "eu"), &[]), 2)

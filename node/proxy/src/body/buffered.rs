@@ -135,7 +135,8 @@ impl Drop for Share {
 mod tests {
     use std::io;
 
-    use graticule_node_link::testing::{frames, run};
+    use graticule_node_link::testing::run;
+    use graticule_node_state::testing::frames;
     use http_body::Frame;
     use http_body_util::BodyExt;
 

@@ -196,7 +196,8 @@ mod tests {
     use std::future::poll_fn;
     use std::io;
 
-    use graticule_node_link::testing::{channel, frames, run};
+    use graticule_node_link::testing::run;
+    use graticule_node_state::testing::{channel, frames};
     use http_body::Body;
 
     use super::*;

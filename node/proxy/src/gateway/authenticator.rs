@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_http::headers::Headers;
-use graticule_node_link::node_state::{Issuer, NodeState};
 use graticule_node_policy::gate::issuer::{IssuerState, MissingKeyOutcome};
 use graticule_node_policy::gate::{
     Caller, CertificateRefusal, CredentialCache, Credentials, Denial, Effort, Fingerprint, MissingKey,
@@ -16,6 +15,7 @@ use graticule_node_policy::policy::{
     CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes, SelectedBy,
 };
 use graticule_node_runtime::world::Clock;
+use graticule_node_state::{Issuer, NodeState};
 use tokio::time::{Instant, timeout_at};
 
 use crate::ingress::ClientCertificate;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::outcome::{Class, Outcome};
-use graticule_node_link::node_state::{NodeState, UsageQueue};
 use graticule_node_policy::policy::{ConsumerName, Tenant};
 use graticule_node_runtime::world::Clock;
+use graticule_node_state::{NodeState, UsageQueue};
 use graticule_node_telemetry::metrics::ConsumerRequests;
 use graticule_node_telemetry::usage::{Amounts, ModelAmounts, UsageKey};
 use tokio::sync::Notify;

@@ -11,10 +11,9 @@ use std::time::UNIX_EPOCH;
 use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
 use graticule_node_base::outcome::{Outcome, Protocol};
 use graticule_node_base::waf_outcome::WafOutcome;
-use graticule_node_base::{Moment, Reason, RegionIndex, Revocation};
+use graticule_node_base::{Reason, RegionIndex, Revocation};
 use graticule_node_http::headers::{TraceContext, TraceId, X_REQUEST_ID, without_port};
 use graticule_node_http::path;
-use graticule_node_link::node_state::{Span, parent_span};
 use graticule_node_policy::gate::Denial;
 use graticule_node_policy::policy::{
     AddressMask, ClientCountry, ConsumerName, Gate, PoolIndex, PoolName, Region, Tenant,
@@ -23,7 +22,10 @@ use graticule_node_routing::budget::Permits;
 use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
+use graticule_node_shared::Moment;
+use graticule_node_state::parent_span;
 use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
+use graticule_node_telemetry::otlp::Span;
 use graticule_node_telemetry::usage::Amounts;
 
 use super::meter::{BackendBytes, MeteredRequest};

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
-use graticule_node_base::{Moment, Reason};
-use graticule_node_link::node_state::{AccessLogBuffer, NodeState, SpanSender};
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::Clock;
+use graticule_node_shared::Moment;
+use graticule_node_state::{AccessLogBuffer, NodeState, SpanSender};
 use graticule_node_telemetry::access_log::Entry;
 
 use super::GatewaySettings;

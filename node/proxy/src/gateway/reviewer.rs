@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_node_base::Revocation;
-use graticule_node_link::node_state::{DisconnectOrder, Disconnection};
+use graticule_node_state::{DisconnectOrder, Disconnection};
 use tokio::sync::mpsc;
 
 use super::Gateway;

@@ -12,9 +12,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_base::shared::{Breaker, InFlight, InFlightGuard};
 use graticule_node_base::{Reason, Revocation};
-use graticule_node_link::node_state::NodeState;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::PoolCounts;
@@ -23,6 +21,8 @@ use graticule_node_routing::slots::{
     WorkerSlotHolders, admit,
 };
 use graticule_node_runtime::task;
+use graticule_node_shared::{Breaker, InFlight, InFlightGuard};
+use graticule_node_state::NodeState;
 use tokio::sync::Notify;
 
 use crate::body::Traffic;

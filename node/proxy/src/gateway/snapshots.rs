@@ -5,10 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_base::RegionIndex;
-use graticule_node_link::node_state::NodeState;
 use graticule_node_policy::policy::Policy;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::RequestCounters;
+use graticule_node_state::NodeState;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use graticule_gossip_core::RegionName;
-use graticule_node_base::{Moment, RegionIndex, Revocation};
+use graticule_node_base::{RegionIndex, Revocation};
 use graticule_node_http::path;
-use graticule_node_link::node_state::{Disconnection, RuleConfirmations};
 use graticule_node_policy::gate::{CertificateRefusal, HeldCredential, Secrets};
 use graticule_node_policy::policy::{ClientCountry, ProviderName, Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::review::{Edge, OpenRequest};
+use graticule_node_shared::Moment;
+use graticule_node_state::{Disconnection, RuleConfirmations};
 use http::uri::PathAndQuery;
 
 use super::snapshots::ActivePolicy;

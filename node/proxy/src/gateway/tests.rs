@@ -9,16 +9,14 @@ use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_config::config;
 use graticule_node_http::headers::ClientAddressHeader;
-use graticule_node_link::node_state::{PeerTarget, Phase};
-use graticule_node_link::testing::{
-    AnyBody, Backend, LOOPBACK, Pair, backlog, eventually, full, pair, policy, raw, run, snapshot, target,
-    tenant,
-};
-use graticule_node_mesh::mesh::PeerId;
+use graticule_node_link::testing::{LOOPBACK, Pair, backlog, eventually, pair, policy, run, tenant};
 use graticule_node_policy::policy::{Policy, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::RequestCounters;
 use graticule_node_runtime::task::{self, Task};
+use graticule_node_shared::PeerId;
+use graticule_node_state::testing::{AnyBody, Backend, full, raw, snapshot, target};
+use graticule_node_state::{PeerTarget, Phase};
 use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::BodyExt;
@@ -358,7 +356,7 @@ fn trailers_contain_no_header_that_is_removed_from_the_head() {
             let frames = vec![Ok(Frame::data(Bytes::from(names.join(",")))), Ok(Frame::trailers(sent))];
             let declared = Response::builder().header("trailer", "x-sum, x-real-ip, set-cookie");
             declared
-                .body(graticule_node_link::testing::frames(frames).map_err(Into::into).boxed_unsync())
+                .body(graticule_node_state::testing::frames(frames).map_err(Into::into).boxed_unsync())
                 .unwrap()
         })
         .await;

@@ -3,7 +3,8 @@
 use std::future::poll_fn;
 
 use graticule_node_http::http1::{BodyDecoder, BodyPart};
-use graticule_node_link::testing::{AnyBody, channel, fields, frames, run};
+use graticule_node_link::testing::{fields, run};
+use graticule_node_state::testing::{AnyBody, channel, frames};
 use http_body_util::BodyExt;
 use tokio::io::AsyncReadExt;
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::Reason;
-use graticule_node_base::shared::Rejection;
 use graticule_node_http::http1::MessageError;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream, WriteTimeoutStream};
+use graticule_node_shared::Rejection;
 use http::Version as HttpVersion;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;

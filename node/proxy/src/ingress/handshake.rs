@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use graticule_node_base::shared::Rejection;
 use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_runtime::world::Stream;
+use graticule_node_shared::Rejection;
 use graticule_node_tls::certificates::{ACME_TLS_ALPN, ServerConfigs};
 use rustls::server::{Accepted, Acceptor};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -5,10 +5,9 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use graticule_node_base::Moment;
-use graticule_node_base::shared::InFlightGuard;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
 use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream};
+use graticule_node_shared::{InFlightGuard, Moment};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::shutdown_notice::ShutdownSignal;

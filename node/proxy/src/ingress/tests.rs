@@ -3,11 +3,12 @@
 use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
-use graticule_node_base::shared::InFlightGauges;
 use graticule_node_config::config::{self, Http2Limits};
-use graticule_node_link::testing::{LOOPBACK, eventually, frames, raw, run};
+use graticule_node_link::testing::{LOOPBACK, eventually, run};
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::world::World;
+use graticule_node_shared::InFlightGauges;
+use graticule_node_state::testing::{frames, raw};
 use http_body::Frame;
 use http_body_util::BodyExt;
 use rustls::ServerConfig;
@@ -348,7 +349,7 @@ impl Handler for EndlessHandler {
         _: Box<ClientRequest<Upload>>,
         _: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-        let (sender, body) = graticule_node_link::testing::channel();
+        let (sender, body) = graticule_node_state::testing::channel();
         let in_flight = UnderWay::begin(&self.in_flight);
         task::spawn_detached("talk", async move {
             let _in_flight = in_flight;

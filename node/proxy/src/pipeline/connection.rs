@@ -12,10 +12,11 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::{Moment, Reason};
+use graticule_node_base::Reason;
 use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_policy::policy::Mode;
 use graticule_node_routing::termination::{self, Termination};
+use graticule_node_shared::Moment;
 
 use crate::gateway::Gateway;
 use crate::ingress::{ConnectionHandler, Intake, OpaqueConnection};

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_link::node_state::QuotaControl;
 use graticule_node_policy::policy::{BudgetUnit, Life, TenantId, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Exceeded, Permits, Remaining};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::quota::{CountName, Tally};
+use graticule_node_state::QuotaControl;
 use tokio::time::Instant;
 
 use super::edge_gate::{AppliedGate, EdgeGate};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_link::node_state::QuotaControl;
 use graticule_node_policy::policy::{Budget, BudgetUnit};
 use graticule_node_routing::budget::BudgetRequest;
 use graticule_node_routing::quota::{CountName, Hold, QuotaTallies, Shortage, Tally, Wish};
+use graticule_node_state::QuotaControl;
 use tokio::time::timeout;
 
 /// The quotas of a tenant, as they apply to one request.

@@ -1,10 +1,11 @@
 //! Routes a request around what it has already tried, and finds out what follows a failed attempt.
 
 use graticule_node_base::{Reason, RegionIndex, RegionSet};
-use graticule_node_mesh::mesh::{PeerId, SUSPECT_WAIT_MAX, TenantLookup};
+use graticule_node_mesh::mesh::{SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Request, Snapshot, awaited_until, decide};
 use graticule_node_routing::retry::{Alternative, Attempt, Cost, Outcome, Replay, Retries, Step, Target};
+use graticule_node_shared::PeerId;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 

@@ -1,10 +1,11 @@
 //! Has the web application firewall inspect a request on the node that serves it.
 
 use graticule_node_base::Reason;
+use graticule_node_base::waf_outcome::{WafOutcome, WafResult};
 use graticule_node_http::headers::ClientAddressHeader;
 use graticule_node_policy::gate::verified_token_field;
 use graticule_node_policy::policy::{Tenant, TenantId, Waf};
-use graticule_node_waf::{RequestCopy, WafOutcome, WafResult, check_body, judge, protocol, refusal};
+use graticule_node_waf_core::{RequestCopy, check_body, judge, protocol, refusal};
 use tokio::task::yield_now;
 use tokio::time::timeout;
 

@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::Protocol;
-use graticule_node_base::shared::Rejection;
 use graticule_node_http::frame_meter::Flood;
 use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_routing::slots::Admission as SlotAdmission;
+use graticule_node_shared::Rejection;
 use http::Version;
 
 use super::immediate::{self, refuse_overloaded};

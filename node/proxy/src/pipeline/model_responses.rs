@@ -3,7 +3,7 @@
 use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::{Headers, X_REQUEST_ID};
-use graticule_node_models::{ApiError, Endpoint};
+use graticule_node_models_core::{ApiError, Endpoint};
 use graticule_node_policy::policy::GateRoute;
 use http::StatusCode;
 

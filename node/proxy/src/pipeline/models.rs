@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_http::path::{self, NormalizedPath};
-use graticule_node_models::{ApiError, Endpoint, ModelRequest, model_body, model_list_body};
+use graticule_node_models_core::{ApiError, Endpoint, ModelRequest, model_body, model_list_body};
 use graticule_node_policy::gate::{AttestedProviders, SUBJECT};
 use graticule_node_policy::policy::{
     ClientCountry, Content, GateRoute, ModelAlias, ModelRoute, Tenant, TenantIndex,

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::{self, Headers};
-use graticule_node_link::fair_queue::Place;
 use graticule_node_policy::policy::{HashKey, Policy, PoolIndex, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair::{Capacity, Ending};
 use graticule_node_routing::retry::Failure;
+use graticule_node_state::fair_queue::Place;
 
 use crate::body::Traffic;
 use crate::gateway::{Eviction, Gateway, Slot, UnlessEvicted};

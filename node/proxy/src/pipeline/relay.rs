@@ -6,12 +6,12 @@ use std::rc::Rc;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::tenant_header;
 use graticule_node_mesh::framing::{BodyLength, RequestHeadRef};
-use graticule_node_mesh::mesh::PeerId;
 use graticule_node_policy::gate::{AttestedProviders, EdgeCaching};
 use graticule_node_policy::policy::{ClientCountry, Tenant};
 use graticule_node_routing::decide::{Rationale, Snapshot, peers};
 use graticule_node_routing::providers::ProviderRules;
 use graticule_node_routing::retry::Failure;
+use graticule_node_shared::PeerId;
 
 use super::edge_gate::EdgeGate;
 use super::failover::Failover;

@@ -7,10 +7,10 @@ use graticule_node_base::Reason;
 use graticule_node_base::cost::Cost;
 use graticule_node_base::model::Tokens;
 use graticule_node_http::headers::Headers;
-use graticule_node_link::node_state::QuotaControl;
 use graticule_node_policy::policy::{BudgetUnit, ConsumerName, Life, TenantId, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Reservation};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_state::QuotaControl;
 use graticule_node_telemetry::usage::{ModelAmounts, ModelKey, UsageKey};
 use tokio::time::Instant;
 

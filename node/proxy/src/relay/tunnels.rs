@@ -4,14 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
-use graticule_node_link::node_state::PeerTarget;
 use graticule_node_link::tunnel::{Backlog, CONNECTION_STREAMS_MAX, Session};
 use graticule_node_mesh::framing::ProtocolVersion;
-use graticule_node_mesh::mesh::{self, Condition, PeerId, PeerState};
+use graticule_node_mesh::mesh::{self, Condition, PeerState};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::world::Clock;
+use graticule_node_shared::{Moment, PeerId};
+use graticule_node_state::PeerTarget;
 use quinn::Connection;
 use tokio::sync::Notify;
 

@@ -7,14 +7,15 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use graticule_node_base::BodyError;
 use graticule_node_base::shares::{Lane, ShareLimits, Shares};
-use graticule_node_base::{BodyError, Moment};
-use graticule_node_compression::Encoder;
 use graticule_node_policy::compression::DIGESTS;
 use graticule_node_policy::policy::{Encoding, TenantId};
+use graticule_node_shared::Moment;
 use http_body::{Body, Frame};
 
 use super::{DynBody, ResponseBody};
+use crate::response_body::encoder::Encoder;
 
 /// Limits the number of responses that one worker compresses at once, and so the memory of its encoders.
 #[derive(Debug)]

@@ -3,7 +3,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use graticule_node_link::testing::{collect, frames, run};
+use graticule_node_link::testing::run;
+use graticule_node_state::testing::{collect, frames};
 
 use super::*;
 

@@ -13,8 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Poll;
 
-use graticule_node_base::shared::{RetryBudget, StreakEvent};
-use graticule_node_base::{Moment, Reason};
+use graticule_node_base::Reason;
 use graticule_node_http::headers::ConnectionAuth;
 use graticule_node_policy::policy::{Policy, Pool, PoolIndex, Protocol, TenantId, TenantIndex};
 use graticule_node_routing::fair;
@@ -22,6 +21,7 @@ use graticule_node_routing::pool::{Fault, MemberId, PoolState, SelectionContext,
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::World;
+use graticule_node_shared::{Moment, RetryBudget, StreakEvent};
 use http::StatusCode;
 use tokio::sync::mpsc;
 use tokio::task::coop::unconstrained;

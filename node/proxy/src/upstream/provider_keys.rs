@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use graticule_node_link::models::{KeyTable, ProviderKeys};
+use graticule_node_models::{KeyTable, ProviderKeys};
 use graticule_node_policy::policy::{Policy, Provider, SecretId, TenantId};
 use graticule_node_runtime::world::Disk;
 use http::HeaderValue;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use graticule_gossip::{Carrier, Codec, Gossip, GossipConfig, Inbound, Outbound, Timing};
 use graticule_gossip_core::{Announcement, MeshAddress};
-use graticule_node_control::admin::{self, AdminState, RemoteCall};
+use graticule_node_admin::{self as admin, AdminState, RemoteCall};
+use graticule_node_config::config::NodeConfig;
 use graticule_node_control::leases;
 use graticule_node_control::peers::{self, AdminHandler, Mesh, MeshParts, MeshSettings, Seed, Tracking};
 use graticule_node_control::quotas::{self, QuotaSetup};
-use graticule_node_core::config::NodeConfig;
 use graticule_node_runtime::task::{self, Task};
 use tokio::sync::mpsc;
 

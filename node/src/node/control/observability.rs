@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use graticule_node_control::admin::{
-    self, Access, AdminState, MetricsPage, OwnCertificates, TenantPublisher,
+use graticule_node_admin::telemetry::{self, Export, Metrics, MetricsSources};
+use graticule_node_admin::{
+    self as admin, Access, AdminState, MetricsPage, OwnCertificates, TenantPublisher,
 };
-use graticule_node_control::telemetry::{self, Export, Metrics, MetricsSources, Resource};
 use graticule_node_runtime::task::{self, Background, Polls, Task, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_telemetry::otlp::Resource;
 
 use super::{ControlSetup, FleetState};
 use crate::node::resources::Resources;
@@ -66,7 +67,8 @@ pub(super) fn admin_state(
 ) -> Arc<AdminState> {
     let Resources { world, config, shared, identity, .. } = &setup.resources;
     let own = identity.own();
-    let directory = crate::documents::Documents::new(config.documents.clone(), Arc::clone(&world.disk));
+    let directory =
+        graticule_node_control::documents::Documents::new(config.documents.clone(), Arc::clone(&world.disk));
     let node_state = Arc::clone(shared);
     Arc::new(AdminState {
         shared: Arc::clone(shared),

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use graticule_node_link::node_state::{ReloadRefusal, Reloadable};
 use graticule_node_runtime::world::{Clock, World};
+use graticule_node_state::{ReloadRefusal, Reloadable};
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::{Identity, IdentityFiles, Reloaded};
 

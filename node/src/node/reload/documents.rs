@@ -5,15 +5,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use graticule_gossip_core::RefusedDocuments;
-use graticule_node_core::Policy;
-use graticule_node_core::document::{self, Diagnostic, DocumentCache, ReloadedDocuments, Severity};
-use graticule_node_link::node_state::{ReloadRefusal, Reloadable};
+use graticule_node_control::documents::{Documents, TenantFiles};
+use graticule_node_policy::document::{self, DocumentCache, ReloadedDocuments};
+use graticule_node_policy::policy::Policy;
 use graticule_node_proxy::upstream::{Trust, authority_files};
+use graticule_node_reader::diagnostics::{Diagnostic, Severity};
 use graticule_node_runtime::world::World;
+use graticule_node_state::{ReloadRefusal, Reloadable};
 use graticule_node_tls::identity::Identity;
 
 use super::{DropQueue, FileWatcher, LogDedup, ReadReason, Updates, own_region, removed};
-use crate::documents::{Documents, TenantFiles};
 use crate::node::lives::LivesFile;
 
 /// Reloads the documents and the authority files that their pools name.

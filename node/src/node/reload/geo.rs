@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule_geo::{Database, Location, Locator};
-use graticule_node_core::config::GeoConfig;
-use graticule_node_link::node_state::{ReloadRefusal, Reloadable};
+use graticule_node_config::config::GeoConfig;
 use graticule_node_runtime::world::World;
+use graticule_node_state::{ReloadRefusal, Reloadable};
 
 use super::{DropQueue, FileWatcher, LogDedup, ReadReason, Updates};
 

@@ -1,10 +1,9 @@
 //! Logs the certificates that are valid for hosts which this node's region may not receive.
 
 use graticule_gossip_core::RegionName;
-use graticule_node_control::admin::OwnCertificates;
-use graticule_node_core::Policy;
-use graticule_node_core::policy::MisplacedKey;
-use graticule_node_link::node_state::Reloadable;
+use graticule_node_admin::OwnCertificates;
+use graticule_node_policy::policy::{MisplacedKey, Policy};
+use graticule_node_state::Reloadable;
 
 use super::{LogDedup, Updates};
 

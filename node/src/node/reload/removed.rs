@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use graticule_node_core::Policy;
+use graticule_node_policy::policy::Policy;
 
 /// Logs the tenants and regions of `before` that `after` does not have.
 pub(super) fn log(before: &Policy, after: &Policy) {

@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use graticule_node_control::admin::OwnCertificates;
+use graticule_node_admin::OwnCertificates;
+use graticule_node_config::config::GeoConfig;
+use graticule_node_control::documents::Documents;
 use graticule_node_control::history::documents_disk::DocumentsDisk;
-use graticule_node_core::Snapshot;
-use graticule_node_core::config::GeoConfig;
-use graticule_node_core::document::{DocumentCache, LoadedDocuments};
+use graticule_node_policy::document::{DocumentCache, LoadedDocuments};
 use graticule_node_proxy::upstream::Trust;
+use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background, Task, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
@@ -21,7 +22,6 @@ use super::{
     ClientCertificates, DocumentFiles, DropQueue, FileWatcher, LogDedup, OwnCertificate, Publisher, Updates,
     watch,
 };
-use crate::documents::Documents;
 use crate::node::lives::LivesFile;
 
 /// The documents and geo databases that the node has read at its start.

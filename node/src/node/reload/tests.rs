@@ -1,8 +1,9 @@
 //! Tests that files are read in the background and that their contents are published afterwards.
 
-use graticule_node_link::testing::{policy, run, snapshot};
+use graticule_node_link::testing::{policy, run};
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_runtime::world::World;
+use graticule_node_state::testing::snapshot;
 
 use super::*;
 

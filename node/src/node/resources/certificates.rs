@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::document::{LoadedDocuments, Severity};
+use graticule_node_config::config::NodeConfig;
+use graticule_node_policy::document::LoadedDocuments;
+use graticule_node_reader::diagnostics::Severity;
 use graticule_node_runtime::world::World;
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::{Identity, IdentityFiles};

@@ -6,16 +6,16 @@
 
 use std::sync::Arc;
 
-use graticule_node_core::decide::{LocalNode, Snapshot};
-use graticule_node_core::document::{DocumentCache, LoadedDocuments};
-use graticule_node_core::mesh::MeshState;
-use graticule_node_core::pool::Pools;
-use graticule_node_core::shared::RequestCounters;
+use graticule_node_control::documents::Documents;
+use graticule_node_mesh::mesh::MeshState;
+use graticule_node_policy::document::{DocumentCache, LoadedDocuments};
 use graticule_node_proxy::upstream::checks::CheckedPolicy;
+use graticule_node_routing::decide::{LocalNode, Snapshot};
+use graticule_node_routing::pool::Pools;
+use graticule_node_routing::request_counters::RequestCounters;
 use graticule_node_runtime::task::Background;
 
 use super::Loader;
-use crate::documents::Documents;
 use crate::node::lives::LivesFile;
 use crate::node::reload::geo::{self, DatabaseFiles};
 use crate::node::reload::{self, LoadedFiles};

@@ -2,8 +2,9 @@
 
 use std::pin::pin;
 
-use graticule_node_core::shutdown::{ShutdownInput, ShutdownSettings};
-use graticule_node_link::testing::{LOOPBACK, MemoryNet, policy, snapshot, target};
+use graticule_node_link::testing::{LOOPBACK, policy};
+use graticule_node_mesh::shutdown::{ShutdownInput, ShutdownSettings};
+use graticule_node_state::testing::{MemoryNet, snapshot, target};
 use tokio::time::Instant;
 
 use super::*;

@@ -3,11 +3,12 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use graticule_node_core::document::Source;
-use graticule_node_core::mesh::Condition;
-use graticule_node_core::shutdown::ShutdownInput;
-use graticule_node_link::testing::{Backend, FLEET, eventually, full, raw, run, target, tenant};
+use graticule_node_link::testing::{FLEET, eventually, run, tenant};
 use graticule_node_link::tunnel::ShutdownReason;
+use graticule_node_mesh::mesh::Condition;
+use graticule_node_mesh::shutdown::ShutdownInput;
+use graticule_node_reader::source::Source;
+use graticule_node_state::testing::{Backend, full, raw, target};
 use graticule_node_tls::identity::ca::{self, Issue};
 use tokio::sync::oneshot;
 
@@ -168,7 +169,7 @@ fn address_in_use_is_reported() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = listener.local_addr().unwrap();
         let text = failure(NodeConfig {
-            admin: graticule_node_core::config::AdminConfig {
+            admin: graticule_node_config::config::AdminConfig {
                 listen: taken,
                 certificates: None,
                 tokens: Vec::new(),
@@ -215,7 +216,7 @@ fn nodes_connect_relay_and_disconnect_after_revocation() {
         let usable = |node: &Node| {
             let snapshot = node.shared().snapshot();
             let mut peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
-            peers.any(|peer| peer.condition == graticule_node_core::mesh::Condition::Usable)
+            peers.any(|peer| peer.condition == graticule_node_mesh::mesh::Condition::Usable)
         };
         eventually("the edge can use the node", || usable(&edge)).await;
         let mut answer = String::new();
@@ -259,7 +260,7 @@ fn every_seed_address_is_dialed() {
         config.mesh.seeds = vec!["mesh.example:7400".parse().unwrap()];
         // The first address cannot be dialed, because the endpoint is bound to an IPv4 address.
         let addresses = vec!["[::1]:7400".parse().unwrap(), config.mesh.listen, node.addresses().mesh];
-        let names = std::sync::Arc::new(graticule_node_link::testing::Addresses(addresses.into()));
+        let names = std::sync::Arc::new(graticule_node_state::testing::Addresses(addresses.into()));
         let world = World { names, ..World::system() };
         let edge = Node::start_in(world, config, Threads::This, GossipCodec::Bytes).await.unwrap();
         eventually("the edge is connected to the node", || sees(&edge) == Some(Condition::Usable)).await;

@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use graticule_node_core::config::NodeConfig;
-use graticule_node_core::dns::RateLimiter;
-use graticule_node_link::node_state::Phase;
+use graticule_node_config::config::NodeConfig;
+use graticule_node_dns::server::DnsSettings;
+use graticule_node_dns_core::RateLimiter;
 use graticule_node_link::tunnel::Congestion;
-use graticule_node_proxy::dns::DnsSettings;
 use graticule_node_proxy::gateway::{GatewaySettings, Recorders};
 use graticule_node_proxy::ingress::IngressLimits;
-use graticule_node_runtime::task;
+use graticule_node_runtime::task::{self, Threads};
+use graticule_node_state::Phase;
 use graticule_node_tls::certificates::Certificates;
 use rand::Rng;
 use tokio::sync::{oneshot, watch};
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::node::resources::Resources;
 use crate::node::worker::{self, ClientAddresses, ClientListeners, WorkerSetup, workers};
-use crate::node::{StartError, Threads, Worker};
+use crate::node::{StartError, Worker};
 
 /// The running workers, and the addresses at which all of them accept clients.
 pub(super) struct StartedWorkers {

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::MeshAddress;
-use graticule_node_core::mesh::{Backoff, PortChoice};
-use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::{
     self, Backlog, DetourSocket, Dial, PathGuard, PeeringError, Renewal, RequestAcceptor, Session,
     TunnelPurpose,
 };
+use graticule_node_mesh::mesh::{Backoff, PortChoice};
 use graticule_node_proxy::gateway::Gateway;
 use graticule_node_proxy::relay::{Tunnel, Tunnels, serve_connection};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use graticule_node_tls::identity::refusal::PeerRefusal;
 use graticule_node_tls::identity::{ExpectedPeer, Identity, PeerIdentity};
 use quinn::{Connection, Endpoint};

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use graticule::task;
-use graticule::world::{IncomingConnection, Listener};
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::{IncomingConnection, Listener};
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use graticule::world::{NameRecord, World};
+use graticule_node_runtime::world::{NameRecord, World};
 use hickory_proto::rr::RecordType;
 use http::StatusCode;
 use rand::seq::IndexedRandom;

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule::task;
-use graticule::world::{IncomingConnection, Listener, World};
+use graticule_node_runtime::task;
+use graticule_node_runtime::world::{IncomingConnection, Listener, World};
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use graticule::world::{IncomingConnection, Listener};
+use graticule_node_runtime::world::{IncomingConnection, Listener};
 
 use super::{Content, EndId, MemoryStream, send};
 use crate::network::{HostBoot, Network, State, Wire, host_is_down, register, seen_by};

@@ -200,7 +200,7 @@ async fn connected_on(
     client: &crate::Host,
     server: &crate::Host,
     port: u16,
-) -> (graticule::world::Stream, graticule::world::Stream) {
+) -> (graticule_node_runtime::world::Stream, graticule_node_runtime::world::Stream) {
     let to = SocketAddr::new(server.addresses()[0], port);
     let listener = server.world().net.listen(to, false).unwrap();
     let near = client.world().net.connect(to).await.unwrap();

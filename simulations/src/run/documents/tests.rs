@@ -1,6 +1,7 @@
 //! Tests of the invariants about the documents of a fleet with a history.
 
-use graticule_node_core::document::{self, Source};
+use graticule_node_policy::document;
+use graticule_node_reader::source::Source;
 
 use super::*;
 use crate::fleet::TenantPlan;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use graticule::task;
+use graticule_node_runtime::task;
 use tokio::time::sleep;
 
 use super::ActiveFault;

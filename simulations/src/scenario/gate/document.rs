@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use graticule_node_core::document::reading::{Node, Value, entries};
+use graticule_node_reader::table_reader::entries;
+use graticule_node_reader::toml_tree::{Node, Value};
 use serde_json::json;
 use toml::Value as Toml;
 

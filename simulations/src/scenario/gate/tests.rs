@@ -1,6 +1,6 @@
 //! Tests of request policies in scenarios: the documents that result, and errors.
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 
 use crate::credentials;
 use crate::scenario::Scenario;

@@ -1,7 +1,8 @@
 //! Incidents, from the counters of nodes to the list of problems.
 
 use graticule_node_api::{Pool, Status, Traffic};
-use graticule_node_base::{Moment, Reason};
+use graticule_node_base::Reason;
+use graticule_node_shared::Moment;
 use serde_json::{from_value, json};
 
 use super::*;

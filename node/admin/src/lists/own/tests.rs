@@ -6,7 +6,7 @@ use graticule_gossip_core::View;
 use tokio::sync::watch;
 
 use super::*;
-use crate::admin::tests::{member, state};
+use crate::tests::{member, state};
 
 fn key(list: List, tenant: usize) -> ListKey {
     let filter = EntryFilter { tenant: Some(format!("t{tenant}")), ..EntryFilter::default() };

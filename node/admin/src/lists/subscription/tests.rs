@@ -124,12 +124,12 @@ fn reconnected_client_gets_only_missed_changes() {
             let id = watcher.id.clone();
             assert!(id.starts_with("nodes:") && id.contains(",reloads:"), "{id}");
             drop(watcher);
-            let refusal = graticule_node_link::node_state::ReloadRefusal {
+            let refusal = graticule_node_state::ReloadRefusal {
                 errors: vec!["wrong".to_owned()],
                 ..Default::default()
             };
             server.state.shared.reloads.record(
-                graticule_node_link::node_state::Reloadable::Geo,
+                graticule_node_state::Reloadable::Geo,
                 server.state.clock.now(),
                 Some(refusal),
             );

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use graticule_node_base::Moment;
-use graticule_node_link::node_state::{Accounting, UsageQueue};
+use graticule_node_shared::Moment;
+use graticule_node_state::{Accounting, UsageQueue};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 /// Adds the metric families of consumers if there are any, and those of usage records if they are enabled.

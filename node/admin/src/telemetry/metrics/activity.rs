@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use graticule_node_link::node_state::NodeState;
 use graticule_node_link::tunnel::{Detours, PathSummary};
 use graticule_node_mesh::mesh::Limit;
 use graticule_node_runtime::task::Polls;
+use graticule_node_state::NodeState;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 /// Writes counters of events at backends, and of the clients, requests and streams that a node has cut off.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use graticule_node_link::node_state::LeaseControl;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::budget::{Enforcement, Limiter};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_state::LeaseControl;
 use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
 
 /// Adds the metric families if there are budgets. Only tenants with a label of their own get series.
@@ -103,13 +103,15 @@ fn write_leases(leases: &LeaseControl, page: &mut Exposition) {
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_base::Reason;
     use graticule_node_base::outcome::{Outcome, Role};
-    use graticule_node_base::{Moment, Reason};
     use graticule_node_consensus::lease::Violation;
-    use graticule_node_link::node_state::LeaseStatus;
-    use graticule_node_link::testing::{policy, snapshot, tenant};
+    use graticule_node_link::testing::{policy, tenant};
     use graticule_node_routing::budget::Budgets;
     use graticule_node_routing::request_counters::RequestCounters;
+    use graticule_node_shared::Moment;
+    use graticule_node_state::LeaseStatus;
+    use graticule_node_state::testing::snapshot;
 
     use super::*;
 

@@ -3,11 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
 
-use graticule_node_link::node_state::NodeState;
+use graticule_node_acme::{Acme, DomainState};
+use graticule_node_state::NodeState;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 use graticule_node_tls::certificates::Certificates;
-
-use crate::acme::{Acme, DomainState};
 
 /// Adds the metric families, without samples if there is no HTTPS listener.
 pub(super) fn write(certificates: Option<&Certificates>, page: &mut Exposition) {

@@ -3,10 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use graticule_node_consensus::history::{Catalogue, ChangeState};
-use graticule_node_link::node_state::NodeState;
+use graticule_node_control::history::{HistoryState, HistoryStatus};
+use graticule_node_state::NodeState;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
-
-use crate::history::{HistoryState, HistoryStatus};
 
 /// Adds the metric families if there is a history.
 pub(super) fn write(history: &HistoryState, shared: &NodeState, page: &mut Exposition) {
@@ -72,7 +71,8 @@ mod tests {
     use graticule_node_consensus::history::{
         Change, Contents, Entry, Halt, Revision, Scope, Signature, SignedDocument, Stage, VoterChange,
     };
-    use graticule_node_link::testing::{policy, snapshot};
+    use graticule_node_link::testing::policy;
+    use graticule_node_state::testing::snapshot;
 
     use super::*;
 

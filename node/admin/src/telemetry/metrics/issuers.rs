@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
-use graticule_node_link::node_state::{IssuerKeys, IssuerTable};
+use graticule_node_shared::Moment;
+use graticule_node_state::{IssuerKeys, IssuerTable};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 /// Adds the metric families if a tenant has an issuer whose keys are fetched.
@@ -44,8 +44,8 @@ const SERIES_MAX: usize = 100;
 mod tests {
     use std::sync::Arc;
 
-    use graticule_node_link::node_state::Issuer;
     use graticule_node_policy::policy::{KeyLocation, KeySource};
+    use graticule_node_state::Issuer;
 
     use super::*;
 

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use graticule_node_consensus::quota::Contact;
-use graticule_node_link::node_state::QuotaControl;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_state::QuotaControl;
 use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
 
 /// Adds the metric families if there are quotas. Only tenants with a label of their own get series.

@@ -1,6 +1,6 @@
 //! Metrics of reloads: whether the files that a node has read last are in force.
 
-use graticule_node_link::node_state::{Reloadable, Reloads};
+use graticule_node_state::{Reloadable, Reloads};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 pub(super) fn write(reloads: &Reloads, page: &mut Exposition) {
@@ -17,8 +17,8 @@ pub(super) fn write(reloads: &Reloads, page: &mut Exposition) {
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_base::Moment;
-    use graticule_node_link::node_state::ReloadRefusal;
+    use graticule_node_shared::Moment;
+    use graticule_node_state::ReloadRefusal;
 
     use super::*;
 

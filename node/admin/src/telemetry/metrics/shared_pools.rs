@@ -1,10 +1,10 @@
 //! Metrics of the limits and queues of shared pools.
 
-use graticule_node_base::Moment;
-use graticule_node_link::fair_queue::FairQueues;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair::{Capacity, SharingStatus};
+use graticule_node_shared::Moment;
+use graticule_node_state::fair_queue::FairQueues;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 /// Adds the metrics of the shared pools of this region.

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use graticule_node_base::Reason;
 use graticule_node_base::outcome::Outcome;
-use graticule_node_base::shared::Breaker;
-use graticule_node_base::{Moment, Reason};
-use graticule_node_link::testing::{pair, policy, run, snapshot, tenant};
+use graticule_node_link::testing::{pair, policy, run, tenant};
 use graticule_node_policy::policy::Pool;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::pool::{Condition, Member, PoolState, PoolStates, TenantPools};
 use graticule_node_routing::request_counters::RequestCounters;
 use graticule_node_runtime::world::{Clock, World};
+use graticule_node_shared::{Breaker, Moment};
+use graticule_node_state::testing::snapshot;
 
 use super::*;
 

@@ -4,20 +4,18 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use graticule_node_base::outcome::{Outcome, Protocol, Role};
-use graticule_node_link::node_state::{NodeState, SpanSender};
-use graticule_node_link::testing::{
-    Addresses, Backend, eventually, full, pair, policy, run, snapshot, tenant,
-};
+use graticule_node_link::testing::{eventually, pair, policy, run, tenant};
 use graticule_node_policy::policy::AddressMask;
 use graticule_node_runtime::task;
 use graticule_node_runtime::task::{Polls, Threads};
 use graticule_node_runtime::world::Names;
+use graticule_node_state::testing::{Addresses, Backend, full, snapshot};
+use graticule_node_state::{NodeState, SpanSender};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::sync::watch;
 
 use super::*;
-
 use crate::telemetry::MetricsSources;
 
 fn span() -> Span {

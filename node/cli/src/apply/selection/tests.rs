@@ -3,7 +3,7 @@
 use graticule_node_api::history::PartialVersion;
 
 use super::*;
-use crate::cli::published::testing::{Directory, text};
+use crate::published::testing::{Directory, text};
 
 /// Returns a directory with acme and beta, the fleet that has begun with it, and the base of its export.
 fn exported() -> (Directory, PublishedDocuments, ExportBase) {

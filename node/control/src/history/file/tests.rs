@@ -3,10 +3,10 @@
 use std::fs;
 
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_consensus::history::replica::{Ballot, LogEntry, VoterId};
 use graticule_node_consensus::history::{
     Catalogue, Contents as Text, Entry, Signature, SignedDocument, VoterChange,
 };
+use graticule_node_consensus::raft::{Ballot, LogEntry, VoterId};
 use graticule_node_runtime::world::World;
 use tempfile::TempDir;
 

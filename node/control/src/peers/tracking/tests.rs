@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use graticule_node_link::testing::{eventually, policy, run as on_runtime, snapshot, target};
-use graticule_node_mesh::framing::Probe;
-use graticule_node_mesh::mesh::{Condition, ExceptionsDigest};
+use graticule_node_link::testing::{eventually, policy, run as on_runtime};
+use graticule_node_mesh::mesh::{Condition, ExceptionsDigest, Probe};
 use graticule_node_runtime::task::{self, Task};
+use graticule_node_state::testing::{snapshot, target};
 
 use super::*;
 

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use graticule_node_api::UsageRecord;
-use graticule_node_base::Moment;
 use graticule_node_policy::policy::Life;
 use graticule_node_runtime::world::{Clock, DiskFile};
+use graticule_node_shared::Moment;
 use graticule_node_telemetry::usage::{ModelAmounts, UnsavedUsage, UsageKey};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};

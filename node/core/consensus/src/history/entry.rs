@@ -3,10 +3,10 @@
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
-use super::replica::PAYLOAD_BYTES_MAX;
 use super::signature::SignedDocument;
 use crate::codec;
 use crate::count::Checkpoint;
+use crate::raft::PAYLOAD_BYTES_MAX;
 
 /// An entry of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::messages::{Answer, Ask, AskOutcome, ReignId};
 use super::rules::{Rule, enforced};
-use crate::history::replica::{Replica, Round};
+use crate::raft::{Replica, Round};
 
 mod fair_shares;
 mod holder_list;

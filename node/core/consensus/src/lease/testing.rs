@@ -1,14 +1,14 @@
 //! Values and messages for the tests of single parts of the protocol.
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
 use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_routing::budget::Budgets;
+use graticule_node_shared::Moment;
 
 use super::messages::{Ask, AskNumber, Listing, ReignId};
 use super::portion::{Demand, Portion, WHOLE};
 use crate::history::Entry;
-use crate::history::replica::{Replica, SavedLog, VoterId};
+use crate::raft::{Replica, SavedLog, VoterId};
 
 pub(super) const REIGN: ReignId = ReignId { term: 1, voter: 1 };
 /// All of a budget with a burst of 100, and half of it.

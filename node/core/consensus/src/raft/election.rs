@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use graticule_node_shared::Moment;
 use noraft::{ClusterConfig, NodeId, Term};
 
 use super::voters::is_majority;
-use graticule_node_time::Moment;
 
 /// The state of elections on one voter. It only affects how soon there is a leader, and is not saved.
 #[derive(Debug, Clone)]

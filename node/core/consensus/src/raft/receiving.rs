@@ -1,11 +1,11 @@
 //! Handles messages of other voters. They are checked first, because `noraft` trusts its messages and
 //! panics if they contradict the log.
 
+use graticule_node_shared::Moment;
 use noraft::{LogEntries, LogIndex, LogPosition, Message, NodeId, Term};
 
 use super::entry::positions;
 use super::{AppendCall, Position, Replica, VoterId, VoterMessage};
-use graticule_node_time::Moment;
 
 impl Replica {
     /// Handles a message of another voter.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use graticule_node_shared::Moment;
 use noraft::{ClusterConfig, NodeId};
 
 use super::voters::is_majority;
-use graticule_node_time::Moment;
 
 /// A round of heartbeats, see [`Replica::begin_round`](super::Replica::begin_round).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

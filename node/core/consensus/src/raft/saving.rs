@@ -3,7 +3,7 @@
 
 use std::mem;
 
-use graticule_node_time::Moment;
+use graticule_node_shared::Moment;
 use noraft::LogIndex;
 
 use super::voters::is_majority;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use graticule_node_shared::Moment;
 use noraft::{Action, LogEntries, Message, NodeId};
 
 use super::message::{MESSAGE_ENTRIES_MAX, MESSAGE_PAYLOAD_BYTES};
 use super::{AppendCall, LogEntry, Replica, VoterMessage};
-use graticule_node_time::Moment;
 
 /// Large entries that are on the way to a voter: those after index `from` up to `to`.
 ///

@@ -1,6 +1,6 @@
 //! What tests need to run replicas: a disk and random numbers.
 
-use crate::{Save, SavedLog};
+use crate::raft::{Save, SavedLog};
 
 /// Makes a change on a disk, like a caller of a replica must.
 pub fn save(disk: &mut SavedLog, save: Save) {

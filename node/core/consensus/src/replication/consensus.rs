@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::attendance::Attendance;
-use crate::history::replica::{
-    Position, Replica, ReplicaError, Role, Save, SnapshotMeta, VoterId, VoterMessage,
-};
 use crate::history::{Catalogue, Condition, Entry, Notice, Progress};
 use crate::lease::{Answer, IncomingAsk, Steward};
+use crate::raft::{Position, Replica, ReplicaError, Role, Save, SnapshotMeta, VoterId, VoterMessage};
 
 /// The replica of the log, and what is decided from it. `L` is where the answer to an ask for leases goes.
 ///

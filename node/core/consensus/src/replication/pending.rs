@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::consensus::Consensus;
-use crate::history::replica::{Position, ProposalStatus, Replica, Round};
 use crate::history::{Rejection, Response};
+use crate::raft::{Position, ProposalStatus, Replica, Round};
 
 /// `R` is where the response to a request goes.
 #[derive(Debug)]

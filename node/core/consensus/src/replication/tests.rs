@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::*;
-use crate::history::replica::{Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId};
 use crate::history::testing::{Author, BOTH, GERMANY, append, founded, immediate, node, voter};
 use crate::history::{Catalogue, Entry, Notice, PeerHistories, Progress, Response, VoterChange};
+use crate::raft::{Ballot, Position, Replica, SavedLog, SnapshotMeta, VoterId};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const STEP: Duration = Duration::from_millis(10);

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::consensus::Consensus;
-use crate::history::replica::{Round, VoterId};
 use crate::history::{Catalogue, Entry, PeerHistories, Response, VoterChange};
+use crate::raft::{Round, VoterId};
 
 /// The request for a change of voters that is in progress, if there is one. `R` is where its response goes.
 #[derive(Debug)]

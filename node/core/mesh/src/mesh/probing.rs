@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::Report;
 use crate::mesh::Probe;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_policy::policy::testing::tenant_id;
+use graticule_node_shared::PeerId;
 
-use super::{Condition, Cost, ExceptionSet, Exceptions, PeerId, PeerState, RegionState};
+use super::{Condition, Cost, ExceptionSet, Exceptions, PeerState, RegionState};
 
 pub fn exceptions(ids: &[&str]) -> Arc<ExceptionSet> {
     Arc::new(Exceptions::new(ids.iter().map(|id| tenant_id(id))).into())

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 
 use graticule_geo::{Country, CountrySet, Place};
 use graticule_node_base::RegionSet;
+use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
 use super::fleet::FleetDocument;
 use super::plans::{PlanDocument, SPECIMEN_ID};
 use super::resolve::Resolver;
 use super::tenant::{PermissionRules, PermittedPlaces, Rules, TenantDocument};
-use crate::policy::{PathPrefix, Permission, Receive, Residency, UnknownLocation};
+use crate::policy::{Permission, Receive, Residency, UnknownLocation};
 
 /// The first thing that a tenant's rules permit, and those of its plan do not.
 pub(super) struct Weakening {

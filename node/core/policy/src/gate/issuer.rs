@@ -4,14 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
 use graticule_node_http::url::IssuerUrl;
+use graticule_node_shared::Moment;
 use serde::Deserialize;
 
 use super::token::WantedKey;
 use crate::policy::{IssuerName, KeyId, KeySet};
-
-pub use graticule_node_http::forward_proxy::{ForwardProxy, ForwardProxyError};
 
 /// What a node knows about the keys of one source.
 #[derive(Debug, Clone)]

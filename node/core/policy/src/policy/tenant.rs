@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_base::{RegionIndex, RegionSet};
+use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Life, Mode, Models, PathPrefix,
-    Permission, PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Life, Mode, Models, Permission,
+    PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch,
     TrafficSplit,
 };
 

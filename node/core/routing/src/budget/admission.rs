@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_base::Reason;
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_base::shared::{Breaker, BreakerGuard, BucketLevel};
-use graticule_node_base::{Moment, Reason};
 use graticule_node_policy::policy::{
     Budget, BudgetLimit, BudgetUnit, ConsumerName, Content, Counted, TenantIndex,
 };
+use graticule_node_shared::{Breaker, BreakerGuard, BucketLevel, Moment};
 use smallvec::SmallVec;
 
 use super::Budgets;

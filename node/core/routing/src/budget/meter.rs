@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-use graticule_node_base::shared::{Breaker, TokenBucket};
 use graticule_node_policy::policy::{Budget, BudgetLimit};
+use graticule_node_shared::{Breaker, TokenBucket};
 
 /// The state of one budget at one node.
 #[derive(Debug)]
@@ -144,8 +144,8 @@ impl Enforcement {
 
 #[cfg(test)]
 mod tests {
-    use graticule_node_base::Moment;
     use graticule_node_policy::document::testing::policy_with_budgets;
+    use graticule_node_shared::Moment;
 
     use super::*;
 

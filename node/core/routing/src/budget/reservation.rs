@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
-use graticule_node_base::shared::ClientBuckets;
-use graticule_node_policy::policy::{Quota, TenantIndex};
+use graticule_node_policy::policy::TenantIndex;
+use graticule_node_shared::{ClientBuckets, Moment, Quota};
 use smallvec::SmallVec;
 
 use super::Budgets;

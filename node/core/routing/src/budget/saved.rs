@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use graticule_node_base::{Moment, RegionIndex};
+use graticule_node_base::RegionIndex;
 use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::{AddressMask, BudgetLimit, Policy, Residency, Tenant, UnknownLocation};
+use graticule_node_shared::Moment;
 
 use super::{Budgets, Limiter, tag};
 

@@ -1,11 +1,11 @@
 //! Tests of the admission of requests to budgets.
 
-use graticule_node_base::Moment;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_policy::document::testing::policy_with_budgets;
 use graticule_node_policy::policy::Content;
+use graticule_node_shared::Moment;
 use http::Method;
 
 use super::*;

@@ -14,8 +14,8 @@ use http::Method;
 use super::{ClientTransport, LocalNode, Request, Snapshot};
 use crate::pool::testing::states;
 
-pub use graticule_node_mesh::mesh::testing::*;
-pub use graticule_node_policy::policy::testing::*;
+pub(crate) use graticule_node_mesh::mesh::testing::*;
+pub(crate) use graticule_node_policy::policy::testing::*;
 
 /// Returns a snapshot of a node in region `here`. Every pool is healthy, and every other region has one
 /// usable node; region n costs n times 10 ms.

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::baseline::{Baseline, Delay, Sample};
 use super::measurement::{DELAY_SECONDS_MIN, INFLATION_CLEAR, Measurement};

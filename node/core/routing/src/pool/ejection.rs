@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use graticule_node_base::Moment;
 use graticule_node_policy::policy::EjectionRule;
+use graticule_node_shared::Moment;
 
 /// The ejection state of one backend in one pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::weighted_selection::scale;
 

@@ -5,10 +5,9 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
-use graticule_node_base::shared::{Breaker, Demand, Streak};
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::{Balance, Pool};
+use graticule_node_shared::{Breaker, Demand, Moment, Streak};
 use smallvec::SmallVec;
 
 use super::maglev::{self, Maglev, TableMember};

@@ -3,8 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use graticule_node_base::{Moment, RegionIndex};
+use graticule_node_base::RegionIndex;
 use graticule_node_http::headers::{Headers, KnownName};
+use graticule_node_shared::Moment;
 use http::{Method, StatusCode};
 
 use crate::body::{Body, allocated};

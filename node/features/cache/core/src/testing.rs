@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_base::{Moment, RegionIndex, RegionSet};
+use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, tenant};
 use graticule_node_policy::policy::{Policy, Tenant};
+use graticule_node_shared::Moment;
 use http::{Method, StatusCode, Uri};
 
 use crate::{

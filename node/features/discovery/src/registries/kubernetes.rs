@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::shares::Lane;
-use graticule_node_discovery::Backoff;
-use graticule_node_discovery::kubernetes::{Event, EventLines, Mirror, Slices, list_target, watch_target};
+use graticule_node_discovery_core::Backoff;
+use graticule_node_discovery_core::registries::kubernetes::{
+    Event, EventLines, Mirror, Slices, list_target, watch_target,
+};
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::SourceReport;
 use graticule_node_runtime::task::{self, Task};
@@ -17,8 +19,8 @@ use tokio::sync::Notify;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::client::{Client, QUERY_TIMEOUT, QueryError, WATCH_GRACE, read_body};
-use super::context::{Discovery, NAMESPACES_MAX};
+use crate::client::{Client, QUERY_TIMEOUT, QueryError, WATCH_GRACE, read_body};
+use crate::context::{Discovery, NAMESPACES_MAX};
 
 /// A running watch, which ends when this is dropped.
 pub(super) struct Watch {

@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use graticule_geo::{Location, Locator};
+use graticule_node_base::RegionIndex;
 use graticule_node_base::resolved::Family;
-use graticule_node_base::{Moment, RegionIndex};
 use graticule_node_policy::policy::{DnsZone, TenantId};
+use graticule_node_shared::Moment;
 use hickory_proto::rr::{DNSClass, RecordType};
 
 use crate::challenges::Challenges;

@@ -19,7 +19,5 @@ mod tests;
 pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
 pub use error::{ApiError, ERROR_BODY_BYTES_MAX};
 pub use failover::{fails_over, retry_after};
-pub use graticule_node_base::model::{ModelApi, Tokens};
-pub use graticule_node_base::template::Template;
 pub use request::{ModelRequest, ProviderRequest, Target, permitted_betas};
 pub use response::ResponseReader;

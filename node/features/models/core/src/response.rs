@@ -9,11 +9,12 @@ mod whole;
 
 use graticule_node_base::model::Tokens;
 
-pub(crate) use self::exchange::{Delivery, Exchange};
-use self::meter::Meter;
 use self::stream::Stream;
 use crate::error::ApiError;
+use crate::meter::Meter;
 use crate::sse::Decoder;
+
+pub(crate) use crate::exchange::{Delivery, Exchange};
 
 /// Reads one response. How the body is split affects neither the output nor the tokens.
 ///

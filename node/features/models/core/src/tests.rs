@@ -6,10 +6,10 @@ mod responses;
 
 use std::time::Duration;
 
+use graticule_node_base::model::ModelApi::{Anthropic, OpenAi};
 use serde_json::{Value, json};
 
 use crate::Endpoint::{ChatCompletions, Embeddings, Messages, Responses};
-use crate::ModelApi::{Anthropic, OpenAi};
 use crate::*;
 
 fn example(name: &str) -> String {

@@ -11,7 +11,6 @@ mod tally;
 
 pub use copy::RequestCopy;
 pub use decision::{check_body, judge, refusal};
-pub use graticule_node_base::waf_outcome::{Verdict, WafOutcome, WafResult};
 pub use queue::{Engine, EngineQueue, Health, Ticket};
 pub use skipping::BodySkipping;
 pub use suggestions::{Evidence, Exclusion, LogLine, Observations, Suggestion};

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use graticule_node_runtime::world::{NameRecord, Names};
+use crate::world::{NameRecord, Names};
 
 /// Follows a chain of CNAME records until `recognize` accepts a target. Returns `None` if the chain ends before.
 pub(crate) async fn follow_aliases<T>(

@@ -4,11 +4,11 @@ use std::pin::pin;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use graticule_node_link::testing::{policy, run, tenant};
 use graticule_node_policy::policy::Policy;
 use graticule_node_runtime::world::World;
 
 use super::*;
-use crate::testing::{policy, run, tenant};
 
 const ONE: Capacity = Capacity::Fixed(1);
 

@@ -3,7 +3,8 @@
 use std::io;
 use std::task::Waker;
 
-use graticule_node_link::testing::{channel, collect, fields, frames, run};
+use graticule_node_link::testing::{fields, run};
+use graticule_node_state::testing::{channel, collect, frames};
 use http_body::Frame;
 use http_body_util::BodyExt;
 

@@ -4,8 +4,9 @@
 use std::cell::RefCell;
 
 use graticule_node_base::outcome::Role;
-use graticule_node_link::node_state::{AccessLogBuffer, LogMessage, Span, SpanSender};
 use graticule_node_routing::request_counters::Totals;
+use graticule_node_state::{AccessLogBuffer, LogMessage, SpanSender};
+use graticule_node_telemetry::otlp::Span;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::sync::mpsc::{self, Receiver};
@@ -229,7 +230,7 @@ fn early_disconnect_and_truncated_response_are_logged() {
             if request.uri().path() == "/never" {
                 std::future::pending::<()>().await;
             }
-            let endless = graticule_node_link::testing::Endless(Arc::default());
+            let endless = graticule_node_state::testing::Endless(Arc::default());
             Response::new(endless.map_err(Into::into).boxed_unsync())
         })
         .await;

@@ -2,9 +2,9 @@
 
 use std::cell::Cell;
 
-use graticule_node_link::testing::channel;
 use graticule_node_mesh::framing::ACCEPTED;
 use graticule_node_mesh::mesh::Condition;
+use graticule_node_state::testing::channel;
 use http::StatusCode;
 use tokio::time::sleep;
 

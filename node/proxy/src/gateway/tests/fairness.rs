@@ -64,7 +64,7 @@ fn refused(site: &TestNode, role: Role, reason: Reason) -> u64 {
 async fn endless_backend() -> Backend {
     Backend::on_loopback(|request: Request<Incoming>| async {
         if request.uri().path() == "/endless" {
-            let body = graticule_node_link::testing::Endless(Arc::default());
+            let body = graticule_node_state::testing::Endless(Arc::default());
             return Response::new(body.map_err(Into::into).boxed_unsync());
         }
         echo(request).await

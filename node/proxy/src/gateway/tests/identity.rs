@@ -1,8 +1,9 @@
 //! Tests of what a serving node removes although an edge of an earlier release has passed it on.
 
-use graticule_node_link::testing::{fields, frames};
+use graticule_node_link::testing::fields;
 use graticule_node_mesh::framing::{BodyLength, RequestHead};
 use graticule_node_policy::policy::ClientCountry;
+use graticule_node_state::testing::frames;
 
 use super::*;
 use crate::body::{RequestBody, boxed};

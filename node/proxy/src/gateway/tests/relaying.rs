@@ -2,11 +2,11 @@
 
 use std::cell::Cell;
 
-use graticule_node_base::Moment;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_policy::policy::HealthCheck;
 use graticule_node_routing::confirmations::Confirmations;
 use graticule_node_routing::pool::{CheckFailure, CheckTarget, PoolStates, Pools, Sources};
+use graticule_node_shared::Moment;
 
 use super::*;
 
@@ -235,7 +235,7 @@ fn path_rules_apply_to_every_spelling_of_a_path() {
 fn truncated_backend_response_is_truncated_for_the_client() {
     run(async {
         let backend = Backend::on_loopback(|_| async {
-            let (sender, body) = graticule_node_link::testing::channel();
+            let (sender, body) = graticule_node_state::testing::channel();
             sender.try_send(Ok(http_body::Frame::data(Bytes::from_static(b"some")))).unwrap();
             task::spawn_detached("breaking", async move {
                 let error = std::io::Error::from(std::io::ErrorKind::ConnectionReset);

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use graticule_node_link::testing::channel;
+use graticule_node_state::testing::channel;
 
 use super::*;
 

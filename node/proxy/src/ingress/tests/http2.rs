@@ -1,6 +1,6 @@
 //! Tests of HTTP/2 clients and their limits.
 
-use graticule_node_link::testing::{AnyBody, channel, full};
+use graticule_node_state::testing::{AnyBody, channel, full};
 use http::StatusCode;
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use graticule_node_link::testing::channel;
+use graticule_node_state::testing::channel;
 use tokio::sync::mpsc::Sender;
 use tokio::time::sleep;
 

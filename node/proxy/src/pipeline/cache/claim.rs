@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_cache::{Body, Entry, Head, Ticket};
+use graticule_node_cache_core::{Body, Entry, Head, Ticket};
 use tokio::sync::watch;
 
 use super::request::CacheRequest;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use graticule_node_base::Reason;
 use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_cache::{CacheStatus, Caller, Lookup, Profile, bypass, remove_conditions};
+use graticule_node_cache_core::{CacheStatus, Caller, Lookup, Profile, bypass, remove_conditions};
 use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_policy::policy::{Cache, Content, Inherited, PoolIndex, Tenant, TenantIndex};
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot, peers, permitted_regions};

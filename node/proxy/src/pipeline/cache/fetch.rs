@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_base::{Moment, Reason, RegionIndex};
-use graticule_node_cache::{Entry, Exchange, Freshness, Head, is_error, remove_conditions};
+use graticule_node_base::{Reason, RegionIndex};
+use graticule_node_cache_core::{Entry, Exchange, Freshness, Head, is_error, remove_conditions};
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_policy::policy::Consumers;
 use graticule_node_routing::retry::Failure;
 use graticule_node_runtime::task;
+use graticule_node_shared::Moment;
 use http::StatusCode;
 use tokio::sync::oneshot;
 use tokio::time::timeout;

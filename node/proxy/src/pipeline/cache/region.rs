@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_base::{Reason, RegionIndex};
-use graticule_node_cache::{CacheStatus, Caller, Lookup, bypass};
+use graticule_node_cache_core::{CacheStatus, Caller, Lookup, bypass};
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_policy::gate::EdgeCaching;

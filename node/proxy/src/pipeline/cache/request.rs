@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_node_cache::{Lookup, Profile, Request, invalidated_urls, reduce_encodings};
+use graticule_node_cache_core::{Lookup, Profile, Request, invalidated_urls, reduce_encodings};
 use graticule_node_policy::policy::{Cache, Inherited, Policy, Tenant};
 
 use crate::gateway::Gateway;

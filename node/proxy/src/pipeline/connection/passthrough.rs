@@ -8,15 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_base::shared::Rejection;
 use graticule_node_base::{Reason, RegionSet, Revocation};
 use graticule_node_mesh::framing::ConnectionHead;
-use graticule_node_mesh::mesh::PeerId;
 use graticule_node_policy::policy::{ClientCountry, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::review::ForwardedConnection;
 use graticule_node_routing::termination::{self, Termination};
 use graticule_node_runtime::world::WriteTimeoutStream;
+use graticule_node_shared::{PeerId, Rejection};
 use smallvec::SmallVec;
 use tokio::io::AsyncWriteExt;
 

@@ -7,8 +7,8 @@ use graticule_node_base::Revocation;
 use graticule_node_base::cost::{Cost, Prices};
 use graticule_node_base::model::Tokens;
 use graticule_node_http::headers::Headers;
-use graticule_node_link::models::ModelMeter;
-use graticule_node_models::ResponseReader;
+use graticule_node_models::ModelMeter;
+use graticule_node_models_core::ResponseReader;
 use graticule_node_policy::policy::ModelTarget;
 
 use crate::body::Traffic;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::Headers;
-use graticule_node_models::{
+use graticule_node_models_core::{
     ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, ResponseReader, fails_over, permitted_betas,
     retry_after,
 };

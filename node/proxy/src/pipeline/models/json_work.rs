@@ -6,10 +6,10 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use graticule_node_base::Reason;
-use graticule_node_link::node_state::NodeState;
-use graticule_node_models::{ApiError, ResponseReader};
+use graticule_node_models_core::{ApiError, ResponseReader};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::task::poll_slice;
+use graticule_node_state::NodeState;
 
 /// All work of one request whose duration depends on the length of a body passes here.
 #[derive(Clone)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::X_REQUEST_ID;
-use graticule_node_models::ApiError;
+use graticule_node_models_core::ApiError;
 use graticule_node_routing::retry::Failure;
 
 use crate::gateway::GatewaySettings;

@@ -5,8 +5,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_link::models::{Rest, RestCause, RestId};
-use graticule_node_models::{ApiError, ModelRequest, ProviderRequest, Target};
+use graticule_node_models::{Rest, RestCause, RestId};
+use graticule_node_models_core::{ApiError, ModelRequest, ProviderRequest, Target};
 use graticule_node_policy::policy::{Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
 use http::{HeaderValue, StatusCode};

@@ -8,15 +8,14 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
-use graticule_node_base::shared::RetryBudget;
 use graticule_node_http::headers::Headers;
-use graticule_node_link::testing::{
-    Endless, Pair, backlog, channel, collect, eventually, fields, frames, pair, run, target,
-};
+use graticule_node_link::testing::{Pair, backlog, eventually, fields, pair, run};
 use graticule_node_link::tunnel::{Backlog, Ledgers};
 use graticule_node_mesh::framing::{BodyLength, RequestHead};
 use graticule_node_policy::policy::ClientCountry;
 use graticule_node_routing::retry::{Attempt, Reach, Retries, Step, Target};
+use graticule_node_shared::RetryBudget;
+use graticule_node_state::testing::{Endless, channel, collect, frames, target};
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderMap, Method, Response};
 use http_body::{Body, Frame};

@@ -3,7 +3,8 @@
 use std::io::Read;
 use std::task::Waker;
 
-use graticule_node_link::testing::{ChannelBody, collect, fields, frames, run};
+use graticule_node_link::testing::{fields, run};
+use graticule_node_state::testing::{ChannelBody, collect, frames};
 use http_body_util::BodyExt;
 use tokio::sync::mpsc;
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use graticule_geo::Coordinates;
 use graticule_node_base::{RegionIndex, RegionSet};
-use graticule_node_link::testing::{Backend, MemoryNet, full};
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::{
     Claims, Digest, DocumentVersion, Fleet, HealthCheck, Permission, Pool, PoolIndex, Region, Service,
     Tenant, TenantIndex,
 };
 use graticule_node_runtime::task::{self, Task, Threads};
+use graticule_node_state::testing::{Backend, MemoryNet, full};
 use http::Response;
 
 use super::*;

@@ -8,10 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
-use graticule_node_base::shared::{Breaker, BreakerGuard, StreakEvent};
 use graticule_node_policy::policy::{Pool, PoolIndex, TenantIndex};
 use graticule_node_routing::pool::{Fault, Loads, MemberId, PoolState, SelectionContext};
+use graticule_node_shared::{Breaker, BreakerGuard, Moment, StreakEvent};
 use tokio::sync::mpsc;
 
 use super::TargetPool;

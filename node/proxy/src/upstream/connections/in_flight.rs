@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use graticule_node_base::shared::BreakerGuard;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::pool::Fault;
+use graticule_node_shared::BreakerGuard;
 
 use super::backends::{Backend, Backends};
 use super::connection::Connection;

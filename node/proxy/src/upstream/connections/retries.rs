@@ -1,8 +1,8 @@
 //! Sends a request to other backends of its pool, as `graticule_node_routing::retry` decides.
 
-use graticule_node_base::Moment;
 use graticule_node_routing::pool::SelectionContext;
 use graticule_node_routing::retry::{Alternative, Attempt, Retries, Step, Target};
+use graticule_node_shared::Moment;
 use smallvec::SmallVec;
 
 use super::{PoolRequest, SendResult};

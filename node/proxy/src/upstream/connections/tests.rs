@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_http::headers::Headers;
-use graticule_node_link::testing::{AnyBody, Backend, Endless, MemoryNet, channel, eventually, full};
+use graticule_node_link::testing::eventually;
 use graticule_node_policy::policy::{Balance, Protocol, RetryRule};
 use graticule_node_routing::retry::{Attempt, Reach, Retries, Target};
+use graticule_node_state::testing::{AnyBody, Backend, Endless, MemoryNet, channel, full};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Either, Empty, Full};

@@ -1,6 +1,6 @@
 //! Judges from the reports of one node whether a change is harmful there.
 
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::report::{ChangeReport, TenantReport};
 

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
-use graticule_node_base::shared::{Refill, TokenBucket};
-use graticule_node_policy::policy::{BudgetLimit, Quota};
+use graticule_node_policy::policy::BudgetLimit;
 use graticule_node_routing::budget::{BudgetKey, Census, Enforcement, Limiter, Reading};
+use graticule_node_shared::{Moment, Quota, Refill, TokenBucket};
 
 use super::traffic::Traffic;
 use crate::lease::messages::{Grant, Listing, ReignId};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use graticule_node_base::Moment;
 use graticule_node_routing::budget::{BudgetKey, Budgets, Census, Limiter};
+use graticule_node_shared::Moment;
 
 use super::account::{Account, Circumstances};
 

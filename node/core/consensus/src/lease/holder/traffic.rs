@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use graticule_node_base::Moment;
-use graticule_node_policy::policy::Quota;
 use graticule_node_routing::budget::Meter;
+use graticule_node_shared::{Moment, Quota};
 
 use super::rate_estimate::RateEstimate;
 use crate::lease::portion::{Demand, WHOLE};
@@ -248,7 +247,7 @@ mod tests {
     fn demand_for_tokens_follows_what_requests_use_and_not_their_estimates() {
         let mut budget = Sampled::new("unit = 'tokens', rate = '60000/m'");
         let refill =
-            graticule_node_base::shared::Refill { per_second: 1_000.0, capacity: 60_000, until: Moment::MAX };
+            graticule_node_shared::Refill { per_second: 1_000.0, capacity: 60_000, until: Moment::MAX };
         budget.budgets.all()[0].meter.bucket.set(refill, at(0));
         for _ in 0..900 {
             let request = BudgetRequest {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use graticule_gossip_core::NodeName;
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use crate::history::Entry;
-use crate::history::replica::Replica;
+use crate::raft::Replica;
 
 /// The holders in the log of one term's leader.
 #[derive(Debug)]

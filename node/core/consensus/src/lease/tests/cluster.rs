@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_gossip_core::{Generation, NodeName};
-use graticule_node_base::Moment;
 use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
 use graticule_node_policy::policy::{Content, Policy, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Reading};
+use graticule_node_shared::Moment;
 use http::Method;
 
 use crate::history::Entry;
-use crate::history::replica::testing::{Random, save};
-use crate::history::replica::{Replica, SavedLog, VoterId, VoterMessage};
 use crate::lease::{Answer, Ask, Holder, Steward};
+use crate::raft::testing::{Random, save};
+use crate::raft::{Replica, SavedLog, VoterId, VoterMessage};
 
 /// The budget that the checker assumes: two requests in each step.
 pub(super) const STRICT: &str = "all = { rate = '200/s', burst = 20, strict = true }";

@@ -3,7 +3,7 @@
 use graticule_node_policy::document::testing::policy_with_budgets;
 
 use super::cluster::{A, B, Cluster, NODES, STEP_MS, STRICT};
-use crate::history::replica::testing::Random;
+use crate::raft::testing::Random;
 
 /// Checks that the budget is used after the time of an election and a freeze, and was never exceeded.
 fn assert_recovers(mut cluster: Cluster, case: &str) {

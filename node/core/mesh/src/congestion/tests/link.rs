@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use graticule_node_base::Moment;
+use graticule_node_shared::Moment;
 
 use super::super::{ACKNOWLEDGEMENT_DELAY, Acknowledgement, Backbone, PACKET_BYTES};
 

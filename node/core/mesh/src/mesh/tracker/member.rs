@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_base::Moment;
 use graticule_node_policy::policy::TenantId;
+use graticule_node_shared::{Moment, PeerId};
 
 use super::event::{Events, MeshEvent};
 use super::refusals::Refusals;
-use crate::mesh::{ExceptionSet, Peer, PeerId, PeerState};
+use crate::mesh::{ExceptionSet, Peer, PeerState};
 
 #[derive(Debug)]
 pub(super) struct Member {

@@ -7,9 +7,10 @@ use graticule_geo::Coordinates;
 use graticule_gossip_core::RegionName;
 use graticule_node_base::RegionIndex;
 use graticule_node_policy::policy::Fleet;
+use graticule_node_shared::PeerId;
 
 use super::member::Member;
-use crate::mesh::{Condition, Cost, PeerId, RegionMetrics, RegionState, rtt_by_distance};
+use crate::mesh::{Condition, Cost, RegionMetrics, RegionState, rtt_by_distance};
 
 /// The regions of the fleet document, as seen from this node's region.
 #[derive(Debug)]

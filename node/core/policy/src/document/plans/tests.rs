@@ -358,7 +358,7 @@ fn tenant_without_its_plan_shows_its_own_destinations() {
     let source = tenant("a", "pools.de.backends = ['192.0.2.1:80']\ncontent = [{ pool = 'of-the-plan' }]");
     let document = check_tenant(&source, None).0.unwrap();
     assert_eq!(
-        document.destination_outside(&crate::policy::NetworkSet::default()),
+        document.destination_outside(&graticule_node_base::network_set::NetworkSet::default()),
         "192.0.2.1:80".parse().ok()
     );
     assert!(check_tenant(&tenant("a", "wieght = 1"), None).0.is_none());

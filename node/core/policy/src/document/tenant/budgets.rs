@@ -9,12 +9,11 @@ use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{
     boolean, count, distinct, list, mismatch, mismatch_with, one_of, parsed,
 };
+use graticule_node_shared::{Quota, Rate};
 
 use super::{TenantDocument, content};
 use crate::digest::Canonical;
-use crate::policy::{
-    Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate, Quota, Rate,
-};
+use crate::policy::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate};
 
 /// Reads all budgets of a tenant, ordered by name.
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<Located<Budget>>> {

@@ -1,8 +1,8 @@
 //! Tests which budgets a request uses up, and what a rejection tells the client.
 
-use graticule_node_base::shared::Refill;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{loaded, policy_with_budgets, tenant_with_budgets};
+use graticule_node_shared::Refill;
 use http::Method;
 use proptest::prelude::*;
 

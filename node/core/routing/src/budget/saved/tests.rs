@@ -1,10 +1,10 @@
 //! Tests of saving and restoring buckets.
 
 use graticule_node_base::client_key::ClientKey;
-use graticule_node_base::shared::Refill;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::document::testing::{CONSUMERS, Example, loaded, policy_with_budgets, tenant};
 use graticule_node_policy::policy::{Content, TenantIndex};
+use graticule_node_shared::Refill;
 use http::Method;
 
 use super::*;

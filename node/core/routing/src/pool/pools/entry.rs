@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use graticule_node_base::Moment;
-use graticule_node_base::shared::Streak;
 use graticule_node_policy::destination::DestinationRefusal;
 use graticule_node_policy::policy::Pool;
+use graticule_node_shared::{Moment, Streak};
 
 use super::{PlannedMember, PlannedPool, Pools};
 use crate::pool::ejection::{self, Ejection};

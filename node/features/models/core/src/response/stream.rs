@@ -2,12 +2,12 @@
 
 use graticule_node_base::model::ModelApi;
 
-use super::exchange::{Exchange, incomplete, malformed};
-use super::meter::Meter;
-use super::translation::ChunkWriter;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
+use crate::exchange::{Exchange, incomplete, malformed};
+use crate::formats::anthropic::response::ChunkWriter;
 use crate::json::Object;
+use crate::meter::Meter;
 use crate::sse::{DONE, Item, write_event};
 
 #[derive(Default)]

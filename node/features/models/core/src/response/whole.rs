@@ -1,11 +1,12 @@
 //! Reads a response that is one JSON object.
 
-use super::exchange::{Delivery, Exchange, malformed};
-use super::meter::Meter;
-use super::{replay, translation};
+use super::replay;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
+use crate::exchange::{Delivery, Exchange, malformed};
+use crate::formats::anthropic::response as translation;
 use crate::json::Object;
+use crate::meter::Meter;
 
 /// Appends the client's whole body to `out`, or nothing if it fails.
 pub(super) fn read(

@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use graticule_node_link::testing::Http2;
 use graticule_node_runtime::executor::LocalExecutor;
+use graticule_node_state::testing::Http2;
 use hyper::body::Incoming;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -1,7 +1,7 @@
 //! Tests how long connections are kept, and requests that cross the close of an idle one.
 
-use graticule_node_link::testing::Http2;
 use graticule_node_runtime::executor::LocalExecutor;
+use graticule_node_state::testing::Http2;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::time::sleep;
 

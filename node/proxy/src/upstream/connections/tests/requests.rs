@@ -73,7 +73,7 @@ async fn empty_body_of_unknown_length_is_sent_as_no_body() {
             "{method}"
         );
     }
-    let ended = graticule_node_link::testing::frames(vec![]);
+    let ended = graticule_node_state::testing::frames(vec![]);
     assert_eq!(head(request("POST", &[], ended)).await, ["content-length: 0"]);
     // The body may begin after the response.
     let (_sender, body) = channel();
@@ -110,14 +110,15 @@ async fn tiny_chunks_are_joined_before_they_reach_backend() {
         let backend = match pool.protocol {
             Protocol::Http1 => Backend::in_memory(&net, answer),
             Protocol::Http2 => {
-                let server =
-                    graticule_node_link::testing::Http2::new(graticule_node_runtime::executor::LocalExecutor);
+                let server = graticule_node_state::testing::Http2::new(
+                    graticule_node_runtime::executor::LocalExecutor,
+                );
                 Backend::of_http2(&net, server, answer)
             }
         };
         let connections = Connections::new(&net.world(), links());
         let chunks = (0..10_001).map(|_| Ok(Frame::data(Bytes::from_static(b"x"))));
-        let body = graticule_node_link::testing::frames(chunks.collect());
+        let body = graticule_node_state::testing::frames(chunks.collect());
         let response = send(&connections, &[backend.address], &pool, 0, post(body)).await.unwrap();
         assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "10001 true");
     }

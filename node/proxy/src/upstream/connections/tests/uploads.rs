@@ -3,8 +3,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use graticule_node_link::testing::Http2;
 use graticule_node_runtime::executor::LocalExecutor;
+use graticule_node_state::testing::Http2;
 use hyper::body::Incoming;
 
 use super::*;

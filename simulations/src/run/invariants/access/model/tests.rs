@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use graticule_node_core::document::Source;
+use graticule_node_reader::source::Source;
 
 use super::*;
 use crate::scenario::Scenario;

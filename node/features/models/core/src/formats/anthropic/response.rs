@@ -2,10 +2,10 @@
 
 use std::fmt::Display;
 
-use super::exchange::{Exchange, malformed};
-use super::meter::Meter;
 use crate::error::ApiError;
+use crate::exchange::{Exchange, malformed};
 use crate::json::{Array, Json, Object, ObjectWriter, Quoted};
+use crate::meter::Meter;
 use crate::sse::{DONE, write_event};
 
 /// Translates a whole message, which `meter` has read.
