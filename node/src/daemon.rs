@@ -1,11 +1,12 @@
-//! `graticule node`: the daemon.
+//! The process around a node: its settings, its signals and its supervisor.
 
 use std::io::Read;
 use std::path::PathBuf;
 
 use graticule_node_admin::telemetry;
 use graticule_node_cli::client::block_on;
-use graticule_node_cli::{Failure, environment, output};
+use graticule_node_cli::output::{self, Failure};
+use graticule_node_cli::run::{NodeOptions, input_closed, overrides};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_link::tunnel::ShutdownReason;
 use graticule_node_mesh::shutdown::ShutdownInput;
@@ -13,29 +14,16 @@ use graticule_node_runtime::world::{InheritedSockets, Supervisor, SupervisorNoti
 use rustls::crypto::aws_lc_rs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::daemon::descriptors;
 use crate::node::{Node, StartError};
 
+mod descriptors;
 mod settings;
 mod supervise;
 
 use settings::{ConfigWatcher, Settings};
 
-/// Run one node.
-#[derive(Debug, clap::Args)]
-pub(super) struct NodeOptions {
-    /// The node's configuration
-    #[arg(long, value_name = "FILE")]
-    pub(super) config: PathBuf,
-    /// Override one setting, such as ingress.http=0.0.0.0:80; may be repeated
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    pub(super) set: Vec<String>,
-    /// Stop when standard input is closed
-    #[arg(long, hide = true)]
-    pub(super) until_input_closes: bool,
-}
-
-pub(super) fn run(options: NodeOptions) -> Result<(), Failure> {
+/// Runs a node until it has left or is stopped.
+pub fn run(options: NodeOptions) -> Result<(), Failure> {
     let sockets = InheritedSockets::from_environment()
         .map_err(|error| Failure::with_cause("cannot use the sockets in LISTEN_FDS", error))?;
     seed_random_numbers();
@@ -87,19 +75,6 @@ fn check_sockets(sockets: &InheritedSockets, config: &NodeConfig) -> Result<(), 
              correct ListenStream= in the socket unit"
         )))
     })
-}
-
-/// Returns the settings that override the file: first those of the environment, then those of flags,
-/// which take precedence.
-pub(super) fn overrides(flags: &[String]) -> Result<Vec<(String, String)>, Failure> {
-    let mut overrides = environment()?;
-    for set in flags {
-        let (key, value) = set.split_once('=').ok_or_else(|| {
-            Failure::Failed(format!("`--set {set}`: expected KEY=VALUE, such as ingress.http=0.0.0.0:80"))
-        })?;
-        overrides.push((key.to_owned(), value.to_owned()));
-    }
-    Ok(overrides)
 }
 
 /// The process around a node: its configuration, and what can stop it.
@@ -221,17 +196,3 @@ fn leave(node: &Node, signal: &str) {
     // Signals are never refused.
     let _ = node.drain_control().tell(ShutdownInput::Signal);
 }
-
-/// Completes when standard input is closed, for example because the parent process has died.
-pub(crate) async fn input_closed() {
-    let (closed, wait) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || {
-        let mut rest = Vec::new();
-        // The wait is over, whether the read succeeds or fails.
-        let _ = std::io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut rest);
-        let _ = closed.send(());
-    });
-    let _ = wait.await;
-}
-
-const INPUT_BYTES_MAX: u64 = 1024;

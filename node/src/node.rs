@@ -20,10 +20,10 @@ use tokio::time::timeout;
 
 mod activate;
 mod announce;
+mod challenge_zone;
 mod check;
 mod control;
 mod fault;
-mod firewall;
 mod first_documents;
 mod generation;
 mod guarded_net;

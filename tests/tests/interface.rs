@@ -2,7 +2,7 @@
 //! metrics and their labels, the JSON output of commands, and the keys of documents.
 //!
 //! `tests/released` lists the interface of each release, by version or commit. Refusal reasons and fields
-//! of the access log are listed beside their tables in `node/core/*`, and the output of `graticule demo --json` is
+//! of the access log are listed beside their tables in their crates, and the output of `graticule demo --json` is
 //! tested in `demo.rs`.
 
 use std::collections::BTreeSet;

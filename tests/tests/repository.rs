@@ -11,6 +11,8 @@ fn crates_that_must_stay_apart_do_not_depend_on_each_other() {
     for (directory, other) in [
         ("node/proxy", "node/control"),
         ("node/control", "node/proxy"),
+        ("node/proxy", "node/admin"),
+        ("node/admin", "node/proxy"),
         // It tests processes.
         ("tests", "node"),
     ] {
@@ -21,6 +23,23 @@ fn crates_that_must_stay_apart_do_not_depend_on_each_other() {
     assert!(of_api.iter().all(|directory| !directory.starts_with("node")), "{of_api:?}");
     of_api.insert("node/api".to_owned());
     assert_eq!(crates_below("admin-tui"), of_api);
+}
+
+/// A feature can be removed without a change in the others, in the cores, or in the crates that it builds on.
+#[test]
+fn features_are_named_only_by_stages_commands_admin_calls_and_wiring() {
+    const USERS: [&str; 7] =
+        ["node", "node/admin", "node/cli", "node/platform/state", "node/proxy", "simulations", "tests"];
+    let root = manifest(".");
+    let feature_of =
+        |directory: &str| Some(directory.strip_prefix("node/features/")?.split('/').next()?.to_owned());
+    for directory in crates().iter().filter(|directory| !USERS.contains(&directory.as_str())) {
+        for name in dependencies(directory) {
+            let path = root["workspace"]["dependencies"][&name].get("path").and_then(toml::Value::as_str);
+            let feature = path.and_then(feature_of);
+            assert!(feature.is_none() || feature == feature_of(directory), "{directory} depends on {name}");
+        }
+    }
 }
 
 #[test]
@@ -176,7 +195,8 @@ fn crates_below(directory: &str) -> BTreeSet<String> {
 
 /// Returns whether a crate must perform no I/O. Time and random numbers are its arguments.
 fn is_pure(directory: &str) -> bool {
-    directory.starts_with("node/core") || matches!(directory, "geo" | "gossip/core" | "node/api")
+    directory.split('/').any(|name| name == "core")
+        || matches!(directory, "geo" | "node/api" | "node/admin/diagnosis" | "node/admin/editing")
 }
 
 /// Returns the files in a directory of modules, each with the name of its top-level module.

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_gossip_core::NodeName;
 use graticule_node_acme::{Acme, report};
 use graticule_node_acme_core::Request;
+use graticule_node_acme_core::why_unmanaged;
 use graticule_node_api::{Domain, DomainQuery, Domains, Problem, RenewQuery};
 use graticule_node_dns::{check_zone, describe_zone};
 use graticule_node_policy::policy::{HostPattern, MisplacedKey, Tenant};
@@ -41,12 +42,15 @@ pub(super) async fn list(
         responses::find_tenant(&snapshot, id)?;
     }
     let is_for_one = id.is_some();
-    let served = state.shared.name_server.authority.load().served.clone();
+    let served = state.name_server.authority.load().served.clone();
     let certificates = state.certificates.clone();
     let node = state.node.clone();
     let listing = state.background.run(move || {
         let is_selected = |tenant: &Tenant| id.as_ref().is_none_or(|id| tenant.id.as_str() == id);
-        let zone = describe_zone(&snapshot.policy, acme.is_some(), is_selected);
+        let is_managed = |tenant: &Tenant, host: &HostPattern| {
+            acme.is_some() && why_unmanaged(&snapshot.policy.fleet, tenant, host).is_none()
+        };
+        let zone = describe_zone(&snapshot.policy, is_managed, is_selected);
         let mut domains = Domains { zone, ..acme.map(|acme| report(&acme, is_selected)).unwrap_or_default() };
         let tenants: Vec<_> =
             snapshot.policy.tenants.iter().filter(|tenant| is_selected(tenant)).cloned().collect();

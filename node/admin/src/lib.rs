@@ -1,4 +1,4 @@
-//! The admin API: serves the node's state as JSON to operators and other nodes.
+//! The admin API, which serves the node's state as JSON to operators and other nodes; also the tenant API and [`telemetry`].
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -8,11 +8,13 @@ use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::routing::{MethodRouter, get, post};
 use graticule_gossip_core::{NodeName, RegionName, View};
+use graticule_node_acme::Acme;
 use graticule_node_api::{Problem, Route};
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::members::MemberStore;
 use graticule_node_control::usage::UsageLog;
+use graticule_node_dns::NameServer;
 use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_mesh::mesh::TunnelStatus;
 use graticule_node_runtime::task::Background;
@@ -56,6 +58,7 @@ mod requirement;
 mod responses;
 mod server;
 mod survey;
+pub mod telemetry;
 mod tenant_text;
 mod tenants;
 mod usage;
@@ -123,7 +126,8 @@ pub struct AdminState {
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
     /// The automatic certificates, if they are enabled.
-    pub acme: Option<Arc<graticule_node_acme::Acme>>,
+    pub acme: Option<Arc<Acme>>,
+    pub name_server: Arc<NameServer>,
 }
 
 /// An admin call that is sent to another node.

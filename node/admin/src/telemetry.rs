@@ -15,7 +15,7 @@ use log_lines::LogLines;
 
 pub use access_log::{AccessLog, LogCounts};
 pub use metrics::{Metrics, MetricsSources};
-pub use otlp::{Export, Resource, export};
+pub use otlp::{Export, export};
 
 /// The reason why logging cannot be started or changed.
 pub type LogError = Box<dyn std::error::Error + Send + Sync>;

@@ -79,6 +79,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
     let state = AdminState {
         acme: None,
+        name_server: Arc::default(),
         world: World::system(),
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),
         cordons: graticule_node_control::cordons::CordonStore::open(

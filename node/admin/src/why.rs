@@ -128,7 +128,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     };
     let plan = document.plan.as_ref();
     Ok(Why {
-        dns: graticule_node_dns::explain(&state.shared.name_server, &query.tenant, query.ip).map(Box::new),
+        dns: graticule_node_dns::explain(&state.name_server, &query.tenant, query.ip).map(Box::new),
         plan: plan.map(ToString::to_string),
         budgets,
         stages,

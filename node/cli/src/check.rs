@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use graticule::node::Node;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::documents::Documents;
 use graticule_node_policy::document::{FleetDocument, check_fleet, check_plan};
@@ -13,6 +12,7 @@ use graticule_node_runtime::world::World;
 use serde::Serialize;
 
 use super::Failure;
+use super::Wiring;
 use super::output::{print, print_error, print_json};
 
 /// Check documents or a node's configuration.
@@ -39,8 +39,8 @@ struct Finding {
     help: Option<String>,
 }
 
-pub(super) fn run(options: &CheckOptions) -> Result<(), Failure> {
-    let checked = if options.path.is_dir() { directory(&options.path) } else { file(options)? };
+pub(super) fn run(options: &CheckOptions, wiring: Wiring) -> Result<(), Failure> {
+    let checked = if options.path.is_dir() { directory(&options.path) } else { file(options, wiring)? };
     let (found, summary) = match checked {
         Ok((warnings, summary)) => (warnings, Some(summary)),
         Err(found) => (found, None),
@@ -79,7 +79,7 @@ fn directory(path: &Path) -> Checked {
 }
 
 /// Checks one file. Its name and directory determine what it is, as in a directory of documents.
-fn file(options: &CheckOptions) -> Result<Checked, Failure> {
+fn file(options: &CheckOptions, wiring: Wiring) -> Result<Checked, Failure> {
     let path = &*options.path;
     let source = super::source(path)?;
     let name = |path: Option<&Path>| path?.file_name()?.to_str().map(str::to_owned);
@@ -87,7 +87,7 @@ fn file(options: &CheckOptions) -> Result<Checked, Failure> {
         (Some("fleet.toml"), _) => fleet(path, &source),
         (_, Some("tenants")) => tenant(path, &source),
         (_, Some("plans")) => plan(path, &source),
-        _ => configuration(options, &source),
+        _ => configuration(options, &source, wiring),
     })
 }
 
@@ -126,9 +126,10 @@ fn caveat(fleet: Option<&FleetDocument>) -> &'static str {
     if fleet.is_some() { "" } else { ", not compared with a fleet document" }
 }
 
-fn configuration(options: &CheckOptions, source: &Source) -> Checked {
+fn configuration(options: &CheckOptions, source: &Source, wiring: Wiring) -> Checked {
     let (config, mut found) = NodeConfig::parse(source, &[]);
-    let named = config.as_ref().filter(|_| !options.written_only).map(|config| files(config, &options.path));
+    let named =
+        config.as_ref().filter(|_| !options.written_only).map(|config| files(config, &options.path, wiring));
     found.extend(named.into_iter().flatten());
     let config = config.filter(|_| !found.iter().any(Diagnostic::is_error));
     checked(&options.path, config.map(|config| format!("node `{}`", config.name)), found)
@@ -136,9 +137,9 @@ fn configuration(options: &CheckOptions, source: &Source) -> Checked {
 
 /// Checks the files that a configuration names: certificates, keys, authorities, documents and
 /// databases.
-fn files(config: &NodeConfig, path: &Path) -> Vec<Diagnostic> {
+fn files(config: &NodeConfig, path: &Path, wiring: Wiring) -> Vec<Diagnostic> {
     let config = config.clone().relative_to(path.parent().unwrap_or(Path::new(".")));
-    Node::faults(&World::system(), &config)
+    (wiring.faults)(&World::system(), &config)
 }
 
 fn checked(path: &Path, what: Option<String>, found: Vec<Diagnostic>) -> Checked {

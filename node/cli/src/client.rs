@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::Failure;
 
 /// Runs a future on a runtime of its own.
-pub(crate) fn block_on<F: Future>(future: F) -> Result<F::Output, Failure> {
+pub fn block_on<F: Future>(future: F) -> Result<F::Output, Failure> {
     let runtime = task::local_runtime().map_err(|error| Failure::with_cause("cannot start", error))?;
     Ok(runtime.block_on(future))
 }

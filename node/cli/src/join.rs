@@ -5,7 +5,6 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use graticule::node::Node;
 use graticule_node_config::config::{HostAndPort, NodeConfig};
 use graticule_node_control::documents::Documents;
 use graticule_node_reader::diagnostics::Diagnostic;
@@ -18,7 +17,7 @@ use super::client::block_on;
 use super::invitation::Invitation;
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::{print, print_error};
-use super::{Failure, display_path, mesh_address, node_config};
+use super::{Failure, Wiring, display_path, mesh_address, node_config};
 
 mod seeds;
 
@@ -45,7 +44,7 @@ pub(super) struct JoinOptions {
     no_check: bool,
 }
 
-pub(super) fn run(options: &JoinOptions) -> Result<(), Failure> {
+pub(super) fn run(options: &JoinOptions, wiring: Wiring) -> Result<(), Failure> {
     let invitation = Invitation::read(&options.invitation)?;
     let identity = load_identity(&invitation, &options.invitation)?;
     let path = options.directory.join("node.toml");
@@ -75,7 +74,7 @@ pub(super) fn run(options: &JoinOptions) -> Result<(), Failure> {
     } else {
         block_on(seeds::check(&config, &identity))??
     };
-    install(&files, &config, &digests)?;
+    install(&files, &config, &digests, wiring)?;
     print(format_args!(
         "node `{}` of region `{}` is set up at {}; it runs with: graticule node --config {}",
         config.name,
@@ -172,7 +171,12 @@ fn identity_files(invitation: &Invitation, files: IdentityFiles) -> [NewFile; 3]
 
 /// Writes the files. Keeps them only if a node can start with them, and has the documents of one of the seeds, whose
 /// `digests` are empty if they are unknown.
-fn install(files: &[NewFile], config: &NodeConfig, digests: &[String]) -> Result<(), Failure> {
+fn install(
+    files: &[NewFile],
+    config: &NodeConfig,
+    digests: &[String],
+    wiring: Wiring,
+) -> Result<(), Failure> {
     let world = World::system();
     let documents = Documents::new(config.documents.clone(), world.disk.clone());
     let mut created = CreatedFiles::default();
@@ -180,7 +184,7 @@ fn install(files: &[NewFile], config: &NodeConfig, digests: &[String]) -> Result
         created.create_directory(&documents.tenants())?;
     }
     created.write(files)?;
-    let diagnostics = Node::faults(&world, config);
+    let diagnostics = (wiring.faults)(&world, config);
     diagnostics.iter().for_each(print_error);
     if diagnostics.iter().any(Diagnostic::is_error) {
         print_error("nothing was written; correct --set, or create another invitation");

@@ -10,18 +10,19 @@ use std::sync::LazyLock;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use graticule_node_config::config::NodeConfig;
+use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
+use graticule_node_runtime::world::World;
 
 mod apply;
 mod budget;
 mod ca;
 mod check;
-pub(crate) mod client;
+pub mod client;
 mod confirmation;
 mod consumer;
 mod cordon;
 mod demo;
-mod descriptors;
 mod domains;
 mod drain;
 mod drift;
@@ -42,9 +43,9 @@ pub mod output;
 mod plan;
 mod publication;
 mod published;
-pub(crate) mod purge;
+mod purge;
 pub mod remote;
-mod run;
+pub mod run;
 mod serve;
 mod signer;
 mod signing;
@@ -59,7 +60,7 @@ mod waf;
 mod why;
 
 use client::Caller;
-pub use output::Failure;
+use output::Failure;
 
 /// An edge-distributed, geo-aware gateway mesh.
 #[derive(Debug, Parser)]
@@ -182,20 +183,29 @@ impl AdminAccess {
 
 const ADMIN_DEFAULT: &str = "127.0.0.1:9901";
 
-/// Runs the command in the command line.
-pub fn main() -> ExitCode {
-    output::result("graticule", dispatch(Arguments::parse().command))
+/// What commands need of the wiring of a node. The program supplies it, because it depends on this crate.
+#[derive(Debug, Clone, Copy)]
+pub struct Wiring {
+    /// Runs a node until it has left or is stopped.
+    pub run_node: fn(run::NodeOptions) -> Result<(), Failure>,
+    /// Returns the faults of the files that a configuration names.
+    pub faults: fn(&World, &NodeConfig) -> Vec<Diagnostic>,
 }
 
-fn dispatch(command: Command) -> Result<(), Failure> {
+/// Runs the command in the command line.
+pub fn main(wiring: Wiring) -> ExitCode {
+    output::result("graticule", dispatch(Arguments::parse().command, wiring))
+}
+
+fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
     match command {
         Command::Demo(options) => demo::run(&options),
-        Command::Node(options) => run::run(options),
-        Command::Serve(options) => serve::run(options),
-        Command::Check(options) => check::run(&options),
+        Command::Node(options) => (wiring.run_node)(options),
+        Command::Serve(options) => serve::run(options, wiring),
+        Command::Check(options) => check::run(&options, wiring),
         Command::Init(options) => init::run(&options),
         Command::Invite(options) => invite::run(&options),
-        Command::Join(options) => join::run(&options),
+        Command::Join(options) => join::run(&options, wiring),
         Command::Ca(options) => ca::run(options),
         Command::Status(options) => status::run(&options.admin),
         Command::Why(options) => why::run(options),
@@ -261,7 +271,7 @@ fn overrides(
 }
 
 /// Reads a file as a source of settings or documents, up to one byte more than their size limit.
-fn source(path: &Path) -> Result<Source, Failure> {
+pub fn source(path: &Path) -> Result<Source, Failure> {
     let failed = |error| Failure::with_cause(format!("cannot read {}", display_path(path)), error);
     let mut text = Vec::new();
     // The additional byte shows that the file is too large. The file may be a pipe from another command.

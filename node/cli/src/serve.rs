@@ -5,7 +5,6 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use graticule::daemon as run;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_policy::document::load;
 use graticule_node_policy::policy::HostPattern;
@@ -18,9 +17,8 @@ use toml::Value;
 use super::invitation::CONFIGURATION_LINK;
 use super::new_files::{CreatedFiles, NewFile};
 use super::output::print_error;
-use super::run::NodeOptions;
-use super::{Failure, display_path, mesh_address};
-use crate::run;
+use super::run::{self, NodeOptions};
+use super::{Failure, Wiring, display_path, mesh_address};
 
 /// Serve an app with HTTPS from this machine.
 #[derive(Debug, clap::Args)]
@@ -42,7 +40,7 @@ pub(super) struct ServeOptions {
     set: Vec<String>,
 }
 
-pub(super) fn run(options: ServeOptions) -> Result<(), Failure> {
+pub(super) fn run(options: ServeOptions, wiring: Wiring) -> Result<(), Failure> {
     let config = options.dir.join("node.toml");
     let settings = options.settings();
     let tenant = Source::new("", options.tenant(1));
@@ -61,7 +59,7 @@ pub(super) fn run(options: ServeOptions) -> Result<(), Failure> {
         display_path(&options.dir)
     ));
     let set = [format!("acme.email={}", options.email)].into_iter().chain(options.set).collect();
-    run::run(NodeOptions { config, set, until_input_closes: false })
+    (wiring.run_node)(NodeOptions { config, set, until_input_closes: false })
 }
 
 impl ServeOptions {

@@ -49,7 +49,7 @@ impl CordonStore {
         Arc::new(store)
     }
 
-    pub(crate) fn current(&self) -> Arc<Cordons> {
+    pub fn current(&self) -> Arc<Cordons> {
         Arc::clone(&self.current.borrow())
     }
 
@@ -58,18 +58,18 @@ impl CordonStore {
     }
 
     /// Returns a new order, which has no effect until it is merged.
-    pub(crate) fn order(&self, target: CordonTarget, is_cordoned: bool) -> Cordons {
+    pub fn order(&self, target: CordonTarget, is_cordoned: bool) -> Cordons {
         self.current().order(target, is_cordoned, self.now_unix_ms())
     }
 
     /// Returns the cordons as they would be after [`merge`](Self::merge).
-    pub(crate) fn preview(&self, other: &Cordons) -> Cordons {
+    pub fn preview(&self, other: &Cordons) -> Cordons {
         self.current().merged(other, self.now_unix_ms())
     }
 
     /// Applies the later orders of `other` at once, and returns when they are durable. After an error, which is
     /// logged, they apply nevertheless, and the next call writes them again.
-    pub(crate) async fn merge(&self, other: &Cordons) -> io::Result<()> {
+    pub async fn merge(&self, other: &Cordons) -> io::Result<()> {
         if self.current().has_missed_cordon_of(other) {
             self.conflicts.notify_one();
         }

@@ -121,11 +121,7 @@ impl Documents {
 
     /// Returns warnings about the readable CA files that pools refer to, for example that a certificate
     /// expires soon.
-    pub(crate) fn authority_warnings(
-        &self,
-        documents: &document::Documents,
-        now: SystemTime,
-    ) -> Vec<Diagnostic> {
+    pub fn authority_warnings(&self, documents: &document::Documents, now: SystemTime) -> Vec<Diagnostic> {
         let files = documents.authority_files();
         // Several pools may refer to the same file.
         let mut known = BTreeMap::new();
@@ -176,7 +172,7 @@ impl Documents {
     }
 
     /// Returns the files of the plans. Their directory need not exist.
-    pub(crate) fn plan_files(&self) -> Result<Vec<PathBuf>, Diagnostic> {
+    pub fn plan_files(&self) -> Result<Vec<PathBuf>, Diagnostic> {
         match self.disk.list(&self.plans()) {
             Ok(files) => Ok(files.into_iter().filter(|path| is_document(path)).collect()),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
@@ -187,7 +183,7 @@ impl Documents {
     }
 
     /// Returns the valid plans, without reading the files that they name.
-    pub(crate) fn valid_plans(&self) -> Plans {
+    pub fn valid_plans(&self) -> Plans {
         Plans::read(self.plan_files().unwrap_or_default().iter().map(|path| self.source(path)))
     }
 
@@ -206,7 +202,7 @@ impl Documents {
 
     /// Returns the path of `file` relative to the directory of the documents, or `file` itself if it is
     /// elsewhere.
-    pub(crate) fn relative_name<'f>(&self, file: &'f str) -> &'f str {
+    pub fn relative_name<'f>(&self, file: &'f str) -> &'f str {
         let inside = Path::new(file).strip_prefix(&self.directory).ok().and_then(Path::to_str);
         inside.unwrap_or(file)
     }

@@ -24,6 +24,7 @@ pub mod file;
 mod peek;
 mod prepared;
 pub(crate) mod saved;
+pub mod signing_key;
 
 pub use peek::saved_policy;
 pub use prepared::{PreparedNode, prepare};
@@ -133,7 +134,7 @@ pub(crate) struct TrustedKeys {
 
 impl HistoryState {
     /// Returns the names of the voters.
-    pub(crate) fn voters(&self) -> Vec<NodeName> {
+    pub fn voters(&self) -> Vec<NodeName> {
         self.catalogue.voters().filter(|voter| voter.is_voter).map(|voter| voter.node.clone()).collect()
     }
 }
@@ -179,7 +180,7 @@ impl HistoryHandle {
     }
 
     /// Waits until the state satisfies a condition; for ever if the node stops before.
-    pub(crate) async fn until(&self, holds: impl Fn(&HistoryState) -> bool) {
+    pub async fn until(&self, holds: impl Fn(&HistoryState) -> bool) {
         if self.state.clone().wait_for(|state| holds(state)).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -193,7 +194,7 @@ impl HistoryHandle {
     }
 
     /// Returns the encoded response to a request of another node.
-    pub(crate) async fn respond(&self, request: Request) -> Bytes {
+    pub async fn respond(&self, request: Request) -> Bytes {
         let response = self.call(|reply| HistoryCall::Request { request, is_forwarded: true, reply }).await;
         // All documents of a fleet take long to encode.
         let encoded = self.background.run(move || Bytes::from(response.encode())).await;
@@ -218,7 +219,7 @@ impl HistoryHandle {
     }
 
     /// Returns the leader's response to a request. If there is no leader, it waits for an election.
-    pub(crate) async fn request(&self, request: Request) -> Response {
+    pub async fn request(&self, request: Request) -> Response {
         let attempts = async {
             let mut started_at = Instant::now();
             loop {
@@ -260,7 +261,7 @@ impl HistoryHandle {
     }
 
     /// Returns the state once it includes every change that the leader has received before this call.
-    pub(crate) async fn confirmed_state(&self) -> Result<Arc<HistoryState>, SubmitError> {
+    pub async fn confirmed_state(&self) -> Result<Arc<HistoryState>, SubmitError> {
         let leader = match self.request(Request::Confirm).await {
             Response::Confirmed(progress) => progress,
             Response::Refused(error) => return Err(error),
@@ -283,7 +284,7 @@ impl HistoryHandle {
     }
 
     /// Continues the history with this node as the only voter. `proof` is the operator's signature.
-    pub(crate) async fn recover(&self, proof: RecoveryProof) -> Response {
+    pub async fn recover(&self, proof: RecoveryProof) -> Response {
         // Voters that are alive make a recovery needless, and other nodes may have later changes.
         self.started().await;
         self.call(|reply| HistoryCall::Recover { proof: Box::new(proof), reply }).await

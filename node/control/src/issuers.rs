@@ -20,14 +20,12 @@ mod dial;
 mod fetch;
 
 pub use dial::Dialer;
-pub(crate) use dial::connect_to_any;
-pub(crate) use fetch::tls_config;
 
 /// What the tasks of all issuers share.
 struct Fetcher {
     shared: Arc<NodeState>,
     dialer: Dialer,
-    fetches: TurnQueue,
+    fetches: TurnQueue<Payer>,
 }
 
 /// Runs one task for each source of keys in the active policy.
@@ -134,7 +132,7 @@ impl Fetcher {
     }
 
     /// Waits for a turn of the tenant that pays for a source, which may become another one meanwhile.
-    async fn turn(&self, payer: &mut watch::Receiver<Payer>, is_failing: bool) -> Turn<'_> {
+    async fn turn(&self, payer: &mut watch::Receiver<Payer>, is_failing: bool) -> Turn<'_, Payer> {
         loop {
             let tenant = payer.borrow_and_update().clone();
             tokio::select! {

@@ -77,16 +77,16 @@ impl MemberStore {
         })
     }
 
-    pub(crate) fn mesh(&self) -> &MeshName {
+    pub fn mesh(&self) -> &MeshName {
         &self.mesh
     }
 
-    pub(crate) fn roster(&self) -> Arc<Roster> {
+    pub fn roster(&self) -> Arc<Roster> {
         Arc::clone(&self.roster.borrow())
     }
 
     /// Applies the greater entries of `other`. They are saved in the background.
-    pub(crate) fn merge(&self, other: &Roster) {
+    pub fn merge(&self, other: &Roster) {
         self.publish(self.roster().merged(other));
     }
 
@@ -96,7 +96,7 @@ impl MemberStore {
     }
 
     /// Returns when the roster is durable. The file lacks this node, which would be lost after a change of its name.
-    pub(crate) async fn save(&self) -> io::Result<()> {
+    pub async fn save(&self) -> io::Result<()> {
         self.file.save(|| self.roster().without(&self.own).text(&self.mesh)).await
     }
 

@@ -4,8 +4,9 @@
 //! them. [`Mesh::run`] maintains and serves tunnels, [`track`] derives the mesh state for routing, and
 //! [`send_gossip`] sends gossip.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -24,11 +25,10 @@ use crate::cordons::CordonStore;
 use crate::history::HistoryHandle;
 use crate::members::MemberStore;
 
-mod certificates;
 mod clocks;
 mod cordons;
 mod detours;
-mod dns;
+mod feature_calls;
 mod gossip;
 mod history;
 mod leases;
@@ -47,7 +47,7 @@ mod targets;
 mod tracking;
 mod traffic;
 
-pub(crate) use certificates::CertificateHandler;
+pub use feature_calls::CallHandler;
 pub use gossip::send_gossip;
 pub(crate) use history::call_history;
 pub use links::{Link, Links, Role};
@@ -65,8 +65,8 @@ pub struct MeshSettings {
     pub dial: BTreeMap<NodeName, SocketAddr>,
     /// Maximum number of peers in one region that this node keeps tunnels to.
     pub tunnels_per_region_max: usize,
-    /// The addresses that name servers give to clients for this node.
-    pub public: Vec<IpAddr>,
+    /// Returns the members that have a role in a feature, to which there are tunnels beyond that maximum.
+    pub leaders: fn(&View) -> Vec<NodeName>,
 }
 
 /// A node through which this node joins the mesh, of which only the address is known.
@@ -106,9 +106,8 @@ pub struct Mesh {
     history: Option<HistoryHandle>,
     port_checks: Semaphore,
     clocks: clocks::Clocks,
-    pub(crate) certificates: std::cell::OnceCell<std::rc::Weak<dyn CertificateHandler>>,
+    handlers: RefCell<Vec<Rc<dyn CallHandler>>>,
     pub(crate) quotas: quotas::QuotaBooks,
-    pub(crate) descriptions: dns::Descriptions,
 }
 
 /// The arguments of [`Mesh::new`] other than its settings.
@@ -173,9 +172,8 @@ impl Mesh {
             cordons,
             history,
             port_checks: Semaphore::new(port_check::PORT_CHECKS_MAX),
-            certificates: std::cell::OnceCell::new(),
+            handlers: RefCell::default(),
             quotas: quotas::QuotaBooks::default(),
-            descriptions: dns::Descriptions::default(),
         })
     }
 
@@ -196,6 +194,11 @@ impl Mesh {
     /// Returns the voters of the history.
     pub(crate) fn voters(&self) -> Vec<NodeName> {
         self.history.as_ref().map(|history| history.state().voters()).unwrap_or_default()
+    }
+
+    /// Returns the members of the mesh, including lost ones.
+    pub fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.borrow())
     }
 
     pub fn links(&self) -> &Links {

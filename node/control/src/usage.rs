@@ -61,7 +61,7 @@ impl UsageLog {
     }
 
     /// Runs `call` with the store on the background thread. Returns `None` if it panics.
-    pub(crate) async fn with_store<T: Send + 'static>(
+    pub async fn with_store<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut UsageStore) -> Result<T, UsageError> + Send + 'static,
     ) -> Option<Result<T, UsageError>> {

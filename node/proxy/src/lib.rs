@@ -1,7 +1,6 @@
 //! What the workers of a node run: the path of a request from a client to a backend or a tunnel.
 
 pub mod body;
-pub mod dns;
 pub mod gateway;
 pub mod http1;
 mod http2;

@@ -15,6 +15,7 @@ use crate::body::{self, UpgradeInput};
 use crate::upstream::PooledBody;
 
 mod compressed;
+mod encoder;
 
 use compressed::CompressedBody;
 pub use compressed::{EncoderSlot, EncoderSlots};

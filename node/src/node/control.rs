@@ -13,20 +13,20 @@ use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::usage::UsageLog;
 use graticule_node_control::{issuers, replication};
 use graticule_node_discovery as discovery;
-use graticule_node_dns::publisher as dns;
+use graticule_node_dns::{self as dns, ChallengePublisher};
 use graticule_node_policy::policy::Policy;
 use graticule_node_proxy::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
 use graticule_node_routing::pool::{MemberId, ServiceChange, ServiceReport};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::StreakEvent;
-use graticule_node_state::{DrainControl, SpanCounts};
+use graticule_node_state::{DrainControl, NodeState, SpanCounts};
 use graticule_node_telemetry::otlp::Span;
 use graticule_node_tls::certificates::Certificates;
-use graticule_node_waf::task as firewall;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::activate::{self, Activation};
+use super::challenge_zone::FleetZone;
 use super::reload::{self, Publisher, ReloadRequests};
 use super::resources::Resources;
 use super::{Addresses, StartError, announce, first_documents};
@@ -99,8 +99,9 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
         mesh::settings(&setup.resources.config, seeds),
     );
     let history = start_history(&mut setup, &mesh, channels);
-    let certificates = start_acme(&setup.resources, &mesh);
-    let zone = start_dns(&setup.resources, &mesh)?;
+    let dns_responder = dns_responder(&setup.resources);
+    let certificates = start_acme(&setup.resources, &mesh, Rc::clone(&dns_responder));
+    let zone = start_dns(&setup.resources, &mesh, dns_responder)?;
     let queues = MeshQueues { gossip: outbound, calls: remote_calls };
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
 
@@ -163,10 +164,8 @@ impl LocalTasks {
             let clock = Arc::clone(&world.clock);
             async move { shared.cache.sweep(&*clock, || shared.snapshot()).await }
         }));
-        tasks.push(task::spawn(
-            "firewall",
-            firewall::run(Arc::clone(&shared), world.clone(), self.background),
-        ));
+        tasks
+            .push(task::spawn("firewall", run_firewall(Arc::clone(&shared), world.clone(), self.background)));
         let dialer = issuers::Dialer::new(world, net.unguarded(), net);
         tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
         tasks.extend(
@@ -239,19 +238,45 @@ fn background(name: &'static str, threads: Threads) -> Result<Arc<Background>, S
     Background::start(name, threads).map(Arc::new).map_err(StartError::thread)
 }
 
+async fn run_firewall(shared: Arc<NodeState>, world: World, background: Arc<Background>) {
+    let state = Arc::clone(&shared);
+    let newest = move || state.snapshot();
+    let on_change = || shared.republish();
+    graticule_node_waf::task::run(&shared.firewall, world, background, newest, shared.published(), on_change)
+        .await;
+}
+
+fn dns_responder(Resources { world, config, shared, name_server, .. }: &Resources) -> Rc<dns::Responder> {
+    let public = config.ingress.public.clone();
+    Rc::new(dns::Responder::new(
+        Arc::clone(shared),
+        Arc::clone(name_server),
+        Arc::clone(&world.clock),
+        public,
+    ))
+}
+
 fn start_dns(
-    Resources { world, config, threads, .. }: &Resources,
+    Resources { config, threads, .. }: &Resources,
     mesh: &Rc<Mesh>,
+    responder: Rc<dns::Responder>,
 ) -> Result<Task, StartError> {
     let indexer = (!config.ingress.dns.is_empty()).then(|| Background::start_urgent("zone", *threads));
     let indexer = indexer.transpose().map_err(StartError::thread)?;
-    Ok(task::spawn("zone", dns::run(Rc::clone(mesh), Arc::clone(&world.clock), indexer)))
+    mesh.add_handler(Rc::<dns::Responder>::clone(&responder));
+    Ok(task::spawn("zone", dns::publisher::run(Rc::clone(mesh), responder, indexer)))
 }
 
-fn start_acme(Resources { world, net, acme, .. }: &Resources, mesh: &Rc<Mesh>) -> Option<Task> {
+fn start_acme(
+    Resources { world, net, acme, identity, .. }: &Resources,
+    mesh: &Rc<Mesh>,
+    own: Rc<dns::Responder>,
+) -> Option<Task> {
+    mesh.add_handler(Rc::new(acme::Responder(acme.clone())));
     let acme = acme.clone()?;
     let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
-    Some(task::spawn("certificates", Box::pin(acme::run(acme, Rc::clone(mesh), dialer))))
+    let zone = FleetZone(ChallengePublisher { mesh: Rc::clone(mesh), own, region: identity.own().region });
+    Some(task::spawn("certificates", Box::pin(acme::run(acme, Rc::clone(mesh), dialer, Box::new(zone)))))
 }
 
 /// Starts the task that maintains the history, if this node takes part in it.

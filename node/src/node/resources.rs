@@ -10,6 +10,7 @@ use graticule_node_config::config::NodeConfig;
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::members::MemberStore;
 use graticule_node_control::replication::{self, DriverParts};
+use graticule_node_dns::NameServer;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_models::JsonThreads;
 use graticule_node_policy::policy::{Policy, TenantId};
@@ -54,6 +55,7 @@ pub(super) struct Resources {
     pub(super) certificates: Option<Certificates>,
     /// The automatic certificates, if they are enabled.
     pub(super) acme: Option<Arc<Acme>>,
+    pub(super) name_server: Arc<NameServer>,
     pub(super) admin_certificates: Option<Certificates>,
     pub(super) sockets: ControlSockets,
     pub(super) generation: Generation,
@@ -149,6 +151,7 @@ impl Resources {
             files,
             certificates,
             acme: None,
+            name_server: Arc::default(),
             admin_certificates,
             sockets,
             generation,

@@ -150,7 +150,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         recorders,
     } = setup;
     let index = settings.worker;
-    let name_server = listeners.dns.clone().map(|settings| dns::start(&world, &shared, settings)).transpose();
+    let name_server = listeners.dns.clone().map(|settings| dns::start(&world, settings)).transpose();
     let name_server = name_server.map_err(|(address, error)| StartError::Listen(address, error))?;
     let (listeners, address) = listeners.bind(&world)?;
     let server = identity.server_config()?;

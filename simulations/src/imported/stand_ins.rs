@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use graticule_node_control::documents::Documents;
-use graticule_node_policy::document::reading;
 use graticule_node_policy::policy::HostPattern;
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::toml_tree::{Node, Value};

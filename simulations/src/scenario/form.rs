@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 
-use graticule_node_policy::document::reading;
 use graticule_node_reader::diagnostics::Located;
 use graticule_node_reader::table_reader::{self, entries};
 use graticule_node_reader::toml_tree::{Entry, Node, Value};

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use graticule_node_policy::document::reading;
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers;

@@ -4,7 +4,6 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use graticule_geo::{Country, Place};
-use graticule_node_policy::document::reading;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{self, intended_country, mismatch_with, parsed};

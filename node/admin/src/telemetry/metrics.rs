@@ -3,8 +3,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use graticule_gossip_core::View;
+use graticule_node_acme::Acme;
 use graticule_node_base::outcome::Role;
 use graticule_node_control::history::HistoryHandle;
+use graticule_node_dns::NameServer;
 use graticule_node_mesh::mesh::TunnelStatus;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
@@ -23,14 +25,9 @@ use super::LogCounts;
 mod accounting;
 mod activity;
 mod budgets;
-mod cache;
 mod certificates;
-mod discovery;
-mod dns;
-mod firewall;
 mod history;
 mod issuers;
-mod models;
 mod plans;
 mod quotas;
 mod reloads;
@@ -40,7 +37,8 @@ mod shared_pools;
 #[derive(Debug)]
 pub struct MetricsSources {
     /// The automatic certificates, if they are enabled.
-    pub acme: Option<Arc<graticule_node_acme::Acme>>,
+    pub acme: Option<Arc<Acme>>,
+    pub name_server: Arc<NameServer>,
     /// Snapshot, gauges and counters.
     pub shared: Arc<NodeState>,
     /// The members of the mesh that gossip knows.
@@ -98,7 +96,12 @@ impl Metrics {
         activity::write_events(&self.sources.shared, &mut page);
         let queues = &self.sources.shared.capacity.fair_queues;
         shared_pools::write(&snapshot, queues, self.sources.clock.now(), &mut page);
-        discovery::write(&self.sources.shared, &snapshot, self.sources.clock.now(), &mut page);
+        graticule_node_discovery::metrics::write(
+            &self.sources.shared,
+            &snapshot,
+            self.sources.clock.now(),
+            &mut page,
+        );
         self.mesh(&snapshot, &mut page);
         self.components(&mut page);
         page
@@ -117,9 +120,9 @@ impl Metrics {
         let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
         write_requests(tenants, &unknown_tenant, page);
         write_pools(snapshot, tenants, pools, page);
-        models::write(&self.sources.shared.models.meters, page);
-        cache::write(&self.sources.shared.cache, page);
-        firewall::write(&self.sources.shared.firewall, &snapshot.policy, page);
+        graticule_node_models::metrics::write(&self.sources.shared.models.meters, page);
+        graticule_node_cache::metrics::write(&self.sources.shared.cache, page);
+        graticule_node_waf::metrics::write(&self.sources.shared.firewall, &snapshot.policy, page);
         plans::write(&snapshot.policy, tenants, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
         let now_s = self.sources.shared.time.now_s(&*self.sources.clock);
@@ -138,8 +141,8 @@ impl Metrics {
     fn components(&self, page: &mut Exposition) {
         let MetricsSources { shared, clock, .. } = &self.sources;
         certificates::write(self.sources.certificates.as_ref(), page);
-        certificates::write_acme(self.sources.acme.as_deref(), shared, page);
-        dns::write(&shared.name_server, page);
+        graticule_node_acme::metrics::write(self.sources.acme.as_deref(), page);
+        graticule_node_dns::metrics::write(&self.sources.name_server, page);
         reloads::write(&shared.reloads, page);
         issuers::write(&shared.issuers, clock.now(), page);
         accounting::write(&shared.accounting, clock.now(), page);

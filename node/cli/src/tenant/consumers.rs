@@ -7,7 +7,6 @@ use graticule_node_api::tenants::{
     ConsumerPage, ConsumerResource, KeyPage, KeyResource, Removal, TenantCall, TenantRoute,
 };
 use graticule_node_editing::Object;
-use graticule_node_policy::document::reading;
 use graticule_node_policy::policy::{ConsumerName, TenantId};
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::toml_tree::{Node, Value};

@@ -10,7 +10,7 @@ use super::Documents;
 impl Documents {
     /// Returns relative paths and contents. Fails unless the files have the digest of those `in_use`, so that an
     /// invalid document cannot make the node reveal other files.
-    pub(crate) fn export(&self, in_use: Digest) -> Result<Vec<(String, Vec<u8>)>, String> {
+    pub fn export(&self, in_use: Digest) -> Result<Vec<(String, Vec<u8>)>, String> {
         let loaded = self.load_cached(&mut DocumentCache::default()).ok();
         let documents = loaded.filter(|loaded| loaded.policy.digest == in_use).ok_or(NOT_IN_USE)?.documents;
         let mut paths = BTreeSet::from(["fleet.toml".to_owned()]);

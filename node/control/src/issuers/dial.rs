@@ -10,6 +10,7 @@ use graticule_node_http::forward_proxy::ForwardProxy;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
 use graticule_node_runtime::world::{Net, Stream, World};
+use graticule_node_tls::http_client::{NO_ADDRESS, connect_to_any};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -39,11 +40,7 @@ impl Dialer {
     }
 
     /// Connects to the server of `url`, which must be within `networks`. The caller must set a deadline.
-    pub(crate) async fn connect(
-        &self,
-        url: &IssuerUrl,
-        networks: Option<&NetworkSet>,
-    ) -> Result<Stream, BodyError> {
+    pub async fn connect(&self, url: &IssuerUrl, networks: Option<&NetworkSet>) -> Result<Stream, BodyError> {
         let Some(proxy) = self.proxy.as_ref().filter(|proxy| proxy.is_used_for(url)) else {
             return connect_to_any(&*self.world.net, &self.resolve(url, networks).await?).await;
         };
@@ -115,25 +112,10 @@ impl Dialer {
     }
 }
 
-/// Connects to the first address that accepts a connection.
-pub(crate) async fn connect_to_any(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Stream, BodyError> {
-    let (last, others) = addresses.split_last().ok_or(NO_ADDRESS)?;
-    for address in others.iter().take(OTHER_ADDRESSES_MAX) {
-        if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, net.connect(*address)).await {
-            return Ok(stream);
-        }
-    }
-    Ok(net.connect(*last).await?)
-}
-
 fn refused(address: SocketAddr, refusal: DestinationRefusal) -> BodyError {
     format!("this node refuses `{address}`: {refusal}").into()
 }
 
-const NO_ADDRESS: &str = "its name has no address";
-/// How long connecting to an address may take if there is another one to try.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const OTHER_ADDRESSES_MAX: usize = 6;
 /// Short enough that a request which waits for discovery and keys does not run out of time.
 const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 const RESPONSE_HEAD_BYTES_MAX: usize = 16 * 1024;

@@ -9,12 +9,9 @@ use graticule_node_http::headers::gateway_mark;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_policy::gate::issuer::{discovery_url, key_set_url};
 use graticule_node_policy::policy::{KeyLocation, KeySet, KeySource};
-use graticule_node_runtime::world::World;
-use graticule_node_tls::http_client::{self, HttpError};
-use graticule_node_tls::identity::{CertificateVerifier, Roots, WallClock};
+use graticule_node_tls::http_client::{self, HttpError, tls_config};
 use http::{Request, StatusCode, header};
 use rustls::ClientConfig;
-use rustls::crypto::aws_lc_rs;
 use tokio::time::timeout;
 
 use super::dial::Dialer;
@@ -31,17 +28,6 @@ pub(super) async fn keys(dialer: &Dialer, source: &KeySource) -> Result<KeySet, 
         }
     };
     KeySet::parse(&client.get(&url).await?).map_err(|error| error.to_string())
-}
-
-pub(crate) fn tls_config(world: &World, listed: &[Vec<u8>]) -> Result<Arc<ClientConfig>, rustls::Error> {
-    let roots = if listed.is_empty() { Roots::public() } else { Roots::of_listed(listed) };
-    let clock = WallClock(Arc::clone(&world.clock));
-    let config = ClientConfig::builder_with_details(Arc::new(aws_lc_rs::default_provider()), Arc::new(clock))
-        .with_safe_default_protocol_versions()?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(CertificateVerifier::new(roots)))
-        .with_no_client_auth();
-    Ok(Arc::new(config))
 }
 
 /// Sends the requests for one source.

@@ -1,58 +1,61 @@
-//! Carries calls about certificates between nodes.
+//! Carries the calls of features between nodes. The mesh does not read them.
 
-use std::rc::Weak;
-use std::sync::Arc;
+use std::fmt::Debug;
+use std::rc::Rc;
 
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use graticule_gossip_core::{RegionName, View};
-use graticule_node_acme_core::{Answer, Call};
 use graticule_node_base::BodyError;
-use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
-use graticule_node_tls::identity::protocol_version;
+use graticule_node_mesh::framing::StreamKind;
+use graticule_node_tls::identity::PeerIdentity;
 use quinn::{RecvStream, SendStream};
 
 use super::streams::{exchange, read_all};
 use super::{Link, Mesh};
 
-/// Answers the calls of peers.
-pub(crate) trait CertificateHandler {
-    /// `from` is the region in the peer's certificate.
-    fn answer(&self, from: RegionName, call: Call) -> LocalBoxFuture<'_, Option<Answer>>;
+/// Answers the calls of peers on one kind of stream. The mesh owns it, so it must not own the mesh.
+pub trait CallHandler: Debug {
+    fn kind(&self) -> StreamKind;
+
+    fn call_bytes_max(&self) -> usize;
+
+    /// `from` is what the caller's certificate says.
+    fn answer<'a>(
+        &'a self,
+        from: &'a PeerIdentity,
+        call: Bytes,
+    ) -> LocalBoxFuture<'a, Result<Vec<u8>, BodyError>>;
 }
 
 impl Mesh {
-    pub(crate) fn view(&self) -> Arc<View> {
-        Arc::clone(&self.view.borrow())
+    /// Passes calls to `handler`. Add it before the mesh runs, so that no peer finds it missing.
+    pub fn add_handler(&self, handler: Rc<dyn CallHandler>) {
+        self.handlers.borrow_mut().push(handler);
     }
 
-    pub(super) async fn answer_about_certificates(
+    pub(super) async fn answer_feature_call(
         &self,
+        kind: StreamKind,
         link: &Link,
         mut sender: SendStream,
         mut receiver: RecvStream,
     ) -> Result<(), BodyError> {
-        let call = serde_json::from_slice(&read_all(&mut receiver, Call::BYTES_MAX).await?)?;
-        let answer = match self.certificates.get().and_then(Weak::upgrade) {
-            Some(handler) => handler.answer(link.peer.region.clone(), call).await.ok_or("no answer")?,
-            None => Answer::Disabled,
-        };
-        sender.write_chunk(serde_json::to_vec(&answer)?.into()).await?;
+        let handler = self.handlers.borrow().iter().find(|handler| handler.kind() == kind).cloned();
+        let handler = handler.ok_or("this node has no handler for the stream")?;
+        let call = read_all(&mut receiver, handler.call_bytes_max()).await?;
+        sender.write_chunk(handler.answer(&link.peer, call).await?.into()).await?;
         Ok(sender.finish()?)
     }
 }
 
 impl Link {
-    /// Returns `None` if there is no valid answer within 5 s.
-    pub(crate) async fn call_about_certificates(&self, call: &Call) -> Option<Answer> {
-        if protocol_version(&self.connection) < ProtocolVersion::V4 {
-            return Some(Answer::Disabled);
-        }
-        let call = serde_json::to_vec(call).ok()?;
-        let answer = exchange(&self.connection, StreamKind::Certificates, &call, Answer::BYTES_MAX).await;
-        let answer = answer.inspect_err(
-            |error| tracing::debug!(node = %self.peer.node, %error, "cannot call a node about certificates"),
-        );
-        // An error of the parser is not logged, because it may quote a key.
-        serde_json::from_slice(&answer.ok()?).ok()
+    /// Calls the peer's [`CallHandler`] for `kind`. Fails if there is no answer within 5 s.
+    pub async fn call_feature(
+        &self,
+        kind: StreamKind,
+        call: &[u8],
+        answer_bytes_max: usize,
+    ) -> Result<Bytes, BodyError> {
+        exchange(&self.connection, kind, call, answer_bytes_max).await
     }
 }

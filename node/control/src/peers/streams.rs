@@ -130,9 +130,8 @@ impl Mesh {
             StreamKind::Lease => {
                 timeout(CALL_TIMEOUT, self.answer_ask(&link.peer.node, sender, receiver)).await?
             }
-            StreamKind::Dns => timeout(CALL_TIMEOUT, self.serve_dns_call(link, sender, receiver)).await?,
-            StreamKind::Certificates => {
-                timeout(CALL_TIMEOUT, self.answer_about_certificates(link, sender, receiver)).await?
+            kind @ (StreamKind::Dns | StreamKind::Certificates) => {
+                timeout(CALL_TIMEOUT, self.answer_feature_call(kind, link, sender, receiver)).await?
             }
             StreamKind::Cordons => {
                 timeout(CALL_TIMEOUT, self.answer_about_cordons(link, sender, receiver)).await?

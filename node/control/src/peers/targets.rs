@@ -78,7 +78,7 @@ impl Mesh {
     /// Dead nodes are dialled until they are forgotten, so that the parts of a partitioned mesh
     /// reconnect. They have a separate limit, so that they do not displace live ones. A connected node
     /// counts as live regardless of gossip. Voters are always included: each may become leader and steward.
-    /// So are the ACME leaders, which send challenges to all nodes.
+    /// So are the leaders of features.
     fn select_targets(&self, snapshot: &Snapshot, view: &View, voters: &[NodeName]) -> Vec<PeerTarget> {
         let fleet = &snapshot.policy.fleet;
         let own = &snapshot.here.node;
@@ -92,7 +92,7 @@ impl Mesh {
                 by_region.entry((&announcement.region, alive, is_cordoned)).or_default().push(announcement);
             }
         }
-        let leaders = graticule_node_acme_core::regional_leaders(view.live());
+        let leaders = (self.settings.leaders)(view);
         let mut targets = Vec::new();
         for ((region, ..), members) in by_region {
             let Some(index) = fleet.region_by_name(region) else { continue };
@@ -102,7 +102,7 @@ impl Mesh {
             let chosen = members.iter().filter(|member| {
                 chosen.contains(&&member.node)
                     || voters.contains(&member.node)
-                    || leaders.of(region) == Some(&member.node)
+                    || leaders.contains(&member.node)
             });
             targets.extend(chosen.filter_map(|member| self.target(member, expected_rtt)));
         }

@@ -1,4 +1,4 @@
-//! What all crates of a node share: time, regions, refusal reasons and small types of the network.
+//! What all crates of a node share: regions, refusal reasons and small types of the network.
 
 pub mod cache_outcome;
 pub mod calendar;

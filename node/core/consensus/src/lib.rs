@@ -6,4 +6,5 @@ pub mod fleet_clock;
 pub mod history;
 pub mod lease;
 pub mod quota;
+pub mod raft;
 pub mod replication;

@@ -31,8 +31,8 @@ mod rounds;
 mod saved;
 mod saving;
 mod sending;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
+#[cfg(test)]
+pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 mod voters;

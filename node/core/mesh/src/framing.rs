@@ -1,6 +1,6 @@
 //! The protocol between nodes: kinds of streams and the frames on them, versioned and with size limits.
 //!
-//! Probes are sent as datagrams, see [`Probe`]. Everything else is sent on streams.
+//! Probes are sent as datagrams, see [`Probe`](crate::mesh::Probe). Everything else is sent on streams.
 //!
 //! Every stream begins with two bytes: its [`StreamKind`] and [`FRAMING_VERSION`]. Frames follow, each
 //! with its kind (one byte), the length of its payload (four bytes, big-endian like every number here)
@@ -24,7 +24,6 @@
 //!
 //! Data is forwarded as it arrives: the payload of a data frame is never collected or copied.
 
-pub use crate::mesh::Probe;
 use bytes::Bytes;
 use graticule_node_http::headers::Headers;
 

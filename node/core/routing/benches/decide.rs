@@ -19,7 +19,7 @@ use graticule_node_policy::policy::{
     Claim, Claims, Digest, DocumentVersion, Fleet, HostPattern, Permission, Policy, Pool, Region, Tenant,
     TenantIndex,
 };
-use graticule_node_routing::decide::{self, LocalNode, Request, Snapshot};
+use graticule_node_routing::decide::{LocalNode, Request, Snapshot, decide};
 use graticule_node_routing::pool::{Pools, Sources};
 use graticule_node_shared::{Moment, PeerId};
 use http::Method;

@@ -24,7 +24,7 @@ pub use checks::{CheckFailure, Checks};
 pub use event::{AffectedPools, PoolEvent, PoolEventCounts, PoolId};
 pub use fault::Fault;
 pub use health::{Health, Transition};
-pub use names::{Family, NameEvent, Names, Resolved};
+pub use names::{NameEvent, Names};
 pub use owner::Payer;
 pub use peak_ewma::PeakEwma;
 pub use plan::{CheckTarget, Plan};

@@ -1,4 +1,4 @@
-//! Lock-free state that the workers of one node share, model-checked with loom.
+//! Instants, and the lock-free state that the workers of one node share, which loom checks.
 //!
 //! Nothing here blocks. All other shared state is in the snapshot, which is replaced as a whole. This is a
 //! crate of its own, so that loom has little to compile.
@@ -8,6 +8,7 @@ mod client_buckets;
 mod demand;
 mod drain;
 mod in_flight;
+mod moment;
 mod quota;
 mod rate_limiter;
 mod recent_max;
@@ -26,6 +27,7 @@ pub use client_buckets::ClientBuckets;
 pub use demand::{Demand, WaitingGuard};
 pub use drain::Drain;
 pub use in_flight::{InFlight, InFlightGauges, InFlightGuard};
+pub use moment::Moment;
 pub use quota::{BucketLevel, Quota, Rate, RateError};
 pub use rate_limiter::RateLimit;
 pub use recent_max::RecentMax;

@@ -53,7 +53,7 @@ impl Sub<Duration> for Moment {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(loom)))]
 mod tests {
     use super::*;
     use proptest::prelude::*;

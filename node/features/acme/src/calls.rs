@@ -1,22 +1,61 @@
-//! Answers calls about certificates, by this node's own documents and the region in the caller's certificate.
+//! Makes calls about certificates, and answers them by this node's own documents and the region in the caller's certificate.
 
 use std::ops::BitXor;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::{Account, Answer, Call};
-use graticule_node_control::peers::CertificateHandler;
+use graticule_node_base::BodyError;
+use graticule_node_control::peers::{CallHandler, Link};
+use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
+use graticule_node_tls::identity::{PeerIdentity, protocol_version};
 
 use super::handle::Acme;
 use super::state::State;
 
-pub(super) struct Responder(pub(super) Arc<Acme>);
+/// Answers the calls of peers. It has no [`Acme`] on a node without automatic certificates.
+#[derive(Debug)]
+pub struct Responder(pub Option<Arc<Acme>>);
 
-impl CertificateHandler for Responder {
-    fn answer(&self, from: RegionName, call: Call) -> LocalBoxFuture<'_, Option<Answer>> {
-        Box::pin(answer(&self.0, from, call))
+impl CallHandler for Responder {
+    fn kind(&self) -> StreamKind {
+        StreamKind::Certificates
     }
+
+    fn call_bytes_max(&self) -> usize {
+        Call::BYTES_MAX
+    }
+
+    fn answer<'a>(
+        &'a self,
+        from: &'a PeerIdentity,
+        call: Bytes,
+    ) -> LocalBoxFuture<'a, Result<Vec<u8>, BodyError>> {
+        Box::pin(async move {
+            let call = serde_json::from_slice(&call)?;
+            let answer = match &self.0 {
+                Some(acme) => answer(acme, from.region.clone(), call).await.ok_or("no answer")?,
+                None => Answer::Disabled,
+            };
+            Ok(serde_json::to_vec(&answer)?)
+        })
+    }
+}
+
+/// Returns `None` if there is no valid answer within 5 s.
+pub(super) async fn call_peer(link: &Link, call: &Call) -> Option<Answer> {
+    if protocol_version(&link.connection) < ProtocolVersion::V4 {
+        return Some(Answer::Disabled);
+    }
+    let call = serde_json::to_vec(call).ok()?;
+    let answer = link.call_feature(StreamKind::Certificates, &call, Answer::BYTES_MAX).await;
+    let answer = answer.inspect_err(
+        |error| tracing::debug!(node = %link.peer.node, %error, "cannot call a node about certificates"),
+    );
+    // An error of the parser is not logged, because it may quote a key.
+    serde_json::from_slice(&answer.ok()?).ok()
 }
 
 pub(super) async fn answer(acme: &Arc<Acme>, from: RegionName, call: Call) -> Option<Answer> {

@@ -75,7 +75,7 @@ impl Copier {
             calls::answer(&self.acme, self.acme.region.clone(), call).await?
         } else {
             let link = self.mesh.links().to(&orderer)?;
-            let answer = link.call_about_certificates(&call).await?;
+            let answer = calls::call_peer(&link, &call).await?;
             // The operator must not see the result of an earlier attempt.
             let _ = timeout(DESCRIPTION_INTERVAL, self.copy_records(&link)).await;
             answer
@@ -103,8 +103,7 @@ impl Copier {
     }
 
     async fn copy_description(&self, link: &Link) -> Option<()> {
-        let Answer::Description { mut addresses, accounts } =
-            link.call_about_certificates(&Call::Describe).await?
+        let Answer::Description { mut addresses, accounts } = calls::call_peer(link, &Call::Describe).await?
         else {
             return Some(());
         };
@@ -124,14 +123,12 @@ impl Copier {
         let from = link.peer.region.clone();
         let here = self.acme.region.clone();
         let own = self.acme.with(move |state, _| state.inventory.digests(&from, &here)).await?;
-        let others = match link
-            .call_about_certificates(&Call::Compare { digest: own.iter().fold(0, u64::bitxor) })
-            .await?
-        {
-            Answer::Digests(others) => others,
-            Answer::Done | Answer::Disabled => return Some(false),
-            _ => return None,
-        };
+        let others =
+            match calls::call_peer(link, &Call::Compare { digest: own.iter().fold(0, u64::bitxor) }).await? {
+                Answer::Digests(others) => others,
+                Answer::Done | Answer::Disabled => return Some(false),
+                _ => return None,
+            };
         let differing = (0..BUCKETS).filter(|bucket| own.get(*bucket) != others.get(*bucket));
         let mut copies = stream::iter(differing)
             .map(|bucket| self.copy_bucket(link, bucket))
@@ -148,7 +145,7 @@ impl Copier {
         let mut after = String::new();
         loop {
             let call = Call::Fetch { bucket, known: known.clone(), after };
-            let Answer::Records { records, has_more } = link.call_about_certificates(&call).await? else {
+            let Answer::Records { records, has_more } = calls::call_peer(link, &call).await? else {
                 return None;
             };
             let Some(last) = records.last() else { return Some(()) };

@@ -1,24 +1,30 @@
 //! DNS-01 through a challenge name that a customer has delegated to the fleet's zone.
 
-use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use graticule_gossip_core::RegionName;
+use futures_util::future::LocalBoxFuture;
 use graticule_node_acme_core::Record;
-use graticule_node_control::peers::Mesh;
-use graticule_node_dns_core::{Answer, Call, Challenge};
-use graticule_node_policy::policy::{DnsZone, HostPattern, TenantId};
-use graticule_node_runtime::task;
+use graticule_node_policy::policy::{DnsZone, HostPattern, Policy, TenantId};
 use graticule_node_runtime::world::follow_aliases;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use super::handle::Acme;
 
+/// The name servers that answer challenges for this node.
+pub trait ChallengeZone {
+    /// Returns whether they accept the challenges of `tenant` from this node.
+    fn accepts(&self, policy: &Policy, tenant: &TenantId) -> bool;
+
+    /// Makes all of them answer a challenge. Returns whether there is one that does.
+    fn publish(&self, tenant: TenantId, value: String) -> LocalBoxFuture<'_, bool>;
+
+    /// Removes a challenge without waiting. If that fails, it expires.
+    fn withdraw(&self, tenant: TenantId, value: String);
+}
+
 /// Returns the tenant to whose challenge name that of `host` leads, if this tenant matches the host.
-pub(super) async fn delegate_of(acme: &Acme, host: &str) -> Option<TenantId> {
+pub(super) async fn delegate_of(acme: &Acme, servers: &dyn ChallengeZone, host: &str) -> Option<TenantId> {
     let zone = acme.shared.snapshot().policy.fleet.dns.clone()?;
     let name = DnsZone::challenge_name(host);
     let recognize = |name: &str| zone.tenant_of_challenge(name);
@@ -38,14 +44,17 @@ pub(super) async fn delegate_of(acme: &Acme, host: &str) -> Option<TenantId> {
         .iter()
         .filter_map(|claim| claim.host.as_ref())
         .any(|claimed| claimed.name() == pattern.name());
-    let challenge = Challenge { tenant: id, value: String::new() };
-    (is_claimed && challenge.is_permitted(policy, &acme.region)).then_some(challenge.tenant)
+    (is_claimed && servers.accepts(policy, &id)).then_some(id)
 }
 
 /// Returns the tenant whose challenge name the next order uses; `None` for another kind of challenge.
-pub(super) async fn choose(acme: &Arc<Acme>, record: &Record) -> Option<TenantId> {
+pub(super) async fn choose(
+    acme: &Arc<Acme>,
+    servers: &dyn ChallengeZone,
+    record: &Record,
+) -> Option<TenantId> {
     let host = record.host.clone();
-    let delegate = delegate_of(acme, &host).await;
+    let delegate = delegate_of(acme, servers, &host).await;
     if host.starts_with("*.") {
         // There is no other way, and the CA's resolver may see more than ours.
         let owner =
@@ -65,43 +74,4 @@ pub(super) async fn choose(acme: &Arc<Acme>, record: &Record) -> Option<TenantId
     delegate
 }
 
-/// Makes all name servers answer a challenge. Returns whether there is one that does.
-pub(super) async fn publish(mesh: &Mesh, region: &RegionName, challenge: Challenge) -> bool {
-    let is_published = call_all(mesh, region, &Call::Publish(challenge), DOCUMENT_WAIT_MAX).await;
-    if is_published {
-        sleep(CACHE_TIME).await;
-    }
-    is_published
-}
-
-/// Removes a challenge without waiting. If that fails, it expires.
-pub(super) fn withdraw(mesh: Rc<Mesh>, region: RegionName, challenge: Challenge) {
-    task::spawn_detached("challenge withdrawal", async move {
-        call_all(&mesh, &region, &Call::Withdraw(challenge), Duration::ZERO).await;
-    });
-}
-
-/// Returns whether some node has carried out the call. Refused calls are repeated for `patience`.
-async fn call_all(mesh: &Mesh, region: &RegionName, call: &Call, patience: Duration) -> bool {
-    let deadline = Instant::now() + patience;
-    let peers: BTreeSet<_> = mesh.links().all().iter().map(|link| link.peer.node.clone()).collect();
-    let calls = peers.iter().map(Some).chain([None]).map(async |peer| {
-        loop {
-            let answer = match peer {
-                Some(peer) => mesh.links().to(peer)?.call_about_dns(call).await?,
-                None => mesh.answer_about_dns(region, call),
-            };
-            if !matches!(answer, Answer::Refused) || Instant::now() >= deadline {
-                return Some(answer);
-            }
-            sleep(Duration::from_secs(1)).await;
-        }
-    });
-    join_all(calls).await.iter().any(|answer| matches!(answer, Some(Answer::Done)))
-}
-
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a name server may take to get the tenant's document.
-const DOCUMENT_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The CA's resolver may have just asked for another host of the tenant. Unbound keeps a TTL of 1 s for up to 2 s.
-const CACHE_TIME: Duration = Duration::from_millis(2_100);

@@ -102,7 +102,7 @@ impl Acme {
     }
 
     /// Returns whether the orderer of the host has accepted the request.
-    pub(crate) async fn renew(&self, host: String, request: Request) -> bool {
+    pub async fn renew(&self, host: String, request: Request) -> bool {
         let (accepted, is_accepted) = oneshot::channel();
         self.renewal_sender.try_send(Renewal { host, request, accepted }).is_ok() && is_accepted.await.is_ok()
     }

@@ -24,7 +24,7 @@ pub(super) async fn run(orderer: Rc<Orderer>, host: String, job: Job) {
 }
 
 async fn resolve(orderer: &Orderer, host: String) {
-    let is_delegated = dns01::delegate_of(&orderer.acme, &host).await.is_some();
+    let is_delegated = dns01::delegate_of(&orderer.acme, &*orderer.zone, &host).await.is_some();
     let mut addresses = Vec::new();
     if !is_delegated
         && !host.starts_with("*.")

@@ -6,6 +6,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use graticule_gossip_core::{NodeName, View};
+use graticule_node_acme_core::regional_leaders;
 use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::Mesh;
 
@@ -17,28 +19,37 @@ mod files;
 mod handle;
 mod jobs;
 mod leadership;
+pub mod metrics;
 mod order;
 mod report;
 mod state;
 mod transport;
 
 pub use authority::Authority;
+pub use calls::Responder;
+pub use dns01::ChallengeZone;
 pub use handle::{Acme, AcmeSetup};
-pub(crate) use report::{DomainState, report};
+pub use report::report;
 
 /// Takes part in ordering and copying until the future is dropped.
-pub fn run(acme: Arc<Acme>, mesh: Rc<Mesh>, dialer: Dialer) -> impl Future<Output = ()> {
-    // Before any task runs, so that no peer takes this node for one without certificates.
-    let responder = Rc::new(calls::Responder(Arc::clone(&acme)));
-    let _ = mesh.certificates.set(Rc::<calls::Responder>::downgrade(&responder));
+pub fn run(
+    acme: Arc<Acme>,
+    mesh: Rc<Mesh>,
+    dialer: Dialer,
+    zone: Box<dyn ChallengeZone>,
+) -> impl Future<Output = ()> {
     let copier = Rc::new(copying::Copier::new(Arc::clone(&acme), Rc::clone(&mesh)));
-    let orderer = Rc::new(order::Orderer::new(acme, mesh, dialer));
+    let orderer = Rc::new(order::Orderer::new(acme, mesh, dialer, zone));
     async move {
         tokio::join!(
             leadership::run(&orderer, &copier),
             leadership::offer(&orderer),
             copier.pass_on_renewals()
         );
-        drop(responder);
     }
+}
+
+/// Returns the nodes that order certificates. They send challenges to all others, so each node needs tunnels to them.
+pub fn leaders(view: &View) -> Vec<NodeName> {
+    regional_leaders(view.live()).nodes().cloned().collect()
 }

@@ -14,7 +14,6 @@ use graticule_node_acme_core::{
 };
 use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::{Link, Mesh};
-use graticule_node_dns_core::Challenge;
 use graticule_node_tls::certificates::{IssuedChain, new_key_and_request};
 use http::StatusCode;
 use instant_acme::{
@@ -27,14 +26,16 @@ use tokio::sync::{Mutex, Notify};
 use tokio::time::{sleep, timeout};
 
 use super::authority::Authority;
+use super::calls;
+use super::dns01::{self, ChallengeZone};
 use super::handle::Acme;
 use super::transport::Transport;
-use super::{calls, dns01};
 
 /// What the jobs of a node share.
 pub(super) struct Orderer {
     pub(super) acme: Arc<Acme>,
     pub(super) mesh: Rc<Mesh>,
+    pub(super) zone: Box<dyn ChallengeZone>,
     pub(super) reaches_authority: Cell<bool>,
     /// Whether an order has found no CA, so that another node may have to take over.
     pub(super) needs_probe: Cell<bool>,
@@ -70,11 +71,12 @@ struct Session<'o> {
 }
 
 impl Orderer {
-    pub(super) fn new(acme: Arc<Acme>, mesh: Rc<Mesh>, dialer: Dialer) -> Self {
+    pub(super) fn new(acme: Arc<Acme>, mesh: Rc<Mesh>, dialer: Dialer, zone: Box<dyn ChallengeZone>) -> Self {
         Self {
             registering: acme.authorities.iter().map(|_| Mutex::default()).collect(),
             acme,
             mesh,
+            zone,
             reaches_authority: Cell::new(false),
             needs_probe: Cell::new(true),
             leads: Cell::new(false),
@@ -174,7 +176,7 @@ impl Orderer {
         let mut links = self.mesh.links().all();
         links.dedup_by(|one, other| one.peer.node == other.peer.node);
         let push = async |link: Rc<Link>| {
-            while let Some(Answer::Refused) = link.call_about_certificates(&call).await {
+            while let Some(Answer::Refused) = calls::call_peer(&link, &call).await {
                 sleep(Duration::from_secs(1)).await;
             }
         };
@@ -265,7 +267,7 @@ impl Session<'_> {
 
     /// An order for one name has one authorization, which may be valid already.
     async fn authorize(&self, order: &mut Order, record: &Record) -> Result<(), Error> {
-        let Orderer { acme, mesh, .. } = self.orderer;
+        let Orderer { acme, zone, .. } = self.orderer;
         let mut published = None;
         let mut authorizations = order.authorizations();
         let first = authorizations.next().await.transpose()?;
@@ -277,7 +279,7 @@ impl Session<'_> {
                     ChallengeKind::TlsAlpn => ChallengeType::TlsAlpn01,
                     ChallengeKind::Http => ChallengeType::Http01,
                 });
-            let delegate = dns01::choose(acme, record).await;
+            let delegate = dns01::choose(acme, &**zone, record).await;
             let kind = delegate
                 .iter()
                 .map(|_| ChallengeType::Dns01)
@@ -288,9 +290,9 @@ impl Session<'_> {
             let mut challenge = authorization.challenge(kind).ok_or("the challenge is missing")?;
             if let Some(tenant) = delegate {
                 self.uses_dns.set(true);
-                let record =
-                    published.insert(Challenge { tenant, value: challenge.key_authorization().dns_value() });
-                if !dns01::publish(mesh, &acme.region, record.clone()).await {
+                let value = challenge.key_authorization().dns_value();
+                published = Some((tenant.clone(), value.clone()));
+                if !zone.publish(tenant, value).await {
                     return Err(Error::Other(
                         "no name server has accepted the challenge; start a node with `ingress.dns`".into(),
                     ));
@@ -302,8 +304,8 @@ impl Session<'_> {
             challenge.set_ready().await?;
         }
         let validated = self.wait_while(order, OrderStatus::Pending).await;
-        if let Some(challenge) = published {
-            dns01::withdraw(Rc::clone(mesh), acme.region.clone(), challenge);
+        if let Some((tenant, value)) = published {
+            zone.withdraw(tenant, value);
         }
         validated?;
         if order.state().status != OrderStatus::Invalid {

@@ -63,7 +63,7 @@ pub(super) fn count(acme: &Acme, state: &State, now: u64) {
 }
 
 /// Describes the hosts of the selected tenants. Call this on a background thread.
-pub(crate) fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
+pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
     acme.with_blocking(|state, now| {
         let hosts = state.inventory.hosts();
         let mut domains = Vec::new();

@@ -6,7 +6,7 @@ use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 use crate::ResponseCache;
 
-pub(super) fn write(cache: &ResponseCache, page: &mut Exposition) {
+pub fn write(cache: &ResponseCache, page: &mut Exposition) {
     let store = cache.read().statistics();
     let pending = cache.pending_purges.load(Ordering::Relaxed);
     let families = [

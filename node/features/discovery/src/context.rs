@@ -23,9 +23,9 @@ pub struct Discovery {
     pub(super) background: Arc<Background>,
     reports: mpsc::Sender<ServiceReport>,
     /// Limits the queries that do not block, for each registry, so that a slow one delays no other.
-    queries: [TurnQueue; Registry::ALL.len()],
+    queries: [TurnQueue<Payer>; Registry::ALL.len()],
     /// Limits the services whose instances are being resolved.
-    pub(super) resolutions: TurnQueue,
+    pub(super) resolutions: TurnQueue<Payer>,
     pub(super) consul_watches: Semaphore,
     pub(super) namespace_watches: Semaphore,
 }
@@ -59,7 +59,7 @@ impl Discovery {
     }
 
     /// Waits until a query may begin.
-    pub(super) async fn turn(&self, registry: Registry, lane: Lane<Payer>) -> Turn<'_> {
+    pub(super) async fn turn(&self, registry: Registry, lane: Lane<Payer>) -> Turn<'_, Payer> {
         self.queries[registry as usize].turn(lane).await
     }
 

@@ -1,4 +1,6 @@
 //! Follows the services that the pools of this region name in their registries, and reports their endpoints.
+//!
+//! `graticule_node_discovery_core` has the protocols.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,12 +15,12 @@ use tokio::task::coop::consume_budget;
 mod client;
 mod context;
 mod instances;
-mod kubernetes;
-mod queries;
+pub mod metrics;
+mod registries;
 
 pub use client::file_faults;
 pub use context::Discovery;
-use kubernetes::Watch;
+use registries::kubernetes::Watch;
 
 /// Starts and stops tasks as services are added and removed. Without services, it does nothing.
 pub async fn run(discovery: Discovery, mut changes: mpsc::Receiver<Vec<ServiceChange>>) {
@@ -55,7 +57,8 @@ impl Followers {
             let watch = self.watches.entry(self.scope(&service));
             watch.or_insert_with_key(|namespace| Watch::start(discovery, namespace.clone())).add(service);
         } else {
-            self.services.insert(key, task::spawn("discovery", queries::follow(discovery, service, payer)));
+            self.services
+                .insert(key, task::spawn("discovery", registries::follow(discovery, service, payer)));
         }
     }
 

@@ -10,7 +10,7 @@ use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
-pub(super) fn write(node: &NodeState, snapshot: &Snapshot, now: Moment, page: &mut Exposition) {
+pub fn write(node: &NodeState, snapshot: &Snapshot, now: Moment, page: &mut Exposition) {
     let shared = snapshot.pools.shared(&snapshot.policy.fleet, snapshot.here.region);
     let shared = shared.map(|(name, settings, pool)| (PoolId::SHARED, Some(name), pool, Some(settings)));
     let own = (0..).map(TenantIndex).zip(&snapshot.policy.tenants).flat_map(|(at, tenant)| {

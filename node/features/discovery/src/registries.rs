@@ -1,4 +1,4 @@
-//! Follows one service in Consul, Eureka or DNS by repeating a query.
+//! The kinds of registries, each in a file. A service is followed by repeating a query, except in Kubernetes.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -6,17 +6,20 @@ use std::time::Duration;
 
 use graticule_node_base::resolved::Instance;
 use graticule_node_base::shares::Lane;
-use graticule_node_discovery_core::registries::{consul, eureka};
-use graticule_node_discovery_core::{Backoff, ResponseError};
+use graticule_node_discovery_core::Backoff;
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, SourceReport};
-use http::StatusCode;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::client::{Client, QUERY_TIMEOUT, QueryError, WATCH_GRACE, read_body};
+use super::client::{QUERY_TIMEOUT, QueryError, WATCH_GRACE};
 use super::context::Discovery;
 use super::instances::{InstanceResolver, has_names};
+
+mod consul;
+mod eureka;
+pub(crate) mod kubernetes;
+mod srv;
 
 /// Reports every change of a service, until it is dropped.
 pub(super) async fn follow(discovery: Rc<Discovery>, service: Arc<Service>, payer: Payer) {
@@ -84,58 +87,7 @@ impl Query<'_> {
             None => timeout(QUERY_TIMEOUT, self.srv()).await?,
         }
     }
-
-    async fn consul(&mut self, client: Client<'_>) -> QueryResult {
-        let sent = self.index;
-        let response = client.get(&consul::target(self.service, sent, client.config.interval)).await?;
-        let header = |name| response.headers().get(name)?.to_str().ok();
-        let index = header("x-consul-index").and_then(|index| index.parse().ok());
-        let index =
-            index.ok_or(ResponseError::Invalid("has no X-Consul-Index; check `discovery.consul.url`"))?;
-        let is_filtered = header("x-consul-results-filtered-by-acls") == Some("true");
-        let body = read_body(response, RESPONSE_BYTES_MAX).await?;
-        let instances = self.discovery.parse(body.len(), move || consul::instances(&body)).await?;
-        if is_filtered && instances.is_empty() {
-            return Err(ResponseError::Invalid(
-                "hides all instances; give the token `service:read` and `node:read`",
-            )
-            .into());
-        }
-        if self.watching.is_none() {
-            self.watching = self.discovery.consul_watches.try_acquire().ok();
-        }
-        if self.watching.is_none() {
-            return Ok((instances, client.config.interval));
-        }
-        self.index = consul::next_index(sent, index);
-        Ok((instances, if self.index == sent { POLL_INTERVAL_MIN } else { CHANGE_INTERVAL_MIN }))
-    }
-
-    async fn eureka(&self, client: Client<'_>) -> QueryResult {
-        let instances = match client.get(&eureka::target(self.service)).await {
-            // Eureka forgets an application with its last instance.
-            Err(error) if error.has_status(StatusCode::NOT_FOUND) => Vec::new(),
-            response => {
-                let body = read_body(response?, RESPONSE_BYTES_MAX).await?;
-                let is_secure = self.service.selector.is_some();
-                self.discovery.parse(body.len(), move || eureka::instances(&body, is_secure)).await?
-            }
-        };
-        Ok((instances, client.config.interval))
-    }
-
-    async fn srv(&self) -> QueryResult {
-        let (mut instances, ttl) =
-            self.discovery.world.names.lookup_srv(&self.service.name).await.map_err(QueryError::Dns)?;
-        // This target means that the service is deliberately absent (RFC 2782).
-        instances.retain(|instance| instance.host != ".");
-        Ok((instances, ttl.clamp(POLL_INTERVAL_MIN, SRV_INTERVAL_MAX)))
-    }
 }
 
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Limits the blocking queries for a service that changes all the time.
-const CHANGE_INTERVAL_MIN: Duration = Duration::from_millis(50);
-/// The addresses of targets are looked up with the SRV records, and may expire before them.
-const SRV_INTERVAL_MAX: Duration = Duration::from_secs(30);

@@ -2,21 +2,31 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::BodyError;
-use graticule_node_control::peers::streams::{exchange, read_all};
-use graticule_node_control::peers::{Link, Mesh};
+use graticule_node_control::peers::{CallHandler, Link};
 use graticule_node_dns_core::{Answer, Authority, Call, Description, RegionKey};
 use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
-use graticule_node_tls::identity::protocol_version;
-use quinn::{RecvStream, SendStream};
+use graticule_node_runtime::world::Clock;
+use graticule_node_state::NodeState;
+use graticule_node_tls::identity::{PeerIdentity, protocol_version};
 
-/// What changes in the descriptions of nodes while their processes run.
-#[derive(Debug, Default)]
-pub(crate) struct Descriptions {
+use crate::state::NameServer;
+
+/// Answers the calls of peers.
+#[derive(Debug)]
+pub struct Responder {
+    shared: Arc<NodeState>,
+    pub(crate) name_server: Arc<NameServer>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// The addresses that name servers give to clients for this node.
+    public: Vec<IpAddr>,
     /// The regions that this node cannot reach.
     pub(crate) unreached: RefCell<Vec<RegionKey>>,
     /// The longest `unconfirmed_max` that has passed at this node.
@@ -25,41 +35,39 @@ pub(crate) struct Descriptions {
     pub(crate) outdated: RefCell<BTreeSet<NodeName>>,
 }
 
-impl Mesh {
-    pub(super) async fn serve_dns_call(
-        &self,
-        link: &Link,
-        mut sender: SendStream,
-        mut receiver: RecvStream,
-    ) -> Result<(), BodyError> {
-        let call = serde_json::from_slice(&read_all(&mut receiver, Call::BYTES_MAX).await?)?;
-        let answer = if let Call::Changed = call {
-            if self.shared.snapshot().policy.fleet.dns.is_some() {
-                self.descriptions.outdated.borrow_mut().insert(link.peer.node.clone());
-            }
-            Answer::Done
-        } else {
-            self.answer_about_dns(&link.peer.region, &call)
-        };
-        sender.write_chunk(serde_json::to_vec(&answer)?.into()).await?;
-        Ok(sender.finish()?)
+impl Responder {
+    pub fn new(
+        shared: Arc<NodeState>,
+        name_server: Arc<NameServer>,
+        clock: Arc<dyn Clock>,
+        public: Vec<IpAddr>,
+    ) -> Self {
+        Self {
+            shared,
+            name_server,
+            clock,
+            public,
+            unreached: RefCell::default(),
+            expired_limit_ms: Cell::default(),
+            outdated: RefCell::default(),
+        }
     }
 
     pub(crate) fn description(&self) -> Description {
         Description {
-            addresses: self.settings.public.clone(),
+            addresses: self.public.clone(),
             has_joined: !*self.shared.readiness.joining.borrow(),
-            unreached: self.descriptions.unreached.borrow().clone(),
-            expired_limit_ms: self.descriptions.expired_limit_ms.get(),
+            unreached: self.unreached.borrow().clone(),
+            expired_limit_ms: self.expired_limit_ms.get(),
         }
     }
 
     /// `from` is the region in the caller's certificate.
-    pub(crate) fn answer_about_dns(&self, from: &RegionName, call: &Call) -> Answer {
+    pub(crate) fn decide(&self, from: &RegionName, call: &Call) -> Answer {
         let (Call::Publish(challenge) | Call::Withdraw(challenge)) = call else {
             return Answer::Description(self.description());
         };
-        let state = &self.shared.name_server;
+        let state = &self.name_server;
         if !state.is_enabled.load(Ordering::Relaxed) {
             return Answer::NoNameServer;
         }
@@ -68,7 +76,7 @@ impl Mesh {
             return Answer::Refused;
         }
         let challenges = Arc::make_mut(&mut authority.challenges);
-        let now = self.world.clock.now();
+        let now = self.clock.now();
         if matches!(call, Call::Withdraw(_)) {
             challenges.remove(challenge, now);
         } else if !challenges.add(challenge, now) {
@@ -79,22 +87,48 @@ impl Mesh {
     }
 }
 
-impl Link {
-    /// Returns whether the peer's release knows [`Call::Changed`].
-    pub(crate) fn follows_descriptions(&self) -> bool {
-        protocol_version(&self.connection) >= ProtocolVersion::V5
+impl CallHandler for Responder {
+    fn kind(&self) -> StreamKind {
+        StreamKind::Dns
     }
 
-    /// Returns `None` if the peer's release has no such calls, or there is no valid answer within 5 s.
-    pub(crate) async fn call_about_dns(&self, call: &Call) -> Option<Answer> {
-        if protocol_version(&self.connection) < ProtocolVersion::V4 {
-            return None;
-        }
-        let call = serde_json::to_vec(call).ok()?;
-        let answer = exchange(&self.connection, StreamKind::Dns, &call, Call::BYTES_MAX).await;
-        let answer = answer.inspect_err(
-            |error| tracing::debug!(node = %self.peer.node, %error, "cannot call a node about DNS"),
-        );
-        serde_json::from_slice(&answer.ok()?).ok()
+    fn call_bytes_max(&self) -> usize {
+        Call::BYTES_MAX
     }
+
+    fn answer<'a>(
+        &'a self,
+        from: &'a PeerIdentity,
+        call: Bytes,
+    ) -> LocalBoxFuture<'a, Result<Vec<u8>, BodyError>> {
+        Box::pin(async move {
+            let call = serde_json::from_slice(&call)?;
+            let answer = if let Call::Changed = call {
+                if self.shared.snapshot().policy.fleet.dns.is_some() {
+                    self.outdated.borrow_mut().insert(from.node.clone());
+                }
+                Answer::Done
+            } else {
+                self.decide(&from.region, &call)
+            };
+            Ok(serde_json::to_vec(&answer)?)
+        })
+    }
+}
+
+/// Returns whether the peer's release knows [`Call::Changed`].
+pub(crate) fn follows_descriptions(link: &Link) -> bool {
+    protocol_version(&link.connection) >= ProtocolVersion::V5
+}
+
+/// Returns `None` if the peer's release has no such calls, or there is no valid answer within 5 s.
+pub(crate) async fn call_peer(link: &Link, call: &Call) -> Option<Answer> {
+    if protocol_version(&link.connection) < ProtocolVersion::V4 {
+        return None;
+    }
+    let call = serde_json::to_vec(call).ok()?;
+    let answer = link.call_feature(StreamKind::Dns, &call, Call::BYTES_MAX).await;
+    let answer = answer
+        .inspect_err(|error| tracing::debug!(node = %link.peer.node, %error, "cannot call a node about DNS"));
+    serde_json::from_slice(&answer.ok()?).ok()
 }

@@ -8,7 +8,7 @@ use graticule_node_telemetry::metrics::{Exposition, Kind};
 use crate::NameServer;
 
 /// Adds the metric families, without samples if the node is no name server.
-pub(super) fn write(state: &NameServer, page: &mut Exposition) {
+pub fn write(state: &NameServer, page: &mut Exposition) {
     let is_enabled = state.is_enabled.load(Ordering::Relaxed);
     let sample = |page: &mut Exposition, labels: &[(&'static str, &str)], count: &AtomicU64| {
         if is_enabled {

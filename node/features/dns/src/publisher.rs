@@ -20,15 +20,11 @@ use graticule_node_runtime::world::Clock;
 use graticule_node_state::NodeState;
 use tokio::time::{Instant, sleep, timeout};
 
-mod aliases;
-mod report;
-
-pub(crate) use aliases::follow_aliases;
-pub(crate) use report::{check_zone, describe_zone, explain};
+use crate::calls::{Responder, call_peer, follows_descriptions};
 
 struct Publisher {
     mesh: Rc<Mesh>,
-    clock: Arc<dyn Clock>,
+    own: Rc<Responder>,
     /// The thread that indexes the names, on a name server.
     indexer: Option<Background>,
     directory: Rc<RefCell<Directory>>,
@@ -42,11 +38,11 @@ struct Publisher {
 }
 
 /// Runs until the future is dropped. A name server needs an `indexer`.
-pub fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, indexer: Option<Background>) -> impl Future<Output = ()> {
-    mesh.shared().name_server.is_enabled.store(indexer.is_some(), Ordering::Relaxed);
+pub fn run(mesh: Rc<Mesh>, own: Rc<Responder>, indexer: Option<Background>) -> impl Future<Output = ()> {
+    own.name_server.is_enabled.store(indexer.is_some(), Ordering::Relaxed);
     Publisher {
         mesh,
-        clock,
+        own,
         indexer,
         directory: Rc::default(),
         inquiries: BTreeMap::new(),
@@ -63,17 +59,17 @@ impl Publisher {
         let shared = mesh.shared();
         let mut published = shared.published();
         loop {
-            let before = shared.name_server.authority.load().served.clone();
+            let before = self.own.name_server.authority.load().served.clone();
             let served = self.served_zone(before.as_ref()).await;
             let is_needed = served.is_some() || self.indexer.is_some();
             if is_needed || before.is_some() {
                 // A node that drains or is cordoned still knows where clients should go.
                 let is_ready = self.patient_until.is_none()
                     && shared.unready_reasons().all(|reason| matches!(reason, "draining" | "cordoned"));
-                let challenges = Arc::clone(&shared.name_server.authority.load().challenges);
+                let challenges = Arc::clone(&self.own.name_server.authority.load().challenges);
                 let replaced =
                     before.filter(|old| served.as_ref().is_none_or(|new| !Arc::ptr_eq(&old.zone, &new.zone)));
-                shared.name_server.authority.store(Arc::new(Authority { is_ready, served, challenges }));
+                self.own.name_server.authority.store(Arc::new(Authority { is_ready, served, challenges }));
                 if let Some((indexer, replaced)) = self.indexer.as_ref().zip(replaced) {
                     indexer.run(move || drop(replaced)).await;
                 }
@@ -95,8 +91,8 @@ impl Publisher {
             self.inquiries.clear();
             self.notices.clear();
             self.reach = Reach::default();
-            self.mesh.descriptions.unreached.take();
-            self.mesh.descriptions.expired_limit_ms.take();
+            self.own.unreached.take();
+            self.own.expired_limit_ms.take();
             self.directory.take();
             self.patient_until = None;
             return None;
@@ -144,18 +140,19 @@ impl Publisher {
             let mut peers = snapshot.mesh.region(region).into_iter().flat_map(|state| &state.peers);
             region == snapshot.here.region || peers.any(is_reached)
         };
-        let unreached = self.reach.update(&snapshot.policy.fleet, responds, self.clock.now());
+        let unreached = self.reach.update(&snapshot.policy.fleet, responds, self.own.clock.now());
         let tenants = if snapshot.policy.needs_confirmations { &snapshot.policy.tenants[..] } else { &[] };
         let confirmations = shared.confirmations.current();
-        let expired = confirmations.and_then(|known| known.longest_expired_limit(tenants, self.clock.now()));
+        let expired =
+            confirmations.and_then(|known| known.longest_expired_limit(tenants, self.own.clock.now()));
         let expired_ms = expired.map(|limit| limit.as_millis() as u64);
-        let own = &self.mesh.descriptions;
+        let own = &self.own;
         if *own.unreached.borrow() == unreached && own.expired_limit_ms.get() == expired_ms {
             return false;
         }
         own.unreached.replace(unreached);
         own.expired_limit_ms.set(expired_ms);
-        let peers = self.mesh.links().all().into_iter().filter(|link| link.follows_descriptions());
+        let peers = self.mesh.links().all().into_iter().filter(|link| follows_descriptions(link));
         let notice = |link: Rc<Link>| {
             task::spawn("public addresses", notify(Rc::clone(&self.mesh), link.peer.node.clone()))
         };
@@ -168,17 +165,17 @@ impl Publisher {
         let shared = self.mesh.shared();
         let snapshot = shared.snapshot();
         let fleet = &snapshot.policy.fleet;
-        let now = self.clock.now();
+        let now = self.own.clock.now();
         let mut directory = self.directory.borrow_mut();
         if (has_changed || directory.has_joined(&snapshot.here.node) != Some(true))
             && let Some(region) = fleet.region(snapshot.here.region)
         {
-            directory.handle_description(&snapshot.here.node, &region.name, self.mesh.description(), now);
+            directory.handle_description(&snapshot.here.node, &region.name, self.own.description(), now);
         }
         directory.update(fleet, |node, region| observe(shared, &snapshot, node, region), now);
 
         // A peer that has joined is asked once for each tunnel, and when it says that something has changed.
-        let outdated = self.mesh.descriptions.outdated.take();
+        let outdated = self.own.outdated.take();
         let link_of = |node: &NodeName| self.mesh.links().to(node);
         self.inquiries.retain(|node, (number, task)| {
             link_of(node).is_some_and(|link| link.number == *number)
@@ -190,7 +187,7 @@ impl Publisher {
         };
         let peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
         for link in peers.filter(is_new).filter_map(|peer| link_of(&peer.node)).collect::<Vec<_>>() {
-            let asking = inquire(Rc::clone(&link), Rc::clone(&self.directory), Arc::clone(&self.clock));
+            let asking = inquire(Rc::clone(&link), Rc::clone(&self.directory), Arc::clone(&self.own.clock));
             self.inquiries
                 .insert(link.peer.node.clone(), (link.number, task::spawn("public addresses", asking)));
         }
@@ -201,7 +198,7 @@ impl Publisher {
 async fn inquire(link: Rc<Link>, directory: Rc<RefCell<Directory>>, clock: Arc<dyn Clock>) {
     let mut has_joined = false;
     while !has_joined {
-        if let Some(Answer::Description(description)) = link.call_about_dns(&Call::Describe).await {
+        if let Some(Answer::Description(description)) = call_peer(&link, &Call::Describe).await {
             has_joined = description.has_joined;
             directory.borrow_mut().handle_description(
                 &link.peer.node,
@@ -216,8 +213,8 @@ async fn inquire(link: Rc<Link>, directory: Rc<RefCell<Directory>>, clock: Arc<d
 
 /// Tells a peer that this node's description has changed. If the tunnel ends first, the peer asks on the next one.
 async fn notify(mesh: Rc<Mesh>, node: NodeName) {
-    while let Some(link) = mesh.links().to(&node).filter(|link| link.follows_descriptions())
-        && link.call_about_dns(&Call::Changed).await.is_none()
+    while let Some(link) = mesh.links().to(&node).filter(|link| follows_descriptions(link))
+        && call_peer(&link, &Call::Changed).await.is_none()
     {
         sleep(INQUIRY_INTERVAL).await;
     }

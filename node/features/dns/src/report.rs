@@ -6,10 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use graticule_node_acme_core::why_unmanaged;
 use graticule_node_api::{DnsCandidate, DnsRecord, WhyDns, Zone};
 use graticule_node_dns_core::ExplainedEdge;
-use graticule_node_policy::policy::{DnsZone, Policy, Tenant};
+use graticule_node_policy::policy::{DnsZone, HostPattern, Policy, Tenant};
 use graticule_node_runtime::world::{NameRecord, World, follow_aliases};
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
@@ -19,7 +18,7 @@ use tokio::time::timeout;
 use crate::NameServer;
 
 /// Returns `None` if the tenant has no name in a zone.
-pub(crate) fn explain(state: &NameServer, tenant: &str, client: Option<IpAddr>) -> Option<WhyDns> {
+pub fn explain(state: &NameServer, tenant: &str, client: Option<IpAddr>) -> Option<WhyDns> {
     let authority = state.authority.load();
     let served = authority.served.as_ref()?;
     let id = tenant.parse().ok()?;
@@ -50,10 +49,11 @@ pub(crate) fn explain(state: &NameServer, tenant: &str, client: Option<IpAddr>) 
     })
 }
 
-/// Lists the records for the hosts of the selected tenants. Call this on a background thread.
-pub(crate) fn describe_zone(
+/// Lists the records for the hosts of the selected tenants, with challenge names for those whose certificates are
+/// managed. Call this on a background thread.
+pub fn describe_zone(
     policy: &Policy,
-    has_acme: bool,
+    is_managed: impl Fn(&Tenant, &HostPattern) -> bool,
     is_selected: impl Fn(&Tenant) -> bool,
 ) -> Option<Zone> {
     let zone = policy.fleet.dns.as_ref()?;
@@ -72,7 +72,7 @@ pub(crate) fn describe_zone(
             tenant.claims.iter().filter_map(|claim| claim.host.as_ref()).filter(|host| host.is_certifiable())
         {
             add(host.to_string(), target.clone());
-            if has_acme && why_unmanaged(&policy.fleet, tenant, host).is_none() {
+            if is_managed(tenant, host) {
                 add(DnsZone::challenge_name(host.name()), DnsZone::challenge_name(&target));
             }
         }
@@ -87,7 +87,7 @@ pub(crate) fn describe_zone(
 }
 
 /// Looks up the delegation with this node's resolver, and the first records if they are those `of_one_tenant`.
-pub(crate) async fn check_zone(world: &World, zone: &mut Zone, of_one_tenant: bool) {
+pub async fn check_zone(world: &World, zone: &mut Zone, of_one_tenant: bool) {
     let names = &*world.names;
     let records = zone.records.iter_mut().take(if of_one_tenant { CHECKED_RECORDS_MAX } else { 0 });
     let records = records.map(async |record| {

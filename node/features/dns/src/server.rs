@@ -13,16 +13,18 @@ use std::time::Duration;
 use graticule_node_dns_core::{Arrival, Code, Outcome, RateLimiter, Transport};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Datagram, DatagramSocket, IncomingConnection, Listener, Stream, World};
-use graticule_node_state::NodeState;
 use quinn::udp::RecvMeta;
 use rand::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
+use crate::state::NameServer;
+
 /// The part of one worker in a name server.
 #[derive(Debug, Clone)]
 pub struct DnsSettings {
+    pub state: Arc<NameServer>,
     pub addresses: Vec<SocketAddr>,
     pub limiter: Arc<RateLimiter>,
     pub connections_max: usize,
@@ -30,7 +32,6 @@ pub struct DnsSettings {
 
 struct Server {
     world: World,
-    shared: Arc<NodeState>,
     settings: DnsSettings,
 }
 
@@ -38,12 +39,8 @@ struct Server {
 type Connections = RefCell<Vec<(u64, Task)>>;
 
 /// Binds all addresses, and serves them until the tasks are dropped.
-pub fn start(
-    world: &World,
-    shared: &Arc<NodeState>,
-    settings: DnsSettings,
-) -> Result<Vec<Task>, (SocketAddr, io::Error)> {
-    let server = Rc::new(Server { world: world.clone(), shared: Arc::clone(shared), settings });
+pub fn start(world: &World, settings: DnsSettings) -> Result<Vec<Task>, (SocketAddr, io::Error)> {
+    let server = Rc::new(Server { world: world.clone(), settings });
     let connections = Rc::default();
     let mut tasks = Vec::new();
     for &address in &server.settings.addresses {
@@ -67,7 +64,7 @@ impl Server {
         });
         let mut random = self.world.random.generator();
         let transport = Transport::Udp(&self.settings.limiter);
-        let state = &self.shared.name_server;
+        let state = &self.settings.state;
         loop {
             let Ok(received) = poll_fn(|cx| socket.poll_receive(cx, &mut buffers, &mut meta)).await else {
                 sleep(ERROR_PAUSE).await;
@@ -134,7 +131,7 @@ impl Server {
         let most = counts.values().max();
         if let Some(oldest) = connections.iter().position(|(network, _)| counts.get(network) == most) {
             drop(connections.remove(oldest));
-            self.shared.name_server.connections_evicted.fetch_add(1, Ordering::Relaxed);
+            self.settings.state.connections_evicted.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -143,7 +140,7 @@ impl Server {
         let mut query = Vec::new();
         let mut response = Vec::new();
         let mut random = self.world.random.generator();
-        let state = &self.shared.name_server;
+        let state = &self.settings.state;
         let mut exchange = async || {
             let length =
                 stream.read_u16().await.ok().map(usize::from).filter(|length| *length <= QUERY_BYTES_MAX)?;

@@ -1,10 +1,13 @@
 //! What a node knows about the providers of models: its keys for them, which of them rest, and their traffic.
+//!
+//! `graticule_node_models_core` has the formats of their APIs.
 
 use std::sync::Arc;
 
 mod json_threads;
 mod keys;
 mod meters;
+pub mod metrics;
 mod rests;
 
 pub use json_threads::JsonThreads;

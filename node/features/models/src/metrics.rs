@@ -7,7 +7,7 @@ use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 use crate::{ModelMeter, ModelMeters};
 
-pub(super) fn write(meters: &ModelMeters, page: &mut Exposition) {
+pub fn write(meters: &ModelMeters, page: &mut Exposition) {
     let mut counter = |name, help, value: fn(&ModelMeter) -> f64| {
         page.family(name, Kind::Counter, help);
         meters.for_each(|tenant, target, meter| {

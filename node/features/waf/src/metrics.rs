@@ -6,7 +6,7 @@ use graticule_node_waf_core::Health;
 
 use crate::Firewall;
 
-pub(super) fn write(firewall: &Firewall, policy: &Policy, page: &mut Exposition) {
+pub fn write(firewall: &Firewall, policy: &Policy, page: &mut Exposition) {
     let tally = firewall.tally(policy);
     let tenants = || {
         let own = tally.tenants.iter().map(|(tenant, counts)| (tenant.as_str(), counts));

@@ -18,9 +18,7 @@ use graticule_node_waf_core::{Engine, EngineQueue, Health, Tally, Ticket};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-mod exchange;
-
-pub use exchange::{EngineError, exchange, probe};
+use crate::exchange::{exchange, probe};
 
 #[derive(Debug, Default)]
 pub struct Firewall {

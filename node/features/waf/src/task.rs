@@ -6,38 +6,43 @@ use graticule_node_config::config::NodeConfig;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background};
 use graticule_node_runtime::world::{Net, World};
-use graticule_node_state::NodeState;
 use graticule_node_waf_core::{EngineQueue, Tally};
+use tokio::sync::watch;
 
 use crate::{AffectedTenants, Firewall};
 
-pub(super) fn configure(firewall: &Firewall, net: Arc<dyn Net>, config: &NodeConfig, workers: usize) {
+pub fn configure(firewall: &Firewall, net: Arc<dyn Net>, config: &NodeConfig, workers: usize) {
     let requests_max = config.waf.requests_max.map_or(workers, usize::from);
     let queue =
         EngineQueue::new(config.waf.engines.iter().copied(), requests_max, config.waf.queue_max.into());
     firewall.configure(net, queue, Tally::new(config.metrics.tenants_max as usize));
 }
 
-/// Keeps [`Firewall::affected`] current. Never ends.
-pub(super) async fn run(shared: Arc<NodeState>, world: World, background: Arc<Background>) {
-    let firewall = &shared.firewall;
+/// Keeps [`Firewall::affected`] current for the `newest` snapshot, which changes with `published`. Never ends.
+pub async fn run(
+    firewall: &Arc<Firewall>,
+    world: World,
+    background: Arc<Background>,
+    newest: impl Fn() -> Arc<Snapshot> + Clone + Send + 'static,
+    mut published: watch::Receiver<u64>,
+    on_change: impl Fn(),
+) {
     let watch = |address| task::spawn("firewall probes", Arc::clone(firewall).watch(world.clone(), address));
     let _probes: Vec<_> = firewall.engines().iter().map(|engine| watch(engine.address)).collect();
-    let mut published = shared.published();
     // The digest of the documents for which there is no engine.
     let mut known = None;
     loop {
-        let current = firewall.outage().map(|_| shared.snapshot().policy.digest);
+        let current = firewall.outage().map(|_| newest().policy.digest);
         if current != known {
             known = current;
-            let state = Arc::clone(&shared);
+            let firewall = Arc::clone(firewall);
+            let newest = newest.clone();
             let update = move || {
-                let new = current.map(|_| affected(&state.snapshot())).unwrap_or_default();
-                (**state.firewall.affected.load() != new)
-                    .then(|| state.firewall.affected.store(Arc::new(new)))
+                let new = current.map(|_| affected(&newest())).unwrap_or_default();
+                (**firewall.affected.load() != new).then(|| firewall.affected.store(Arc::new(new)))
             };
             if background.run(update).await.flatten().is_some() {
-                shared.republish();
+                on_change();
             }
         }
         tokio::select! {

@@ -8,6 +8,7 @@ mod in_place;
 mod stall_timer;
 pub mod task;
 pub mod ticker;
+pub mod turn_queue;
 pub mod world;
 
 pub use in_place::{boxed_in_place, pinned_in_place};

@@ -7,16 +7,15 @@ use std::task::{Poll, Waker};
 
 use graticule_node_base::shares::{Lane, ShareLimits};
 use graticule_node_base::turns::Turns;
-use graticule_node_routing::pool::Payer;
 use graticule_node_shared::Moment;
 
 #[derive(Debug)]
-pub(crate) struct TurnQueue(RefCell<State>);
+pub struct TurnQueue<T>(RefCell<State<T>>);
 
 #[derive(Debug)]
-struct State {
+struct State<T> {
     /// Its jobs are the numbers of tickets. All are due at once, so it needs no clock.
-    turns: Turns<Payer, u64>,
+    turns: Turns<T, u64>,
     /// The tickets without a permit.
     waiting: BTreeMap<u64, Waker>,
     tickets_issued: u64,
@@ -24,19 +23,19 @@ struct State {
 
 /// A place in the queue, and later a permit. Dropping it gives up either.
 #[derive(Debug)]
-pub(crate) struct Turn<'q> {
-    queue: &'q TurnQueue,
-    lane: Lane<Payer>,
+pub struct Turn<'q, T: Ord + Clone> {
+    queue: &'q TurnQueue<T>,
+    lane: Lane<T>,
     ticket: u64,
 }
 
-impl TurnQueue {
-    pub(crate) fn new(limits: ShareLimits) -> Self {
+impl<T: Ord + Clone> TurnQueue<T> {
+    pub fn new(limits: ShareLimits) -> Self {
         Self(RefCell::new(State { turns: Turns::new(limits), waiting: BTreeMap::new(), tickets_issued: 0 }))
     }
 
     /// Waits for a permit.
-    pub(crate) async fn turn(&self, lane: Lane<Payer>) -> Turn<'_> {
+    pub async fn turn(&self, lane: Lane<T>) -> Turn<'_, T> {
         let ticket = self.0.borrow_mut().enter(&lane);
         let turn = Turn { queue: self, lane, ticket };
         poll_fn(|cx| {
@@ -50,8 +49,8 @@ impl TurnQueue {
     }
 }
 
-impl State {
-    fn enter(&mut self, lane: &Lane<Payer>) -> u64 {
+impl<T: Ord + Clone> State<T> {
+    fn enter(&mut self, lane: &Lane<T>) -> u64 {
         self.tickets_issued += 1;
         self.waiting.insert(self.tickets_issued, Waker::noop().clone());
         self.turns.push(lane, Moment::default(), self.tickets_issued);
@@ -68,7 +67,7 @@ impl State {
     }
 }
 
-impl Drop for Turn<'_> {
+impl<T: Ord + Clone> Drop for Turn<'_, T> {
     fn drop(&mut self) {
         let mut state = self.queue.0.borrow_mut();
         if state.waiting.remove(&self.ticket).is_some() {
@@ -86,8 +85,8 @@ mod tests {
 
     use super::*;
 
-    fn lane(tenant: &str) -> Lane<Payer> {
-        Lane::of(tenant.parse().ok())
+    fn lane(tenant: &str) -> Lane<&str> {
+        Lane::of(tenant)
     }
 
     #[test]

@@ -22,6 +22,7 @@ use graticule_node_shared::Moment;
 use rand::rngs::SmallRng;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+mod aliases;
 mod clock;
 mod datagrams;
 mod disk;
@@ -31,6 +32,7 @@ mod random;
 mod supervisor;
 mod write_timeout;
 
+pub use aliases::follow_aliases;
 pub use datagrams::{Datagram, DatagramSocket};
 pub use net::InheritedSockets;
 pub use supervisor::{Supervisor, SupervisorNotification};

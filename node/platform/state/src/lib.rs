@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use graticule_node_cache::ResponseCache;
 use graticule_node_http::frame_meter::FloodCounts;
 use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
 use graticule_node_models::ModelState;
@@ -20,19 +21,20 @@ mod accounting;
 mod capacity;
 mod documents_in_use;
 mod drain_control;
+pub mod fair_queue;
 mod fleet_time;
 mod issuer_keys;
 mod lease_control;
 mod liveness;
-mod name_server;
 mod peer_reports;
 mod quota_control;
 mod reloads;
 mod request_tails;
-mod response_cache;
 mod revocations;
 mod rule_confirmations;
 mod span_sender;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 
 pub use access_log_buffer::{AccessLogBuffer, LogMessage};
 pub use accounting::{Accounting, UsageQueue};
@@ -43,15 +45,13 @@ pub use fleet_time::FleetTime;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
-pub use name_server::NameServer;
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
 pub use request_tails::{RequestTails, TailReader, TailRecord};
-pub use response_cache::{FetchSignal, ResponseCache};
 pub use revocations::{DisconnectOrder, Disconnection, Revocations};
 pub use rule_confirmations::RuleConfirmations;
-pub use span_sender::{Span, SpanCounts, SpanSender, parent_span};
+pub use span_sender::{SpanCounts, SpanSender, parent_span};
 
 /// The state that all runtimes of a node share: a snapshot, atomics and bounded queues.
 #[derive(Debug)]
@@ -84,7 +84,6 @@ pub struct NodeState {
     pub quotas: QuotaControl,
     pub time: FleetTime,
     pub issuers: IssuerKeys,
-    pub name_server: NameServer,
     pub cache: ResponseCache,
     pub models: ModelState,
     pub firewall: Arc<Firewall>,
@@ -168,7 +167,6 @@ impl NodeState {
             quotas: QuotaControl::default(),
             time: FleetTime::default(),
             issuers: IssuerKeys::default(),
-            name_server: NameServer::default(),
             cache: ResponseCache::default(),
             models: ModelState::default(),
             firewall: Arc::default(),

@@ -3,21 +3,27 @@
 //! Callers open the connection, because each has its own rules for where it may lead. They also set the deadline.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
 use graticule_node_runtime::executor::LocalExecutor;
 use graticule_node_runtime::task::{self, Task};
-use graticule_node_runtime::world::Stream;
+use graticule_node_runtime::world::{Net, Stream, World};
 use http::{HeaderMap, Response, StatusCode, Version, request};
 use http_body_util::{BodyExt, Collected, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{InvalidDnsNameError, ServerName};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+
+use crate::identity::{CertificateVerifier, Roots, WallClock};
 
 /// Why a request got no complete response.
 #[derive(Debug, thiserror::Error)]
@@ -100,6 +106,35 @@ impl HttpResponse {
         }
     }
 }
+
+/// Connects to the first address that accepts a connection.
+pub async fn connect_to_any(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Stream, BodyError> {
+    let (last, others) = addresses.split_last().ok_or(NO_ADDRESS)?;
+    for address in others.iter().take(OTHER_ADDRESSES_MAX) {
+        if let Ok(Ok(stream)) = timeout(CONNECT_TIMEOUT, net.connect(*address)).await {
+            return Ok(stream);
+        }
+    }
+    Ok(net.connect(*last).await?)
+}
+
+/// Returns the settings of a client that trusts the `listed` certificates, or the public authorities if there are none.
+pub fn tls_config(world: &World, listed: &[Vec<u8>]) -> Result<Arc<ClientConfig>, rustls::Error> {
+    let roots = if listed.is_empty() { Roots::public() } else { Roots::of_listed(listed) };
+    let clock = WallClock(Arc::clone(&world.clock));
+    let config = ClientConfig::builder_with_details(Arc::new(aws_lc_rs::default_provider()), Arc::new(clock))
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(CertificateVerifier::new(roots)))
+        .with_no_client_auth();
+    Ok(Arc::new(config))
+}
+
+/// The error for a name that resolves to nothing.
+pub const NO_ADDRESS: &str = "its name has no address";
+/// How long connecting to an address may take if there is another one to try.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const OTHER_ADDRESSES_MAX: usize = 6;
 
 #[cfg(test)]
 mod tests {

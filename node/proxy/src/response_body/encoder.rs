@@ -8,7 +8,7 @@ use flate2::write::GzEncoder;
 use graticule_node_policy::policy::Encoding;
 
 /// Compresses one body into a buffer.
-pub struct Encoder(Library);
+pub(super) struct Encoder(Library);
 
 enum Library {
     Zstd(zstd::Encoder<'static, Vec<u8>>),
@@ -18,7 +18,7 @@ enum Library {
 
 impl Encoder {
     /// Creates an encoder. It needs less memory for a short body whose length is known.
-    pub fn new(encoding: Encoding, body_bytes: Option<u64>) -> io::Result<Self> {
+    pub(super) fn new(encoding: Encoding, body_bytes: Option<u64>) -> io::Result<Self> {
         Ok(Self(match encoding {
             Encoding::Zstd => {
                 let mut encoder = zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
@@ -36,7 +36,7 @@ impl Encoder {
     }
 
     /// Compresses `data`. Some of the output may be held back.
-    pub fn write(&mut self, data: &[u8]) -> io::Result<()> {
+    pub(super) fn write(&mut self, data: &[u8]) -> io::Result<()> {
         match &mut self.0 {
             Library::Zstd(encoder) => encoder.write_all(data),
             Library::Brotli(encoder) => encoder.write_all(data),
@@ -45,7 +45,7 @@ impl Encoder {
     }
 
     /// Produces the output that a decoder needs for all data so far.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(super) fn flush(&mut self) -> io::Result<()> {
         match &mut self.0 {
             Library::Zstd(encoder) => encoder.flush(),
             Library::Brotli(encoder) => encoder.flush(),
@@ -54,7 +54,7 @@ impl Encoder {
     }
 
     /// Takes the output that has been produced.
-    pub fn take_output(&mut self) -> Bytes {
+    pub(super) fn take_output(&mut self) -> Bytes {
         Bytes::from(std::mem::take(match &mut self.0 {
             Library::Zstd(encoder) => encoder.get_mut(),
             Library::Brotli(encoder) => encoder.get_mut(),
@@ -63,7 +63,7 @@ impl Encoder {
     }
 
     /// Ends the stream, and returns the rest of the output.
-    pub fn finish(self) -> io::Result<Bytes> {
+    pub(super) fn finish(self) -> io::Result<Bytes> {
         let output = match self.0 {
             Library::Zstd(encoder) => encoder.finish(),
             Library::Brotli(encoder) => encoder.finish(),

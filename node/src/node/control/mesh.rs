@@ -110,7 +110,7 @@ pub(super) fn settings(NodeConfig { mesh, ingress, .. }: &NodeConfig, seeds: Vec
         } else {
             NAME_SERVER_TUNNELS_PER_REGION_MAX
         },
-        public: ingress.public.clone(),
+        leaders: graticule_node_acme::leaders,
     }
 }
 

@@ -26,6 +26,7 @@ pub(super) fn metrics(setup: &ControlSetup, fleet: &FleetState, polls: Arc<Polls
     let resources = &setup.resources;
     Arc::new(Metrics::new(MetricsSources {
         acme: resources.acme.clone(),
+        name_server: Arc::clone(&resources.name_server),
         shared: Arc::clone(&resources.shared),
         view: fleet.view.clone(),
         tunnels: fleet.tracking.tunnels(),
@@ -105,5 +106,6 @@ pub(super) fn admin_state(
         history: fleet.history.clone(),
         tenant_publisher,
         acme: setup.resources.acme.clone(),
+        name_server: Arc::clone(&setup.resources.name_server),
     })
 }

@@ -70,7 +70,9 @@ fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<Cl
 }
 
 /// Returns `None` if the node is no name server. Fails if another process uses one of the addresses.
-fn dns_settings(Resources { world, config, .. }: &Resources) -> Result<Option<DnsSettings>, StartError> {
+fn dns_settings(
+    Resources { world, config, name_server, .. }: &Resources,
+) -> Result<Option<DnsSettings>, StartError> {
     let addresses = config.ingress.dns.clone();
     for &address in &addresses {
         drop(worker::listen(world, address, false)?);
@@ -78,6 +80,7 @@ fn dns_settings(Resources { world, config, .. }: &Resources) -> Result<Option<Dn
     }
     let limits = config.ingress.limits;
     Ok((!addresses.is_empty()).then(|| DnsSettings {
+        state: Arc::clone(name_server),
         addresses,
         limiter: Arc::new(RateLimiter::new(
             limits.dns_responses_per_second_max,

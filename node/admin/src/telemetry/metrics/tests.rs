@@ -29,6 +29,7 @@ async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
     let (shared, _) = NodeState::new(snapshot, 1);
     Metrics::new(MetricsSources {
         acme: None,
+        name_server: Arc::default(),
         shared: Arc::new(shared),
         view: watch::channel(Arc::default()).1,
         tunnels: watch::channel(Arc::default()).1,

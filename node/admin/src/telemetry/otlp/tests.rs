@@ -55,6 +55,7 @@ async fn metrics() -> Arc<Metrics> {
     let (shared, _) = NodeState::new(snapshot(policy, ("node-1", "eu"), &[]), 1);
     Arc::new(Metrics::new(MetricsSources {
         acme: None,
+        name_server: Arc::default(),
         shared: Arc::new(shared),
         view: watch::channel(Arc::default()).1,
         tunnels: watch::channel(Arc::default()).1,

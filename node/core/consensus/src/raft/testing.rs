@@ -3,7 +3,7 @@
 use crate::raft::{Save, SavedLog};
 
 /// Makes a change on a disk, like a caller of a replica must.
-pub fn save(disk: &mut SavedLog, save: Save) {
+pub(crate) fn save(disk: &mut SavedLog, save: Save) {
     if let Some(ballot) = save.ballot {
         disk.ballot = ballot;
     }
@@ -22,10 +22,10 @@ pub fn save(disk: &mut SavedLog, save: Save) {
 
 /// A small generator of random numbers for tests.
 #[derive(Debug)]
-pub struct Random(pub u64);
+pub(crate) struct Random(pub u64);
 
 impl Random {
-    pub fn draw(&mut self) -> u64 {
+    pub(crate) fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -33,12 +33,12 @@ impl Random {
     }
 
     /// Returns a number below `end`.
-    pub fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn below(&mut self, end: usize) -> usize {
         (self.draw() % end as u64) as usize
     }
 
     /// Returns `true` with a probability of `per_mille` in a thousand.
-    pub fn with(&mut self, per_mille: usize) -> bool {
+    pub(crate) fn with(&mut self, per_mille: usize) -> bool {
         self.below(1_000) < per_mille
     }
 }

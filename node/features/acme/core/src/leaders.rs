@@ -36,6 +36,10 @@ impl Leaders {
         self.0.get(region).map(|leader| &leader.node)
     }
 
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeName> {
+        self.0.values().map(|leader| &leader.node)
+    }
+
     /// Returns the node that orders the certificates of a host.
     pub fn orderer(&self, host: &Host) -> Option<&NodeName> {
         let receiving = host.regions.iter().filter_map(|region| self.0.get(region));

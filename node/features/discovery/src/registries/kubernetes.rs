@@ -23,7 +23,7 @@ use crate::client::{Client, QUERY_TIMEOUT, QueryError, WATCH_GRACE, read_body};
 use crate::context::{Discovery, NAMESPACES_MAX};
 
 /// A running watch, which ends when this is dropped.
-pub(super) struct Watch {
+pub(crate) struct Watch {
     scope: Rc<Scope>,
     _tasks: [Task; 2],
 }
@@ -36,7 +36,7 @@ struct Scope {
 }
 
 impl Watch {
-    pub(super) fn start(discovery: Rc<Discovery>, namespace: Option<Box<str>>) -> Self {
+    pub(crate) fn start(discovery: Rc<Discovery>, namespace: Option<Box<str>>) -> Self {
         let scope =
             Rc::new(Scope { discovery, namespace, mirror: RefCell::default(), changed: Notify::new() });
         let tasks = [
@@ -46,12 +46,12 @@ impl Watch {
         Self { scope, _tasks: tasks }
     }
 
-    pub(super) fn add(&self, service: Arc<Service>) {
+    pub(crate) fn add(&self, service: Arc<Service>) {
         self.scope.update(|mirror| mirror.add(service));
     }
 
     /// Returns whether other services need the watch.
-    pub(super) fn remove(&self, service: &Service) -> bool {
+    pub(crate) fn remove(&self, service: &Service) -> bool {
         self.scope.update(|mirror| mirror.remove(service))
     }
 }

@@ -28,23 +28,23 @@ pub(crate) enum Delivery {
 }
 
 impl Exchange {
-    pub(super) fn is_stream(&self) -> bool {
+    pub(crate) fn is_stream(&self) -> bool {
         matches!(self.delivery, Delivery::Stream { .. })
     }
 
-    pub(super) fn includes_usage(&self) -> bool {
+    pub(crate) fn includes_usage(&self) -> bool {
         self.delivery == Delivery::Stream { includes_usage: true }
     }
 
-    pub(super) fn is_translated(&self) -> bool {
+    pub(crate) fn is_translated(&self) -> bool {
         self.client != self.provider
     }
 }
 
-pub(super) fn malformed() -> ApiError {
+pub(crate) fn malformed() -> ApiError {
     ApiError::bad_gateway("The provider's response is not in the expected format.")
 }
 
-pub(super) fn incomplete() -> ApiError {
+pub(crate) fn incomplete() -> ApiError {
     ApiError::bad_gateway("The provider's response ended before it was complete.")
 }

@@ -6,8 +6,11 @@
 
 mod endpoint;
 mod error;
+mod exchange;
 mod failover;
+mod formats;
 mod json;
+mod meter;
 mod redaction;
 mod request;
 mod response;

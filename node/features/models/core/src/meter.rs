@@ -5,7 +5,7 @@ use graticule_node_base::model::{ModelApi, Tokens};
 use crate::json::{Json, Object};
 
 #[derive(Clone, Default)]
-pub(super) struct Meter {
+pub(crate) struct Meter {
     uncached_input: u64,
     cached_input: u64,
     cache_write: u64,
@@ -19,7 +19,7 @@ pub(super) struct Meter {
 
 impl Meter {
     /// Reads a `usage` object. Counts are cumulative, and later reports may omit some.
-    pub(super) fn report(&mut self, api: ModelApi, usage: Json<'_>) {
+    pub(crate) fn report(&mut self, api: ModelApi, usage: Json<'_>) {
         let Some(usage) = usage.as_object() else { return };
         let count = |key| usage.get(key).as_u64();
         let output = match api {
@@ -51,18 +51,18 @@ impl Meter {
     }
 
     /// Overrides whether the last report covers all output.
-    pub(super) fn set_current(&mut self, is_current: bool) {
+    pub(crate) fn set_current(&mut self, is_current: bool) {
         self.is_current = is_current;
     }
 
     /// Notes the output in a message, a block, or a delta of one.
-    pub(super) fn observe(&mut self, piece: &Object<'_>) {
+    pub(crate) fn observe(&mut self, piece: &Object<'_>) {
         let calls =
             piece.get("tool_calls").objects().map(|call| output_bytes(&call.get("function").members()));
         self.observe_bytes(output_bytes(piece) + calls.sum::<usize>());
     }
 
-    pub(super) fn observe_bytes(&mut self, bytes: usize) {
+    pub(crate) fn observe_bytes(&mut self, bytes: usize) {
         if bytes > 0 {
             self.output_bytes += bytes as u64;
             self.pieces += 1;
@@ -70,15 +70,15 @@ impl Meter {
         }
     }
 
-    pub(super) fn has_output(&self) -> bool {
+    pub(crate) fn has_output(&self) -> bool {
         self.pieces > 0
     }
 
-    pub(super) fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         self.is_current
     }
 
-    pub(super) fn tokens(&self, estimated_input: u64) -> Tokens {
+    pub(crate) fn tokens(&self, estimated_input: u64) -> Tokens {
         let input = self.uncached_input.saturating_add(self.cached_input).saturating_add(self.cache_write);
         let has_output_count = self.is_current && (self.output > 0 || !self.has_output());
         let estimated_output = self.output_bytes.div_ceil(4).max(self.pieces).max(self.output);

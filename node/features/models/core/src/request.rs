@@ -1,9 +1,7 @@
 //! A client's request, and what each target gets of it.
 
-mod conversation;
 mod fields;
 mod inspection;
-mod translation;
 
 use std::time::Duration;
 
@@ -14,8 +12,10 @@ use graticule_node_base::template::Template;
 pub use self::fields::permitted_betas;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
+use crate::exchange::{Delivery, Exchange};
+use crate::formats::anthropic;
 use crate::json::{Array, MEMBERS_MAX, Object, ObjectWriter, Quoted};
-use crate::response::{Delivery, Exchange, ResponseReader};
+use crate::response::ResponseReader;
 
 /// A request that may be sent to providers. It lacks `Debug`, so that prompts cannot be logged.
 pub struct ModelRequest<'a> {
@@ -140,7 +140,7 @@ impl<'a> ModelRequest<'a> {
             (self.endpoint, self.edit(&fields, target))
         } else if self.endpoint == Endpoint::ChatCompletions {
             let limit = self.output_limit(target.output_tokens_max).unwrap_or(DEFAULT_OUTPUT_TOKENS);
-            (Endpoint::Messages, translation::to_messages(&fields)?.with("max_tokens", limit))
+            (Endpoint::Messages, anthropic::request::to_messages(&fields)?.with("max_tokens", limit))
         } else {
             let predicate = format!("has no provider that serves {}", self.endpoint.path());
             return Err(ApiError::unsupported("model", &predicate));

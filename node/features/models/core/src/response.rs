@@ -1,10 +1,7 @@
 //! Turns the body of a provider's 2xx response into that of the client's.
 
-mod exchange;
-mod meter;
 pub(crate) mod replay;
 mod stream;
-mod translation;
 mod whole;
 
 use graticule_node_base::model::Tokens;
@@ -14,7 +11,7 @@ use crate::error::ApiError;
 use crate::meter::Meter;
 use crate::sse::Decoder;
 
-pub(crate) use crate::exchange::{Delivery, Exchange};
+use crate::exchange::{self, Exchange};
 
 /// Reads one response. How the body is split affects neither the output nor the tokens.
 ///

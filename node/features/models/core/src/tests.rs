@@ -7,13 +7,15 @@ mod responses;
 use std::time::Duration;
 
 use graticule_node_base::model::ModelApi::{Anthropic, OpenAi};
+use graticule_node_base::model::{ModelApi, Tokens};
+use graticule_node_base::template::Template;
 use serde_json::{Value, json};
 
 use crate::Endpoint::{ChatCompletions, Embeddings, Messages, Responses};
 use crate::*;
 
 fn example(name: &str) -> String {
-    std::fs::read_to_string(format!("{}/../../../tests/fuzz/seeds/{name}", env!("CARGO_MANIFEST_DIR")))
+    std::fs::read_to_string(format!("{}/../../../../tests/fuzz/seeds/{name}", env!("CARGO_MANIFEST_DIR")))
         .unwrap()
 }
 

@@ -1,11 +1,11 @@
-//! Follows the CNAME records of customers.
+//! Follows chains of CNAME records.
 
 use std::io;
 
-use crate::world::{NameRecord, Names};
+use super::{NameRecord, Names};
 
 /// Follows a chain of CNAME records until `recognize` accepts a target. Returns `None` if the chain ends before.
-pub(crate) async fn follow_aliases<T>(
+pub async fn follow_aliases<T>(
     names: &dyn Names,
     mut name: String,
     recognize: impl Fn(&str) -> Option<T>,

@@ -4,7 +4,7 @@ use super::replay;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::exchange::{Delivery, Exchange, malformed};
-use crate::formats::anthropic::response as translation;
+use crate::formats::anthropic;
 use crate::json::Object;
 use crate::meter::Meter;
 
@@ -22,7 +22,7 @@ pub(super) fn read(
     }
     measure(&response, exchange.provider, meter)?;
     if exchange.is_translated() {
-        let body = translation::completion(&response, exchange, meter);
+        let body = anthropic::response::completion(&response, exchange, meter);
         deliver(&body, &Object::parse(&body).map_err(|_| malformed())?, exchange, out)
     } else {
         deliver(body, &response, exchange, out)
@@ -67,7 +67,8 @@ fn deliver(
         Delivery::Output => {
             let message =
                 response.get("choices").objects().next().ok_or_else(malformed)?.get("message").members();
-            let text = translation::escaped_text(message.get("content").or(message.get("refusal").raw()));
+            let text =
+                anthropic::response::escaped_text(message.get("content").or(message.get("refusal").raw()));
             out.extend_from_slice(format!(r#"{{"output":"{text}"}}"#).as_bytes());
         }
     }

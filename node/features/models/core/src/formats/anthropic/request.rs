@@ -5,7 +5,7 @@ use crate::error::ApiError;
 use crate::json::{Array, Json, Object, ObjectWriter};
 
 /// Returns the request without `model` and `max_tokens`, or names a parameter that it cannot express.
-pub(super) fn to_messages(fields: &Object<'_>) -> Result<ObjectWriter, ApiError> {
+pub(crate) fn to_messages(fields: &Object<'_>) -> Result<ObjectWriter, ApiError> {
     let mut body = Conversation::read(fields.get("messages"))?.into_body();
     let mut output_config = ObjectWriter::new();
     for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {

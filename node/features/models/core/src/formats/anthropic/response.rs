@@ -9,7 +9,7 @@ use crate::meter::Meter;
 use crate::sse::{DONE, write_event};
 
 /// Translates a whole message, which `meter` has read.
-pub(super) fn completion(message: &Object<'_>, exchange: &Exchange, meter: &Meter) -> String {
+pub(crate) fn completion(message: &Object<'_>, exchange: &Exchange, meter: &Meter) -> String {
     let text = escaped_text(message.get("content"));
     let tool_uses = message.get("content").objects().filter(|block| block.kind() == "tool_use");
     let calls: Vec<_> = tool_uses.map(|block| tool_call(&block, block.get("input").or("{}").raw())).collect();
@@ -31,14 +31,14 @@ pub(super) fn completion(message: &Object<'_>, exchange: &Exchange, meter: &Mete
 }
 
 /// Joins the text of `content`, a string or blocks, for use between the quotes of a JSON string.
-pub(super) fn escaped_text(content: Json<'_>) -> String {
+pub(crate) fn escaped_text(content: Json<'_>) -> String {
     let blocks = content.objects().filter(|block| block.kind() == "text");
     blocks.map(|block| block.get("text").escaped()).chain([content.escaped()]).collect()
 }
 
 /// Translates the events of one message.
 #[derive(Default)]
-pub(super) struct ChunkWriter {
+pub(crate) struct ChunkWriter {
     /// The members that every chunk repeats.
     head: String,
     /// Chunks number the tool calls, while events number all blocks.
@@ -52,7 +52,7 @@ struct Call {
 }
 
 impl ChunkWriter {
-    pub(super) fn translate(
+    pub(crate) fn translate(
         &mut self,
         kind: &str,
         event: &Object<'_>,
