@@ -67,11 +67,11 @@ run_ignored_tests() { # FILTER CARGO-OPTION...
     at_least_one_test cargo test --locked --workspace "${@:2}" -- --ignored --nocapture "$1"
 }
 
-release_commit() { # VERSION; the previous release has no version of its own, and goes by its commit
+release_commit() { # VERSION
     case "$1" in
     0.1.0) echo 167e1f37ef11192cc3546166cbe916a00a05bccf ;;
     0.2.0) echo 7e899999f31b034d59814a8b8fac7b26f4460151 ;;
-    66af195c) echo 66af195ca20a4297ba5665ea2302cf2fab0fe954 ;;
+    0.3.0) echo 66af195ca20a4297ba5665ea2302cf2fab0fe954 ;;
     *) fail "unknown release $1" ;;
     esac
 }

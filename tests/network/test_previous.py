@@ -1,4 +1,4 @@
-"""Nodes of the previous release, commit 66af195c, work beside new ones, and take no part in detours."""
+"""Nodes of the previous release, 0.3.0, work beside new ones, and take no part in detours."""
 
 import shutil
 import unittest

@@ -1,7 +1,7 @@
 //! Tests that the public interface of each release still exists: commands and flags, the admin API,
 //! metrics and their labels, the JSON output of commands, and the keys of documents.
 //!
-//! `tests/released` lists the interface of each release, by version or commit. Refusal reasons and fields
+//! `tests/released` lists the interface of each release. Refusal reasons and fields
 //! of the access log are listed beside their tables in `node/core/*`, and the output of `graticule demo --json` is
 //! tested in `demo.rs`.
 
@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-const RELEASES: [&str; 2] = ["0.1.0", "66af195c"];
+const RELEASES: [&str; 2] = ["0.1.0", "0.3.0"];
 
 #[test]
 fn released_interface_still_exists() {

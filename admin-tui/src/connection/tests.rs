@@ -8,7 +8,7 @@ use graticule_node_api::List;
 
 use super::*;
 
-const HEALTH: &str = r#"{"node":"eu-1","region":"eu","software":"0.2.0"}"#;
+const HEALTH: &str = r#"{"node":"eu-1","region":"eu","software":"0.4.0"}"#;
 const UPDATE: &str = "id: nodes:1-7\nevent: nodes\ndata: {\"complete\":true,\"items\":{},\"removed\":[]}\n\n";
 
 /// Serves a connection with fixed responses, and records the requested paths. Event streams end after

@@ -48,7 +48,7 @@ fn answer(answer: Answer) -> Event {
 }
 
 fn health() -> Event {
-    answer(Answer::Health(read(json!({"node": "eu-central-1", "region": "eu-central", "software": "0.2.0"}))))
+    answer(Answer::Health(read(json!({"node": "eu-central-1", "region": "eu-central", "software": "0.4.0"}))))
 }
 
 /// Returns a complete update of a list.
@@ -248,7 +248,7 @@ fn node(name: &str, region: &str, state: &str, digest: &str) -> Value {
     json!({
         "name": name, "region": region, "state": state, "alive": state != "dead", "this": name == "eu-central-1",
         "draining": state == "draining", "generation": 1, "http": null, "https": null, "mesh": "192.0.2.1:7400",
-        "workers": 8, "software": "0.2.0", "fleet_version": 3, "policy_digest": digest, "documents_refused": 0,
+        "workers": 8, "software": "0.4.0", "fleet_version": 3, "policy_digest": digest, "documents_refused": 0,
         "refused": [],
     })
 }

@@ -2,6 +2,6 @@ apiVersion: v2
 name: graticule
 description: One region of a Graticule gateway mesh
 type: application
-version: 0.2.0
-appVersion: "0.2.0"
+version: 0.4.0
+appVersion: "0.4.0"
 kubeVersion: ">=1.27.0-0"
