@@ -1,0 +1,27 @@
+# Looks for dependencies that are vulnerable or yanked. Advisories appear without a commit, so it also runs every week.
+name: Advisories
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+    paths: [Cargo.lock, deny.toml]
+  schedule:
+    - cron: "17 5 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/dependencies advisories
