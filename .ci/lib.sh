@@ -76,15 +76,29 @@ release_commit() { # VERSION
     esac
 }
 
-use_debian_package() { # COMMAND [PACKAGE]
+# Steps run side by side, and must neither compete for a package manager nor find a program that is half installed.
+# The descriptor is closed for the command, so that a server that a package starts does not keep the lock.
+one_at_a_time() { # COMMAND...
+    mkdir -p "$cache"
+    { flock 7 && "$@" 7>&-; } 7>>"$cache/install.lock"
+}
+
+use_debian_package() { one_at_a_time install_debian_package "$@"; } # COMMAND [PACKAGE]
+
+install_debian_package() {
     has "$1" && return
     has apt-get || return
     local apt=(apt-get) install=(install --yes --no-install-recommends "${2:-$1}")
-    [ "$(id -u)" = 0 ] || apt=(sudo apt-get)
+    if [ "$(id -u)" != 0 ]; then
+        # A step in the second lane would wait for a password that nobody can enter.
+        if [ -t 0 ]; then apt=(sudo apt-get); else apt=(sudo --non-interactive apt-get); fi
+    fi
     "${apt[@]}" "${install[@]}" >/dev/null 2>&1 || { quietly "${apt[@]}" update && quietly "${apt[@]}" "${install[@]}"; }
 }
 
-use_conda_package() { # NAME VERSION; installs into $tools/NAME-VERSION
+use_conda_package() { one_at_a_time install_conda_package "$@"; } # NAME VERSION; installs into $tools/NAME-VERSION
+
+install_conda_package() {
     local prefix="$tools/$1-$2"
     [ -e "$prefix/installed" ] && return
     has micromamba && rm -rf "$prefix" &&

@@ -18,26 +18,36 @@ main() {
 
     if [ "${#selected[@]}" -gt 0 ]; then
         every_step
-        return
+    else
+        first_steps
+        start_job background in_background
+        busy_steps
+        start_job lane portless_steps
+        loopback_steps
+        join_job lane
+        load_steps
+        join_job background
+        last_steps
     fi
-    first_steps
-    start_background
-    foreground_steps
-    echo "ci: waiting for the steps in the background"
-    join_background
-    last_steps
-    [ -z "$all" ] || rm -rf "$cache/progress"
+    ! has_failed || exit 1
+    ! is_resumable || rm -rf "$cache/progress"
 }
 
-every_step() { first_steps; background_steps; foreground_steps; last_steps; }
+every_step() { first_steps; background_steps; busy_steps; loopback_steps; portless_steps; load_steps; last_steps; }
 
 parse_arguments() {
-    all="" fuzz_seconds="" listing="" background="" selected=()
+    all="" keep_going="" fuzz_seconds="" listing="" job="" selected=()
+    declare -gA running_jobs=()
     local argument
     for argument; do
         case "$argument" in
         --all) all=1 ;;
-        --list) listing=1 every_step && exit ;;
+        --keep-going) keep_going=1 ;;
+        --list)
+            listing=1 every_step
+            check_inputs
+            exit
+            ;;
         -h | --help) sed -n '2,/^set /s/^# \?//p' .ci/run && exit ;;
         *[!0-9]* | "")
             grep -qxF -- "$argument" <<<"$(listing=1 every_step | cut -d ' ' -f 1)" ||
@@ -98,7 +108,11 @@ check_inputs() {
     local name inputs input status=0
     while read -r name inputs; do
         for input in $inputs; do
-            git cat-file -e "$tree:$input" 2>/dev/null || { echo "ci: $input does not exist; update the inputs of $name in .ci/run" >&2 && status=2; }
+            [ "$input" != "$interface" ] || continue
+            # Git leaves a directory behind if it has ignored files.
+            [ ! -e "$input" ] || [ -z "$(git ls-files --cached --others --exclude-standard -- "$input")" ] || continue
+            echo "ci: $input does not exist; update the inputs of $name in .ci/run" >&2
+            status=2
         done
     done < <(listing=1 every_step | sed -n 's/ when these change://p')
     return "$status"
@@ -113,57 +127,100 @@ only_with_all() { # NAME COMMAND...
     if [ -n "$all" ] || [ "${#selected[@]}" -gt 0 ]; then run_step "$@"; else record "$1" "skipped: needs --all"; fi
 }
 
-# Runs a step unless it has passed with the same command, script, compiler and inputs.
+# Runs a step unless it has passed with the same command, script, compiler and inputs. The record of a step that has passed
+# contains the lines of the interface that it may rely on.
 on_change() { # NAME 'INPUT...' COMMAND...
     is_selected "$1" "when these change: $2" || return 0
-    local name="$1" inputs hashes passed
-    read -ra inputs <<<"$2 .ci/lib.sh"
+    stop_after_failure
+    local name="$1" inputs hashes passed lines=/dev/null
+    read -ra inputs <<<"${2/"$interface"/} .ci/lib.sh"
+    if [[ "$2" = *"$interface"* ]]; then
+        lines="$scratch/interface"
+        if ! list_interface "$lines"; then
+            record "$name" "FAILED in .ci/interface"
+            stop_after_failure
+            return
+        fi
+    fi
     shift 2
     [[ "$1" != .ci/* ]] || inputs+=("$1")
     hashes="$(git ls-tree -r "$tree" -- "${inputs[@]}")"
-    passed="$cache/passed/$name-$(sha256sum <<<"$* $(rustc --version) ${PROVIDER_MIRROR:-} $hashes" | cut -c 1-32)"
-    if [ -z "$all" ] && [ -e "$passed" ]; then
+    passed="$cache/passed/$name-$(sha256sum <<<"$* $(rustc --version) ${PROVIDER_MIRROR:-} ${lines##*/} $hashes" | cut -c 1-32)"
+    if [ -z "$all" ] && [ -e "$passed" ] && has_all_lines "$lines" "$passed"; then
         record "$name" "skipped: inputs unchanged"
         return
     fi
     is_resumed "$name" || rm -f "$passed"
     run_step "$name" "$@"
-    [ "$result" != passed ] || touch "$passed"
+    [ "$result" = passed ] || return 0
+    # A record that an interruption has cut short would hide changes.
+    cat "$lines" >"$passed.new"
+    mv "$passed.new" "$passed"
+}
+
+# Writes the file once in a run. Both lanes may get here at the same time.
+list_interface() { # FILE
+    local draft="$1.$BASHPID"
+    [ -e "$1" ] || { isolated .ci/interface >"$draft" && mv "$draft" "$1"; }
+}
+
+has_all_lines() { # FILE EARLIER-FILE
+    local status=0
+    grep --quiet --invert-match --line-regexp --fixed-strings --file "$1" "$2" || status=$?
+    [ "$status" = 1 ]
 }
 
 # Returns whether the command line includes a step. With --list, prints the step instead.
 is_selected() { # NAME WHEN
-    [ -z "$listing" ] || { printf '%-16s %s\n' "$1" "$2" && return 1; }
+    [ -z "$listing" ] || { printf '%-20s %s\n' "$1" "$2" && return 1; }
     [ "${#selected[@]}" = 0 ] || [[ " ${selected[*]} " = *" $1 "* ]]
 }
 
 is_resumable() { [ -n "$all" ] && [ "${#selected[@]}" = 0 ]; }
 is_resumed() { is_resumable && [ -e "$progress/$1" ]; } # NAME
 
-# Sets $result, and exits if the step fails.
+has_failed() { grep -q '  FAILED ' "$scratch/results"; }
+
+# The step that has failed can be one of another job.
+stop_after_failure() { if [ -z "$keep_going" ] && has_failed; then exit 1; fi; }
+
+# Sets $result. Without --keep-going, exits if the step fails.
 run_step() { # NAME COMMAND...
     local name="$1" status wall user system TIMEFORMAT='%0R %0U %0S'
     shift
-    # The background has failed.
-    ! grep -q FAILED "$scratch/results" || exit 1
+    stop_after_failure
     if is_resumed "$name"; then
         record "$name" "skipped: done before resuming"
         return
     fi
-    echo "ci: $name"
+    echo "ci: $name${job:+ (its output follows when it ends)}"
     # In a condition such as `|| status=$?`, a step that is a function would continue after an error.
     set +e
-    { time isolated "$@" 2>&8; } 8>&2 2>"$scratch/$name.time"
+    if [ -n "$job" ]; then
+        { time isolated "$@" >"$scratch/$name.log" 2>&1; } 2>"$scratch/$name.time"
+    else
+        { time isolated "$@" 2>&8; } 8>&2 2>"$scratch/$name.time"
+    fi
     status=$?
     set -e
+    [ -z "$job" ] || print_log "$name"
     [ "$status" = 0 ] || rm -f "$progress/$name"
     read -r wall user system < <(tail -1 "$scratch/$name.time")
     case "$status" in
     0) record "$name" passed "$wall" $((user + system)) ;;
     "$SKIPPED") record "$name" "skipped: cannot run here" "$wall" $((user + system)) ;;
-    *) record "$name" "FAILED with status $status" "$wall" $((user + system)) && exit 1 ;;
+    *)
+        record "$name" "FAILED with status $status" "$wall" $((user + system))
+        stop_after_failure
+        ;;
     esac
     if [ "$status" = 0 ] && is_resumable; then mkdir -p "$progress" && touch "$progress/$name"; fi
+}
+
+# Each line names the step, because other steps write at the same time.
+print_log() { # NAME
+    awk -v name="$1" '{ print name " | " $0 }' "$scratch/$1.log"
+    rm "$scratch/$1.log"
 }
 
 # Descriptor 9 is closed, so that a process that survives its step does not hold the lock.
@@ -172,38 +229,62 @@ isolated() { (set -e; "$@") 8>&- 9>&-; } # COMMAND...
 record() { # NAME RESULT [SECONDS CPU-SECONDS]
     result="$2"
     echo "ci: $1 $2${3:+ ($3 s)}"
-    printf '%-16s %7s %7s  %s\n' "$1" "${3:--}" "${4:--}" "$2" >>"$scratch/results"
+    printf '%-20s %7s %7s  %s\n' "$1" "${3:--}" "${4:--}" "$2" >>"$scratch/results"
 }
 
-start_background() {
+# Runs a list of steps beside those that follow.
+start_job() { # NAME FUNCTION
     set -m # The job gets a process group, so that all of it can be stopped.
     {
         set +m
-        renice -n 19 -p "$BASHPID" >/dev/null
-        background_steps
-    } </dev/null >"$scratch/background" 2>&1 9>&- &
-    background=$!
+        job="$1"
+        "$2"
+    } </dev/null 9>&- &
+    running_jobs[$1]=$!
     set +m
 }
 
-join_background() {
+in_background() {
+    renice -n 19 -p "$BASHPID" >/dev/null
+    background_steps
+}
+
+join_job() { # NAME
     local status=0
-    wait "$background" || status=$?
-    background=""
-    cat "$scratch/background"
-    return "$status"
+    stop_after_failure
+    echo "ci: waiting for the $1"
+    wait "${running_jobs[$1]}" || status=$?
+    stop_after_failure
+    # No step has ended the job, so something else has, and steps have not run.
+    if [ "$status" != 0 ]; then
+        record "$1" "FAILED with status $status"
+        stop_job "${running_jobs[$1]}"
+    fi
+    unset "running_jobs[$1]"
+    stop_after_failure
+}
+
+# Gives the steps of a job 10 s to remove their files and processes.
+stop_job() { # PROCESS-GROUP
+    local deadline=$((SECONDS + 10))
+    kill -- "-$1" 2>/dev/null || return 0
+    while kill -0 -- "-$1" 2>/dev/null && [ "$SECONDS" -lt "$deadline" ]; do sleep 0.1; done
+    kill -KILL -- "-$1" 2>/dev/null || true
 }
 
 finish() {
-    local status=$? verdict=passed
-    if [ -n "$background" ]; then
-        kill -- "-$background" 2>/dev/null || true
-        cat "$scratch/background"
-    fi
+    local status=$? verdict=passed group log failed
+    # Another signal must not leave a job running.
+    trap '' HUP INT TERM
+    for group in "${running_jobs[@]}"; do stop_job "$group"; done
+    for log in "$scratch"/*.log; do
+        [ ! -e "$log" ] || print_log "$(basename "$log" .log)"
+    done
     [ "$status" = 0 ] || verdict=FAILED
-    printf '\n%-16s %7s %7s  %s\n' step seconds CPU result
+    printf '\n%-20s %7s %7s  %s\n' step seconds CPU result
     tee "$cache/durations" <"$scratch/results"
+    failed="$(awk '$4 == "FAILED" { printf " %s", $1 }' "$scratch/results")"
     echo "ci: $verdict after $((SECONDS / 60)) min $((SECONDS % 60)) s; steps passed: $(grep -c ' passed$' "$scratch/results")," \
-        "skipped: $(grep -c ' skipped: ' "$scratch/results")"
+        "skipped: $(grep -c ' skipped: ' "$scratch/results")${failed:+, failed:$failed}"
     rm -rf "$scratch"
 }
