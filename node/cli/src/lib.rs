@@ -192,6 +192,13 @@ pub struct Wiring {
     pub faults: fn(&World, &NodeConfig) -> Vec<Diagnostic>,
 }
 
+#[cfg(test)]
+impl Wiring {
+    /// For the tests of commands that get to no node.
+    const UNUSED: Self =
+        Self { run_node: |_| panic!("a node was started"), faults: |_, _| panic!("files were checked") };
+}
+
 /// Runs the command in the command line.
 pub fn main(wiring: Wiring) -> ExitCode {
     output::result("graticule", dispatch(Arguments::parse().command, wiring))

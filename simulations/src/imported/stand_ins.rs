@@ -8,7 +8,7 @@ use std::sync::Arc;
 use graticule_node_control::documents::Documents;
 use graticule_node_policy::policy::HostPattern;
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
-use graticule_node_reader::toml_tree::{Node, Value};
+use graticule_node_reader::toml_tree::{self, Node};
 use graticule_node_reader::value_readers;
 use graticule_node_runtime::world::Disk;
 use toml::{Table, Value, toml};
@@ -275,7 +275,7 @@ fn lift(budget: &mut Table) {
 }
 
 fn unix_time(text: &str) -> Option<u64> {
-    let node = Node { location: Location::Document, value: Value::Text(text.to_owned()) };
+    let node = Node { location: Location::Document, value: toml_tree::Value::Text(text.to_owned()) };
     value_readers::unix_time(&Diagnostics::new(""), &node)
 }
 

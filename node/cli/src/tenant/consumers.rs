@@ -9,7 +9,7 @@ use graticule_node_api::tenants::{
 use graticule_node_editing::Object;
 use graticule_node_policy::policy::{ConsumerName, TenantId};
 use graticule_node_reader::diagnostics::{Diagnostics, Location};
-use graticule_node_reader::toml_tree::{Node, Value};
+use graticule_node_reader::toml_tree::{self, Node};
 use graticule_node_reader::value_readers;
 use graticule_node_runtime::world::World;
 use serde::de::DeserializeOwned;
@@ -219,7 +219,7 @@ fn add_key(
 
 /// Returns whether a time, written as in documents, is not in the future.
 fn has_passed(time: &str) -> bool {
-    let node = Node { location: Location::Document, value: Value::Text(time.to_owned()) };
+    let node = Node { location: Location::Document, value: toml_tree::Value::Text(time.to_owned()) };
     let now = World::system().clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
     value_readers::unix_time(&Diagnostics::new(""), &node).is_some_and(|seconds| seconds <= now.as_secs())
 }

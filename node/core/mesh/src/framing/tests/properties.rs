@@ -6,7 +6,7 @@ use graticule_node_policy::policy::TenantId;
 use proptest::prelude::*;
 
 use super::*;
-use crate::mesh::{Exceptions, ExceptionsDigest, Report};
+use crate::mesh::{Exceptions, ExceptionsDigest, Probe, Report};
 
 /// Joins adjacent pieces of data.
 fn joined_requests(frames: Vec<RequestFrame>) -> Vec<RequestFrame> {
