@@ -1,4 +1,7 @@
 //! Converts documents between JSON and TOML. Every string and key is escaped, so no text of a caller becomes syntax.
+//!
+//! The layout is a stored format, which the serializer of `toml` does not produce: `graticule apply` writes an exported
+//! file again to find out whether it was edited, also if an earlier release has exported it.
 
 use serde_json::Value;
 

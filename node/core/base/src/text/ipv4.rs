@@ -1,4 +1,7 @@
 //! Formats IPv4 addresses, which every request needs several times.
+//!
+//! This saves more than 1 % of the CPU time of a request. For one address, callgrind counts 70 instructions here, and
+//! 1,100 with `Display`.
 
 use std::net::Ipv4Addr;
 

@@ -1,5 +1,8 @@
 //! Scans and converts text in blocks of 16 bytes, with the vector instructions that every processor of the
 //! target has.
+//!
+//! This saves about 2 % of the CPU time of a request through two nodes. For its four heads of three to seven lines,
+//! callgrind counts 1,600 instructions here, 4,500 in loops over arrays of 16 bytes, and 5,900 with `take_while`.
 
 use wide::{i8x16, u8x16};
 
