@@ -27,8 +27,7 @@ pub(crate) mod testing;
 pub use graticule_node_raft as replica;
 
 pub use acceptance::{
-    ChangeRefusal, MANAGED_MARK, check_change, check_change_with, check_founding, check_readable,
-    check_tenant_document,
+    ChangeRefusal, check_change, check_change_with, check_founding, check_readable, check_tenant_document,
 };
 pub use catalogue::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,

@@ -3,13 +3,14 @@
 //! The layout is a stored format, which the serializer of `toml` does not produce: `graticule apply` writes an exported
 //! file again to find out whether it was edited, also if an earlier release has exported it.
 
+use graticule_node_reader::source::MANAGED_MARK;
 use serde_json::Value;
 
 use crate::json::Object;
 
 /// Returns whether the tenant API has written this text of a document.
 pub fn is_managed(text: &[u8]) -> bool {
-    text.starts_with(MARK.as_bytes())
+    text.starts_with(MANAGED_MARK.as_bytes())
 }
 
 /// Returns a text without the line that marks it as managed by the tenant API.
@@ -19,7 +20,7 @@ pub fn unmanaged(text: &str) -> &str {
 
 /// Returns the text of a managed document. `document` contains neither `id` nor `version`, and no `null`.
 pub fn to_toml(id: &str, version: u64, document: &Object) -> String {
-    let mut text = format!("{MARK}; `graticule apply` leaves it alone.\nversion = {version}\nid = ");
+    let mut text = format!("{MANAGED_MARK}; `graticule apply` leaves it alone.\nversion = {version}\nid = ");
     write_string(&mut text, id);
     text.push('\n');
     write_table(&mut text, "", 0, document);
@@ -130,9 +131,6 @@ fn write_string(text: &mut String, string: &str) {
     }
     text.push('"');
 }
-
-/// The beginning of the first line of a managed document. As a comment, it is signed, and changes no digest.
-const MARK: &str = "# Managed by the tenant API";
 
 /// The maximum number of keys in the header of a table.
 const HEADER_KEYS_MAX: usize = 2;

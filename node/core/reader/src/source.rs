@@ -2,6 +2,10 @@
 
 use graticule_node_base::signer_key::SignedBy;
 
+/// The beginning of the first line of a document that the tenant API manages. As a comment, it is signed, and changes
+/// no digest.
+pub const MANAGED_MARK: &str = "# Managed by the tenant API";
+
 /// The source of one document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {

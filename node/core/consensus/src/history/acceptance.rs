@@ -11,7 +11,7 @@ use graticule_node_policy::document::{
 };
 use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
-use graticule_node_reader::source::Source;
+use graticule_node_reader::source::{MANAGED_MARK, Source};
 
 use super::admission::Admissions;
 use super::catalogue::Catalogue;
@@ -22,9 +22,6 @@ use super::outcome::{Outcome, first_error, valid};
 use super::permission::{is_routine, permits_more};
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
-
-/// The beginning of the documents that the tenant API manages. They never take requests from another tenant.
-pub const MANAGED_MARK: &str = "# Managed by the tenant API";
 
 /// The reason why a change is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -371,6 +368,7 @@ impl Proposal<'_> {
         })
     }
 
+    /// Documents that the tenant API manages never take requests from another tenant.
     fn must_not_take_over(&self, new: &SignedDocument) -> bool {
         self.rights.is_limited_to_plans(&new.key)
             || new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
