@@ -7,8 +7,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use graticule_node_base::BodyError;
-use graticule_node_config::config::{NodeConfig, RegistryConfig, RegistryUrl};
+use graticule_node_config::config::{NodeConfig, RegistryConfig};
 use graticule_node_discovery::ResponseError;
+use graticule_node_http::url::BaseUrl;
 use graticule_node_policy::policy::Registry;
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_runtime::world::World;
@@ -72,7 +73,7 @@ impl Client<'_> {
     /// Returns the head of a response with status 200. Redirects are not followed. The caller must set a deadline.
     pub(super) async fn get(&self, target: &str) -> Result<HttpResponse, QueryError> {
         let url = self.url()?;
-        let mut head = Request::get(format!("{}{target}", url.prefix))
+        let mut head = Request::get(format!("{}{target}", url.prefix()))
             .header(header::HOST, url.authority.as_str())
             // Eureka sends XML by default.
             .header(header::ACCEPT, "application/json")
@@ -85,7 +86,7 @@ impl Client<'_> {
             let addresses = self.world.names.resolve(&url.host_and_port()).await?;
             let stream = connect_to_any(&*self.world.net, &addresses).await?;
             let Some(authorities) = tls else { return Ok(stream) };
-            let name = url.authority.host().trim_matches(['[', ']']);
+            let name = url.server_name();
             http_client::secure(stream, tls_config(self.world, &authorities)?, name).await.map_err(|error| {
                 match error {
                     HttpError::Certificate(_) => {
@@ -107,8 +108,8 @@ impl Client<'_> {
         Err(ResponseError::of_status(status.as_u16(), &body).into())
     }
 
-    fn url(&self) -> Result<RegistryUrl, QueryError> {
-        let of_pod = || RegistryUrl::parse(&format!("https://{}", self.world.net.kubernetes_service()?));
+    fn url(&self) -> Result<BaseUrl, QueryError> {
+        let of_pod = || BaseUrl::parse(&format!("https://{}", self.world.net.kubernetes_service()?));
         let advice = "KUBERNETES_SERVICE_HOST is not set; outside of a pod, set `discovery.kubernetes.url`";
         self.config.url.clone().or_else(of_pod).ok_or_else(|| QueryError::Settings(advice.to_owned()))
     }

@@ -37,7 +37,7 @@ pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
 pub use backends::BackendsConfig;
 pub use cache::CacheConfig;
-pub use discovery::{DiscoveryConfig, RegistryConfig, RegistryUrl};
+pub use discovery::{DiscoveryConfig, RegistryConfig};
 pub use geo::GeoConfig;
 pub use history::HistoryConfig;
 pub use http2::Http2Limits;

@@ -1,16 +1,17 @@
-//! The URLs at which the keys of issuers are fetched.
+//! The URLs that a node calls: those of issuers, registries and providers.
 
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::Deref;
 
 use http::Uri;
 use http::uri::{Authority, PathAndQuery};
 
-use crate::headers::HTTPS_PORT;
+use crate::headers::{HTTP_PORT, HTTPS_PORT};
 
-/// A URL without user information, with the scheme `https`, or with `http` and a loopback host.
+/// A URL with the scheme `http` or `https` and a host, and without user information or a fragment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IssuerUrl {
+pub struct HttpUrl {
     /// Whether its scheme is `http`.
     pub is_cleartext: bool,
     /// The host, and the port if it is written.
@@ -19,20 +20,27 @@ pub struct IssuerUrl {
     pub target: PathAndQuery,
 }
 
-impl IssuerUrl {
-    pub fn parse(text: &str) -> Option<Self> {
-        let uri = text
-            .parse::<Uri>()
-            .ok()
-            .filter(|uri| matches!(uri.scheme_str(), Some("https" | "http")) && !text.contains('#'))?;
-        let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'))?.clone();
+/// A URL with the scheme `https`, or with `http` and a loopback host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IssuerUrl(HttpUrl);
+
+/// A URL without a query, to which the paths of an API are appended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BaseUrl(HttpUrl);
+
+impl HttpUrl {
+    fn parse(text: &str) -> Option<Self> {
+        let uri = text.parse::<Uri>().ok()?;
+        let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
+        let authority = uri.authority()?.clone();
         let has_valid_port = authority.as_str() == authority.host() || authority.port_u16().is_some();
+        let has_user = authority.as_str().contains('@');
+        if authority.host().is_empty() || !has_valid_port || has_user || text.contains('#') {
+            return None;
+        }
         let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
         let target = format!("{}{query}", uri.path()).parse().ok()?;
-        let url = Self { is_cleartext: uri.scheme_str() == Some("http"), authority, target };
-        let has_valid_host =
-            if url.is_cleartext { url.is_loopback() } else { !url.authority.host().is_empty() };
-        (has_valid_port && has_valid_host).then_some(url)
+        Some(Self { is_cleartext: scheme == "http", authority, target })
     }
 
     /// Returns `HOST:PORT`.
@@ -49,6 +57,10 @@ impl IssuerUrl {
         self.authority.host().trim_matches(['[', ']'])
     }
 
+    fn scheme(&self) -> &'static str {
+        if self.is_cleartext { "http" } else { "https" }
+    }
+
     fn is_loopback(&self) -> bool {
         let host = self.server_name();
         host.eq_ignore_ascii_case("localhost")
@@ -56,15 +68,52 @@ impl IssuerUrl {
     }
 }
 
-/// Leaves out the query, which can contain a secret.
-impl fmt::Display for IssuerUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.is_cleartext { "http" } else { "https" };
-        write!(f, "{scheme}://{}{}", self.authority, self.target.path())
+impl IssuerUrl {
+    pub fn parse(text: &str) -> Option<Self> {
+        HttpUrl::parse(text).filter(|url| !url.is_cleartext || url.is_loopback()).map(Self)
     }
 }
 
-const HTTP_PORT: u16 = 80;
+impl BaseUrl {
+    /// Parses a URL. Slashes at its end have no effect.
+    pub fn parse(text: &str) -> Option<Self> {
+        HttpUrl::parse(text.trim_end_matches('/')).filter(|url| url.target.query().is_none()).map(Self)
+    }
+
+    /// Returns the path, which is empty or ends without a slash.
+    pub fn prefix(&self) -> &str {
+        self.target.path().trim_end_matches('/')
+    }
+}
+
+impl Deref for IssuerUrl {
+    type Target = HttpUrl;
+
+    fn deref(&self) -> &HttpUrl {
+        &self.0
+    }
+}
+
+impl Deref for BaseUrl {
+    type Target = HttpUrl;
+
+    fn deref(&self) -> &HttpUrl {
+        &self.0
+    }
+}
+
+/// Leaves out the query, which can contain a secret.
+impl fmt::Display for IssuerUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}{}", self.scheme(), self.authority, self.target.path())
+    }
+}
+
+impl fmt::Display for BaseUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}{}", self.scheme(), self.authority, self.prefix())
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -82,6 +131,18 @@ mod tests {
         ] {
             let url = IssuerUrl::parse(text).unwrap();
             assert_eq!([&url.host_and_port(), url.server_name(), url.target.as_str()], expected);
+        }
+    }
+
+    #[test]
+    fn base_has_no_query_and_no_slash_at_its_end() {
+        for (text, prefix) in [("http://a.example", ""), ("https://[::1]:8443/api/v1", "/api/v1")] {
+            let url = BaseUrl::parse(&format!("{text}//")).unwrap();
+            assert_eq!([url.prefix(), &url.to_string()], [prefix, text]);
+            assert_eq!(BaseUrl::parse(text), Some(url));
+        }
+        for text in ["http://a.example?", "http://a.example/?a=/", "http://u@a.example", "ftp://a.example"] {
+            assert_eq!(BaseUrl::parse(text), None, "{text}");
         }
     }
 

@@ -1,18 +1,15 @@
 //! `[discovery]`: the registries of the node's region.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT};
+use graticule_node_http::url::BaseUrl;
 use graticule_node_policy::policy::Registry;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{optional, settings};
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, count, duration, text};
-use http::Uri;
-use http::uri::Authority;
 
 use super::path;
 
@@ -30,7 +27,7 @@ settings! {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegistryConfig {
     /// `None` for the API server of the pod that the node runs in.
-    pub url: Option<RegistryUrl>,
+    pub url: Option<BaseUrl>,
     /// The trusted certificates; `None` for those that browsers trust.
     pub ca: Option<PathBuf>,
     pub token_file: Option<PathBuf>,
@@ -40,15 +37,6 @@ pub struct RegistryConfig {
     pub all_namespaces: bool,
     /// For Consul, the maximum number of blocking queries.
     pub watches_max: u32,
-}
-
-/// The URL that the paths of a registry's API are appended to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RegistryUrl {
-    pub is_cleartext: bool,
-    pub authority: Authority,
-    /// The path, without a trailing slash.
-    pub prefix: String,
 }
 
 impl DiscoveryConfig {
@@ -76,30 +64,6 @@ impl DiscoveryConfig {
     }
 }
 
-impl RegistryUrl {
-    /// Parses a URL with `http` or `https`, and without user, query and fragment.
-    pub fn parse(text: &str) -> Option<Self> {
-        let uri = text.parse::<Uri>().ok().filter(|_| !text.contains(['@', '?', '#']))?;
-        let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
-        let authority = uri.authority().filter(|authority| !authority.host().is_empty())?.clone();
-        let has_valid_port = authority.as_str() == authority.host() || authority.port_u16().is_some();
-        let prefix = uri.path().trim_end_matches('/').to_owned();
-        has_valid_port.then_some(Self { is_cleartext: scheme == "http", authority, prefix })
-    }
-
-    /// Returns `HOST:PORT`.
-    pub fn host_and_port(&self) -> String {
-        let default = if self.is_cleartext { HTTP_PORT } else { HTTPS_PORT };
-        format!("{}:{}", self.authority.host(), self.authority.port_u16().unwrap_or(default))
-    }
-}
-
-impl fmt::Display for RegistryUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}{}", if self.is_cleartext { "http" } else { "https" }, self.authority, self.prefix)
-    }
-}
-
 fn kubernetes(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
     let table = Table::open(diagnostics, node, KUBERNETES_KEYS)?;
     let mut config = common(&table, table.optional("url", url).map(|at| at.value), WATCH_INTERVAL);
@@ -121,14 +85,14 @@ fn consul(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
 fn eureka(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
     let table = Table::open(diagnostics, node, EUREKA_KEYS)?;
     let url = table.required("url", url)?;
-    if url.value.prefix.is_empty() {
+    if url.value.prefix().is_empty() {
         let help = "add `/eureka`; under a wrong path, all applications appear to have no instances";
         diagnostics.warn(url.location, "the URL of Eureka has no path", help);
     }
     Some(common(&table, Some(url.value), POLL_INTERVAL))
 }
 
-fn common(table: &Table<'_>, url: Option<RegistryUrl>, interval: Duration) -> RegistryConfig {
+fn common(table: &Table<'_>, url: Option<BaseUrl>, interval: Duration) -> RegistryConfig {
     let ca = table.optional("ca", path);
     if let Some(ca) = &ca
         && url.as_ref().is_some_and(|url| url.is_cleartext)
@@ -150,8 +114,10 @@ fn common(table: &Table<'_>, url: Option<RegistryUrl>, interval: Duration) -> Re
 }
 
 /// Errors do not quote the URL, because it may have a password.
-fn url(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryUrl> {
-    let url = RegistryUrl::parse(&text(diagnostics, node)?);
+fn url(diagnostics: &Diagnostics, node: &Node) -> Option<BaseUrl> {
+    let written = text(diagnostics, node)?;
+    // A slash in a password would make the rest of it a path.
+    let url = if written.contains('@') { None } else { BaseUrl::parse(&written) };
     if url.is_none() {
         let message = "expected a URL with `http://` or `https://`, and without a user or query";
         diagnostics.error_with(

@@ -6,14 +6,13 @@ use std::time::Duration;
 use graticule_geo::{Country, CountrySets, Label, Place};
 use graticule_node_base::cost::{Cost, Prices};
 use graticule_node_base::model::ModelApi;
-use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT};
+use graticule_node_http::url::BaseUrl;
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{
     boolean, distinct, duration, file_path, list, mismatch_with, non_empty, one_of, parsed, text, values,
 };
-use http::Uri;
 use http::uri::Authority;
 
 use super::FleetDocument;
@@ -125,32 +124,20 @@ impl Url {
     }
 
     fn parse(written: &str) -> Option<Self> {
-        let uri = written.parse::<Uri>().ok().filter(|_| !written.contains(['?', '#']))?;
-        let default_port = match uri.scheme_str()? {
-            "https" => HTTPS_PORT,
-            "http" => HTTP_PORT,
-            _ => return None,
-        };
-        let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'))?.clone();
-        let port = if authority.host() == authority.as_str() {
-            default_port
-        } else {
-            authority.port_u16().filter(|port| *port != 0)?
-        };
-        let name = authority.host().trim_matches(['[', ']']);
+        let url = BaseUrl::parse(written).filter(|url| url.port() != 0)?;
+        let name = url.server_name();
         let host = match name.parse() {
             Ok(address) => BackendHost::Address(address),
             Err(_) => BackendHost::Name(HostPattern::resolvable(name)?.into()),
         };
-        let server_name = (default_port == HTTPS_PORT).then(|| name.trim_end_matches('.').into());
+        let server_name = (!url.is_cleartext).then(|| name.trim_end_matches('.').into());
         // Anthropic's SDKs take the URL without a version, and nearly all servers of either format have this one.
-        let path =
-            Some(uri.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/v1").into();
+        let path = if url.prefix().is_empty() { "/v1" } else { url.prefix() };
         Some(Self {
             written: written.into(),
-            authority,
-            path,
-            backend: Backend { host, port, weight: 1 },
+            authority: url.authority.clone(),
+            path: path.into(),
+            backend: Backend { host, port: url.port(), weight: 1 },
             server_name,
         })
     }
@@ -159,7 +146,9 @@ impl Url {
         let diagnostics = table.diagnostics();
         let ca =
             table.optional("ca", |_, node| file_path(diagnostics, node.location, &text(diagnostics, node)?));
-        if let Some(ca) = ca.as_ref().filter(|_| self.server_name.is_none()) {
+        if self.server_name.is_none()
+            && let Some(ca) = &ca
+        {
             diagnostics.error_with(
                 ca.location,
                 "`ca` for a provider without TLS",
