@@ -1,8 +1,6 @@
 //! The texts of API keys and subjects. They are recognisable, so that leaks can be found.
 
-use std::fmt::Write;
-
-use graticule::world::sha256;
+use graticule_node_core::policy::Digest;
 
 /// Returns the API key that a scenario calls `name`. It is the same for every seed.
 pub(crate) fn api_key(consumer: &str, name: &str) -> String {
@@ -11,11 +9,7 @@ pub(crate) fn api_key(consumer: &str, name: &str) -> String {
 
 /// Returns the SHA-256 of a text in hexadecimal, as documents list keys.
 pub(crate) fn digest(text: &str) -> String {
-    sha256(text.as_bytes()).iter().fold(String::new(), |mut digits, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(digits, "{byte:02x}");
-        digits
-    })
+    Digest::of(text).to_string()
 }
 
 /// Returns whether a text contains an API key, a token or a subject of a simulated client.

@@ -8,7 +8,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use sha2::{Digest, Sha256};
+
+use crate::sha256::Sha256;
 
 /// A body of known length, which counts the bytes that were read from it.
 #[derive(Debug)]
@@ -86,11 +87,11 @@ impl Body for UnsentBody {
 /// Returns the SHA-256 hash of a pattern of `length` bytes.
 pub fn fingerprint_of_pattern(length: u64) -> [u8; 32] {
     let mut pattern = Pattern::new(length);
-    let mut hash = Sha256::new();
+    let mut hash = Sha256::default();
     while let Some(chunk) = pattern.next_chunk() {
         hash.update(&chunk);
     }
-    hash.finalize().into()
+    hash.finish()
 }
 
 /// Returns the chunk at an offset. Each one begins at another position in a block of noise, so that the

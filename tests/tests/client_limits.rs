@@ -8,9 +8,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule_tests::{EU_CENTRAL, Fleet, Issuer, Node, Plan, TestRequest, US_EAST, ask, run_test};
+use graticule_tests::{EU_CENTRAL, Fleet, Issuer, Node, Plan, Sha256, TestRequest, US_EAST, ask, run_test};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 
 const LIMIT: Duration = Duration::from_mins(3);
@@ -21,10 +20,10 @@ async fn start(budgets: &str) -> (Fleet, Rc<Issuer>) {
     let document = format!(
         "match = [{{ host = 'acme.test' }}]\nresidency.allow = ['country:DE']\naccess = 'consumers'
         consumers.staff = {{ issuer = '{}', issuer_ca = 'ca.pem', audience = ['orders-api'] }}
-        consumers.free.keys = ['{:x}']\nconsumers.gold.keys = ['{:x}']\n{budgets}\n",
+        consumers.free.keys = ['{}']\nconsumers.gold.keys = ['{}']\n{budgets}\n",
         issuer.url,
-        Sha256::digest(key("free")),
-        Sha256::digest(key("gold")),
+        Sha256::hex(key("free")),
+        Sha256::hex(key("gold")),
     );
     let plan = Plan::new([EU_CENTRAL, US_EAST]).tenant_in("acme", &document, ["eu-central"]);
     let mut fleet = Fleet::prepare(plan).await;

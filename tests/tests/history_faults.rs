@@ -13,9 +13,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use graticule_node_api::client;
-use graticule_tests::{EU_CENTRAL, FleetWithHistory, Node, Plan, US_EAST, eventually, run_test_alone};
+use graticule_tests::{
+    EU_CENTRAL, FleetWithHistory, Node, Plan, Sha256, US_EAST, eventually, run_test_alone,
+};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use tokio::time::sleep;
 
 const SOON: Duration = Duration::from_mins(1);

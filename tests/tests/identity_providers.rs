@@ -14,7 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use graticule_node_api::client;
 use graticule_tests::{
-    Connection, EU_CENTRAL, Fleet, Issuer, Node, Plan, TestRequest, Tls, US_EAST, ask, eventually,
+    Connection, EU_CENTRAL, Fleet, Issuer, Node, Plan, Sha256, TestRequest, Tls, US_EAST, ask, eventually,
     raw_backend, read_head, run_test,
 };
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
@@ -24,7 +24,6 @@ use rustls::pki_types::pem::PemObject;
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, SignatureScheme};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -196,8 +195,8 @@ fn named_places_and_challenges_are_the_same_whichever_node_decides() {
         let policies = |places: &str| {
             format!(
                 "access = 'consumers'\nroute = [{{ path_prefix = '/admin', access.scopes = ['admin'] }}]
-                consumers.app = {{ keys = ['{:x}'], header = 'apikey' }}\n{}, {places} }}",
-                Sha256::digest("key"),
+                consumers.app = {{ keys = ['{}'], header = 'apikey' }}\n{}, {places} }}",
+                Sha256::hex("key"),
                 staff(&issuer)
             )
         };
@@ -260,10 +259,10 @@ fn content_rule_sees_a_key_in_a_named_header_through_a_tunnel() {
         })
         .await;
         let policies = format!(
-            "access = 'consumers'\nconsumers.app = {{ keys = ['{:x}'], header = 'apikey' }}
+            "access = 'consumers'\nconsumers.app = {{ keys = ['{}'], header = 'apikey' }}
             content = [{{ header = {{ name = 'apikey', value = 'secret' }}, pool = 'canary' }}]
             named_pools.canary.eu-central.backends = ['{canary}']",
-            Sha256::digest("secret")
+            Sha256::hex("secret")
         );
         let mut fleet = prepare(Plan::new([EU_CENTRAL, US_EAST]), &policies, "").await;
         start(&mut fleet).await;

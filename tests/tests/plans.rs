@@ -6,11 +6,10 @@ use std::fs;
 use std::time::Duration;
 
 use graticule_tests::{
-    EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Node, Plan, TestRequest, TestResponse, US_EAST, ask,
+    EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Node, Plan, Sha256, TestRequest, TestResponse, US_EAST, ask,
     run_test,
 };
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 
 const LIMIT: Duration = Duration::from_mins(4);
@@ -62,7 +61,7 @@ fn tenants_on_one_host_are_told_apart_by_genuine_credentials_only() {
             consumers.staff = {{ issuer = '{}', issuer_ca = 'ca.pem', audience = ['orders-api'] }}",
             issuer.url
         );
-        let key = format!("consumers.app.keys = ['{:x}']", Sha256::digest("key-of-acme"));
+        let key = format!("consumers.app.keys = ['{}']", Sha256::hex("key-of-acme"));
         let mut fleet = prepare(&plan, &[("acme", &key), ("beta", ""), ("late", "suspended = true")]).await;
         fs::write(fleet.documents().join("ca.pem"), &issuer.authority).unwrap();
         fleet.nodes.iter_mut().for_each(Node::start);
@@ -96,7 +95,7 @@ fn tenants_on_one_host_are_told_apart_by_genuine_credentials_only() {
 #[test]
 fn selecting_key_that_only_the_serving_node_has_revoked_does_not_pass_as_anonymous() {
     run_test(LIMIT, async {
-        let keys = |key: &str| format!("consumers.app.keys = ['{:x}']", Sha256::digest(key));
+        let keys = |key: &str| format!("consumers.app.keys = ['{}']", Sha256::hex(key));
         let plan = "match = [{ host = 'api.test', api_key = true }]";
         let [acme, beta, same] =
             ["acme", "beta", "same"].map(|key| format!("access = 'anyone'\n{}", keys(key)));

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use graticule_node_api::{QuotaQuery, QuotaUsage, client};
 use graticule_tests::{
-    AP_SOUTHEAST, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, TestRequest, US_EAST, ask, eventually,
-    run, run_test, run_test_alone,
+    AP_SOUTHEAST, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, Sha256, TestRequest, US_EAST, ask,
+    eventually, run, run_test, run_test_alone,
 };
-use sha2::{Digest, Sha256};
 
 const LIMIT: Duration = Duration::from_mins(4);
 const SOON: Duration = Duration::from_secs(30);
@@ -98,10 +97,10 @@ fn single_node_counts_each_consumer_and_tells_clients_and_operators() {
     run_test(LIMIT, async {
         let key = |consumer: &str| consumer.repeat(10);
         let document = tenant(&format!(
-            "access = 'consumers'\nconsumers.free.keys = ['{:x}']\nconsumers.gold.keys = ['{:x}']
+            "access = 'consumers'\nconsumers.free.keys = ['{}']\nconsumers.gold.keys = ['{}']
             budgets.monthly = {{ quota = '3/month', per = 'consumer', expose = true }}",
-            Sha256::digest(key("free")),
-            Sha256::digest(key("gold")),
+            Sha256::hex(key("free")),
+            Sha256::hex(key("gold")),
         ));
         let mut fleet = Plan::new([EU_CENTRAL]).tenant("acme", &document).start().await;
         let edge = fleet.edge("eu-central");

@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use graticule_node_api::{WhyQuery, client};
 use graticule_tests::{
-    EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Load, Node, Outcome, Plan, Step, TestRequest, US_EAST, ask,
-    eventually, now, raw_backend, read_head, run, run_test, run_test_alone,
+    EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Load, Node, Outcome, Plan, Sha256, Step, TestRequest,
+    US_EAST, ask, eventually, now, raw_backend, read_head, run, run_test, run_test_alone,
 };
 use http::Method;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
@@ -25,7 +24,7 @@ const PHASE: Duration = Duration::from_secs(1);
 const IN_GERMANY: &str = "match = [{ host = 'acme.test' }]\nresidency.allow = ['country:DE']\n";
 
 fn digest(key: &str) -> String {
-    format!("{:x}", Sha256::digest(key))
+    Sha256::hex(key)
 }
 
 fn get(path: &str) -> TestRequest {

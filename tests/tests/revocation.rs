@@ -8,12 +8,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_api::{Disconnected, UsageQuery, client};
 use graticule_tests::{
-    Connection, EU_CENTRAL, Fleet, Plan, TestRequest, US_EAST, ask, eventually, run, run_test, wall,
+    Connection, EU_CENTRAL, Fleet, Plan, Sha256, TestRequest, US_EAST, ask, eventually, run, run_test, wall,
 };
 use http::Method;
 use http_body_util::BodyExt;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -249,13 +248,13 @@ impl Site {
         let backends = Backends::start().await;
         let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL, US_EAST])).await;
         let Backends { http1, grpc, .. } = backends;
-        let [app, spare, other] = [APP_KEY, "spare", OTHER_KEY].map(Sha256::digest);
+        let [app, spare, other] = [APP_KEY, "spare", OTHER_KEY].map(Sha256::hex);
         for id in tenants {
             let document = format!(
                 "version = 1\nid = '{id}'\nsuspended = false\nmatch = [{{ host = '{id}.example' }}]
                 residency = {{ allow = ['any'] }}\naccess = 'consumers'
-                consumers.app = {{ keys = ['{spare:x}', {{ digest = '{app:x}', expires = '2999-01-01' }}] }}
-                consumers.other.keys = ['{other:x}']
+                consumers.app = {{ keys = ['{spare}', {{ digest = '{app}', expires = '2999-01-01' }}] }}
+                consumers.other.keys = ['{other}']
                 route = [{{ path_prefix = '/cached', cache = true }}, {{ path_prefix = '/v1', model_api = true }}]
                 models = {{ de.targets = ['de/m'], fr.targets = ['fr/m'] }}
                 content = [{{ path_prefix = '/grpc', pool = 'grpc' }}]

@@ -6,12 +6,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_tests::{
-    Connection, EU_CENTRAL, Fleet, Pattern, Plan, Received, TestRequest, TestResponse, US_EAST, ask,
+    Connection, EU_CENTRAL, Fleet, Pattern, Plan, Received, Sha256, TestRequest, TestResponse, US_EAST, ask,
     eventually, fingerprint_of_pattern, now, run_test_alone,
 };
 use http::Method;
 use http_body_util::BodyExt;
-use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
 #[test]
@@ -197,13 +196,13 @@ async fn download(fleet: &Fleet, bytes: u64) -> (u64, [u8; 32]) {
     let asked = TestRequest::get(HOST, &format!("/download?bytes={bytes}")).named("download");
     let mut body = connection.start(asked.request()).await.expect("an answer").into_body();
     let mut read = 0;
-    let mut hash = Sha256::new();
+    let mut hash = Sha256::default();
     while let Some(frame) = body.frame().await {
         let chunk = frame.expect("a body without a break").into_data().expect("no trailers");
         read += chunk.len() as u64;
         hash.update(&chunk);
     }
-    (read, hash.finalize().into())
+    (read, hash.finish())
 }
 
 /// The maximum memory usage of each node since the start of the measurement.

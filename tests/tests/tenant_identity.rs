@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_tests::{
-    Connection, EU_CENTRAL, Fleet, Plan, SingleBackendFleet, TestRequest, US_EAST, ask, raw_backend,
+    Connection, EU_CENTRAL, Fleet, Plan, Sha256, SingleBackendFleet, TestRequest, US_EAST, ask, raw_backend,
     read_head, run_test,
 };
 use http::{HeaderMap, Request, Response};
@@ -19,7 +19,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -157,7 +156,7 @@ fn serving_node_keeps_a_response_that_varies_by_a_key_for_that_key() {
             }
         })
         .await;
-        let [one, two, three] = ["one", "two", "three"].map(|key| format!("{:x}", Sha256::digest(key)));
+        let [one, two, three] = ["one", "two", "three"].map(Sha256::hex);
         // A firewall moves the cache to the serving node.
         let rules = format!(
             "cache = true\nwaf.mode = 'detect'\naccess = 'anyone'

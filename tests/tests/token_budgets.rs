@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use graticule_node_api::{QuotaQuery, QuotaUsage, UsageRecord, client};
 use graticule_tests::{
-    EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, TestRequest, US_EAST, ask, eventually, raw_backend,
-    read_head, run, run_test, run_test_alone,
+    EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, Sha256, TestRequest, US_EAST, ask, eventually,
+    raw_backend, read_head, run, run_test, run_test_alone,
 };
 use http::Method;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -42,10 +41,10 @@ async fn provider(mut stream: TcpStream) {
 
 /// Prepares two regions, and the tenant `acme` with the consumers `free` and `gold`.
 async fn prepare(allow: &str, budgets: &str) -> Fleet {
-    let [free, gold] = ["free", "gold"].map(|consumer| Sha256::digest(consumer.repeat(10)));
+    let [free, gold] = ["free", "gold"].map(|consumer| Sha256::hex(consumer.repeat(10)));
     let document = format!(
             "match = [{{ host = 'acme.test' }}]\nresidency.allow = ['{allow}']\naccess = 'consumers'
-        consumers.free.keys = ['{free:x}']\nconsumers.gold.keys = ['{gold:x}']
+        consumers.free.keys = ['{free}']\nconsumers.gold.keys = ['{gold}']
         models.chat.targets = ['eu/org/large']\nroute = [{{ path_prefix = '/v1', model_api = true }}]\n{budgets}");
     let mut fleet =
         Fleet::prepare(Plan::new([EU_CENTRAL, US_EAST]).tenant_in("acme", &document, ["eu-central"])).await;

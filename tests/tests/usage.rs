@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use graticule_node_api::{UsagePageQuery, UsageRecord, UsageTotals, client};
 use graticule_tests::{
-    CommandOutput, EU_CENTRAL, Fleet, Node, Plan, TestRequest, US_EAST, ask, eventually, raw_backend,
+    CommandOutput, EU_CENTRAL, Fleet, Node, Plan, Sha256, TestRequest, US_EAST, ask, eventually, raw_backend,
     read_head, run, run_test,
 };
 use http::Method;
-use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -39,10 +38,6 @@ fn sums<'a>(usage: impl IntoIterator<Item = &'a graticule_node_api::Usage>) -> S
 
 fn rules(id: &str, allow: &str) -> String {
     format!("[[match]]\nhost = \"{id}.example\"\n[residency]\nallow = [\"{allow}\"]\n")
-}
-
-fn sha256(text: &str) -> String {
-    Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
 /// Plans `strict`, which is served in Germany only, and `free`, which is served in the USA.
@@ -226,7 +221,7 @@ fn interrupted_export_is_completed_by_the_next_one() {
         for role in ["viewer", "operator"] {
             let table = format!(
                 "[[admin.tokens]]\nname = \"{role}\"\nrole = \"{role}\"\nsha256 = \"{}\"",
-                sha256(role)
+                Sha256::hex(role)
             );
             fleet.nodes[0].configure_also(&table);
         }
@@ -263,7 +258,7 @@ fn interrupted_export_is_completed_by_the_next_one() {
 fn csv_is_appended_once_and_has_no_formula() {
     const KEY: &str = "first-key-0123456789abcdef";
     run_test(LIMIT, async {
-        let consumer = format!("[consumers.-a1]\nkeys = [\"{}\"]\n", sha256(KEY));
+        let consumer = format!("[consumers.-a1]\nkeys = [\"{}\"]\n", Sha256::hex(KEY));
         let document = format!("access = \"consumers\"\n{consumer}{}", rules("acme", "any"));
         let mut fleet = Fleet::prepare(Plan::new([EU_CENTRAL]).tenant("acme", &document)).await;
         start(&mut fleet, "1s").await;
@@ -386,7 +381,7 @@ fn consumers_are_named_only_where_allowed_and_credentials_nowhere() {
         ["first-key-0123456789abcdef", "second-key-0123456789abcdef", "wrong-key-0123456789"];
     const TOKEN: &str = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJzZWNyZXQifQ.c2lnbmF0dXJl";
     run_test(LIMIT, async {
-        let consumer = |name, key| format!("[consumers.{name}]\nkeys = [\"{}\"]\n", sha256(key));
+        let consumer = |name, key| format!("[consumers.{name}]\nkeys = [\"{}\"]\n", Sha256::hex(key));
         let consumers = consumer("mobile-app", KEYS[0]) + &consumer("partner", KEYS[1]);
         let document = format!("access = \"consumers\"\n{consumers}{}", rules("acme", "country:DE"));
         let mut fleet =

@@ -9,12 +9,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_tests::{
-    Connection, EU_CENTRAL, Fleet, Issuer, Node, Plan, SingleBackendFleet, TestRequest, US_EAST, ask,
+    Connection, EU_CENTRAL, Fleet, Issuer, Node, Plan, Sha256, SingleBackendFleet, TestRequest, US_EAST, ask,
     eventually, graticule_sim, raw_backend, read_head, run, run_program, run_test,
 };
 use http::Method;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_local;
@@ -133,7 +132,7 @@ fn route_decides_and_backends_get_the_original_bytes() {
                 );
                 let received: Vec<_> =
                     fleet.seen(&id).iter().map(|(_, seen)| seen.body.unwrap().fingerprint).collect();
-                let sent = (expected == "200").then(|| <[u8; 32]>::from(Sha256::digest(body)));
+                let sent = (expected == "200").then(|| Sha256::digest(body));
                 assert_eq!(received, sent.as_slice(), "{id}");
             }
             assert!(
@@ -157,12 +156,12 @@ fn engine_gets_no_identity_and_sees_cache_hits_once_and_before_rewrites() {
         })
         .await;
         let policies = format!(
-            "waf = {{ {PATIENT} }}\naccess = 'anyone'\nconsumers.app.keys = ['{:x}']
+            "waf = {{ {PATIENT} }}\naccess = 'anyone'\nconsumers.app.keys = ['{}']
             consumers.staff = {{ issuer = '{}', issuer_ca = 'ca.pem', audience = ['orders-api'] }}
             ask = {{ pool = 'auth', path = '/', headers = ['x-user'] }}
             named_pools.auth.eu-central.backends = ['{authorizer}']
             route = [{{ path_prefix = '/old', ask = false, rewrite = '/new', cache.default_ttl = '1h' }}]",
-            Sha256::digest("secret"),
+            Sha256::hex("secret"),
             issuer.url
         );
         let mut fleet = Fleet::prepare(plan(&[("acme", &policies)])).await;

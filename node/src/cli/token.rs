@@ -1,10 +1,8 @@
 //! `graticule token`: generates a token for the admin API, and its entry in the configuration of nodes.
 
-use std::fmt::Write;
-
-use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::rand;
-use graticule_node_core::policy::TenantId;
+use graticule_node_base::text::Hex;
+use graticule_node_core::policy::{Digest, TenantId};
 
 use super::{Failure, output};
 
@@ -75,23 +73,16 @@ impl Secret {
     pub(super) fn generate<const BYTES: usize>(prefix: &str) -> Result<Self, Failure> {
         let mut bytes = [0; BYTES];
         rand::fill(&mut bytes).map_err(|_| Failure::Failed("cannot get random numbers".to_owned()))?;
-        let text = format!("{prefix}{}", hex(&bytes));
-        Ok(Self { sha256: hex(digest(&SHA256, text.as_bytes()).as_ref()), text })
+        let text = format!("{prefix}{}", Hex(&bytes));
+        Ok(Self { sha256: Digest::of(&text).to_string(), text })
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 const TOKEN_BYTES: usize = 32;
 
 #[cfg(test)]
 mod tests {
+    use aws_lc_rs::digest::{SHA256, digest};
     use graticule_node_core::config::{AdminRole, NodeConfig};
     use graticule_node_core::document::Source;
 
@@ -116,6 +107,5 @@ mod tests {
         let [one, other] = [(); 2].map(|()| Secret::generate::<24>("gk_").unwrap().text);
         assert_ne!(one, other);
         assert_eq!(one.strip_prefix("gk_").unwrap().len(), 48);
-        assert_eq!(hex(&[0, 10, 255]), "000aff");
     }
 }

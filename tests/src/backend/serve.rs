@@ -13,7 +13,6 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use sha2::{Digest, Sha256};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::LocalRuntime;
 
@@ -21,6 +20,7 @@ use super::{BodySeen, Log, Received};
 use crate::client::ID;
 use crate::now;
 use crate::pattern::Pattern;
+use crate::sha256::Sha256;
 
 pub(super) fn runtime() -> LocalRuntime {
     tokio::runtime::Builder::new_current_thread()
@@ -109,7 +109,7 @@ fn asked(uri: &http::Uri, name: &str) -> Option<u64> {
 /// Reads a body and its trailers. Returns `None` if the body is incomplete.
 async fn read(mut body: Incoming) -> Option<(BodySeen, Option<HeaderMap>)> {
     let mut bytes = 0;
-    let mut hash = Sha256::new();
+    let mut hash = Sha256::default();
     let mut trailers = None;
     while let Some(frame) = body.frame().await {
         match frame.ok()?.into_data() {
@@ -120,7 +120,7 @@ async fn read(mut body: Incoming) -> Option<(BodySeen, Option<HeaderMap>)> {
             Err(frame) => trailers = frame.into_trailers().ok(),
         }
     }
-    Some((BodySeen { bytes, fingerprint: hash.finalize().into() }, trailers))
+    Some((BodySeen { bytes, fingerprint: hash.finish() }, trailers))
 }
 
 /// Records when a request ends, and whether the whole response was sent.

@@ -1,7 +1,7 @@
 //! Talks ACME (RFC 8555) with the configured CAs: accounts, orders, renewal information (RFC 9773) and revocation.
 
 use std::cell::Cell;
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use graticule_node_acme::{
     Account as StoredAccount, Answer, Call, Certificate, ChallengeKind, Failure, Record, Secret,
 };
+use graticule_node_base::text::Hex;
 use graticule_node_dns::Challenge;
 use graticule_node_tls::certificates::{IssuedChain, new_key_and_request};
 use http::StatusCode;
@@ -228,11 +229,8 @@ impl Session<'_> {
         if issued.not_after < now + LIFETIME_MIN_S || issued.not_before > now + CLOCK_SKEW_MAX_S {
             return Err(unusable("is not valid now; check this machine's clock"));
         }
-        let serial =
-            issued.serial.iter().skip_while(|byte| **byte == 0).fold(String::new(), |mut digits, byte| {
-                let _ = write!(digits, "{byte:02x}");
-                digits
-            });
+        let zeros = issued.serial.iter().take_while(|byte| **byte == 0).count();
+        let serial = Hex(&issued.serial[zeros..]).to_string();
         let certificate = Certificate {
             chain,
             serial,

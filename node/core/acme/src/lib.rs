@@ -22,6 +22,5 @@ pub use record::{Certificate, ChallengeKind, Failure, Progress, Record, Regions,
 
 /// Returns a hash that is the same on every node and in every release.
 pub fn stable_hash(bytes: impl AsRef<[u8]>) -> u64 {
-    use sha2::Digest;
-    sha2::Sha256::digest(bytes).first_chunk().copied().map_or(0, u64::from_be_bytes)
+    graticule_node_policy::policy::Digest::of(bytes).prefix()
 }

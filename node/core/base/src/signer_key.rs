@@ -6,7 +6,7 @@ use std::str::FromStr;
 use minicbor::{Decode, Encode};
 
 use crate::network_set::NetworkSet;
-use crate::text::{from_hex, write_hex};
+use crate::text::{Hex, from_hex};
 
 /// The signer of a document in force, unless that is a root signer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl FromStr for SignerKey {
 impl fmt::Display for SignerKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(PREFIX)?;
-        write_hex(&self.0, f)
+        fmt::Display::fmt(&Hex(&self.0), f)
     }
 }
 

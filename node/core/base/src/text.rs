@@ -29,9 +29,14 @@ pub fn parse_decimal(digits: &[u8]) -> Option<u64> {
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// Writes bytes as hexadecimal digits.
-pub fn write_hex(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+/// Displays bytes as hexadecimal digits in lower case.
+#[derive(Debug, Clone, Copy)]
+pub struct Hex<'b>(pub &'b [u8]);
+
+impl fmt::Display for Hex<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
 }
 
 /// Parses exactly N bytes written as hexadecimal digits.
@@ -51,6 +56,12 @@ pub fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_byte_has_two_hexadecimal_digits() {
+        assert_eq!(Hex(&[0, 10, 255]).to_string(), "000aff");
+        assert_eq!(from_hex("000aFF"), Some([0, 10, 255]));
+    }
 
     #[test]
     fn decimal_numbers_have_only_digits_and_fit_into_64_bits() {

@@ -5,15 +5,30 @@
 
 use std::fmt;
 
-use sha2::{Digest as _, Sha256};
+use aws_lc_rs::digest::{SHA256, digest};
+use graticule_node_base::text::Hex;
 
 /// A SHA-256 digest of one or all documents.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub [u8; 32]);
 
+impl Digest {
+    /// Returns the SHA-256 of `bytes`.
+    pub fn of(bytes: impl AsRef<[u8]>) -> Self {
+        let mut sum = [0; 32];
+        sum.copy_from_slice(digest(&SHA256, bytes.as_ref()).as_ref());
+        Self(sum)
+    }
+
+    /// Returns the first eight bytes as a big-endian number.
+    pub fn prefix(&self) -> u64 {
+        self.0.first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+}
+
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        fmt::Display::fmt(&Hex(&self.0), f)
     }
 }
 
@@ -68,7 +83,7 @@ impl Canonical {
     }
 
     pub fn digest(&self) -> Digest {
-        Digest(Sha256::digest(&self.0).into())
+        Digest::of(&self.0)
     }
 }
 

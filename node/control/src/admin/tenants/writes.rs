@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState};
+use graticule_node_base::text::Hex;
 use graticule_node_consensus::history::{Change, ChangeRefusal, SubmitError};
 use graticule_node_editing::{Action, Edit, Object, Target};
 use graticule_node_policy::document::DocumentFormat;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Digest, TenantId};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -52,8 +52,8 @@ pub(super) async fn create_key(
     let Target::Consumer(consumer) = call.target.clone() else {
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };
-    let secret = format!("gk_{}", hex(&random::<KEY_BYTES>()?));
-    let digest = hex(digest(&SHA256, secret.as_bytes()).as_ref());
+    let secret = format!("gk_{}", Hex(&random::<KEY_BYTES>()?));
+    let digest = Digest::of(&secret).to_string();
     let name = match new.get("name") {
         None | Some(Value::Null) => digest.chars().take(GENERATED_NAME_DIGITS).collect(),
         Some(Value::String(name)) if is_name(name) => name.clone(),
@@ -315,11 +315,6 @@ fn remaining_files(tenant: &TenantId) -> FieldError {
 fn published_at(history: &HistoryState, change: &Change) -> Option<u64> {
     let document = change.documents().next()?;
     Some(history.catalogue.change_with(document)?.index)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 /// The time for all attempts, including elections.

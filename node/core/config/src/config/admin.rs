@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use graticule_node_base::text::from_hex;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, optional, required, settings};
@@ -137,7 +138,7 @@ fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
 
 fn digest(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 32]> {
     let written = text(diagnostics, node)?;
-    let digest = hex(written.trim());
+    let digest = from_hex(written.trim());
     if digest.is_none() {
         diagnostics.error_with(
             node.location,
@@ -146,19 +147,6 @@ fn digest(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 32]> {
         );
     }
     digest
-}
-
-fn hex(text: &str) -> Option<[u8; 32]> {
-    let digits = text.as_bytes();
-    if digits.len() != 64 {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let value = |digit: u8| char::from(digit).to_digit(16);
-        *byte = (value(pair[0])? << 4 | value(pair[1])?) as u8;
-    }
-    Some(bytes)
 }
 
 const ROLES: &[(&str, AdminRole)] = &[

@@ -8,14 +8,13 @@ use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_base::signer_key::SignerKey;
-use graticule_node_base::text::{from_hex, write_hex};
+use graticule_node_base::text::{Hex, from_hex};
 use graticule_node_policy::document::{Canonical, check_fleet};
 use graticule_node_policy::policy::{Digest, Fleet};
 use graticule_node_reader::source::Source;
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
-use sha2::{Digest as _, Sha256};
 
 use super::document_path::DocumentPath;
 use crate::codec;
@@ -80,7 +79,7 @@ impl SignedDocument {
         version: u64,
         contents: Option<&[u8]>,
     ) -> [u8; 32] {
-        let contents = contents.map(|contents| Canonical::default().bytes(&Sha256::digest(contents)));
+        let contents = contents.map(|contents| Canonical::default().bytes(&Digest::of(contents).0));
         let whole = Canonical::of("graticule/document/1")
             .text(mesh.as_str())
             .text(path.as_str())
@@ -113,7 +112,7 @@ impl SignedDocument {
 
     /// Returns the digest of the contents.
     pub fn digest(&self) -> Option<Digest> {
-        self.contents.as_ref().map(|contents| Digest(Sha256::digest(&**contents).into()))
+        self.contents.as_ref().map(|contents| Digest::of(&**contents))
     }
 }
 
@@ -138,7 +137,7 @@ impl FromStr for Signature {
 
 impl fmt::Display for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_hex(&self.0, f)
+        fmt::Display::fmt(&Hex(&self.0), f)
     }
 }
 

@@ -1,10 +1,12 @@
 //! Converts upgrades between HTTP/2, which uses an extended `CONNECT`, and HTTP/1.1, which uses the
 //! `Upgrade` header.
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use graticule_node_base::Reason;
 use http::header::HeaderName;
 use http::{Method, StatusCode};
-use sha1::{Digest as _, Sha1};
 
 use super::Headers;
 
@@ -24,7 +26,7 @@ pub fn connect_to_upgrade(
     }
     *method = Method::GET;
     headers.insert("upgrade", protocol);
-    let key = is_websocket(protocol).then(|| base64(&random.to_be_bytes()));
+    let key = is_websocket(protocol).then(|| STANDARD.encode(random.to_be_bytes()));
     if let Some(key) = &key {
         headers.insert(KEY, key);
     }
@@ -110,23 +112,15 @@ fn websocket_key(headers: &Headers) -> Result<String, Reason> {
     let (Some(key), None) = (keys.next(), keys.next()) else { return Err(Reason::BadRequest) };
     let letters = key.strip_suffix(b"==").ok_or(Reason::BadRequest)?;
     let is_key = letters.len() == KEY_LETTERS && letters.iter().all(|letter| ALPHABET.contains(letter));
-    let key = str::from_utf8(key).ok().filter(|_| is_key);
-    key.map(str::to_owned).ok_or(Reason::BadRequest)
+    match str::from_utf8(key) {
+        Ok(key) if is_key => Ok(key.to_owned()),
+        _ => Err(Reason::BadRequest),
+    }
 }
 
 /// Returns the `Sec-WebSocket-Accept` for a key (RFC 6455, section 4.2.2).
 fn websocket_accept(key: &str) -> String {
-    base64(&Sha1::new().chain_update(key).chain_update(WEBSOCKET_GUID).finalize())
-}
-
-/// Encodes bytes in base64 (RFC 4648, section 4).
-fn base64(bytes: &[u8]) -> String {
-    let letters = bytes.chunks(3).flat_map(|group| {
-        let bits = group.iter().fold(0, |bits, byte| bits << 8 | u32::from(*byte)) << (24 - 8 * group.len());
-        let letter = move |at: usize| ALPHABET[(bits >> (18 - 6 * at)) as usize & 0x3f];
-        (0..4).map(move |at| if at > group.len() { '=' } else { char::from(letter(at)) })
-    });
-    letters.collect()
+    STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), WEBSOCKET_GUID].concat()))
 }
 
 const KEY: &str = "sec-websocket-key";
@@ -142,19 +136,6 @@ mod tests {
 
     fn upgrade_request(lines: &[(&str, &str)]) -> (Method, Headers) {
         (Method::GET, lines.iter().copied().collect())
-    }
-
-    #[test]
-    fn base64_matches_rfc_4648() {
-        // The test vectors of RFC 4648, section 10.
-        for (bytes, text) in
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")]
-        {
-            assert_eq!(base64(bytes.as_bytes()), text);
-        }
-        // The key of the example in RFC 6455, section 1.3, and the bytes that it encodes.
-        assert_eq!(base64(b"the sample nonce"), "dGhlIHNhbXBsZSBub25jZQ==");
-        assert_eq!(base64(&[0xff; 16]), "/////////////////////w==");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The hash for rendezvous hashing, which is the same on every node and in every version.
 
-use sha2::{Digest, Sha256};
+use graticule_node_policy::policy::Digest;
 
 /// Returns the first 64 bits of SHA-256 over the parts, each prefixed with its length (eight bytes,
 /// big-endian).
@@ -9,12 +9,12 @@ use sha2::{Digest, Sha256};
 /// that ranks highest everywhere. So this is neither the standard library's hash nor a fast one. It is
 /// computed when membership changes, not per request.
 pub(super) fn rank(parts: &[&str]) -> u64 {
-    let mut hash = Sha256::new();
+    let mut encoded = Vec::new();
     for part in parts {
-        hash.update((part.len() as u64).to_be_bytes());
-        hash.update(part);
+        encoded.extend((part.len() as u64).to_be_bytes());
+        encoded.extend(part.bytes());
     }
-    hash.finalize().iter().take(8).fold(0, |rank, byte| rank << 8 | u64::from(*byte))
+    Digest::of(encoded).prefix()
 }
 
 #[cfg(test)]

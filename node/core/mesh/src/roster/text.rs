@@ -3,7 +3,7 @@
 use std::str::Split;
 
 use graticule_gossip_core::{Generation, MeshAddress, MeshName, NODES_MAX, NodeName};
-use sha2::{Digest, Sha256};
+use graticule_node_policy::policy::Digest;
 
 use super::{Details, Entry, FORMER_MEMBERS_MAX, Roster, Standing};
 
@@ -44,7 +44,7 @@ impl Roster {
 
     /// Returns the SHA-256 of the text.
     pub fn digest(&self, mesh: &MeshName) -> [u8; 32] {
-        Sha256::digest(self.text(mesh)).into()
+        Digest::of(self.text(mesh)).0
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use graticule_node_base::network_set::NetworkSet;
+use graticule_node_base::text::{Hex, from_hex};
 use serde_json::{Map, Value};
 
 use crate::digest::Digest;
@@ -313,27 +313,17 @@ impl KeyLocation {
 
 impl ApiKeyDigest {
     pub fn of(key: &[u8]) -> Self {
-        let mut bytes = [0; 32];
-        bytes.copy_from_slice(digest(&SHA256, key).as_ref());
-        Self(bytes)
+        Self(Digest::of(key).0)
     }
 
     /// Returns the first hexadecimal digits, by which an operator finds the digest in a document.
     pub fn abbreviated(&self) -> String {
-        let [a, b, c, d, ..] = self.0;
-        format!("{:08x}", u32::from_be_bytes([a, b, c, d]))
+        Hex(&self.0[..4]).to_string()
     }
 
     /// Parses 64 hexadecimal digits.
     pub fn from_hex(text: &str) -> Option<Self> {
-        let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
-        let pairs: &[[u8; 2]; 32] = pairs.try_into().ok()?;
-        let digit = |byte: u8| char::from(byte).to_digit(16);
-        let mut bytes = [0; 32];
-        for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
-            *byte = (digit(*high)? << 4 | digit(*low)?) as u8;
-        }
-        Some(Self(bytes))
+        from_hex(text).map(Self)
     }
 }
 

@@ -74,8 +74,8 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
         .digest();
     let provider = Provider {
         pool: name.of_provider(),
-        tag: u64::from_be_bytes(*identity.0.first_chunk()?),
-        location_tag: u64::from_be_bytes(*location.0.first_chunk()?),
+        tag: identity.prefix(),
+        location_tag: location.prefix(),
         name,
         api,
         url: url.written,

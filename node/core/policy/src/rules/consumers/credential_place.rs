@@ -7,7 +7,6 @@ use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::text;
 use http::HeaderName;
-use sha2::{Digest as _, Sha256};
 
 use crate::digest::Digest;
 
@@ -44,7 +43,7 @@ impl CredentialPlace {
             }
             PlaceKind::TokenCookie => ("cookie", name.to_owned()),
         };
-        Self { kind, digest: Digest(Sha256::digest(format!("{label} {name}")).into()), name: name.into() }
+        Self { kind, digest: Digest::of(format!("{label} {name}")), name: name.into() }
     }
 
     /// Returns what a request has in this place. Empty values do not count.

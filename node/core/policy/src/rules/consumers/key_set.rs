@@ -8,7 +8,6 @@ use jsonwebtoken::crypto;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use sha2::{Digest as _, Sha256};
 
 use super::effort::Effort;
 use crate::digest::Digest;
@@ -89,8 +88,7 @@ impl KeySet {
         }
         let written: WrittenSet<'_> = serde_json::from_slice(text)
             .map_err(|error| KeySetError::Malformed { line: error.line(), column: error.column() })?;
-        let mut set =
-            Self { keys: Vec::new(), skipped: Vec::new(), digest: Digest(Sha256::digest(json).into()) };
+        let mut set = Self { keys: Vec::new(), skipped: Vec::new(), digest: Digest::of(json) };
         for (number, key) in (1..).zip(written.keys.iter().flatten()) {
             let key: Value = serde_json::from_str(key.get()).unwrap_or_default();
             let id = key.get("kid").and_then(KeyId::text);
@@ -175,7 +173,7 @@ impl KeySet {
 impl KeyId {
     /// Returns the hash of a `kid`.
     pub fn of(kid: &str) -> Self {
-        let start = Sha256::digest(kid).first_chunk().copied().map_or(0, u64::from_be_bytes);
+        let start = Digest::of(kid).prefix();
         Self(NonZeroU64::new(start).unwrap_or(NonZeroU64::MIN))
     }
 

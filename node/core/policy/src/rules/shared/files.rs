@@ -6,7 +6,6 @@ use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use sha2::{Digest as _, Sha256};
 
 use super::network_list::NetworkList;
 use crate::digest::Digest;
@@ -74,7 +73,7 @@ impl Files {
         let reader = self.reader()?;
         let read = || {
             let contents = reader.read(path, Self::BYTES_MAX)?;
-            Ok(File { digest: Digest(Sha256::digest(&contents).into()), contents })
+            Ok(File { digest: Digest::of(&contents), contents })
         };
         Some(self.read.borrow_mut().entry(path.into()).or_insert_with(read).clone())
     }
