@@ -11,6 +11,7 @@ use graticule_node_core::document::{
     self, AuthorityFile, Diagnostic, DocumentCache, FileReader, LoadedDocuments, Plans, ReloadedDocuments,
     Severity, Source, Sources,
 };
+use graticule_node_reader::diagnostics::Cause;
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::{inspection, read_roots};
 
@@ -287,6 +288,7 @@ fn listing_error(directory: &Path, fault: &str) -> Diagnostic {
         severity: Severity::Error,
         message: fault.to_owned(),
         help: None,
+        cause: Cause::Other,
     }
 }
 

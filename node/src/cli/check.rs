@@ -147,7 +147,7 @@ fn checked(path: &Path, what: Option<String>, found: Vec<Diagnostic>) -> Checked
 }
 
 fn finding(diagnostic: Diagnostic) -> Finding {
-    let Diagnostic { file, line, column, severity, message, help } = diagnostic;
+    let Diagnostic { file, line, column, severity, message, help, .. } = diagnostic;
     Finding { file, line, column, severity: severity.to_string(), message, help }
 }
 

@@ -1,6 +1,6 @@
 //! Finds the JSON pointer (RFC 6901) of the value that a diagnostic is about.
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value, parse};
 
@@ -11,8 +11,7 @@ pub fn pointer_of(text: &str) -> impl Fn(&Diagnostic) -> String + use<> {
     move |diagnostic| {
         let location = Location::Text { line: diagnostic.line, column: diagnostic.column };
         let pointer = tree.as_ref().and_then(|tree| find(tree, location)).unwrap_or_default();
-        let missing = diagnostic.message.strip_prefix("missing key `").and_then(|rest| rest.split_once('`'));
-        missing.map_or_else(|| pointer.clone(), |(key, _)| child(&pointer, key))
+        if let Cause::MissingKey(key) = &diagnostic.cause { child(&pointer, key) } else { pointer }
     }
 }
 
@@ -47,19 +46,27 @@ mod tests {
         let text =
             "# x\nplan = \"pro\"\nmatch = [\n  { host = \"a\" },\n]\n[consumers.\"a/b\"]\nkeys = [1, 2]\n";
         let pointer = pointer_of(text);
-        for (line, column, message, expected) in [
-            (2, 1, "", "/plan"),
-            (2, 8, "", "/plan"),
-            (4, 3, "", "/match/0"),
-            (4, 12, "", "/match/0/host"),
-            (7, 12, "", "/consumers/a~1b/keys/1"),
-            (6, 1, "missing key `issuer`", "/consumers/a~1b/issuer"),
-            (1, 1, "missing key `residency`", "/residency"),
-            (0, 0, "", ""),
+        for (line, column, missing, expected) in [
+            (2, 1, None, "/plan"),
+            (2, 8, None, "/plan"),
+            (4, 3, None, "/match/0"),
+            (4, 12, None, "/match/0/host"),
+            (7, 12, None, "/consumers/a~1b/keys/1"),
+            (6, 1, Some("issuer"), "/consumers/a~1b/issuer"),
+            (1, 1, Some("residency"), "/residency"),
+            (0, 0, None, ""),
         ] {
-            let message = message.to_owned();
+            let cause = missing.map_or(Cause::Other, |key: &str| Cause::MissingKey(key.into()));
             let severity = Severity::Error;
-            let diagnostic = Diagnostic { file: String::new(), line, column, severity, message, help: None };
+            let diagnostic = Diagnostic {
+                file: String::new(),
+                line,
+                column,
+                severity,
+                message: String::new(),
+                help: None,
+                cause,
+            };
             assert_eq!(pointer(&diagnostic), expected, "{line}:{column}");
         }
     }

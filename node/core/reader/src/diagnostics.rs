@@ -9,7 +9,7 @@ use super::suggestions::nearest;
 mod diagnostic;
 mod location;
 
-pub use diagnostic::{Diagnostic, Severity};
+pub use diagnostic::{Cause, Diagnostic, Severity};
 pub use location::{Located, Location};
 
 /// The diagnostics of one document while it is checked.
@@ -95,17 +95,17 @@ impl Diagnostics {
     ) {
         let line = if let Location::Text { line, .. } = location { line } else { 0 };
         if !self.found.borrow().broken_lines.contains(&line) {
-            self.report(Severity::Error, location, message, help());
+            self.report(Severity::Error, Cause::Other, location, message, help());
             self.found.borrow_mut().broken_lines.insert(line);
         }
     }
 
     pub fn error(&self, location: Location, message: impl Into<String>) {
-        self.report(Severity::Error, location, &message.into(), None);
+        self.report(Severity::Error, Cause::Other, location, &message.into(), None);
     }
 
     pub fn error_with(&self, location: Location, message: impl Into<String>, help: impl Into<String>) {
-        self.report(Severity::Error, location, &message.into(), Some(help.into()));
+        self.report(Severity::Error, Cause::Other, location, &message.into(), Some(help.into()));
     }
 
     /// Reports an error with help, if there is any.
@@ -115,19 +115,30 @@ impl Diagnostics {
         message: impl Into<String>,
         help: Option<String>,
     ) {
-        self.report(Severity::Error, location, &message.into(), help);
+        self.report(Severity::Error, Cause::Other, location, &message.into(), help);
+    }
+
+    /// Reports an error that code recognises by its cause.
+    pub fn error_of(&self, cause: Cause, location: Location, message: &str, help: Option<String>) {
+        self.report(Severity::Error, cause, location, message, help);
     }
 
     /// Reports a probable mistake with help.
     pub fn warn(&self, location: Location, message: impl Into<String>, help: impl Into<String>) {
-        self.report(Severity::Warning, location, &message.into(), Some(help.into()));
+        self.report(Severity::Warning, Cause::Other, location, &message.into(), Some(help.into()));
     }
 
     /// Reports a missing key, unless the text has syntax errors: then the key may be in a part that was
     /// not read.
     pub fn missing(&self, location: Location, key: &str, example: &str) {
         if !self.has_syntax_errors() {
-            self.error_with(location, format!("missing key `{key}`"), format!("add `{key} = {example}`"));
+            let help = format!("add `{key} = {example}`");
+            self.error_of(
+                Cause::MissingKey(key.into()),
+                location,
+                &format!("missing key `{key}`"),
+                Some(help),
+            );
         }
     }
 
@@ -139,13 +150,23 @@ impl Diagnostics {
         written: &str,
         known: impl Iterator<Item = &'n str> + Clone,
     ) {
+        let help = self.suggestion(what, written, known);
+        self.error_with_optional_help(location, format!("unknown {what} `{}`", shortened(written)), help);
+    }
+
+    /// Returns the help for an undefined name.
+    pub fn suggestion<'n>(
+        &self,
+        what: &str,
+        written: &str,
+        known: impl Iterator<Item = &'n str> + Clone,
+    ) -> Option<String> {
         // Comparing all defined names is expensive, so it is omitted for diagnostics that are not shown.
-        let help = (!self.is_full()).then(|| match nearest(written, known.clone()) {
+        (!self.is_full()).then(|| match nearest(written, known.clone()) {
             Some(near) => format!("did you mean `{near}`?"),
             None if known.clone().next().is_none() => format!("fleet.toml names no {what} yet: add it there"),
             None => format!("there is {}", listed(known)),
-        });
-        self.report(Severity::Error, location, &format!("unknown {what} `{}`", shortened(written)), help);
+        })
     }
 
     /// Like [`unknown`](Self::unknown) for a key. Tables have few, so all are listed.
@@ -159,7 +180,7 @@ impl Diagnostics {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("there is `{}`", known.collect::<Vec<_>>().join("`, `")),
         });
-        self.report(Severity::Error, location, &format!("unknown key `{}`", shortened(written)), help);
+        self.error_of(Cause::UnknownKey, location, &format!("unknown key `{}`", shortened(written)), help);
     }
 
     /// Adds the diagnostics of a file that the document names.
@@ -175,7 +196,14 @@ impl Diagnostics {
         self.found.borrow().diagnostics.len() >= DIAGNOSTICS_MAX
     }
 
-    fn report(&self, severity: Severity, location: Location, message: &str, help: Option<String>) {
+    fn report(
+        &self,
+        severity: Severity,
+        cause: Cause,
+        location: Location,
+        message: &str,
+        help: Option<String>,
+    ) {
         let (file, line, column) = self.position(location);
         let mut found = self.found.borrow_mut();
         if severity == Severity::Error {
@@ -187,7 +215,15 @@ impl Diagnostics {
         if found.diagnostics.len() == DIAGNOSTICS_MAX {
             return found.add_limit_notice(file);
         }
-        found.diagnostics.push(Diagnostic { file, line, column, severity, message: visible(message), help });
+        found.diagnostics.push(Diagnostic {
+            file,
+            line,
+            column,
+            severity,
+            message: visible(message),
+            help,
+            cause,
+        });
     }
 
     /// Returns the file, line and column of a location, as shown in diagnostics.
@@ -220,6 +256,7 @@ impl Found {
             severity: Severity::Error,
             message,
             help: None,
+            cause: Cause::Other,
         });
     }
 }

@@ -67,8 +67,9 @@ pub fn parse(text: &Text<'_>, diagnostics: &Diagnostics) -> Option<Node> {
 fn report(error: &toml::de::Error, text: &Text<'_>, diagnostics: &Diagnostics) {
     let span = error.span().unwrap_or_else(|| text.as_str().len()..text.as_str().len());
     let location = text.location(span.start);
-    let key =
-        text.as_str().get(span.clone()).filter(|_| error.message() == DUPLICATE && !diagnostics.is_full());
+    // The errors of `toml` have no kinds. Only the message and the help depend on this comparison.
+    let is_duplicate = error.message() == DUPLICATE && !diagnostics.is_full();
+    let key = if is_duplicate { text.as_str().get(span.clone()) } else { None };
     let Some(key) = key else {
         diagnostics.syntax_error(location, error.message(), || {
             let has_lone_cr = !text.as_str().contains('\n') && text.as_str().contains('\r');

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Severity};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Severity};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Entry;
 
@@ -43,7 +43,7 @@ impl SettingLocations {
         let place = key.and_then(|key| self.by_key.get(key)).cloned();
         let (file, line, column) = place.unwrap_or_else(|| (self.file.clone(), 0, 0));
         let help = key.map(|key| format!("this is what `{key}` says"));
-        Diagnostic { file, line, column, severity: Severity::Error, message, help }
+        Diagnostic { file, line, column, severity: Severity::Error, message, help, cause: Cause::Other }
     }
 
     /// Returns a warning about the value of `key`; `help` says what to do about it.

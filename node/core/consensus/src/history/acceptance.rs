@@ -10,7 +10,7 @@ use graticule_node_policy::document::{
     check_tenant, first_conflict, load, load_with_files,
 };
 use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::{MANAGED_MARK, Source};
 
 use super::admission::Admissions;
@@ -130,9 +130,7 @@ pub fn check_tenant_document(
 /// Combines the limits that a signer has `exceeded` with the `other` diagnostics of a document, without those that
 /// only follow from another.
 fn causes(mut exceeded: Vec<Diagnostic>, mut other: Vec<Diagnostic>) -> Vec<Diagnostic> {
-    let is_unknown_name = |found: &Diagnostic| {
-        ["unknown key", "unknown plan"].iter().any(|start| found.message.starts_with(start))
-    };
+    let is_unknown_name = |found: &Diagnostic| matches!(found.cause, Cause::UnknownKey | Cause::UnknownBase);
     // No signer can write a misspelled key or plan.
     exceeded.retain(|limit| {
         let is_here = |found: &Diagnostic| {
@@ -141,7 +139,8 @@ fn causes(mut exceeded: Vec<Diagnostic>, mut other: Vec<Diagnostic>) -> Vec<Diag
         !other.iter().any(|found| is_here(found) && is_unknown_name(found))
     });
     // The plan may have all that the tenant lacks without it.
-    let lacks_plan = exceeded.iter().any(|limit| limit.message.starts_with("missing key `plan`"));
+    let lacks_plan =
+        exceeded.iter().any(|limit| matches!(&limit.cause, Cause::MissingKey(key) if &**key == "plan"));
     other.retain(|found| !exceeded.contains(found) && (!lacks_plan || is_unknown_name(found)));
     exceeded.extend(other);
     exceeded

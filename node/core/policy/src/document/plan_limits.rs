@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location, listed, shortened};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location, listed, shortened};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Entry, Node, parse};
@@ -26,12 +26,18 @@ pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>) -> Vec<
 fn check_plan(written: Option<&Node>, plans: &BTreeSet<PlanName>, diagnostics: &Diagnostics) {
     let names = || plans.iter().map(PlanName::as_str);
     if !names().any(|name| written.and_then(Node::as_text) == Some(name)) {
-        let (location, message) = match written {
-            Some(node) => (node.location, "the signer is limited to the tenants of other plans"),
-            None => (Location::Document, "missing key `plan`, which a signer that is limited to plans needs"),
+        let (cause, location, message) = match written {
+            Some(node) => {
+                (Cause::Other, node.location, "the signer is limited to the tenants of other plans")
+            }
+            None => (
+                Cause::MissingKey("plan".into()),
+                Location::Document,
+                "missing key `plan`, which a signer that is limited to plans needs",
+            ),
         };
         let help = format!("set `plan` to one of {}", listed(names()));
-        diagnostics.error_with(location, message, help);
+        diagnostics.error_of(cause, location, message, Some(help));
     }
 }
 

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use graticule_node_reader::diagnostics::{Diagnostic, Severity};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Severity};
 use graticule_node_reader::source::Source;
 
 use super::conflicts::{Claimant, build_policy, conflicts};
@@ -287,6 +287,7 @@ fn resolve_previous(document: &TenantDocument, fleet: &FleetDocument, found: &mu
             document.id(),
             first.message
         ),
+cause: Cause::Other,
         ..first
     }));
     tenant

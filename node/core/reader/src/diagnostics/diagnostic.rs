@@ -19,6 +19,18 @@ pub struct Diagnostic {
     pub message: String,
     /// The suggested solution.
     pub help: Option<String>,
+    pub cause: Cause,
+}
+
+/// The kinds of diagnostics that code tells apart.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// The table at the location lacks this key.
+    MissingKey(Box<str>),
+    UnknownKey,
+    /// The document that values are inherited from does not exist.
+    UnknownBase,
+    Other,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

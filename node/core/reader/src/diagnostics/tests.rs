@@ -106,6 +106,7 @@ fn diagnostic(line: u32, help: Option<&str>) -> Diagnostic {
         severity: Severity::Error,
         message: "unknown key `contry`".to_owned(),
         help: help.map(str::to_owned),
+        cause: Cause::UnknownKey,
     }
 }
 

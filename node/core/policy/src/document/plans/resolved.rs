@@ -1,6 +1,6 @@
 //! Lists the keys of a tenant together with those of its plan, each with the place where it is written.
 
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value, parse};
@@ -47,16 +47,13 @@ impl Plans {
     ) -> Option<&PlanDocument> {
         let name: PlanName = parsed(diagnostics, node)?;
         let plan = self.by_name.get(&name);
-        if plan.is_none() && self.by_name.is_empty() {
-            let help = format!("add plans/{name}.toml, or correct its errors");
-            diagnostics.error_with(node.location, format!("unknown plan `{name}`"), help);
-        } else if plan.is_none() {
-            diagnostics.unknown(
-                node.location,
-                "plan",
-                name.as_str(),
-                self.by_name.keys().map(PlanName::as_str),
-            );
+        if plan.is_none() {
+            let help = if self.by_name.is_empty() {
+                Some(format!("add plans/{name}.toml, or correct its errors"))
+            } else {
+                diagnostics.suggestion("plan", name.as_str(), self.by_name.keys().map(PlanName::as_str))
+            };
+            diagnostics.error_of(Cause::UnknownBase, node.location, &format!("unknown plan `{name}`"), help);
         }
         plan.map(|plan| &**plan)
     }
