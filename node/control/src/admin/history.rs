@@ -53,7 +53,7 @@ pub(super) fn describe(history: &HistoryState, mesh: String) -> api::History {
     let rejected = history.rejected.iter().map(|rejected| api::RejectedDocument {
         path: rejected.path.to_string(),
         version: rejected.version,
-        reason: rejected.problem.clone(),
+        reason: rejected.problem.to_string(),
     });
     api::History {
         index: history.catalogue.index(),

@@ -128,7 +128,7 @@ impl Documents {
         for rejected in new {
             let path = &rejected.path;
             let version = rejected.version;
-            let reason = &rejected.problem;
+            let reason = rejected.problem.to_string();
             tracing::error!(%path, version, reason, "rejected a document because of its signature");
             self.context.count_rejected(1);
         }

@@ -123,7 +123,7 @@ impl Fetcher {
         documents: &Documents,
     ) -> (Updated, Option<Replica>) {
         for RejectedDocument { path, version, problem } in &adoption.rejected {
-            tracing::error!(%from, %path, version, problem, "rejected a document of another node");
+            tracing::error!(%from, %path, version, problem = problem.to_string(), "rejected a document of another node");
         }
         self.context.count_rejected(adoption.rejected.len());
         log_discarded(&adoption.discarded);

@@ -166,7 +166,7 @@ impl DriverParts {
 
     fn replace(&mut self, mut catalogue: Catalogue, adoption: &Adoption) -> Result<(), String> {
         for RejectedDocument { path, version, problem } in &adoption.rejected {
-            tracing::error!(%path, version, problem, "rejected a document of a seed");
+            tracing::error!(%path, version, problem = problem.to_string(), "rejected a document of a seed");
         }
         log_discarded(&adoption.discarded);
         if adoption.is_other_branch {
@@ -233,7 +233,7 @@ impl DriverParts {
         for rejected in &in_force.rejected {
             let path = &rejected.path;
             let version = rejected.version;
-            let reason = &rejected.problem;
+            let reason = rejected.problem.to_string();
             if *path == DocumentPath::fleet() && in_force.fleet().is_none() {
                 return Err(format!(
                     "{path}: {reason}; correct `root` in `[history]` of this node's configuration"

@@ -45,5 +45,5 @@ pub use permission::{is_routine, permits_more, rollback_permits_more};
 pub use recovery_order::RecoveryOrder;
 pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
 pub use signature::{Contents, Signature, SignedDocument};
-pub use signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
+pub use signer_rights::{RecordProblem, RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 pub use summary::summary;

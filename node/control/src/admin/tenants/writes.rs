@@ -8,7 +8,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState};
 use graticule_node_base::text::Hex;
-use graticule_node_consensus::history::{Change, ChangeRefusal, SubmitError};
+use graticule_node_consensus::history::{Change, SubmitError};
 use graticule_node_editing::{Action, Edit, Object, Target};
 use graticule_node_policy::document::DocumentFormat;
 use graticule_node_policy::policy::{Digest, TenantId};
@@ -250,7 +250,7 @@ impl<'w> Write<'w> {
         match &submitted {
             Ok(index) => rollouts::until_applied(self.history, *index).await,
             Err(error) => {
-                if let Some(problem) = error.to_string().strip_prefix(ChangeRefusal::CONFLICT_PREFIX) {
+                if let Some(problem) = error.conflict() {
                     return Err(conflict(&self.call, problem));
                 }
             }

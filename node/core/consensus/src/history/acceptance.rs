@@ -18,6 +18,7 @@ use super::catalogue::Catalogue;
 use super::claim_index::ClaimIndex;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
+use super::messages::CONFLICT_TAG;
 use super::outcome::{Outcome, first_error, valid};
 use super::permission::{is_routine, permits_more};
 use super::signature::SignedDocument;
@@ -33,13 +34,8 @@ pub enum ChangeRefusal {
     #[error("{0}")]
     Invalid(String),
     /// A tenant claims requests of another.
-    #[error("{prefix}{0}", prefix = Self::CONFLICT_PREFIX)]
+    #[error("{CONFLICT_TAG}{0}")]
     Conflict(String),
-}
-
-impl ChangeRefusal {
-    /// The beginning of the message of a conflict, by which other nodes recognise it.
-    pub const CONFLICT_PREFIX: &str = "conflict: ";
 }
 
 impl From<String> for ChangeRefusal {

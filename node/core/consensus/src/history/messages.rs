@@ -206,6 +206,18 @@ pub enum SubmitError {
     Unavailable(#[n(0)] String),
 }
 
+impl SubmitError {
+    /// Returns the description of a conflict between tenants, if the leader has rejected a change for one.
+    pub fn conflict(&self) -> Option<&str> {
+        let Self::Rejected(reason) = self else { return None };
+        reason.strip_prefix(CONFLICT_TAG)
+    }
+}
+
+/// Marks a rejection as a conflict between tenants. It is part of the wire format, because nodes of earlier releases
+/// cannot decode another variant of [`SubmitError`].
+pub(super) const CONFLICT_TAG: &str = "conflict: ";
+
 macro_rules! encoded {
     ($($message:ty),+) => {$(
         impl $message {
@@ -263,6 +275,18 @@ mod tests {
             assert_eq!(response.encode(), sent, "{response:?}");
             assert_eq!(Response::decode(sent), Ok(response));
         }
+    }
+
+    #[test]
+    fn conflict_keeps_its_wire_form() {
+        let sent = b"\x82\x03\x81\x82\x01\x81\x6bconflict: a";
+        assert_eq!(
+            Response::rejected(&crate::history::ChangeRefusal::Conflict("a".to_owned())).encode(),
+            sent
+        );
+        let Ok(Response::Refused(error)) = Response::decode(sent) else { panic!("no refusal") };
+        assert_eq!(error.conflict(), Some("a"));
+        assert_eq!(SubmitError::Rejected("a".to_owned()).conflict(), None);
     }
 
     #[test]

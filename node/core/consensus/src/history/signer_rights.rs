@@ -93,7 +93,20 @@ pub enum SignatureProblem {
 pub struct RejectedDocument {
     pub path: DocumentPath,
     pub version: u64,
-    pub problem: String,
+    pub problem: RecordProblem,
+}
+
+/// The reason why the record of a document is not accepted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RecordProblem {
+    #[error(transparent)]
+    Signature(#[from] SignatureProblem),
+    #[error("its record contradicts itself")]
+    Inconsistent,
+    #[error("it would return to an earlier version")]
+    EarlierVersion,
+    #[error("one of its versions has other contents here")]
+    OtherContents,
 }
 
 impl SignatureProblem {
@@ -109,16 +122,13 @@ impl SignatureProblem {
 }
 
 impl RejectedDocument {
-    pub(super) const EARLIER_VERSION: &str = "it would return to an earlier version";
-    pub(super) const OTHER_CONTENTS: &str = "one of its versions has other contents here";
-
     /// Returns whether the document contradicts the versions of this node, whatever its signature is.
     pub fn is_contradiction(&self) -> bool {
-        [Self::EARLIER_VERSION, Self::OTHER_CONTENTS].contains(&self.problem.as_str())
+        matches!(self.problem, RecordProblem::EarlierVersion | RecordProblem::OtherContents)
     }
 
     pub(super) fn new(document: &SignedDocument, problem: &SignatureProblem) -> Self {
-        Self { path: document.path.clone(), version: document.version, problem: problem.to_string() }
+        Self { path: document.path.clone(), version: document.version, problem: problem.clone().into() }
     }
 }
 

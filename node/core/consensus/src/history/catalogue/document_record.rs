@@ -8,7 +8,7 @@ use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
 use crate::history::signature::SignedDocument;
-use crate::history::signer_rights::{RejectedDocument, SignerRights};
+use crate::history::signer_rights::{RecordProblem, RejectedDocument, SignerRights};
 
 /// All versions of a document that matter.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -188,7 +188,7 @@ impl DocumentRecord {
     }
 
     /// Returns the version that the record puts into force, for a message about `problem`.
-    pub(super) fn rejected(&self, problem: String) -> RejectedDocument {
+    pub(super) fn rejected(&self, problem: RecordProblem) -> RejectedDocument {
         let candidate = self.candidate.as_ref().map(|candidate| &candidate.revision.document);
         let version = candidate.or(self.active.as_ref()).map_or(self.latest, |signed| signed.version);
         RejectedDocument { path: self.path.clone(), version, problem }
@@ -198,7 +198,11 @@ impl DocumentRecord {
     ///
     /// The signer of the version before the active one may have lost its rights since. This version is then
     /// forgotten.
-    pub(super) fn verify(&mut self, known: Option<&Self>, rights: &SignerRights) -> Result<(), String> {
+    pub(super) fn verify(
+        &mut self,
+        known: Option<&Self>,
+        rights: &SignerRights,
+    ) -> Result<(), RecordProblem> {
         self.check_successor_of(known)?;
         let is_known =
             |signed: &SignedDocument| known.is_some_and(|known| known.versions().any(|old| old == signed));
@@ -207,28 +211,28 @@ impl DocumentRecord {
             known.is_none_or(|known| known.current_versions().all(|signed| signed.contents.is_none()));
         let is_void = |signed: &SignedDocument| is_absent && signed.contents.is_none();
         for signed in self.current_versions().filter(|signed| !is_known(signed) && !is_void(signed)) {
-            rights.check(signed).map_err(|problem| problem.to_string())?;
+            rights.check(signed)?;
         }
         self.previous.take_if(|previous| !is_known(previous) && rights.check(previous).is_err());
         Ok(())
     }
 
     /// Checks that the record is consistent, that versions do not fall, and that no version has two contents.
-    pub(super) fn check_successor_of(&self, known: Option<&Self>) -> Result<(), String> {
+    pub(super) fn check_successor_of(&self, known: Option<&Self>) -> Result<(), RecordProblem> {
         let path = &self.path;
         if self.versions().any(|signed| signed.path != *path || signed.version > self.latest) {
-            return Err("its record contradicts itself".to_owned());
+            return Err(RecordProblem::Inconsistent);
         }
         let Some(known) = known else { return Ok(()) };
         let version = |record: &Self| record.active.as_ref().map(|active| active.version);
         if self.latest < known.latest || version(self) < version(known) {
-            return Err(RejectedDocument::EARLIER_VERSION.to_owned());
+            return Err(RecordProblem::EarlierVersion);
         }
         let differs = |signed: &SignedDocument| {
             known.versions().any(|known| known.version == signed.version && known.contents != signed.contents)
         };
         if self.versions().any(differs) {
-            return Err(RejectedDocument::OTHER_CONTENTS.to_owned());
+            return Err(RecordProblem::OtherContents);
         }
         Ok(())
     }

@@ -128,7 +128,8 @@ fn forged_and_replayed_records_change_nothing() {
         let installed =
             target.install(sent.since(0), RootSigners { mesh: &mesh(), keys: &[root.key()] }, None);
         assert_eq!(target.document(&path("acme")), catalogue.document(&path("acme")));
-        let rejected = installed.map(|rejected| rejected.into_iter().map(|document| document.problem));
+        let rejected =
+            installed.map(|rejected| rejected.into_iter().map(|document| document.problem.to_string()));
         rejected.map_or_else(|error| error, |problems| problems.collect::<Vec<_>>().join(", "))
     };
     // A thief's own documents, a replay under a higher index, and another text under the same version.

@@ -49,14 +49,14 @@ fn kept_version_is_forgotten_when_no_node_uses_it() {
 fn record_with_a_document_of_another_path_is_refused() {
     let root = Author::new(1);
     let mut record = DocumentRecord { active: Some(root.sign("other.txt", 1, None)), ..first(&root) };
-    assert!(record.verify(None, &root.rights("")).unwrap_err().contains("contradicts itself"));
+    assert!(record.verify(None, &root.rights("")).unwrap_err().to_string().contains("contradicts itself"));
 }
 
 #[test]
 fn record_with_a_version_above_its_latest_is_refused() {
     let root = Author::new(1);
     let mut record = DocumentRecord { latest: 2, ..first(&root).with(2, &revision(&root, 2), false) };
-    assert!(record.verify(None, &root.rights("")).unwrap_err().contains("contradicts itself"));
+    assert!(record.verify(None, &root.rights("")).unwrap_err().to_string().contains("contradicts itself"));
 }
 
 #[test]
@@ -65,7 +65,9 @@ fn higher_latest_version_does_not_hide_an_earlier_active_one() {
     let known = roll_out(first(&root), &[], Ending::Accepted);
     for active in [first(&root).active, None] {
         let mut sent = DocumentRecord { latest: 9, active, ..first(&root) };
-        assert!(sent.verify(Some(&known), &root.rights("")).unwrap_err().contains("earlier version"));
+        assert!(
+            sent.verify(Some(&known), &root.rights("")).unwrap_err().to_string().contains("earlier version")
+        );
     }
 }
 
@@ -82,7 +84,13 @@ fn every_version_that_can_come_into_force_needs_a_valid_signature() {
         rolling(invalid).settled(3, &[node("a")], Ending::Kept),
     ];
     for mut record in records {
-        assert!(record.verify(Some(&first(&root)), &root.rights("")).unwrap_err().contains("no signer"));
+        assert!(
+            record
+                .verify(Some(&first(&root)), &root.rights(""))
+                .unwrap_err()
+                .to_string()
+                .contains("no signer")
+        );
     }
     assert_eq!(rolling(valid).verify(Some(&first(&root)), &root.rights("")), Ok(()));
 }
@@ -108,7 +116,10 @@ fn rejection_names_the_version_that_the_record_puts_into_force() {
     let unpublished = DocumentRecord::unpublished(next.document.path.clone());
     let rolling = unpublished.with(1, &next, false);
     let withdrawn = rolling.clone().settled(2, &[], Ending::RolledBack);
-    assert_eq!([rolling, withdrawn].map(|record| record.rejected(String::new()).version), [2, 3]);
+    assert_eq!(
+        [rolling, withdrawn].map(|record| record.rejected(RecordProblem::Inconsistent).version),
+        [2, 3]
+    );
 }
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
