@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_api::{
-    Call, ClientError, DrainQuery, Method, Session, TenantTextQuery, client, client_tls,
+    Call, ClientError, ConnectionFault, DrainQuery, Method, Session, TenantTextQuery, client, client_tls,
 };
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -72,7 +72,7 @@ pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(),
     for address in access.addresses.iter().cycle() {
         let node = Node { client: client.clone(), address, token: access.token.as_deref() };
         let Err(error) = node.follow(&mut channels, &mut pause).await else { return Ok(()) };
-        let lost = Link::Lost(address.clone(), root_cause(&*error));
+        let lost = Link::Lost(address.clone(), with_advice(address, &*error));
         if channels.events.send(Event::Link(lost)).await.is_err() {
             return Ok(());
         }
@@ -80,6 +80,19 @@ pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(),
         pause = (pause * 2).min(PAUSE_MAX);
     }
     Ok(())
+}
+
+/// Describes why there is no connection to `address`, and what to do if that is known.
+fn with_advice(address: &str, error: &(dyn Error + 'static)) -> String {
+    let is_not_http =
+        error.source().and_then(|cause| cause.downcast_ref()).is_some_and(hyper::Error::is_parse);
+    let fault = if address.starts_with("https://") {
+        ConnectionFault::of_handshake(error)
+    } else {
+        is_not_http.then_some(ConnectionFault::NotHttp)
+    };
+    let advice = fault.map(|fault| format!("; {}", fault.advice())).unwrap_or_default();
+    root_cause(error) + &advice
 }
 
 /// Returns the innermost cause, because the client library's own errors only say that a request failed.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use graticule_node_api::connection_advice;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Position, Rect, Size};
 use ratatui::text::{Line, Span};
@@ -159,10 +158,7 @@ fn header(state: &State) -> Line<'static> {
 fn connection_text(state: &State) -> (String, Level) {
     match &state.link {
         Link::Connecting => ("connecting".to_owned(), Level::Warning),
-        Link::Lost(url, error) => {
-            let advice = connection_advice(error).map(|advice| format!("; {advice}")).unwrap_or_default();
-            (format!("no connection to {url}: {error}{advice}"), Level::Error)
-        }
+        Link::Lost(url, error) => (format!("no connection to {url}: {error}"), Level::Error),
         Link::Connected(url) => match &state.shown().health {
             Some(health) => (format!("{} in {}, {url}", health.node, health.region), Level::Normal),
             None => (url.clone(), Level::Normal),

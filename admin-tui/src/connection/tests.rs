@@ -33,6 +33,34 @@ fn answer(mut stream: TcpStream, paths: &Mutex<Vec<String>>) {
 }
 
 #[tokio::test]
+async fn wrong_scheme_is_reported_with_the_right_one() {
+    let tls_alert = b"\x15\x03\x03\x00\x02\x02\x32";
+    for (scheme, response, advice) in [
+        ("http", &tls_alert[..], "the server uses TLS; use https://"),
+        ("https", b"HTTP/1.1 400 Bad Request\r\n\r\n", "the server does not use TLS; use http://"),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let addresses = vec![format!("{scheme}://{}", listener.local_addr().unwrap())];
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            assert!(stream.read(&mut [0; 4_096]).unwrap() > 0);
+            stream.write_all(response).unwrap();
+            let _ = stream.read_to_end(&mut Vec::new());
+        });
+        let (events, mut receiver) = mpsc::channel(1);
+        let (_subscriptions, subscriptions) = watch::channel(Subscriptions::default());
+        let (_commands, commands) = mpsc::channel(1);
+        let access = Access { addresses, token: None, authorities: None };
+        let running = run(access, ConnectionChannels { subscriptions, commands, events });
+        let lost = tokio::select! { lost = receiver.recv() => lost, ended = running => panic!("{ended:?}") };
+        assert!(
+            matches!(&lost, Some(Event::Link(Link::Lost(_, error))) if error.ends_with(advice)),
+            "{lost:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn next_address_is_asked_if_one_fails_and_streams_are_resumed() {
     let [listener, closed] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [good, free] =

@@ -3,7 +3,6 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use graticule_node_api::connection_advice;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -24,10 +23,7 @@ pub(super) async fn load(state: &mut State, access: Access) -> Result<(), String
     };
     let is_late = timeout(SNAPSHOT_TIMEOUT, complete).await.ok().transpose()?.is_none();
     match &state.link {
-        Link::Lost(address, error) => {
-            let advice = connection_advice(error).map(|advice| format!("; {advice}")).unwrap_or_default();
-            Err(format!("no connection to {address}: {error}{advice}"))
-        }
+        Link::Lost(address, error) => Err(format!("no connection to {address}: {error}")),
         _ if is_late => Err("the admin API did not answer in time".to_owned()),
         Link::Connecting | Link::Connected(_) => Ok(()),
     }

@@ -1,10 +1,12 @@
 //! TLS settings with which clients verify the certificate of a node's admin API.
 
+use std::error::Error;
+use std::io;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
 
 /// Returns the TLS settings for a client of the admin API over HTTP/1.1. `authorities` is the content of
 /// a file with trusted CA certificates; without it, the authorities that browsers trust are used.
@@ -25,14 +27,52 @@ pub fn client_tls(authorities: Option<&[u8]>) -> Result<ClientConfig, String> {
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
+/// A cause of a failed connection that the options of a client can correct.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectionFault {
+    /// The client does not trust the authority of the server's certificate.
+    UnknownIssuer,
+    /// The server has responded to a TLS handshake with something else.
+    NotTls,
+    /// The server has responded to a request with something other than HTTP.
+    NotHttp,
+}
+
+impl ConnectionFault {
+    /// Finds a fault of the TLS handshake in `error` and its causes.
+    pub fn of_handshake(error: &(dyn Error + 'static)) -> Option<Self> {
+        match error.downcast_ref() {
+            Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+                Some(Self::UnknownIssuer)
+            }
+            Some(rustls::Error::InvalidMessage(_)) => Some(Self::NotTls),
+            // The source of an I/O error is not the error that it wraps, but the source of that.
+            _ => match error.downcast_ref::<io::Error>() {
+                Some(error) => Self::of_handshake(error.get_ref()?),
+                None => Self::of_handshake(error.source()?),
+            },
+        }
+    }
+
+    /// Returns what the operator can do.
+    pub fn advice(self) -> &'static str {
+        match self {
+            Self::UnknownIssuer => "pass the CA of the node's certificate with --admin-ca",
+            Self::NotTls => "the server does not use TLS; use http://",
+            Self::NotHttp => "the server uses TLS; use https://",
+        }
+    }
+}
+
 /// Returns advice for a connection that failed with `error`, if the cause is known.
+#[deprecated(note = "it depends on the messages of other libraries; use `ConnectionFault`")]
 pub fn connection_advice(error: &str) -> Option<&'static str> {
     if error.contains("UnknownIssuer") {
-        Some("pass the CA of the node's certificate with --admin-ca")
+        Some(ConnectionFault::UnknownIssuer.advice())
     } else if error.contains("InvalidMessage") || error.contains("corrupt message") {
-        Some("the server does not use TLS; use http://")
+        Some(ConnectionFault::NotTls.advice())
     } else if error.contains("invalid HTTP version") {
-        Some("the server uses TLS; use https://")
+        Some(ConnectionFault::NotHttp.advice())
     } else {
         None
     }
@@ -56,6 +96,19 @@ const DER_SEQUENCE: u8 = 0x30;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fault_of_a_handshake_is_found_inside_io_errors() {
+        let fault = |error| {
+            ConnectionFault::of_handshake(&io::Error::other(io::Error::other::<rustls::Error>(error)))
+        };
+        let config = Arc::new(client_tls(None).unwrap());
+        let mut client = rustls::ClientConnection::new(config, "a.example".try_into().unwrap()).unwrap();
+        client.read_tls(&mut &b"HTTP/1.1 400 Bad Request\r\n\r\n"[..]).unwrap();
+        assert_eq!(fault(client.process_new_packets().unwrap_err()), Some(ConnectionFault::NotTls));
+        assert_eq!(fault(CertificateError::UnknownIssuer.into()), Some(ConnectionFault::UnknownIssuer));
+        assert_eq!(fault(CertificateError::Expired.into()), None);
+    }
 
     #[test]
     fn error_for_a_file_without_certificates_states_the_expected_format() {

@@ -248,6 +248,9 @@ pub struct Tunnel {
     pub condition: String,
     /// The reason if there is no tunnel.
     pub reason: Option<String>,
+    /// Whether the peer has not responded to the last attempt to open a tunnel. Absent if there is a tunnel.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent: Option<bool>,
     /// The shortest round-trip time of the last 10 s, in milliseconds.
     pub rtt_ms: Option<f64>,
     /// The share of lost packets on the way to the peer: 0 is none, 1 is all. None if it is not known.
@@ -274,6 +277,13 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
+    /// Returns whether the peer does not respond at all.
+    pub fn is_silent(&self) -> bool {
+        // Earlier releases lack the field, and their messages no longer change.
+        self.silent
+            .unwrap_or_else(|| self.reason.as_ref().is_some_and(|reason| reason.starts_with("no answer")))
+    }
+
     /// Describes the detour for people: `via ap-1; the direct path is broken`.
     pub fn detour_shown(&self) -> Option<String> {
         Some(format!("via {}; the direct path is {}", self.via.as_ref()?, self.detour_cause.as_ref()?))
@@ -316,4 +326,9 @@ pub struct Problem {
     pub status: u16,
     /// A description of this error, and what to do.
     pub detail: String,
+}
+
+impl Problem {
+    /// The type of the response to a path that the node does not have.
+    pub const UNKNOWN_PATH: &str = "urn:graticule:admin:unknown-path";
 }

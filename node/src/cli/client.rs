@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_api as api;
 use graticule_node_api::tenants::TenantCall;
-use graticule_node_api::{Call, ClientError};
+use graticule_node_api::{Call, ClientError, ConnectionFault};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::Stream;
 use graticule_node_tls::http_client::{self, HttpError};
@@ -44,12 +44,20 @@ pub(crate) async fn call<T: DeserializeOwned>(admin: &str, call: &Call<T>) -> Re
 
 /// Calls an admin API.
 pub(super) async fn call_as<T: DeserializeOwned>(caller: Caller<'_>, call: &Call<T>) -> Result<T, Failure> {
+    try_call_as(caller, call).await?.map_err(|error| Failure::Failed(error.to_string()))
+}
+
+/// Calls an admin API. The inner error is its response.
+pub(super) async fn try_call_as<T: DeserializeOwned>(
+    caller: Caller<'_>,
+    call: &Call<T>,
+) -> Result<Result<T, ClientError>, Failure> {
     let method = match call.method() {
         api::Method::Get => Method::GET,
         api::Method::Post => Method::POST,
     };
     let response = caller.send(head(method, call.path(), &[]), call.body(), CALL_TIMEOUT).await?;
-    call.read(response.status().as_u16(), response.body()).map_err(|error| Failure::Failed(error.to_string()))
+    Ok(call.read(response.status().as_u16(), response.body()))
 }
 
 /// Calls the tenant API. The inner error is its response.
@@ -77,7 +85,7 @@ impl<'a> Caller<'a> {
         timeout(time, server.send(head, Bytes::copy_from_slice(body)))
             .await
             .map_err(|_| Failure::with_cause(self.admin, "the admin API did not answer in time"))?
-            .map_err(|error| self.unreachable(&error.to_string()))
+            .map_err(|error| self.unreachable(&error))
     }
 
     fn server(&self) -> Result<Server<'a>, Failure> {
@@ -94,9 +102,18 @@ impl<'a> Caller<'a> {
         Ok(token.map(|token| format!("Bearer {token}")))
     }
 
-    fn unreachable(&self, error: &str) -> Failure {
+    fn unreachable(&self, error: &HttpError) -> Failure {
         let usual = "is the node running, and is this its admin address (--admin)?";
-        let advice = api::connection_advice(error).unwrap_or(usual);
+        let fault = match error {
+            HttpError::Certificate(error) | HttpError::Handshake(error) => {
+                ConnectionFault::of_handshake(error)
+            }
+            HttpError::Exchange(error) if error.is_parse() && !self.admin.starts_with("https://") => {
+                Some(ConnectionFault::NotHttp)
+            }
+            _ => None,
+        };
+        let advice = fault.map_or(usual, ConnectionFault::advice);
         Failure::Failed(format!("cannot reach the admin API at {}: {error}; {advice}", self.admin))
     }
 }

@@ -122,8 +122,7 @@ fn nodes(status: &Status) -> String {
 fn blocked_ports(nodes: &[Node], tunnel: &Tunnel) -> Option<String> {
     let own = &nodes.iter().find(|node| node.this)?.name;
     let peer = &nodes.iter().find(|node| node.name == tunnel.node && node.alive && !node.draining)?.name;
-    let is_silent = tunnel.reason.as_ref().is_some_and(|reason| reason.starts_with("no answer"));
-    let ports = if is_silent { &[tunnel.address.port()] } else { &tunnel.unreachable_ports[..] };
+    let ports = if tunnel.is_silent() { &[tunnel.address.port()] } else { &tunnel.unreachable_ports[..] };
     let relief =
         if tunnel.workers_without_tunnel == Some(0) { "; workers use other ports meanwhile" } else { "" };
     (!ports.is_empty()).then(|| format!(

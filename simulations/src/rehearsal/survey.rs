@@ -22,7 +22,7 @@ pub(crate) fn documents(access: &RemoteAccess, admin: &str) -> Result<MemoryDisk
     let failed = "cannot copy the documents of the fleet";
     disk.create_directory(&Path::new(DOCUMENTS).join("tenants"))
         .map_err(|error| Failure::with_cause(failed, error))?;
-    for file in access.call(admin, &client::sources()).map_err(with_upgrade_advice)? {
+    for file in access.call_if_known(admin, &client::sources())?.ok_or_else(too_old)? {
         let contents =
             BASE64_STANDARD.decode(file.base64).map_err(|error| Failure::with_cause(failed, error))?;
         disk.put(format!("{DOCUMENTS}/{}", file.path), contents);
@@ -41,7 +41,7 @@ pub(crate) fn setting(access: &RemoteAccess, admin: &str, directory: &Directory)
             "the documents are for the mesh `{mesh}`, and {admin} is in `{other}`; check --admin"
         )));
     }
-    let survey = access.call(admin, &client::survey()).map_err(with_upgrade_advice)?;
+    let survey = access.call_if_known(admin, &client::survey())?.ok_or_else(too_old)?;
     let mut setting = Setting::assumed(directory, 0);
     add_nodes(&mut setting, &nodes, &history);
     if setting.sites.iter().all(|site| site.nodes == 0) {
@@ -62,13 +62,9 @@ pub(crate) fn setting(access: &RemoteAccess, admin: &str, directory: &Directory)
     Ok(setting)
 }
 
-fn with_upgrade_advice(failure: Failure) -> Failure {
-    match failure {
-        Failure::Failed(message) if message.starts_with("Unknown path") => Failure::Failed(
-            "the node's release is too old for --admin; upgrade it, or rehearse a directory alone".to_owned(),
-        ),
-        other => other,
-    }
+fn too_old() -> Failure {
+    let message = "the node's release is too old for --admin; upgrade it, or rehearse a directory alone";
+    Failure::Failed(message.to_owned())
 }
 
 fn is_serving(node: &Node) -> bool {

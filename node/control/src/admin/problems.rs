@@ -21,7 +21,7 @@ pub(super) fn problem(problem: api::Problem) -> Response {
 
 pub(super) async fn unknown_path(uri: Uri) -> Response {
     problem(api::Problem {
-        r#type: "urn:graticule:admin:unknown-path".to_owned(),
+        r#type: api::Problem::UNKNOWN_PATH.to_owned(),
         title: "Unknown path".to_owned(),
         status: 404,
         detail: format!("`{}` is not a path of the admin API; see docs/reference/admin-api.md", uri.path()),

@@ -163,6 +163,7 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
             address: tunnel.address,
             condition: condition.to_owned(),
             reason: tunnel.reason.clone(),
+            silent: tunnel.reason.is_some().then_some(tunnel.is_silent),
             rtt_ms: tunnel.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
             load: tunnel.load,
             loss: tunnel.loss.map(f64::from),

@@ -66,6 +66,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         region: edge.region.clone(),
         address: edge.base,
         reason: reason.map(str::to_owned),
+        is_silent: reason.is_some(),
         rtt: Some(std::time::Duration::from_micros(1_500)),
         loss: None,
         traffic: None,
@@ -288,6 +289,7 @@ fn tenants_pools_and_tunnels_are_listed() {
             (&tunnels[1]["condition"], &tunnels[1]["reason"]),
             (&"unreachable".into(), &"no answer".into())
         );
+        assert_eq!((tunnels[0].get("silent"), &tunnels[1]["silent"]), (None, &true.into()));
     });
 }
 

@@ -14,6 +14,7 @@ use rand::RngCore;
 use tokio::time::timeout;
 
 use super::streams::HISTORY_TIMEOUT;
+use super::tracking::Outage;
 use super::{Mesh, Role};
 
 /// How an established tunnel was closed.
@@ -39,6 +40,7 @@ impl Mesh {
                 // This node shuts down and has closed the tunnel itself.
                 return;
             }
+            let is_silent = matches!(outcome, Err(PeeringError::Silent { .. }));
             let reason = match outcome {
                 Ok(closed) => {
                     backoff.ended(closed.lifetime);
@@ -53,7 +55,7 @@ impl Mesh {
                     last_error.insert(error).clone()
                 }
             };
-            self.tracking.disconnected(target.id, reason);
+            self.tracking.disconnected(target.id, Outage { reason, is_silent });
             let pause = backoff.next(random.next_u32()).min(self.pause_max(&target));
             // If the peer dials this node in the meantime, it is reachable again and is dialled without
             // further delay.

@@ -15,6 +15,7 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Task};
 
 use super::Mesh;
+use super::tracking::Outage;
 
 /// The tasks that maintain tunnels, with their targets.
 type TargetTasks = BTreeMap<PeerId, (PeerTarget, Task)>;
@@ -60,7 +61,8 @@ impl Mesh {
             if selected.iter().all(|target| target.id != *id) {
                 self.tracking.remove(*id);
             } else if !stays {
-                self.tracking.disconnected(*id, "its announcement has changed".to_owned());
+                let reason = "its announcement has changed".to_owned();
+                self.tracking.disconnected(*id, Outage { reason, is_silent: false });
             }
             stays
         });

@@ -35,7 +35,7 @@ pub struct Tracking {
     /// Changed when a probe should be sent to peers immediately.
     news: watch::Sender<()>,
     load: Cell<f32>,
-    targets: RefCell<BTreeMap<PeerId, (PeerTarget, Option<String>)>>,
+    targets: RefCell<BTreeMap<PeerId, (PeerTarget, Option<Outage>)>>,
     /// The share of packets that were lost on the way to each kept peer.
     losses: RefCell<BTreeMap<PeerId, f32>>,
     detours: RefCell<BTreeMap<NodeName, Detour>>,
@@ -43,6 +43,14 @@ pub struct Tracking {
     tunnels: watch::Sender<Arc<Vec<TunnelStatus>>>,
     /// Whether `tunnels` lacks changes of `targets`, `losses` or `detours`.
     unpublished: Cell<bool>,
+}
+
+/// Why there is no tunnel to a peer.
+#[derive(Debug)]
+pub struct Outage {
+    pub reason: String,
+    /// Whether the peer has not responded at all.
+    pub is_silent: bool,
 }
 
 impl Tracking {
@@ -124,8 +132,8 @@ impl Tracking {
 
     /// Lists a peer to which a tunnel is maintained.
     pub fn keep(&self, target: &PeerTarget) {
-        let reason = Some("not dialled yet".to_owned());
-        self.targets.borrow_mut().insert(target.id, (target.clone(), reason));
+        let outage = Outage { reason: "not dialled yet".to_owned(), is_silent: false };
+        self.targets.borrow_mut().insert(target.id, (target.clone(), Some(outage)));
         self.unpublished.set(true);
         self.touched.notify_one();
     }
@@ -139,13 +147,13 @@ impl Tracking {
 
     /// Records that the tunnel to a peer is established.
     pub fn connected(&self, peer: PeerId) {
-        self.set_reason(peer, None);
+        self.set_outage(peer, None);
         self.touch(|tracker, now| tracker.connected(peer, now));
     }
 
     /// Records why there is no tunnel to a peer.
-    pub fn disconnected(&self, peer: PeerId, reason: String) {
-        self.set_reason(peer, Some(reason));
+    pub fn disconnected(&self, peer: PeerId, outage: Outage) {
+        self.set_outage(peer, Some(outage));
         self.touch(|tracker, now| tracker.disconnected(peer, now));
     }
 
@@ -253,9 +261,9 @@ impl Tracking {
         self.tracker.borrow_mut().acknowledged(peer, latest);
     }
 
-    fn set_reason(&self, peer: PeerId, reason: Option<String>) {
+    fn set_outage(&self, peer: PeerId, outage: Option<Outage>) {
         if let Some((_, known)) = self.targets.borrow_mut().get_mut(&peer) {
-            *known = reason;
+            *known = outage;
             self.unpublished.set(true);
         }
     }
@@ -299,14 +307,15 @@ impl Tracking {
 
     fn statuses(&self, tracker: &Tracker) -> Vec<TunnelStatus> {
         let losses = self.losses.borrow();
-        let status = |(id, (target, reason)): (&PeerId, &(PeerTarget, Option<String>))| {
+        let status = |(id, (target, outage)): (&PeerId, &(PeerTarget, Option<Outage>))| {
             let peer = tracker.peer(*id);
             TunnelStatus {
                 id: *id,
                 node: target.node.clone(),
                 region: target.region.clone(),
                 address: target.base,
-                reason: reason.clone(),
+                reason: outage.as_ref().map(|outage| outage.reason.clone()),
+                is_silent: outage.as_ref().is_some_and(|outage| outage.is_silent),
                 rtt: peer.and_then(Peer::rtt),
                 loss: losses.get(id).copied(),
                 traffic: self.traffic.borrow().of(&target.node),

@@ -136,6 +136,8 @@ pub struct TunnelStatus {
     pub address: SocketAddr,
     /// Why there is no tunnel, if there is none.
     pub reason: Option<String>,
+    /// Whether the peer has not responded to the last attempt to open a tunnel.
+    pub is_silent: bool,
     /// The lowest round trip of the last 10 s.
     pub rtt: Option<Duration>,
     /// The recent packet loss, from 0 for none to 1 for all packets.

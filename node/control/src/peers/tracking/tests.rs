@@ -104,8 +104,10 @@ fn reason_for_missing_tunnel_is_published() {
         let reason = || tunnels.borrow().first().and_then(|tunnel| tunnel.reason.clone());
         let node = node(&tracking);
         eventually("it is listed", || reason().as_deref() == Some("not dialled yet")).await;
-        tracking.disconnected(node.id, "no answer for 3000 ms".to_owned());
+        tracking
+            .disconnected(node.id, Outage { reason: "no answer for 3000 ms".to_owned(), is_silent: true });
         eventually("the reason is listed", || reason().as_deref() == Some("no answer for 3000 ms")).await;
+        assert!(tunnels.borrow()[0].is_silent);
         tracking.connected(node.id);
         eventually("it stands", || reason().is_none()).await;
         tracking.remove(node.id);
