@@ -170,7 +170,10 @@ fn connection_text(state: &State) -> (String, Level) {
 fn stale_age(state: &State) -> Option<Duration> {
     // Figures change all the time while there are requests. A node that is short of CPU time may send only keep-alives.
     let has_requests = state.fleet.history.last().is_some_and(|sample| sample.received > 0.0);
-    let updated = state.fleet.status.updated.filter(|_| has_requests).unwrap_or(state.last_message_at);
+    let updated = match state.fleet.status.updated {
+        Some(updated) if has_requests => updated,
+        _ => state.last_message_at,
+    };
     let age = state.now.saturating_sub(updated);
     let is_stale =
         age >= STALE_AFTER || matches!(state.link, Link::Lost(..)) && age >= Duration::from_secs(1);

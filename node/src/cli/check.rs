@@ -126,9 +126,12 @@ fn caveat(fleet: Option<&FleetDocument>) -> &'static str {
 
 fn configuration(options: &CheckOptions, source: &Source) -> Checked {
     let (config, mut found) = NodeConfig::parse(source, &[]);
-    let named = config.as_ref().filter(|_| !options.written_only).map(|config| files(config, &options.path));
-    found.extend(named.into_iter().flatten());
-    let config = config.filter(|_| !found.iter().any(Diagnostic::is_error));
+    if !options.written_only
+        && let Some(config) = &config
+    {
+        found.extend(files(config, &options.path));
+    }
+    let config = if found.iter().any(Diagnostic::is_error) { None } else { config };
     checked(&options.path, config.map(|config| format!("node `{}`", config.name)), found)
 }
 

@@ -60,35 +60,40 @@ impl Copier {
     /// Sends the requests of operators to the orderers of their hosts.
     pub(super) async fn pass_on_renewals(&self) {
         let mut renewals = self.acme.renewals.lock().await;
-        while let Some(renewal) = renewals.recv().await {
-            self.pass_on(renewal).await;
+        while let Some(Renewal { host, request, accepted }) = renewals.recv().await {
+            let call = Call::Renew { host: host.clone(), request };
+            if matches!(self.call_orderer(host, call).await, Some(Answer::Done)) {
+                // The operator may have stopped waiting.
+                let _ = accepted.send(());
+            }
         }
     }
 
-    async fn pass_on(&self, Renewal { host, request, accepted }: Renewal) -> Option<()> {
-        let call = Call::Renew { host: host.clone(), request };
+    /// Returns the response of the node that orders the certificate of `host`, if there is one and it responds.
+    async fn call_orderer(&self, host: String, call: Call) -> Option<Answer> {
         let orderer = self
             .acme
             .with(move |state, _| state.leaders.orderer(state.inventory.hosts().wanted.get(&host)?).cloned())
             .await??;
-        let answer = if orderer == self.acme.node {
-            calls::answer(&self.acme, self.acme.region.clone(), call).await?
+        if orderer == self.acme.node {
+            calls::answer(&self.acme, self.acme.region.clone(), call).await
         } else {
             let link = self.mesh.links().to(&orderer)?;
             let answer = link.call_about_certificates(&call).await?;
             // The operator must not see the result of an earlier attempt.
             let _ = timeout(DESCRIPTION_INTERVAL, self.copy_records(&link)).await;
-            answer
-        };
-        matches!(answer, Answer::Done).then(|| accepted.send(()).ok())?
+            Some(answer)
+        }
     }
 
     async fn follow(self: Rc<Self>, node: NodeName) {
         let mut next_description = Instant::now();
         loop {
             let round = async {
-                let link =
-                    self.mesh.links().to(&node).filter(|_| !*self.acme.shared.readiness.outdated.borrow())?;
+                if *self.acme.shared.readiness.outdated.borrow() {
+                    return None;
+                }
+                let link = self.mesh.links().to(&node)?;
                 if self.copy_records(&link).await? || Instant::now() >= next_description {
                     self.copy_description(&link).await?;
                     next_description = Instant::now() + DESCRIPTION_INTERVAL;

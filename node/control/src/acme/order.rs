@@ -282,7 +282,7 @@ impl Session<'_> {
                 .chain(kinds)
                 .find(|kind| authorization.challenges.iter().any(|offered| offered.r#type == *kind));
             let kind = kind.ok_or("the CA offers no challenge that this host can pass")?;
-            let delegate = delegate.filter(|_| kind == ChallengeType::Dns01);
+            let delegate = if kind == ChallengeType::Dns01 { delegate } else { None };
             let mut challenge = authorization.challenge(kind).ok_or("the challenge is missing")?;
             if let Some(tenant) = delegate {
                 self.uses_dns.set(true);

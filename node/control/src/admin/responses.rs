@@ -51,7 +51,7 @@ fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node
         cordoned: state.cordons.current().covers(&announcement.node, &announcement.region),
         generation: announcement.generation.0,
         http: this.then_some(state.http),
-        https: state.https.filter(|_| this),
+        https: if this { state.https } else { None },
         mesh: announcement.mesh.base,
         workers: announcement.mesh.workers,
         software: announcement.software.clone(),

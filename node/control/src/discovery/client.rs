@@ -132,7 +132,7 @@ impl Client<'_> {
             }
             _ => ("authorization", [b"Bearer ", token].concat()),
         };
-        let value = HeaderValue::from_bytes(&value).ok().filter(|_| !token.is_empty());
+        let value = if token.is_empty() { None } else { HeaderValue::from_bytes(&value).ok() };
         Ok(Some((
             name,
             value.ok_or_else(|| self.unusable("token_file", path, "is not one line with a token"))?,

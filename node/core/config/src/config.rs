@@ -151,7 +151,7 @@ impl NodeConfig {
             overrides::apply(&mut tree, overrides, &diagnostics);
             Self::read(&diagnostics, &tree)
         });
-        (config.filter(|_| !diagnostics.has_errors()), diagnostics.into_diagnostics())
+        (if diagnostics.has_errors() { None } else { config }, diagnostics.into_diagnostics())
     }
 
     /// Resolves all relative paths against `directory`, which contains node.toml.
@@ -202,7 +202,7 @@ fn documents(
     data: Option<&PathBuf>,
     history: Option<&Option<HistoryConfig>>,
 ) -> impl FnOnce(&Table<'_>, &'static str) -> Option<PathBuf> {
-    let absent = data.filter(|_| matches!(history, Some(Some(_)))).map(|data| data.join("documents"));
+    let absent = if let Some(Some(_)) = history { data.map(|data| data.join("documents")) } else { None };
     move |table, key| match absent {
         Some(absent) if table.entry(key).is_none() => Some(absent),
         _ => required("\".\"", path)(table, key),

@@ -63,7 +63,7 @@ pub(super) async fn create_key(
         return Err(invalid("/digest", "POST generates the key; add a key of your own with PUT"));
     }
     let edit = Edit { target: Target::Key { consumer, name }, action: Action::Create(new) };
-    let secret = Some(secret).filter(|_| !call.options.dry_run);
+    let secret = (!call.options.dry_run).then_some(secret);
     Write::new(state, history, call, edit)?.respond(secret).await
 }
 
@@ -143,7 +143,7 @@ impl<'w> Write<'w> {
             Some(_) if !existed && !options.dry_run => StatusCode::CREATED,
             _ => StatusCode::OK,
         };
-        let location = rollout.change.filter(|_| status == StatusCode::ACCEPTED);
+        let location = if status == StatusCode::ACCEPTED { rollout.change } else { None };
         let location =
             location.map(|change| [(header::LOCATION, format!("/v1/tenants/{tenant}/changes/{change}"))]);
         let body = match result {
@@ -219,18 +219,19 @@ impl<'w> Write<'w> {
                 Err(refusal) if is_confirmed || refusal.is_invalid() => return Err(refusal),
                 Err(_) => None,
                 Ok(draft) => {
-                    match draft.change.clone().filter(|_| !dry_run && draft.latest.rollout.is_none()) {
-                        None if is_confirmed => return Ok(Outcome { draft, index: None }),
-                        None => None,
-                        Some(change) => {
-                            if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
-                                return Err(self.rejection(rejected.error));
-                            }
-                            match self.submit(&change).await? {
-                                Ok(index) => return Ok(Outcome { draft, index: Some(index) }),
-                                Err(error) => Some(Failed { draft, change, error }),
-                            }
+                    let may_publish = !dry_run && draft.latest.rollout.is_none();
+                    if may_publish && let Some(change) = draft.change.clone() {
+                        if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
+                            return Err(self.rejection(rejected.error));
                         }
+                        match self.submit(&change).await? {
+                            Ok(index) => return Ok(Outcome { draft, index: Some(index) }),
+                            Err(error) => Some(Failed { draft, change, error }),
+                        }
+                    } else if is_confirmed {
+                        return Ok(Outcome { draft, index: None });
+                    } else {
+                        None
                     }
                 }
             };
@@ -238,7 +239,9 @@ impl<'w> Write<'w> {
             is_confirmed = true;
             // The response to an entry that has taken effect can be lost with the leader.
             let index = failed.as_ref().and_then(|failed| published_at(&known, &failed.change));
-            if let Some(Failed { draft, .. }) = failed.take_if(|_| index.is_some()) {
+            if index.is_some()
+                && let Some(Failed { draft, .. }) = failed
+            {
                 return Ok(Outcome { draft, index });
             }
         }

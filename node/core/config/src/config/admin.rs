@@ -84,7 +84,9 @@ impl AdminRole {
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig> {
     let config = AdminConfig::read(diagnostics, node)?;
     let AdminConfig { listen, certificates, tokens, .. } = &config;
-    if let Some(written) = node.get("signing_key").filter(|_| tokens.is_empty() && !listen.ip().is_loopback())
+    if tokens.is_empty()
+        && !listen.ip().is_loopback()
+        && let Some(written) = node.get("signing_key")
     {
         diagnostics.error_with(
             written.location,
@@ -106,7 +108,9 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig
         return Some(config);
     };
     // The default address is local, so another one has a location.
-    if let Some(written) = node.get("listen").filter(|_| !listen.ip().is_loopback()) {
+    if !listen.ip().is_loopback()
+        && let Some(written) = node.get("listen")
+    {
         diagnostics.warn(written.location, format!("the admin API listens on {problem}"), help);
     }
     Some(config)
@@ -119,7 +123,9 @@ fn tokens(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<AdminToken>> {
 
 fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
     let token = AdminToken::read(diagnostics, node)?;
-    if let Some(written) = node.get("tenants").filter(|_| token.role > AdminRole::Tenants) {
+    if token.role > AdminRole::Tenants
+        && let Some(written) = node.get("tenants")
+    {
         diagnostics.error_with(
             written.location,
             format!("a token of the role `{}` cannot be limited to tenants", token.role.label()),

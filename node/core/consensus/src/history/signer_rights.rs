@@ -263,7 +263,7 @@ impl SignerRights {
 
     /// Returns the signer with this key, unless it is a root signer.
     pub(super) fn listed(&self, key: &SignerKey) -> Option<&Signer> {
-        self.signers.get(key).filter(|_| !self.root.contains(key))
+        if self.root.contains(key) { None } else { self.signers.get(key) }
     }
 
     /// Returns the name of the signer with this key, or the key if no signer has it.

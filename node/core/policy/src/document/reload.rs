@@ -58,11 +58,12 @@ pub fn reload_sources(
 ) -> ReloadedDocuments {
     let reading = ParsedDocuments::of(fleet, sources, previous, cache);
     let may_go_back = cache.may_go_back;
-    if let Some(previous) = previous.filter(|_| !may_go_back) {
+    let oldest_permitted = if may_go_back { None } else { previous };
+    if let Some(previous) = oldest_permitted {
         reading.reject_older_fleet(&previous.fleet);
     }
     let outcome = match (&reading.fleet.document, reading.fleet_is_valid()) {
-        (Some(fleet), true) => select_all(previous.filter(|_| !may_go_back), &reading).unwrap_or_else(|| {
+        (Some(fleet), true) => select_all(oldest_permitted, &reading).unwrap_or_else(|| {
             DocumentSelection::new(previous, &reading, may_go_back)
                 .resolve_conflicts(fleet, reading.plans.values().cloned().collect())
         }),
@@ -128,7 +129,7 @@ impl<'r> DocumentSelection<'r> {
             let last_good = before.by_id.get(&id).copied();
             let older = !may_go_back
                 && last_good.is_some_and(|last_good| read.reject_if_older(last_good, &mut diagnostics));
-            let new = read.reading.document.as_ref().zip(read.tenant.as_ref()).filter(|_| !older);
+            let new = if older { None } else { read.reading.document.as_ref().zip(read.tenant.as_ref()) };
             candidates.insert(id, TenantCandidates { last_good, new });
         }
         if has_unidentified {
