@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use graticule::world::{Disk, DiskFile};
-use rand::Rng;
+use rand::RngExt;
 
 mod unsynced;
 
@@ -84,7 +84,7 @@ impl MemoryDisk {
     }
 
     /// Crashes the host: closes all open files, and undoes some of the changes that were not synced.
-    pub fn crash(&self, random: &mut impl Rng) {
+    pub fn crash(&self, random: &mut impl RngExt) {
         for file in self.files().by_path.values_mut() {
             file.handle = None;
             if let Some(unsynced) = file.unsynced.take() {

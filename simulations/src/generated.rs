@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::io;
 
 use graticule_node_core::document::Source;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::random::{Purpose, generator};

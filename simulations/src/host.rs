@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule::world::World;
-use rand::Rng;
+use rand::RngExt;
 
 use crate::clock::HostClock;
 use crate::disk::MemoryDisk;

@@ -71,7 +71,7 @@ fn mix(value: u64) -> u64 {
 mod tests {
     use std::collections::BTreeSet;
 
-    use rand::RngCore;
+    use rand::Rng;
 
     use super::*;
 

@@ -10,7 +10,7 @@ use graticule_node_api::NewPurge;
 use graticule_sim::fleet::Fleet;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
 mod model;
@@ -127,7 +127,7 @@ impl Trial {
             _ => rules.release += 1,
         }
         self.history.borrow_mut().rules.push(rules);
-        for node in NODES.choose_multiple(random, NODES.len()) {
+        for node in NODES.sample(random, NODES.len()) {
             self.fleet
                 .put_document(node, &newest().tenant(), self.history.borrow().rules.len() as u64)
                 .unwrap();

@@ -15,7 +15,7 @@ use graticule_node_link::node_state::NodeState;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Datagram, DatagramSocket, IncomingConnection, Listener, Stream, World};
 use quinn::udp::RecvMeta;
-use rand::Rng;
+use rand::RngExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};

@@ -9,7 +9,7 @@ use graticule_node_api::history::{Committed, HaltQuery, History, HistoryChange, 
 use graticule_node_core::history::{DocumentPath, RecoveryOrder};
 use graticule_node_core::policy::TenantId;
 use graticule_node_runtime::world::World;
-use rand::RngCore;
+use rand::Rng;
 use time::UtcDateTime;
 
 use super::client::{block_on, call_as};

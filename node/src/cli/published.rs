@@ -15,7 +15,7 @@ use graticule_node_core::history::{DocumentKind, DocumentPath};
 use graticule_node_core::policy::{Life, TenantId};
 use graticule_node_identity::signing_key::SigningKey;
 use graticule_node_runtime::world::World;
-use rand::RngCore;
+use rand::Rng;
 
 use super::Failure;
 use super::client::{Caller, call_as};

@@ -1,6 +1,6 @@
 //! What a crash leaves of changes that were not synced.
 
-use rand::Rng;
+use rand::RngExt;
 
 /// The changes of a file since its last sync.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ impl Unsynced {
 
     /// Returns the contents of the file after a crash. Of the data of each change, everything, the first
     /// part or nothing survives. File systems journal lengths, so these survive up to some change.
-    pub(super) fn after_crash(self, random: &mut impl Rng) -> Vec<u8> {
+    pub(super) fn after_crash(self, random: &mut impl RngExt) -> Vec<u8> {
         let mut contents = self.durable;
         let surviving_lengths = random.random_range(0..=self.changes.len());
         for (number, change) in self.changes.iter().enumerate() {

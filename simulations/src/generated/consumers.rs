@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use graticule_geo::Coordinates;
 use graticule_node_core::Moment;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::{HostId, Hosts};

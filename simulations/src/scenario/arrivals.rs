@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use graticule_node_core::document::reading::{Located, Node};
-use rand::Rng;
+use rand::RngExt;
 
 use super::context::{Context, entry};
 use super::form::{Form, table};
@@ -99,7 +99,7 @@ fn rate() -> Form<f64> {
 
 impl Arrivals {
     /// Returns the delay until the next candidate for an arrival.
-    pub(super) fn pause(&self, random: &mut dyn rand::RngCore) -> Duration {
+    pub(super) fn pause(&self, random: &mut dyn rand::Rng) -> Duration {
         let unit: f64 = random.random();
         let exponential = -(1.0 - unit).ln();
         let seconds = match self {
@@ -111,7 +111,7 @@ impl Arrivals {
 
     /// Returns whether a candidate is an actual arrival. A varying rate is sampled at its maximum and
     /// thinned out, because the long delays drawn at a low rate could skip the start of a surge.
-    pub(super) fn is_one(&self, at: Duration, random: &mut dyn rand::RngCore) -> bool {
+    pub(super) fn is_one(&self, at: Duration, random: &mut dyn rand::Rng) -> bool {
         match self {
             Self::Surge { .. } => random.random::<f64>() * self.rate_max() < self.rate(at),
             _ => true,

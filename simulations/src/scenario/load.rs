@@ -120,7 +120,7 @@ fn check_path(context: &Context<'_>, node: &Node, path: String) -> Option<String
 impl Load {
     /// Returns the arrival times in order, drawn from `random`. They are the same in every run with the
     /// same seed.
-    pub fn moments<'l>(&'l self, random: &'l mut dyn rand::RngCore) -> impl Iterator<Item = Duration> + 'l {
+    pub fn moments<'l>(&'l self, random: &'l mut dyn rand::Rng) -> impl Iterator<Item = Duration> + 'l {
         let mut at = self.from;
         std::iter::from_fn(move || {
             loop {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule::world::Disk;
 use graticule_geo::Coordinates;
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::{Instant, sleep};
 
 use super::*;

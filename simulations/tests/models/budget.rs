@@ -6,7 +6,7 @@ use std::rc::Rc;
 use graticule::task;
 use graticule_sim::fleet::{Fleet, Provider, Reaction};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use tokio::time::sleep;
 

@@ -11,7 +11,7 @@ use graticule_sim::fleet::{Fleet, Provider, Reaction, ReceivedPrompt};
 use http::StatusCode;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 

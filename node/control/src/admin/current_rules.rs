@@ -113,7 +113,7 @@ async fn follow_peers(state: &AdminState, history: &HistoryHandle) {
         }
         let view = Arc::clone(&state.view.borrow());
         let others = view.live().map(|live| live.node.clone()).filter(|node| *node != state.node);
-        let peers = others.choose_multiple(&mut state.world.random.generator(), PEERS_ASKED_MAX);
+        let peers = others.sample(&mut state.world.random.generator(), PEERS_ASKED_MAX);
         let asking: Vec<_> = peers.into_iter().map(|peer| follow_peer(state, history, peer)).collect();
         join_all(asking).await;
     }

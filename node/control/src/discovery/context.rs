@@ -9,7 +9,7 @@ use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, ServiceReport, SourceReport};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
-use rand::RngCore;
+use rand::Rng;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::client::{Client, QueryError};

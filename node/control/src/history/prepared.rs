@@ -8,7 +8,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::replica::{Ballot, Position, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_consensus::history::{Catalogue, Entry, SignedDocument, VoterChange};
 use graticule_node_runtime::world::{Disk, World};
-use rand::RngCore;
+use rand::Rng;
 
 use super::saved;
 use super::store::{Store, Transaction};

@@ -12,7 +12,7 @@ use graticule_node_mesh::detour::{
     WHOLE_BYTES_MIN,
 };
 use graticule_node_mesh::mesh::Condition;
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::SmallRng;
 use tokio::time::sleep;
 

@@ -10,7 +10,7 @@ use graticule_node_mesh::mesh::Backoff;
 use graticule_node_runtime::task;
 use graticule_node_tls::identity::{ExpectedPeer, PeerIdentity};
 use quinn::Connection;
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::timeout;
 
 use super::streams::HISTORY_TIMEOUT;

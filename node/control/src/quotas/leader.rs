@@ -6,7 +6,7 @@ use graticule_node_consensus::history::{Entry, Request, Response};
 use graticule_node_consensus::quota::Ledger;
 use graticule_node_policy::document::DocumentFormat;
 use graticule_node_runtime::world::World;
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::{sleep, timeout};
 
 use crate::history::HistoryHandle;

@@ -10,7 +10,7 @@ use graticule_node_consensus::history::replica::{Replica, SavedLog, VoterId};
 use graticule_node_consensus::replication::{CatchUp, Consensus};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
-use rand::RngCore;
+use rand::Rng;
 use tokio::sync::mpsc;
 
 use super::consensus::SharedConsensus;

@@ -15,7 +15,7 @@ use graticule_node_reader::diagnostics::{Diagnostic, Severity};
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::Identity;
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::timeout;
 
 use super::DriverParts;

@@ -9,7 +9,7 @@ use graticule_node_link::node_state::UsageQueue;
 use graticule_node_runtime::world::{Disk, World};
 use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
 use graticule_node_telemetry::usage::Amounts;
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::SmallRng;
 
 /// Owns the store of a running node. Its calls block until the disk responds.

@@ -6,7 +6,7 @@ use graticule_node_api::{UsagePage, UsageTotals};
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::world::Disk;
 use graticule_node_telemetry::usage::{Amounts, UnsavedUsage};
-use rand::RngCore;
+use rand::Rng;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableError};
 
 use crate::database;
@@ -104,7 +104,7 @@ impl UsageStore {
         &mut self,
         batch: &Batch,
         origin: &Origin,
-        random: &mut dyn RngCore,
+        random: &mut dyn Rng,
     ) -> Result<Amounts, UsageError> {
         let ends = batch.usage.entries().map(|(period, ..)| period.end_s);
         self.next_end_s = ends.fold(self.next_end_s, u64::min);

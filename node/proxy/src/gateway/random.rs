@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::SmallRng;
 
 #[derive(Debug)]

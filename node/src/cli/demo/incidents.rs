@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_runtime::world::World;
-use rand::Rng;
+use rand::RngExt;
 use rustix::process::Signal;
 
 use super::backend::Backend;

@@ -12,7 +12,7 @@ use graticule_node_proxy::gateway::{GatewaySettings, Recorders};
 use graticule_node_proxy::ingress::IngressLimits;
 use graticule_node_runtime::task;
 use graticule_node_tls::certificates::Certificates;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 

@@ -18,7 +18,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::refusal::PeerRefusal;
 use graticule_node_tls::identity::{ExpectedPeer, Identity, PeerIdentity};
 use quinn::{Connection, Endpoint};
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::{sleep, timeout};
 
 /// The endpoint of the worker with this `index`.

@@ -11,7 +11,7 @@ use graticule_node_policy::policy::Life;
 use graticule_node_runtime::world::{Clock, DiskFile};
 use graticule_node_telemetry::usage::{ModelAmounts, UnsavedUsage, UsageKey};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 use super::*;

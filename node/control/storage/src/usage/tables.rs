@@ -1,7 +1,7 @@
 //! Changes the tables of the store within one transaction.
 
 use graticule_node_telemetry::usage::{Amounts, Period, UsageKey, month_of};
-use rand::RngCore;
+use rand::Rng;
 use redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
 
 use super::format::{
@@ -41,7 +41,7 @@ impl<'t> Tables<'t> {
         &mut self,
         batch: &Batch,
         origin: &Origin,
-        random: &mut dyn RngCore,
+        random: &mut dyn Rng,
     ) -> Result<Amounts, UsageError> {
         let mut lost = Amounts::default();
         if self.store.insert(BATCH_KEY, batch.id)?.is_some_and(|last| last.value() == batch.id) {
@@ -149,7 +149,7 @@ pub(super) fn contains(
 }
 
 /// Returns an empty record. Its id is random, so it does not depend on anything that a node can lose.
-fn new_record(key: &UsageKey, period: Period, origin: &Origin, random: &mut dyn RngCore) -> StoredRecord {
+fn new_record(key: &UsageKey, period: Period, origin: &Origin, random: &mut dyn Rng) -> StoredRecord {
     StoredRecord {
         id: format!("{:016x}{:016x}", random.next_u64(), random.next_u64()),
         node: origin.node.clone(),

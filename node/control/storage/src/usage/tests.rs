@@ -6,7 +6,7 @@ use std::time::Duration;
 use graticule_node_policy::policy::Life;
 use graticule_node_runtime::world::World;
 use graticule_node_telemetry::usage::{ModelAmounts, ModelKey, Period, UsageKey};
-use rand::RngCore;
+use rand::Rng;
 use tempfile::TempDir;
 
 use super::*;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_cache::{Secret, Store, Sweep};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::{Chance, Clock};
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::{Notify, watch};
 
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use graticule_node_runtime::world::World;
 use graticule_node_tls::identity::TunnelSecret;
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
-use rand::RngCore;
+use rand::Rng;
 
 use super::transport::{TransportSettings, TunnelPurpose, transport};
 use super::{Congestion, DetourSocket, Detours};

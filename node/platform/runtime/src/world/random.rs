@@ -1,6 +1,5 @@
 //! Random numbers of the machine.
 
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::Chance;
@@ -11,6 +10,6 @@ pub(super) struct SystemChance;
 
 impl Chance for SystemChance {
     fn generator(&self) -> SmallRng {
-        SmallRng::from_os_rng()
+        rand::make_rng()
     }
 }

@@ -7,7 +7,7 @@ use graticule::world::World;
 use quinn::{
     ClientConfig, Connection, ConnectionError, Endpoint, EndpointConfig, ServerConfig, TransportConfig,
 };
-use rand::RngCore;
+use rand::Rng;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, timeout};
