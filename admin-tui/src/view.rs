@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use graticule_node_api::connection_advice;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Position, Rect, Size};
 use ratatui::text::{Line, Span};
@@ -159,10 +158,7 @@ fn header(state: &State) -> Line<'static> {
 fn connection_text(state: &State) -> (String, Level) {
     match &state.link {
         Link::Connecting => ("connecting".to_owned(), Level::Warning),
-        Link::Lost(url, error) => {
-            let advice = connection_advice(error).map(|advice| format!("; {advice}")).unwrap_or_default();
-            (format!("no connection to {url}: {error}{advice}"), Level::Error)
-        }
+        Link::Lost(url, error) => (format!("no connection to {url}: {error}"), Level::Error),
         Link::Connected(url) => match &state.shown().health {
             Some(health) => (format!("{} in {}, {url}", health.node, health.region), Level::Normal),
             None => (url.clone(), Level::Normal),
@@ -174,7 +170,10 @@ fn connection_text(state: &State) -> (String, Level) {
 fn stale_age(state: &State) -> Option<Duration> {
     // Figures change all the time while there are requests. A node that is short of CPU time may send only keep-alives.
     let has_requests = state.fleet.history.last().is_some_and(|sample| sample.received > 0.0);
-    let updated = state.fleet.status.updated.filter(|_| has_requests).unwrap_or(state.last_message_at);
+    let updated = match state.fleet.status.updated {
+        Some(updated) if has_requests => updated,
+        _ => state.last_message_at,
+    };
     let age = state.now.saturating_sub(updated);
     let is_stale =
         age >= STALE_AFTER || matches!(state.link, Link::Lost(..)) && age >= Duration::from_secs(1);

@@ -1,10 +1,8 @@
 //! The process around a node: its settings, its signals and its supervisor.
 
-use std::io::Read;
-use std::path::PathBuf;
-
 use graticule_node_admin::telemetry;
 use graticule_node_cli::client::block_on;
+use graticule_node_cli::Wiring;
 use graticule_node_cli::output::{self, Failure};
 use graticule_node_cli::run::{NodeOptions, input_closed, overrides};
 use graticule_node_config::config::NodeConfig;
@@ -22,8 +20,10 @@ mod supervise;
 
 use settings::{ConfigWatcher, Settings};
 
-/// Runs a node until it has left or is stopped.
-pub fn run(options: NodeOptions) -> Result<(), Failure> {
+/// What the commands get of a node.
+pub const WIRING: Wiring = Wiring { run_node: run, faults: Node::faults };
+
+fn run(options: NodeOptions) -> Result<(), Failure> {
     let sockets = InheritedSockets::from_environment()
         .map_err(|error| Failure::with_cause("cannot use the sockets in LISTEN_FDS", error))?;
     seed_random_numbers();
@@ -196,3 +196,6 @@ fn leave(node: &Node, signal: &str) {
     // Signals are never refused.
     let _ = node.drain_control().tell(ShutdownInput::Signal);
 }
+
+#[cfg(test)]
+mod tests;

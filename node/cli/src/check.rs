@@ -128,10 +128,12 @@ fn caveat(fleet: Option<&FleetDocument>) -> &'static str {
 
 fn configuration(options: &CheckOptions, source: &Source, wiring: Wiring) -> Checked {
     let (config, mut found) = NodeConfig::parse(source, &[]);
-    let named =
-        config.as_ref().filter(|_| !options.written_only).map(|config| files(config, &options.path, wiring));
-    found.extend(named.into_iter().flatten());
-    let config = config.filter(|_| !found.iter().any(Diagnostic::is_error));
+    if !options.written_only
+        && let Some(config) = &config
+    {
+        found.extend(files(config, &options.path, wiring));
+    }
+    let config = if found.iter().any(Diagnostic::is_error) { None } else { config };
     checked(&options.path, config.map(|config| format!("node `{}`", config.name)), found)
 }
 
@@ -150,7 +152,7 @@ fn checked(path: &Path, what: Option<String>, found: Vec<Diagnostic>) -> Checked
 }
 
 fn finding(diagnostic: Diagnostic) -> Finding {
-    let Diagnostic { file, line, column, severity, message, help } = diagnostic;
+    let Diagnostic { file, line, column, severity, message, help, .. } = diagnostic;
     Finding { file, line, column, severity: severity.to_string(), message, help }
 }
 

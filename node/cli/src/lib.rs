@@ -201,7 +201,15 @@ impl Wiring {
 
 /// Runs the command in the command line.
 pub fn main(wiring: Wiring) -> ExitCode {
-    output::result("graticule", dispatch(Arguments::parse().command, wiring))
+    output::result("graticule", execute(std::env::args_os(), wiring))
+}
+
+/// Runs a command line that begins with the program's name. Exits if it is invalid, or asks for help.
+pub fn execute(
+    arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    wiring: Wiring,
+) -> Result<(), Failure> {
+    dispatch(Arguments::parse_from(arguments).command, wiring)
 }
 
 fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {

@@ -17,7 +17,7 @@ use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
-use rand::RngCore;
+use rand::Rng;
 
 use super::Failure;
 use super::client::{Caller, call_as};

@@ -27,24 +27,6 @@ fn command_line_is_consistent_and_version_has_attribution() {
 }
 
 #[test]
-fn initial_files_pass_check_and_are_not_overwritten() {
-    let directory = tempfile::tempdir().unwrap();
-    let new = directory.path().join("new");
-    let path = new.to_str().unwrap();
-    let node = new.join("node.toml");
-    graticule(&["init", path]).unwrap();
-    graticule(&["check", path]).unwrap();
-    graticule(&["check", "--json", path]).unwrap();
-    graticule(&["check", "--written-only", node.to_str().unwrap()]).unwrap();
-    let without_certificates = graticule(&["check", node.to_str().unwrap()]);
-    assert!(matches!(without_certificates, Err(Failure::Found)), "a node would not start with it");
-    std::fs::remove_file(new.join("fleet.toml")).unwrap();
-    let text = failed(graticule(&["init", path]));
-    assert!(text.contains("exists; nothing was written"), "{text}");
-    assert!(!new.join("fleet.toml").exists());
-}
-
-#[test]
 fn check_reports_errors_and_fails_for_missing_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_str().unwrap();
@@ -81,14 +63,6 @@ fn check_recognizes_kind_of_file() {
 }
 
 #[test]
-fn endless_file_is_read_up_to_size_limit() {
-    assert_eq!(source(Path::new("/dev/zero")).unwrap().text.len(), Source::BYTES_MAX + 1);
-    for arguments in [["check", "/dev/zero"], ["node", "--config=/dev/zero"]] {
-        assert!(matches!(graticule(&arguments), Err(Failure::Found)), "{arguments:?}");
-    }
-}
-
-#[test]
 fn issuing_certificate_requires_authority() {
     let directory = tempfile::tempdir().unwrap();
     let ca = directory.path().join("ca");
@@ -114,19 +88,6 @@ fn unreachable_node_is_reported_with_advice() {
         let text = failed(graticule(&[&arguments[..], &["--admin", &free]].concat()));
         assert!(text.contains(&free) && text.contains("is the node running"), "{text}");
     }
-}
-
-#[test]
-fn invalid_node_options_are_refused() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("node.toml");
-    let text = failed(graticule(&["node", "--config", file.to_str().unwrap()]));
-    assert!(text.contains("cannot read"), "{text}");
-    std::fs::write(&file, "").unwrap();
-    let text = failed(graticule(&["node", "--config", file.to_str().unwrap(), "--set", "workers"]));
-    assert!(text.contains("expected KEY=VALUE"), "{text}");
-    let unknown = graticule(&["node", "--config", file.to_str().unwrap(), "--set", "workres=2"]);
-    assert!(matches!(unknown, Err(Failure::Found)));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use graticule_node_policy::document::{
     self, AuthorityFile, DocumentCache, FileReader, LoadedDocuments, Plans, ReloadedDocuments, Sources,
 };
-use graticule_node_reader::diagnostics::{Diagnostic, Severity};
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Severity};
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::Disk;
 use graticule_node_tls::identity::{inspection, read_roots};
@@ -284,6 +284,7 @@ fn listing_error(directory: &Path, fault: &str) -> Diagnostic {
         severity: Severity::Error,
         message: fault.to_owned(),
         help: None,
+        cause: Cause::Other,
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use graticule_node_reader::diagnostics::Located;
 use graticule_node_reader::toml_tree::Node;
-use rand::Rng;
+use rand::RngExt;
 
 use super::context::{Context, entry};
 use super::form::{Form, table};
@@ -100,7 +100,7 @@ fn rate() -> Form<f64> {
 
 impl Arrivals {
     /// Returns the delay until the next candidate for an arrival.
-    pub(super) fn pause(&self, random: &mut dyn rand::RngCore) -> Duration {
+    pub(super) fn pause(&self, random: &mut dyn rand::Rng) -> Duration {
         let unit: f64 = random.random();
         let exponential = -(1.0 - unit).ln();
         let seconds = match self {
@@ -112,7 +112,7 @@ impl Arrivals {
 
     /// Returns whether a candidate is an actual arrival. A varying rate is sampled at its maximum and
     /// thinned out, because the long delays drawn at a low rate could skip the start of a surge.
-    pub(super) fn is_one(&self, at: Duration, random: &mut dyn rand::RngCore) -> bool {
+    pub(super) fn is_one(&self, at: Duration, random: &mut dyn rand::Rng) -> bool {
         match self {
             Self::Surge { .. } => random.random::<f64>() * self.rate_max() < self.rate(at),
             _ => true,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_geo::Coordinates;
 use graticule_node_runtime::world::Disk;
-use rand::RngCore;
+use rand::Rng;
 use tokio::time::{Instant, sleep};
 
 use super::*;

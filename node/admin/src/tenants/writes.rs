@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState};
-use graticule_node_consensus::history::{Change, ChangeRefusal, SubmitError};
+use graticule_node_base::text::Hex;
+use graticule_node_consensus::history::{Change, SubmitError};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
 use graticule_node_editing::{Action, Edit, Object, Target};
 use graticule_node_policy::document::DocumentFormat;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Digest, TenantId};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -52,8 +52,8 @@ pub(super) async fn create_key(
     let Target::Consumer(consumer) = call.target.clone() else {
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };
-    let secret = format!("gk_{}", hex(&random::<KEY_BYTES>()?));
-    let digest = hex(digest(&SHA256, secret.as_bytes()).as_ref());
+    let secret = format!("gk_{}", Hex(&random::<KEY_BYTES>()?));
+    let digest = Digest::of(&secret).to_string();
     let name = match new.get("name") {
         None | Some(Value::Null) => digest.chars().take(GENERATED_NAME_DIGITS).collect(),
         Some(Value::String(name)) if is_name(name) => name.clone(),
@@ -63,7 +63,7 @@ pub(super) async fn create_key(
         return Err(invalid("/digest", "POST generates the key; add a key of your own with PUT"));
     }
     let edit = Edit { target: Target::Key { consumer, name }, action: Action::Create(new) };
-    let secret = Some(secret).filter(|_| !call.options.dry_run);
+    let secret = (!call.options.dry_run).then_some(secret);
     Write::new(state, history, call, edit)?.respond(secret).await
 }
 
@@ -144,7 +144,7 @@ impl<'w> Write<'w> {
             Some(_) if !existed && !options.dry_run => StatusCode::CREATED,
             _ => StatusCode::OK,
         };
-        let location = rollout.change.filter(|_| status == StatusCode::ACCEPTED);
+        let location = if status == StatusCode::ACCEPTED { rollout.change } else { None };
         let location =
             location.map(|change| [(header::LOCATION, format!("/v1/tenants/{tenant}/changes/{change}"))]);
         let body = match result {
@@ -220,18 +220,19 @@ impl<'w> Write<'w> {
                 Err(refusal) if is_confirmed || refusal.is_invalid() => return Err(refusal),
                 Err(_) => None,
                 Ok(draft) => {
-                    match draft.change.clone().filter(|_| !dry_run && draft.latest.rollout.is_none()) {
-                        None if is_confirmed => return Ok(Outcome { draft, index: None }),
-                        None => None,
-                        Some(change) => {
-                            if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
-                                return Err(self.rejection(rejected.error));
-                            }
-                            match self.submit(&change).await? {
-                                Ok(index) => return Ok(Outcome { draft, index: Some(index) }),
-                                Err(error) => Some(Failed { draft, change, error }),
-                            }
+                    let may_publish = !dry_run && draft.latest.rollout.is_none();
+                    if may_publish && let Some(change) = draft.change.clone() {
+                        if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
+                            return Err(self.rejection(rejected.error));
                         }
+                        match self.submit(&change).await? {
+                            Ok(index) => return Ok(Outcome { draft, index: Some(index) }),
+                            Err(error) => Some(Failed { draft, change, error }),
+                        }
+                    } else if is_confirmed {
+                        return Ok(Outcome { draft, index: None });
+                    } else {
+                        None
                     }
                 }
             };
@@ -239,7 +240,9 @@ impl<'w> Write<'w> {
             is_confirmed = true;
             // The response to an entry that has taken effect can be lost with the leader.
             let index = failed.as_ref().and_then(|failed| published_at(&known, &failed.change));
-            if let Some(Failed { draft, .. }) = failed.take_if(|_| index.is_some()) {
+            if index.is_some()
+                && let Some(Failed { draft, .. }) = failed
+            {
                 return Ok(Outcome { draft, index });
             }
         }
@@ -251,7 +254,7 @@ impl<'w> Write<'w> {
         match &submitted {
             Ok(index) => rollouts::until_applied(self.history, *index).await,
             Err(error) => {
-                if let Some(problem) = error.to_string().strip_prefix(ChangeRefusal::CONFLICT_PREFIX) {
+                if let Some(problem) = error.conflict() {
                     return Err(conflict(&self.call, problem));
                 }
             }
@@ -316,11 +319,6 @@ fn remaining_files(tenant: &TenantId) -> FieldError {
 fn published_at(history: &HistoryState, change: &Change) -> Option<u64> {
     let document = change.documents().next()?;
     Some(history.catalogue.change_with(document)?.index)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 /// The time for all attempts, including elections.

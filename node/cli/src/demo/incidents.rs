@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_local_fleet::wan::LinkConditions;
 use graticule_local_fleet::{AP_SOUTHEAST, Node, US_EAST};
 use graticule_node_runtime::world::World;
-use rand::Rng;
+use rand::RngExt;
 use rustix::process::Signal;
 
 use super::backend::Backend;

@@ -9,7 +9,7 @@ use graticule_node_consensus::history::{Catalogue, Entry, SignedDocument, VoterC
 use graticule_node_consensus::raft::{Ballot, Position, SavedLog, SnapshotMeta, VoterId};
 use graticule_node_runtime::world::{Disk, World};
 use graticule_node_storage::history::{Store, Transaction};
-use rand::RngCore;
+use rand::Rng;
 
 use super::saved;
 

@@ -12,7 +12,7 @@ use graticule_node_mesh::detour::{
 };
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_shared::Moment;
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::SmallRng;
 use tokio::time::sleep;
 

@@ -16,6 +16,7 @@ use graticule_node_shared::PeerId;
 use graticule_node_state::PeerTarget;
 
 use super::Mesh;
+use super::tracking::Outage;
 
 /// The tasks that maintain tunnels, with their targets.
 type TargetTasks = BTreeMap<PeerId, (PeerTarget, Task)>;
@@ -61,7 +62,8 @@ impl Mesh {
             if selected.iter().all(|target| target.id != *id) {
                 self.tracking.remove(*id);
             } else if !stays {
-                self.tracking.disconnected(*id, "its announcement has changed".to_owned());
+                let reason = "its announcement has changed".to_owned();
+                self.tracking.disconnected(*id, Outage { reason, is_silent: false });
             }
             stays
         });

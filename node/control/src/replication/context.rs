@@ -10,7 +10,7 @@ use graticule_node_consensus::replication::{CatchUp, Consensus};
 use graticule_node_runtime::task::Background;
 use graticule_node_runtime::world::World;
 use graticule_node_shared::Moment;
-use rand::RngCore;
+use rand::Rng;
 use tokio::sync::mpsc;
 
 use super::consensus::SharedConsensus;

@@ -25,8 +25,7 @@ mod summary;
 pub(crate) mod testing;
 
 pub use acceptance::{
-    ChangeRefusal, MANAGED_MARK, check_change, check_change_with, check_founding, check_readable,
-    check_tenant_document,
+    ChangeRefusal, check_change, check_change_with, check_founding, check_readable, check_tenant_document,
 };
 pub use catalogue::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
@@ -43,5 +42,5 @@ pub use permission::{is_routine, permits_more, rollback_permits_more};
 pub use recovery_order::RecoveryOrder;
 pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
 pub use signature::{Contents, Signature, SignedDocument};
-pub use signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
+pub use signer_rights::{RecordProblem, RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 pub use summary::summary;

@@ -1,7 +1,7 @@
 //! Talks ACME (RFC 8555) with the configured CAs: accounts, orders, renewal information (RFC 9773) and revocation.
 
 use std::cell::Cell;
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use graticule_node_acme_core::{
     Account as StoredAccount, Answer, Call, Certificate, ChallengeKind, Failure, Record, Secret,
 };
+use graticule_node_base::text::Hex;
 use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::{Link, Mesh};
 use graticule_node_tls::certificates::{IssuedChain, new_key_and_request};
@@ -230,11 +231,8 @@ impl Session<'_> {
         if issued.not_after < now + LIFETIME_MIN_S || issued.not_before > now + CLOCK_SKEW_MAX_S {
             return Err(unusable("is not valid now; check this machine's clock"));
         }
-        let serial =
-            issued.serial.iter().skip_while(|byte| **byte == 0).fold(String::new(), |mut digits, byte| {
-                let _ = write!(digits, "{byte:02x}");
-                digits
-            });
+        let zeros = issued.serial.iter().take_while(|byte| **byte == 0).count();
+        let serial = Hex(&issued.serial[zeros..]).to_string();
         let certificate = Certificate {
             chain,
             serial,
@@ -286,7 +284,7 @@ impl Session<'_> {
                 .chain(kinds)
                 .find(|kind| authorization.challenges.iter().any(|offered| offered.r#type == *kind));
             let kind = kind.ok_or("the CA offers no challenge that this host can pass")?;
-            let delegate = delegate.filter(|_| kind == ChallengeType::Dns01);
+            let delegate = if kind == ChallengeType::Dns01 { delegate } else { None };
             let mut challenge = authorization.challenge(kind).ok_or("the challenge is missing")?;
             if let Some(tenant) = delegate {
                 self.uses_dns.set(true);

@@ -14,7 +14,7 @@ use graticule_node_dns_core::{Arrival, Code, Outcome, RateLimiter, Transport};
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Datagram, DatagramSocket, IncomingConnection, Listener, Stream, World};
 use quinn::udp::RecvMeta;
-use rand::Rng;
+use rand::RngExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};

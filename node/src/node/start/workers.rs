@@ -12,7 +12,7 @@ use graticule_node_proxy::ingress::IngressLimits;
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_state::Phase;
 use graticule_node_tls::certificates::Certificates;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use graticule_node_base::text::from_hex;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, optional, required, settings};
@@ -83,7 +84,9 @@ impl AdminRole {
 pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig> {
     let config = AdminConfig::read(diagnostics, node)?;
     let AdminConfig { listen, certificates, tokens, .. } = &config;
-    if let Some(written) = node.get("signing_key").filter(|_| tokens.is_empty() && !listen.ip().is_loopback())
+    if tokens.is_empty()
+        && !listen.ip().is_loopback()
+        && let Some(written) = node.get("signing_key")
     {
         diagnostics.error_with(
             written.location,
@@ -105,7 +108,9 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<AdminConfig
         return Some(config);
     };
     // The default address is local, so another one has a location.
-    if let Some(written) = node.get("listen").filter(|_| !listen.ip().is_loopback()) {
+    if !listen.ip().is_loopback()
+        && let Some(written) = node.get("listen")
+    {
         diagnostics.warn(written.location, format!("the admin API listens on {problem}"), help);
     }
     Some(config)
@@ -118,7 +123,9 @@ fn tokens(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<AdminToken>> {
 
 fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
     let token = AdminToken::read(diagnostics, node)?;
-    if let Some(written) = node.get("tenants").filter(|_| token.role > AdminRole::Tenants) {
+    if token.role > AdminRole::Tenants
+        && let Some(written) = node.get("tenants")
+    {
         diagnostics.error_with(
             written.location,
             format!("a token of the role `{}` cannot be limited to tenants", token.role.label()),
@@ -137,7 +144,7 @@ fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
 
 fn digest(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 32]> {
     let written = text(diagnostics, node)?;
-    let digest = hex(written.trim());
+    let digest = from_hex(written.trim());
     if digest.is_none() {
         diagnostics.error_with(
             node.location,
@@ -146,19 +153,6 @@ fn digest(diagnostics: &Diagnostics, node: &Node) -> Option<[u8; 32]> {
         );
     }
     digest
-}
-
-fn hex(text: &str) -> Option<[u8; 32]> {
-    let digits = text.as_bytes();
-    if digits.len() != 64 {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let value = |digit: u8| char::from(digit).to_digit(16);
-        *byte = (value(pair[0])? << 4 | value(pair[1])?) as u8;
-    }
-    Some(bytes)
 }
 
 const ROLES: &[(&str, AdminRole)] = &[

@@ -10,21 +10,19 @@ use graticule_node_policy::document::{
     check_tenant, first_conflict, load, load_with_files,
 };
 use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
-use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
-use graticule_node_reader::source::Source;
+use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
+use graticule_node_reader::source::{MANAGED_MARK, Source};
 
 use super::admission::Admissions;
 use super::catalogue::Catalogue;
 use super::claim_index::ClaimIndex;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
+use super::messages::CONFLICT_TAG;
 use super::outcome::{Outcome, first_error, valid};
 use super::permission::{is_routine, permits_more};
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
-
-/// The beginning of the documents that the tenant API manages. They never take requests from another tenant.
-pub const MANAGED_MARK: &str = "# Managed by the tenant API";
 
 /// The reason why a change is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,13 +34,8 @@ pub enum ChangeRefusal {
     #[error("{0}")]
     Invalid(String),
     /// A tenant claims requests of another.
-    #[error("{prefix}{0}", prefix = Self::CONFLICT_PREFIX)]
+    #[error("{CONFLICT_TAG}{0}")]
     Conflict(String),
-}
-
-impl ChangeRefusal {
-    /// The beginning of the message of a conflict, by which other nodes recognise it.
-    pub const CONFLICT_PREFIX: &str = "conflict: ";
 }
 
 impl From<String> for ChangeRefusal {
@@ -133,9 +126,7 @@ pub fn check_tenant_document(
 /// Combines the limits that a signer has `exceeded` with the `other` diagnostics of a document, without those that
 /// only follow from another.
 fn causes(mut exceeded: Vec<Diagnostic>, mut other: Vec<Diagnostic>) -> Vec<Diagnostic> {
-    let is_unknown_name = |found: &Diagnostic| {
-        ["unknown key", "unknown plan"].iter().any(|start| found.message.starts_with(start))
-    };
+    let is_unknown_name = |found: &Diagnostic| matches!(found.cause, Cause::UnknownKey | Cause::UnknownBase);
     // No signer can write a misspelled key or plan.
     exceeded.retain(|limit| {
         let is_here = |found: &Diagnostic| {
@@ -144,7 +135,8 @@ fn causes(mut exceeded: Vec<Diagnostic>, mut other: Vec<Diagnostic>) -> Vec<Diag
         !other.iter().any(|found| is_here(found) && is_unknown_name(found))
     });
     // The plan may have all that the tenant lacks without it.
-    let lacks_plan = exceeded.iter().any(|limit| limit.message.starts_with("missing key `plan`"));
+    let lacks_plan =
+        exceeded.iter().any(|limit| matches!(&limit.cause, Cause::MissingKey(key) if &**key == "plan"));
     other.retain(|found| !exceeded.contains(found) && (!lacks_plan || is_unknown_name(found)));
     exceeded.extend(other);
     exceeded
@@ -371,6 +363,7 @@ impl Proposal<'_> {
         })
     }
 
+    /// Documents that the tenant API manages never take requests from another tenant.
     fn must_not_take_over(&self, new: &SignedDocument) -> bool {
         self.rights.is_limited_to_plans(&new.key)
             || new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
