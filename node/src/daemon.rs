@@ -1,8 +1,8 @@
 //! The process around a node: its settings, its signals and its supervisor.
 
 use graticule_node_admin::telemetry;
-use graticule_node_cli::client::block_on;
 use graticule_node_cli::Wiring;
+use graticule_node_cli::client::block_on;
 use graticule_node_cli::output::{self, Failure};
 use graticule_node_cli::run::{NodeOptions, input_closed, overrides};
 use graticule_node_config::config::NodeConfig;

@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

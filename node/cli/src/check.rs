@@ -171,7 +171,9 @@ mod tests {
         }
         let checked = |name: &str| {
             let path = home.path().join(name);
-            file(&CheckOptions { path, written_only: true, json: false }, Wiring::UNUSED).unwrap().map(|(_, summary)| summary)
+            file(&CheckOptions { path, written_only: true, json: false }, Wiring::UNUSED)
+                .unwrap()
+                .map(|(_, summary)| summary)
         };
         let tenant = starter::files().into_iter().find(|(name, _)| name.starts_with("tenants/")).unwrap().0;
         assert!(checked("fleet.toml").unwrap().contains("fleet.toml: fleet `"));

@@ -7,7 +7,10 @@ use super::*;
 /// Runs a command line.
 fn graticule(arguments: &[&str]) -> Result<(), Failure> {
     let arguments = std::iter::once("graticule").chain(arguments.iter().copied());
-    dispatch(Arguments::try_parse_from(arguments).unwrap_or_else(|error| panic!("{error}")).command, Wiring::UNUSED)
+    dispatch(
+        Arguments::try_parse_from(arguments).unwrap_or_else(|error| panic!("{error}")).command,
+        Wiring::UNUSED,
+    )
 }
 
 fn failed(result: Result<(), Failure>) -> String {
