@@ -3,10 +3,12 @@
 use graticule_node_base::Reason;
 use graticule_node_policy::policy::MatchedRoutes;
 
+use super::firewall;
 use super::regional::{GuardedRequest, RegionalScope, RegionalStages};
-use super::{authorizer, firewall};
 use crate::message::{Response, UpstreamRequest};
 use crate::upstream::PooledBody;
+
+mod authorizer;
 
 /// Returns the authorizer's response if it rejects the request.
 pub(super) async fn check(

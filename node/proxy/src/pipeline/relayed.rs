@@ -13,7 +13,6 @@ use graticule_node_policy::policy::PoolIndex;
 use graticule_node_routing::decide::Snapshot;
 use http::Version;
 
-use super::admit::{self, AdmittedRelay};
 use super::cache::region::CachedInRegion;
 use super::models::ModelStage;
 use super::regional::{RegionalHead, RegionalRequest};
@@ -24,6 +23,11 @@ use crate::informational::InformationalSender;
 use crate::message::Response;
 use crate::relay::{EdgeNode, RelayHandler};
 use crate::response_body::ResponseBody;
+
+mod admit;
+mod gate;
+
+use admit::AdmittedRelay;
 
 impl RelayHandler for Gateway {
     type Admission = AdmittedRelay;

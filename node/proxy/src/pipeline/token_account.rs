@@ -14,8 +14,8 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_telemetry::usage::{ModelAmounts, ModelKey, UsageKey};
 use tokio::time::Instant;
 
-use super::edge_budgets::EdgeBudgets;
-use super::edge_quotas::{EdgeQuotas, HeldQuota, QuotaStop, ask_for_allowance};
+use super::budgets::EdgeBudgets;
+use super::budgets::quotas::{EdgeQuotas, HeldQuota, QuotaStop, ask_for_allowance};
 use crate::gateway::Gateway;
 
 /// What the serving node has reserved for one request. Dropping it refunds that.

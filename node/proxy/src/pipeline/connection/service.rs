@@ -18,7 +18,7 @@ use super::head;
 use super::recorded::Recorded;
 use crate::gateway::{DecisionSummary, Gateway, Origin, RequestRecord};
 use crate::ingress::OpaqueConnection;
-use crate::pipeline::edge_budgets::{Charging, EdgeBudgets};
+use crate::pipeline::budgets::{Charging, EdgeBudgets};
 use crate::pipeline::edge_gate::EdgeGate;
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::{self, RequestFacts};

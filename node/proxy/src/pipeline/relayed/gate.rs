@@ -17,11 +17,11 @@ use graticule_node_policy::policy::{
 };
 use graticule_node_routing::decide::Snapshot;
 
-use super::regional::{AuthorizerOutcome, CacheDuty, RegionalHead, RegionalStages};
-use super::responses;
 use crate::gateway::{Authenticator, Evidence, NotAuthorized, RequestRecord};
 use crate::informational::InformationalSender;
 use crate::message::UpstreamRequest;
+use crate::pipeline::regional::{AuthorizerOutcome, CacheDuty, RegionalHead, RegionalStages};
+use crate::pipeline::responses;
 
 /// What the serving node has to do for a request of which it or the edge has a gate.
 #[derive(Debug)]

@@ -13,9 +13,12 @@ use graticule_node_routing::quota::{CountName, Tally};
 use tokio::time::Instant;
 
 use super::edge_gate::{AppliedGate, EdgeGate};
-use super::edge_quotas::{EdgeQuotas, QuotaStop, ask_for_allowance};
 use super::parse::RequestFacts;
 use crate::gateway::{Gateway, RequestRecord};
+
+pub(super) mod quotas;
+
+use quotas::{EdgeQuotas, QuotaStop, ask_for_allowance};
 
 /// The headers that budgets add to the response of one request; usually none.
 #[derive(Default)]

@@ -12,16 +12,16 @@ use graticule_node_routing::quota::{CountName, Hold, QuotaTallies, Shortage, Tal
 use tokio::time::timeout;
 
 /// The quotas of a tenant, as they apply to one request.
-pub(super) struct EdgeQuotas<'a, Q> {
-    pub(super) quotas: Q,
-    pub(super) request: &'a BudgetRequest<'a>,
-    pub(super) control: &'a QuotaControl,
+pub(in crate::pipeline) struct EdgeQuotas<'a, Q> {
+    pub(in crate::pipeline) quotas: Q,
+    pub(in crate::pipeline) request: &'a BudgetRequest<'a>,
+    pub(in crate::pipeline) control: &'a QuotaControl,
     /// The time of the fleet in seconds since 1970.
-    pub(super) now_s: u64,
+    pub(in crate::pipeline) now_s: u64,
 }
 
 /// Why the quotas do not admit a request.
-pub(super) enum QuotaStop {
+pub(in crate::pipeline) enum QuotaStop {
     /// These tallies may get an allowance soon.
     Pending(Vec<Arc<Tally>>),
     Refused(Reason),
@@ -37,15 +37,18 @@ struct Charge<'a> {
 
 /// A quota of tokens or cost that has admitted a request, and is charged at its end.
 #[derive(Debug)]
-pub(super) struct HeldQuota {
-    pub(super) unit: BudgetUnit,
-    pub(super) tally: Arc<Tally>,
+pub(in crate::pipeline) struct HeldQuota {
+    pub(in crate::pipeline) unit: BudgetUnit,
+    pub(in crate::pipeline) tally: Arc<Tally>,
     /// `None` for a shadow quota.
     _estimate: Option<Hold>,
 }
 
 /// Waits until `tallies` may have got an allowance. Keep the result until they have been checked again.
-pub(super) async fn ask_for_allowance(control: &QuotaControl, tallies: &[Arc<Tally>]) -> Vec<Wish> {
+pub(in crate::pipeline) async fn ask_for_allowance(
+    control: &QuotaControl,
+    tallies: &[Arc<Tally>],
+) -> Vec<Wish> {
     let news = control.news.notified();
     let wishes = tallies.iter().map(|tally| tally.wish(REQUEST_AMOUNT)).collect();
     for tally in tallies {
@@ -59,7 +62,7 @@ pub(super) async fn ask_for_allowance(control: &QuotaControl, tallies: &[Arc<Tal
 impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<'a, Q> {
     /// Fails if a quota that is not `paid` yet has no room. If the request `may_wait` no longer, or waiting is
     /// pointless, `headers` get the quota that refuses it for the longest time.
-    pub(super) fn check(
+    pub(in crate::pipeline) fn check(
         &self,
         paid: &[CountName],
         may_wait: bool,
@@ -92,7 +95,7 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
     }
 
     /// Sets aside the `estimate` in each quota's unit. Fails if requests in flight may use all that is left of one.
-    pub(super) fn hold(
+    pub(in crate::pipeline) fn hold(
         &self,
         estimate: impl Fn(BudgetUnit) -> u64,
         headers: &mut Option<Box<Headers>>,
@@ -111,7 +114,7 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
     }
 
     /// Counts a request that was admitted after [`hold`](Self::hold).
-    pub(super) fn count_held(&self) {
+    pub(in crate::pipeline) fn count_held(&self) {
         for Charge { budget, tallies, tally } in self.charges() {
             tallies.common.count(!budget.shadow || tally.remaining(self.now_s) != Some(0));
             self.control.note_use(tally);
@@ -120,7 +123,7 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
 
     /// Charges the quotas that are not `paid` yet. If another worker has just emptied one, those before it are added
     /// to `paid`.
-    pub(super) fn take(&self, paid: &mut Vec<CountName>) -> Result<(), QuotaStop> {
+    pub(in crate::pipeline) fn take(&self, paid: &mut Vec<CountName>) -> Result<(), QuotaStop> {
         for (at, Charge { budget, tallies, tally }) in self.charges().enumerate() {
             if paid.contains(&tally.name) {
                 continue;
@@ -140,7 +143,7 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
     }
 
     /// Tells the client of an admitted request what remains of the quotas that are exposed.
-    pub(super) fn expose(&self, headers: &mut Option<Box<Headers>>) {
+    pub(in crate::pipeline) fn expose(&self, headers: &mut Option<Box<Headers>>) {
         for charge in self.charges().filter(|charge| charge.budget.expose && !charge.budget.shadow) {
             if let Some(remaining) = charge.tally.remaining(self.now_s) {
                 self.describe(

@@ -12,10 +12,10 @@ use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::policy::{Content, PoolIndex, Tenant, TenantIndex};
 use graticule_node_routing::decide::{RelayedRequest, Snapshot, serve};
 
-use super::regional::CacheDuty;
-use super::relayed_gate::RelayedGate;
-use super::{cache, firewall, idempotency};
+use super::gate::RelayedGate;
 use crate::gateway::{DecisionSummary, Gateway, RequestRecord, SharedSnapshot};
+use crate::pipeline::regional::CacheDuty;
+use crate::pipeline::{cache, firewall, idempotency};
 use crate::relay::EdgeNode;
 
 /// A relayed request that this node has accepted.

@@ -10,11 +10,11 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use tokio::time::timeout;
 
-use super::pool;
-use super::regional::{RegionalScope, RegionalStages};
 use crate::body::RequestBody;
 use crate::informational::InformationalResponse;
 use crate::message::{Response, UpstreamRequest};
+use crate::pipeline::pool;
+use crate::pipeline::regional::{RegionalScope, RegionalStages};
 use crate::response_body::ResponseBody;
 use crate::upstream::{OutgoingRequest, PooledBody};
 
