@@ -229,11 +229,6 @@ impl RequestRecord {
         self.outcome.reason
     }
 
-    /// Records that a request which was refused has got a response after all.
-    pub(crate) fn withdraw_refusal(&mut self) {
-        self.outcome = Outcome { reason: None, status: None, complete: false, ..self.outcome };
-    }
-
     pub(crate) fn exclude_from_usage(&mut self) {
         self.scope = Scope::Unbilled;
     }
@@ -269,6 +264,11 @@ impl RequestRecord {
         fetch.decision.clone_from(&self.decision);
         fetch.outcome.attempts = self.outcome.attempts;
         fetch
+    }
+
+    /// Returns whether this was made by [`for_fetch`](Self::for_fetch).
+    pub(crate) fn is_for_fetch(&self) -> bool {
+        self.scope == Scope::Nothing
     }
 
     pub(crate) fn attempts(&self) -> Attempts {

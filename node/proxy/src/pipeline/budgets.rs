@@ -12,7 +12,6 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::quota::{CountName, Tally};
 use tokio::time::Instant;
 
-use super::edge_gate::{AppliedGate, EdgeGate};
 use super::parse::RequestFacts;
 use crate::gateway::{Gateway, RequestRecord};
 
@@ -28,7 +27,8 @@ pub(super) struct EdgeBudgets(pub(super) Option<Box<Headers>>);
 pub(super) struct Charging<'r> {
     pub(super) gateway: &'r Gateway,
     pub(super) facts: &'r RequestFacts,
-    pub(super) gate: &'r EdgeGate,
+    /// The subject of the caller's token or certificate.
+    pub(super) subject: Option<&'r str>,
     pub(super) record: &'r mut RequestRecord,
 }
 
@@ -70,9 +70,8 @@ impl EdgeBudgets {
         let tenant = snapshot.policy.tenant(index);
         let Some(tenant) = tenant.filter(|tenant| snapshot.budgets.quotas.of(index, tenant).next().is_some())
         else {
-            let Charging { gateway, facts, gate, record } = charging;
-            let request =
-                budget_request(gateway, facts, record, gate.applied().and_then(AppliedGate::subject));
+            let Charging { gateway, facts, subject, record } = charging;
+            let request = budget_request(gateway, facts, record, subject);
             record.permits = self.charge_rates(&snapshot.budgets, index, &request)?;
             return Ok(());
         };
@@ -89,7 +88,7 @@ impl EdgeBudgets {
     }
 
     /// Waits until the request is admitted or refused. The documents may change meanwhile.
-    async fn await_allowance(
+    pub(super) async fn await_allowance(
         &mut self,
         mut charging: Charging<'_>,
         wait: AllowanceWait,
@@ -123,14 +122,14 @@ impl EdgeBudgets {
     /// Quotas are checked first and charged last, so that a request that a rate rejects does not count.
     fn charge_with_quotas(
         &mut self,
-        Charging { gateway, facts, gate, record }: &mut Charging<'_>,
+        Charging { gateway, facts, subject, record }: &mut Charging<'_>,
         snapshot: &Snapshot,
         index: TenantIndex,
         paid: &mut Paid,
         may_wait: bool,
     ) -> Result<(), QuotaStop> {
         let Some(tenant) = snapshot.policy.tenant(index) else { return Ok(()) };
-        let request = budget_request(gateway, facts, record, gate.applied().and_then(AppliedGate::subject));
+        let request = budget_request(gateway, facts, record, *subject);
         let quotas = EdgeQuotas {
             quotas: snapshot.budgets.quotas.of(index, tenant).filter(|(budget, _)| !budget.is_for_models()),
             request: &request,
@@ -177,15 +176,6 @@ impl EdgeBudgets {
         match budgets.charge_refused(tenant, &budget_request(gateway, facts, record, None)) {
             Ok(()) => reason,
             Err(exceeded) => self.reject(&exceeded),
-        }
-    }
-
-    /// Refuses a request that was not admitted at once, or lets it wait for an allowance.
-    pub(super) async fn settle(&mut self, charging: Charging<'_>, stop: BudgetStop) -> Result<(), Reason> {
-        match stop {
-            BudgetStop::Refuse(reason) => Err(reason),
-            // Boxed, because it would enlarge the future of every request.
-            BudgetStop::AwaitAllowance(wait) => Box::pin(self.await_allowance(charging, *wait)).await,
         }
     }
 

@@ -7,11 +7,23 @@
 //!                   +---------------------------------------+
 //! ```
 
+use super::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
+
+mod cacheable;
 mod claim;
 pub(super) mod edge;
 mod fetch;
 mod fill;
 mod lookup;
+pub(super) mod outage;
 pub(super) mod region;
 mod reply;
 mod request;
+
+/// The phase that follows the cache at the edge. A fetch calls it in a task of its own.
+pub(super) trait Forwarder:
+    AsyncFn(&mut EdgeRequest, &mut Routed, Caching) -> EdgeResult + Copy + 'static
+{
+}
+
+impl<F: AsyncFn(&mut EdgeRequest, &mut Routed, Caching) -> EdgeResult + Copy + 'static> Forwarder for F {}

@@ -16,14 +16,13 @@ use graticule_node_policy::policy::{
     Cache, Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, Inherited, MatchedRoutes,
     TenantIndex,
 };
-use graticule_node_routing::decide::{ClientTransport, ExplainedDecision, Snapshot};
+use graticule_node_routing::decide::{ClientTransport, Rationale, Snapshot};
 use http::{Method, StatusCode};
 use http_body::Body;
 use tokio::time::Instant;
 
-use super::failover::is_forwarded;
-use super::model_responses;
-use super::parse::{CacheStage, RequestFacts};
+use super::models::own_responses;
+use super::parse::RequestFacts;
 use super::regional::{AuthorizerOutcome, RegionalHead, RegionalStages};
 use crate::body::RequestBody;
 use crate::gateway::{ActivePolicy, Authenticator, Evidence, Gateway, KeyWait, NotAuthorized, RequestRecord};
@@ -68,24 +67,21 @@ pub(super) enum GateStop {
 }
 
 impl EdgeGate {
-    /// Authorizes a request that is to be served: once, and again only if the documents change between attempts.
+    /// Takes over the gate of the documents that the request was routed with. Returns whether it has yet to pass the access
+    /// rules of these.
     #[inline]
-    pub(super) fn authenticate(
+    pub(super) fn adopt(
         &mut self,
         gateway: &Gateway,
         snapshot: &Snapshot,
-        routed: &ExplainedDecision,
+        rationale: &Rationale,
         facts: &mut RequestFacts,
-        body: &RequestBody,
-        record: &mut RequestRecord,
-    ) -> Result<(), GateStop> {
-        let tenant = routed
-            .rationale
-            .tenant
-            .and_then(|index| Some((index, snapshot.policy.tenant(index)?.gate.as_deref()?)));
+    ) -> bool {
+        let tenant =
+            rationale.tenant.and_then(|index| Some((index, snapshot.policy.tenant(index)?.gate.as_deref()?)));
         let Some((tenant, gate)) = tenant else {
             self.0 = None;
-            return Ok(());
+            return false;
         };
         let outdated = self.0.take_if(|state| !Arc::ptr_eq(&state.active.policy, &snapshot.policy));
         let state = self.0.get_or_insert_with(|| {
@@ -96,7 +92,7 @@ impl EdgeGate {
                 routes: gate.match_routes(facts.path()),
                 caller: None,
                 is_authorized: false,
-                is_selected: routed.rationale.selected_by.is_some(),
+                is_selected: rationale.selected_by.is_some(),
                 key_deadline: None,
                 outcome: AuthorizerOutcome { cookies: RefCell::new(cookies), is_rejected: false.into() },
             })
@@ -106,12 +102,25 @@ impl EdgeGate {
             let request = Rc::make_mut(&mut facts.request);
             cookies.renew(request.target.path(), &mut request.headers);
         }
-        if state.is_authorized || !(is_forwarded(routed.decision) || facts.cache == CacheStage::Only) {
-            return Ok(());
-        }
-        let evidence = match routed.rationale.selected_by {
-            None => Evidence::Connection(facts.client_certificate()),
-            Some(_) => Evidence::Selected,
+        !state.is_authorized
+    }
+
+    /// Identifies the caller, and checks the access rules of the [adopted](Self::adopt) gate.
+    #[inline]
+    pub(super) fn authorize(
+        &mut self,
+        gateway: &Gateway,
+        facts: &RequestFacts,
+        body: &RequestBody,
+        record: &mut RequestRecord,
+    ) -> Result<(), GateStop> {
+        let Some(state) = self.0.as_deref_mut() else { return Ok(()) };
+        let gate = state.active.policy.tenant(state.tenant).and_then(|tenant| tenant.gate.as_deref());
+        let gate = gate.ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
+        let evidence = if state.is_selected {
+            Evidence::Selected
+        } else {
+            Evidence::Connection(facts.client_certificate())
         };
         match gateway.authenticator.authorize(
             gate,
@@ -133,7 +142,7 @@ impl EdgeGate {
         Ok(())
     }
 
-    /// Waits for the key that [`authenticate`](Self::authenticate) has missed.
+    /// Waits for the key that [`authorize`](Self::authorize) has missed.
     pub(super) async fn await_key(&mut self, authenticator: &Authenticator, wait: Box<KeyWait>) {
         if let Some(state) = &mut self.0 {
             authenticator.await_key(wait, &mut state.key_deadline).await;
@@ -219,7 +228,7 @@ impl EdgeGate {
         let url = requested_url(facts);
         outcome.cookies.borrow().add_to(response.headers_mut());
         if applied.route().model.is_some() {
-            model_responses::finish(applied.route(), facts.path(), facts.request_id(), record, response);
+            own_responses::finish(applied.route(), facts.path(), facts.request_id(), record, response);
         }
         if let Some(body) = applied.replace_error(request, url, outcome.is_rejected.get(), response) {
             record.meter_replaced(std::mem::replace(response.body_mut(), ResponseBody::own(body)));
@@ -312,7 +321,7 @@ impl<'g> AppliedGate<'g> {
         }
     }
 
-    /// Returns the request as `serve_in_region` receives it.
+    /// Returns the request as `in_region` receives it.
     fn for_this_region(self, request: &UpstreamRequest) -> UpstreamRequest {
         let mut request = self.identified(request);
         gate::remove_api_keys(self.gate, self.caller, &mut request.headers);

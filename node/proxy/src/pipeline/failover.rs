@@ -205,8 +205,3 @@ impl Failover {
         }
     }
 }
-
-/// Returns whether the request is sent to a backend or to another node.
-pub(super) fn is_forwarded(decision: Decision) -> bool {
-    matches!(decision, Decision::Local { .. } | Decision::Relay { .. })
-}

@@ -25,6 +25,23 @@ pub(super) fn is_deduplicated(tenant: &Tenant, method: &Method, path: &str, head
         && passes_on_idempotency_key(tenant, path)
 }
 
+/// Like [`is_deduplicated`], for a client's request.
+#[inline]
+pub(super) fn is_honoured(tenant: &Tenant, facts: &RequestFacts) -> bool {
+    tenant.idempotency_keys
+        && is_deduplicated(tenant, &facts.request.method, facts.path(), &facts.request.headers)
+}
+
+/// Checks that the documents of the next attempt still pass on the key that a request relies on.
+#[cold]
+pub(super) fn review(
+    tenant: Option<&Tenant>,
+    facts: &mut RequestFacts,
+    failover: &Failover,
+) -> Result<(), Reason> {
+    if tenant.is_some_and(|tenant| is_honoured(tenant, facts)) { Ok(()) } else { withdraw(facts, failover) }
+}
+
 /// Stops treating a request as repeatable, because the next backend may not get its key. Fails if another one may
 /// already have the request.
 #[cold]

@@ -17,7 +17,7 @@ use graticule_node_models::{ApiError, Endpoint};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body::{Body, Frame};
 
-use super::model_responses;
+use super::models::own_responses;
 use super::responses::ErrorFormat;
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, RevocationSignal, Slot, Terms};
@@ -148,7 +148,7 @@ fn model_endpoint(terms: &Terms) -> Option<Endpoint> {
     route.model.as_ref()?;
     // A route with a prompt has no endpoints, and answers like this one.
     Some(
-        Endpoint::of(&Method::POST, model_responses::below_route(route, &path))
+        Endpoint::of(&Method::POST, own_responses::below_route(route, &path))
             .unwrap_or(Endpoint::ChatCompletions),
     )
 }

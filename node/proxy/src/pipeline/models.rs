@@ -23,8 +23,7 @@ use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
 
 use super::regional::{GuardedRequest, RegionalHead, RegionalScope};
-use super::token_account::TokenAccount;
-use super::{AttemptResult, guards, model_responses, responses};
+use super::{AttemptResult, guards, responses};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
@@ -33,15 +32,18 @@ use crate::response_body::ResponseBody;
 mod bill;
 mod call;
 mod json_work;
+pub(super) mod own_responses;
 mod stop;
 mod stream;
 mod targets;
+mod token_account;
 mod whole;
 
 use bill::Bill;
 use json_work::JsonWork;
 use stop::Stop;
 use targets::Targets;
+use token_account::TokenAccount;
 
 /// An authenticated and admitted request to a model, of a client or of another node, without its head.
 pub(super) struct ModelStage<'a> {
@@ -71,7 +73,7 @@ impl ModelStage<'_> {
         let path = path::read(head.target.path()).map_err(Failure::not_sent)?;
         let result = self.respond(stages.route, head, &path).await;
         result.or_else(|stop| {
-            stop.into_result(&gateway.settings, model_responses::format(stages.route, &path.path), head)
+            stop.into_result(&gateway.settings, own_responses::format(stages.route, &path.path), head)
         })
     }
 
@@ -84,7 +86,7 @@ impl ModelStage<'_> {
         let tenant = self.snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
         let models = tenant.models.as_ref().ok_or(Reason::PolicySkew)?;
         let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
-        let below = model_responses::below_route(route, &path.path);
+        let below = own_responses::below_route(route, &path.path);
         let endpoint = match route.prompt() {
             None => Endpoint::of(&head.method, below)?,
             Some(_) if !matches!(below, "" | "/") => {
@@ -96,14 +98,14 @@ impl ModelStage<'_> {
             Some(_) => Endpoint::ChatCompletions,
         };
         if endpoint == Endpoint::Models {
-            return Ok(model_responses::json(
+            return Ok(own_responses::json(
                 StatusCode::OK,
                 model_list_body(models.keys().map(AsRef::as_ref)),
             ));
         }
         if endpoint == Endpoint::Model {
             let alias = Endpoint::alias_in(below).replace("%2F", "/");
-            return Ok(find(&alias).map(|_| model_responses::json(StatusCode::OK, model_body(&alias)))?);
+            return Ok(find(&alias).map(|_| own_responses::json(StatusCode::OK, model_body(&alias)))?);
         }
 
         let buffered;

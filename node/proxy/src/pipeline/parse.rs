@@ -51,39 +51,6 @@ pub(super) struct RequestFacts {
     trace: TraceContext,
     /// The random ID of this node's span.
     span: u64,
-    pub(super) cache: CacheStage,
-}
-
-/// Where a request is in relation to the cache phase.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CacheStage {
-    /// It has not reached the phase, or its route has none.
-    Ahead,
-    /// Like `Ahead`, but no region is usable, so that only a cache can respond.
-    Only,
-    /// No cache responds to it.
-    Bypassed,
-    /// It is the copy with which this edge fills its cache. Its response gets no headers of the edge.
-    Fetch(EdgeCaching),
-    /// The node that contacts the backend caches.
-    InRegion,
-    /// Like `InRegion`, at nodes that have no usable backend.
-    InOutage,
-}
-
-impl CacheStage {
-    pub(super) fn is_in_region(self) -> bool {
-        matches!(self, Self::InRegion | Self::InOutage)
-    }
-
-    /// Returns what the edge tells the serving node.
-    pub(super) fn attested(self) -> Option<EdgeCaching> {
-        match self {
-            Self::Ahead | Self::Only | Self::InRegion | Self::InOutage => None,
-            Self::Bypassed => Some(EdgeCaching::ForClient),
-            Self::Fetch(purpose) => Some(purpose),
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -140,11 +107,10 @@ impl RequestFacts {
             matched_path: self.matched_path.clone(),
             alternatives: self.alternatives.clone(),
             host: self.host.clone(),
-            informational: self.informational.clone().filter(|_| purpose == EdgeCaching::ForClient),
+            informational: if purpose == EdgeCaching::ForClient { self.informational.clone() } else { None },
             upgrade: None,
             duty: None,
             tls: self.tls.clone(),
-            cache: CacheStage::Fetch(purpose),
             ..*self
         }
     }
@@ -245,7 +211,6 @@ pub(super) fn client_request(
         client: address,
         trace,
         span,
-        cache: CacheStage::Ahead,
     };
     Ok((facts, body))
 }
@@ -290,7 +255,6 @@ pub(super) fn connection(
         client: Some(addresses.source.ip()),
         trace,
         span,
-        cache: CacheStage::Ahead,
     })
 }
 

@@ -1,4 +1,4 @@
-//! The form in which the edge and the serving node hand a request to `serve_in_region`.
+//! The form in which the edge and the serving node hand a request to `in_region`.
 
 use std::cell::{Cell, RefCell};
 

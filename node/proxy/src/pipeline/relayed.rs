@@ -1,5 +1,6 @@
 //! The order of the phases for a request that another node has relayed.
 
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -9,18 +10,18 @@ use graticule_node_base::outcome::Protocol;
 use graticule_node_http::headers;
 use graticule_node_link::tunnel::Ledgers;
 use graticule_node_mesh::framing::RequestHead;
-use graticule_node_policy::policy::PoolIndex;
+use graticule_node_policy::policy::{PoolIndex, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use http::Version;
 
 use super::cache::region::CachedInRegion;
-use super::models::ModelStage;
-use super::regional::{RegionalHead, RegionalRequest};
-use super::{last_message, model_responses, parse, pool, serve_in_region};
+use super::models::{ModelStage, own_responses};
+use super::regional::{CacheDuty, RegionalHead, RegionalRequest};
+use super::{in_region, last_message, parse, pool};
 use crate::body::RequestBody;
-use crate::gateway::{Gateway, HeldHead, LoggedHead, Origin};
+use crate::gateway::{Gateway, HeldHead, LoggedHead, Origin, RequestRecord, SharedSnapshot};
 use crate::informational::InformationalSender;
-use crate::message::Response;
+use crate::message::{Response, UpstreamRequest};
 use crate::relay::{EdgeNode, RelayHandler};
 use crate::response_body::ResponseBody;
 
@@ -28,6 +29,83 @@ mod admit;
 mod gate;
 
 use admit::AdmittedRelay;
+use gate::RelayedGate;
+
+/// An admitted request of another node that has no response yet.
+struct RelayedRequest {
+    gateway: Rc<Gateway>,
+    snapshot: SharedSnapshot,
+    tenant: TenantIndex,
+    pool: PoolIndex,
+    client: Option<IpAddr>,
+    gate: Option<Box<RelayedGate>>,
+    cache_duty: Option<CacheDuty>,
+    record: Box<RequestRecord>,
+    request: Rc<UpstreamRequest>,
+    body: RequestBody,
+    informational: Option<InformationalSender>,
+}
+
+impl RelayedRequest {
+    /// Takes the request to its response or refusal. What is rare is boxed, because it would enlarge the future of every
+    /// request.
+    async fn respond(&mut self) -> Result<Response<ResponseBody>, Reason> {
+        let Self { ref gateway, tenant, pool, ref gate, ref body, ref mut record, ref mut request, .. } =
+            *self;
+        let snapshot: &Snapshot = &self.snapshot;
+        let target = pool::target(gateway, snapshot, tenant, pool, &request.headers);
+
+        // Authenticate.
+        let head = match gate {
+            None => RegionalHead::Plain(request),
+            Some(gate) => {
+                let request = Rc::make_mut(request);
+                if gate.controls_request_headers(snapshot) {
+                    body.drop_trailers();
+                }
+                Box::pin(gate.authenticate(&gateway.authenticator, snapshot, request, record)).await?;
+                gate.regional_head(snapshot, request, self.informational.as_ref())
+            }
+        };
+
+        // Serve in this region.
+        if pool == PoolIndex::MODELS {
+            let attested = gate.as_ref().and_then(|gate| gate.attested_providers());
+            let stage =
+                ModelStage { gateway, snapshot, tenant, record, body, address: self.client, attested };
+            let result = record.slot().eviction().unless_evicted(Box::pin(stage.serve(head))).await;
+            let response = result.ok_or(Reason::RequestTimeout)?.map_err(|failure| failure.reason)?;
+            own_responses::record_refusal(record, response.headers());
+            return Ok(response);
+        }
+        let target = target.ok_or(Reason::NoCompliantRegion)?;
+        let is_passed_on = self.informational.is_some()
+            && snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.informational);
+        let informational = if is_passed_on { self.informational.as_ref() } else { None };
+        let result = if let Some(duty) = self.cache_duty {
+            let cached = CachedInRegion { gateway, snapshot, tenant, pool, body, informational };
+            let presented = gate.as_ref().and_then(|gate| gate.presented());
+            Box::pin(cached.serve(head, presented, duty, record)).await
+        } else {
+            let eviction = record.slot().eviction();
+            let mut regional = RegionalRequest::new(gateway, snapshot, target, record, body, informational);
+            regional.eviction = Some(&eviction);
+            // The request has nowhere else to go, so it may wait for the pool.
+            in_region::serve(&regional, head, || true).await
+        };
+        result.map_err(|failure| failure.reason)
+    }
+
+    /// Prepares a response for the edge.
+    #[inline]
+    fn finish(&self, response: &mut Response<ResponseBody>) {
+        response.headers_mut().append_all(self.gateway.node_headers.via(Version::HTTP_11));
+        if let Some(gate) = &self.gate {
+            gate.finish(self.record.consumer.is_some(), response.headers_mut());
+        }
+        last_message::prepare_response(self.record.slot(), response);
+    }
+}
 
 impl RelayHandler for Gateway {
     type Admission = AdmittedRelay;
@@ -80,77 +158,25 @@ impl RelayHandler for Gateway {
         if request.is_upgrade {
             last_message::prepare_upgrade(&self, record.slot(), &request.headers, &body);
         }
-        record.slot().revocable().unless_revoked(async move {
-            let result = 'served: {
-                let snapshot: &Snapshot = &snapshot;
-                let target = pool::target(&self, snapshot, tenant, pool, &request.headers);
-
-                // Authenticate.
-                let head = match &gate {
-                    None => RegionalHead::Plain(&request),
-                    Some(gate) => {
-                        let request = Rc::make_mut(&mut request);
-                        if gate.controls_request_headers(snapshot) {
-                            body.drop_trailers();
-                        }
-                        // Boxed, because it would enlarge the future of every request.
-                        let authenticating =
-                            Box::pin(gate.authenticate(&self.authenticator, snapshot, request, &mut record));
-                        if let Err(reason) = authenticating.await {
-                            break 'served Err(reason);
-                        }
-                        gate.regional_head(snapshot, request, informational.as_ref())
-                    }
-                };
-
-                if pool == PoolIndex::MODELS {
-                    let attested = gate.as_ref().and_then(|gate| gate.attested_providers());
-                    let stage = ModelStage {
-                        gateway: &self,
-                        snapshot,
-                        tenant,
-                        record: &record,
-                        body: &body,
-                        address: client,
-                        attested,
-                    };
-                    let result = record.slot().eviction().unless_evicted(Box::pin(stage.serve(head))).await;
-                    let result = result.map_or(Err(Reason::RequestTimeout), |result| {
-                        result.map_err(|failure| failure.reason)
-                    });
-                    break 'served result.inspect(|response| {
-                        model_responses::record_refusal(&mut record, response.headers());
-                    });
-                }
-                let Some(target) = target else { break 'served Err(Reason::NoCompliantRegion) };
-
-                // Serve in this region. The request has nowhere else to go, so it may wait for the pool.
-                let informational = informational
-                    .as_ref()
-                    .filter(|_| snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.informational));
-                if let Some(duty) = cache_duty {
-                    let cached =
-                        CachedInRegion { gateway: &self, snapshot, tenant, pool, body: &body, informational };
-                    let presented = gate.as_ref().and_then(|gate| gate.presented());
-                    break 'served Box::pin(cached.serve(head, presented, duty, &mut record))
-                        .await
-                        .map_err(|failure| failure.reason);
-                }
-                let eviction = record.slot().eviction();
-                let mut regional =
-                    RegionalRequest::new(&self, snapshot, target, &record, &body, informational);
-                regional.eviction = Some(&eviction);
-                serve_in_region(&regional, head, || true).await.map_err(|failure| failure.reason)
-            };
-
-            // Finish and record.
-            let mut response = result.inspect_err(|reason| record.refused(*reason))?;
-            response.headers_mut().append_all(self.node_headers.via(Version::HTTP_11));
-            if let Some(gate) = &gate {
-                gate.finish(record.consumer.is_some(), response.headers_mut());
-            }
-            last_message::prepare_response(record.slot(), &mut response);
-            record.attach_to(&mut response);
+        let revocable = record.slot().revocable();
+        let mut relayed = RelayedRequest {
+            gateway: self,
+            snapshot,
+            tenant,
+            pool,
+            client,
+            gate,
+            cache_duty,
+            record,
+            request,
+            body,
+            informational,
+        };
+        revocable.unless_revoked(async move {
+            let mut response =
+                relayed.respond().await.inspect_err(|reason| relayed.record.refused(*reason))?;
+            relayed.finish(&mut response);
+            relayed.record.attach_to(&mut response);
             Ok(response)
         })
     }

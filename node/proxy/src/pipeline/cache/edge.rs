@@ -1,121 +1,77 @@
 //! The cache phase at the edge, for a request that has passed the access rules and budgets.
 
-use std::borrow::Cow;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use graticule_node_base::Reason;
-use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_cache::{CacheStatus, Caller, Lookup, Profile, bypass, remove_conditions};
+use graticule_node_cache::CacheStatus;
 use graticule_node_policy::gate::EdgeCaching;
-use graticule_node_policy::policy::{Cache, Content, Inherited, PoolIndex, Tenant, TenantIndex};
-use graticule_node_routing::decide::{Decision, ExplainedDecision, Snapshot, peers, permitted_regions};
+use graticule_node_policy::policy::{PoolIndex, TenantIndex};
+use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::retry::Failure;
 use tokio::time::Instant;
 
+use super::cacheable::{Cacheable, bypass_reason};
 use super::fetch::{Origin, Sending};
 use super::reply::Served;
-use super::request::{CacheRequest, invalidate, reduced, view};
-use super::{lookup, region};
+use super::request::{CacheRequest, invalidate};
+use super::{Forwarder, lookup, outage, region};
 use crate::gateway::{Gateway, RequestRecord};
 use crate::informational::InformationalSender;
 use crate::message::{Response, UpstreamRequest};
+use crate::pipeline::authenticate::authenticate;
 use crate::pipeline::budgets::EdgeBudgets;
 use crate::pipeline::edge_body::EdgeBody;
 use crate::pipeline::edge_gate::EdgeGate;
-use crate::pipeline::failover::{Failover, is_forwarded};
-use crate::pipeline::parse::{CacheStage, RequestFacts};
+use crate::pipeline::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
+use crate::pipeline::failover::Failover;
+use crate::pipeline::parse::RequestFacts;
 use crate::pipeline::regional::CacheDuty;
-use crate::pipeline::responses::{self, ErrorFormat};
-use crate::pipeline::{AttemptResult, EdgeRequest};
+use crate::pipeline::route::route;
+use crate::pipeline::{AttemptResult, responses};
 use crate::response_body::ResponseBody;
 
 /// Keeps the phase out of the future and the stack of every other request.
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
-/// A request whose response this edge may store.
-struct Cacheable<'a> {
-    tenant: &'a Arc<Tenant>,
-    settings: &'a Inherited<Cache>,
-    head: Cow<'a, UpstreamRequest>,
-    profile: Profile,
-}
-
 /// The parts of a request from which its fetch is made.
-struct EdgeOrigin<'a> {
+struct EdgeOrigin<'a, F> {
     gateway: &'a Rc<Gateway>,
     facts: &'a RequestFacts,
     gate: &'a EdgeGate,
     deadline: Option<Instant>,
+    forward: F,
 }
 
-/// Returns whether a cache may respond to a request that has no usable region. It must then pass all checks.
-pub(in crate::pipeline) fn enter_outage(
+/// Returns whether an admitted request is on a route with a cache, and neither refused nor answered by the edge itself.
+#[inline]
+pub(in crate::pipeline) fn applies(edge: &EdgeRequest, routed: &Routed) -> bool {
+    has_cache(edge) && (routed.is_forwarded() || routed.lacks_region())
+}
+
+/// Responds from an entry, or with what `forward` gets for the request or for a copy of it.
+#[inline]
+pub(in crate::pipeline) async fn respond(
     edge: &mut EdgeRequest,
-    snapshot: &Snapshot,
-    routed: &ExplainedDecision,
-) -> bool {
-    let gate = tenant(snapshot, routed).and_then(|tenant| tenant.gate.as_deref());
-    let applies = edge.facts.cache == CacheStage::Ahead
-        && gate.is_some_and(|gate| gate.cache(&gate.match_routes(edge.facts.path())).is_some())
-        && bypass_reason(edge).is_none();
-    if applies {
-        edge.facts.cache = CacheStage::Only;
+    routed: &Routed,
+    forward: impl Forwarder,
+) -> EdgeResult {
+    if let Some(response) = hit(edge, routed) {
+        return Ok(response);
     }
-    applies
+    boxed_miss(edge, routed, forward).await
 }
 
-/// Returns whether a request on a route with a cache enters the phase now.
-pub(in crate::pipeline) fn is_next(edge: &EdgeRequest, routed: &ExplainedDecision) -> bool {
-    edge.facts.cache == CacheStage::Only
-        || edge.facts.cache == CacheStage::Ahead && is_forwarded(routed.decision)
+/// Returns whether an attempt at a pool of this region passes the cache, after the authorizer and the firewall.
+#[inline]
+pub(in crate::pipeline) fn is_in_region(edge: &EdgeRequest, caching: Caching) -> bool {
+    matches!(caching, Caching::InRegion | Caching::InOutage) && has_cache(edge)
 }
 
-/// Returns whether it is this edge that caches a request, and has nothing to serve it with in an outage.
-pub(in crate::pipeline) fn lacks_entry(
-    edge: &EdgeRequest,
-    snapshot: &Snapshot,
-    routed: &ExplainedDecision,
-) -> bool {
-    let now = edge.gateway.world.clock.now();
-    Cacheable::of(edge, snapshot, routed).is_some_and(|request| {
-        let freshness = edge
-            .gateway
-            .shared
-            .cache
-            .read()
-            .find(&request.lookup(snapshot), now)
-            .map(|entry| entry.head.freshness);
-        !freshness.is_ok_and(|freshness| freshness.is_usable(now) || freshness.is_usable_on_error(now))
-    })
-}
-
-/// Responds from a fresh entry, without a future or a copy of the request.
-pub(in crate::pipeline) fn hit(
-    edge: &mut EdgeRequest,
-    snapshot: &Snapshot,
-    routed: &ExplainedDecision,
-) -> Option<Response<ResponseBody>> {
-    let request = Cacheable::of(edge, snapshot, routed)?;
-    let served = Served::if_fresh(&edge.gateway, &request.lookup(snapshot), &request.head)?;
-    edge.record_decision(snapshot, routed, false);
-    Some(finish(edge, snapshot, routed, served))
-}
-
-/// Serves any other request on a route with a cache.
+/// Makes an attempt that [is cached in this region](is_in_region).
 #[inline(never)]
-pub(in crate::pipeline) fn serve<'a>(
-    edge: &'a mut EdgeRequest,
-    snapshot: &'a Snapshot,
-    routed: &'a ExplainedDecision,
-) -> Boxed<'a, Response<ResponseBody>> {
-    Box::pin(serve_unboxed(edge, snapshot, routed))
-}
-
-/// Makes an attempt at a pool of this region for a request that is cached after its authorizer.
-#[inline(never)]
-pub(in crate::pipeline) fn serve_here<'a>(
+pub(in crate::pipeline) fn serve_in_region<'a>(
     edge: &'a mut EdgeRequest,
     snapshot: &'a Snapshot,
     index: TenantIndex,
@@ -135,168 +91,76 @@ pub(in crate::pipeline) fn serve_here<'a>(
             informational,
         };
         let presented = Some(&facts.request.headers);
-        let mut response =
-            request.serve(gate.regional_head(&facts.request, &mut None), presented, duty, record).await?;
-        responses::add_edge_headers(gateway, snapshot, tenant, snapshot.here.region, &mut response);
-        Ok(response)
+        request.serve(gate.regional_head(&facts.request, &mut None), presented, duty, record).await
     })
 }
 
-async fn serve_unboxed(
-    edge: &mut EdgeRequest,
-    snapshot: &Snapshot,
-    routed: &ExplainedDecision,
-) -> Response<ResponseBody> {
-    let cacheable =
-        Cacheable::of(edge, snapshot, routed).filter(|request| request.keeps_content_rule(&edge.facts));
+#[inline]
+fn has_cache(edge: &EdgeRequest) -> bool {
+    edge.gate.applied().is_some_and(|gate| gate.cache().is_some())
+}
+
+/// Responds from a fresh entry, without an allocated future or a copy of the request.
+fn hit(edge: &mut EdgeRequest, routed: &Routed) -> Option<Response<ResponseBody>> {
+    let request = Cacheable::of(edge, routed)?;
+    let served = Served::if_fresh(&edge.gateway, &request.lookup(&routed.snapshot), &request.head)?;
+    edge.record_decision(routed);
+    Some(finish(edge, routed, served))
+}
+
+#[inline(never)]
+fn boxed_miss<'a>(
+    edge: &'a mut EdgeRequest,
+    routed: &'a Routed,
+    forward: impl Forwarder,
+) -> Boxed<'a, EdgeResult> {
+    Box::pin(miss(edge, routed, forward))
+}
+
+/// Serves a request that has found no fresh entry.
+async fn miss(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) -> EdgeResult {
+    let cacheable = Cacheable::of(edge, routed).filter(|request| request.keeps_content_rule(&edge.facts));
     let Some(Cacheable { tenant, settings, head, profile }) = cacheable else {
-        return pass_on(edge, snapshot, routed).await;
+        return pass_on(edge, routed, forward).await;
     };
     let request = CacheRequest {
         gateway: Rc::clone(&edge.gateway),
-        policy: Arc::clone(&snapshot.policy),
+        policy: Arc::clone(&routed.snapshot.policy),
         tenant: Arc::clone(tenant),
         settings: Arc::clone(settings),
         head: head.into_owned(),
         path: edge.facts.path().to_owned(),
         profile,
     };
-    edge.record_decision(snapshot, routed, false);
+    edge.record_decision(routed);
     edge.record.enter_cache();
-    let region =
-        if let Decision::Relay { region, .. } = routed.decision { region } else { snapshot.here.region };
-    let origin =
-        EdgeOrigin { gateway: &edge.gateway, facts: &edge.facts, gate: &edge.gate, deadline: edge.deadline };
-    match lookup::serve(request, origin, region, edge.deadline, &mut edge.record).await {
-        Ok(served) => finish(edge, snapshot, routed, served),
-        Err(failure) => edge.refuse(failure.reason),
-    }
+    let EdgeRequest { gateway, facts, gate, record, deadline, .. } = edge;
+    let origin = EdgeOrigin { gateway, facts, gate, deadline: *deadline, forward };
+    let served = lookup::serve(request, origin, routed.region(), *deadline, record).await;
+    Ok(finish(edge, routed, served.map_err(|failure| failure.reason)?))
 }
 
 /// Forwards a request that bypasses caches, or that the serving node caches.
-async fn pass_on(
-    edge: &mut EdgeRequest,
-    snapshot: &Snapshot,
-    routed: &ExplainedDecision,
-) -> Response<ResponseBody> {
-    let bypass = bypass_reason(edge);
-    edge.facts.cache = if bypass.is_some() { CacheStage::Bypassed } else { CacheStage::InRegion };
-    let response = Box::pin(edge.dispatch()).await;
-    match (bypass, edge.record.refusal()) {
-        (Some(reason), None) => {
-            if let Some(tenant) = tenant(snapshot, routed) {
-                invalidate(&edge.gateway, tenant, &edge.facts.request, &response);
-            }
-            Served { response, status: CacheStatus::Bypass(reason), region: None }.finish(&mut edge.record)
-        }
-        (None, Some(Reason::NoCompliantRegion)) => {
-            Box::pin(ask_live_nodes(edge, snapshot, routed)).await.unwrap_or(response)
-        }
-        _ => response,
-    }
-}
-
-/// Sends a request to nodes of its permitted regions that have no usable backend, but may have a stored response.
-async fn ask_live_nodes(
-    edge: &mut EdgeRequest,
-    decided: &Snapshot,
-    routed: &ExplainedDecision,
-) -> Option<Response<ResponseBody>> {
-    let index = routed.rationale.tenant?;
-    let tenant = tenant(decided, routed)?;
-    let split = tenant.split_for(&edge.facts.content());
-    let mut regions = permitted_regions(tenant, edge.facts.path(), routed.rationale.client);
-    edge.facts.cache = CacheStage::InOutage;
-    for _ in 0..OUTAGE_ATTEMPTS_MAX {
-        // The request has passed the checks of these documents only.
-        let snapshot =
-            Some(edge.gateway.snapshot()).filter(|newest| Arc::ptr_eq(&newest.policy, &decided.policy))?;
-        let here = snapshot.here.region;
-        let decision =
-            if let Some(pool) = region::any_pool(tenant, split, here).filter(|_| regions.contains(here)) {
-                regions = regions.difference([here].into_iter().collect());
-                Decision::Local { tenant: index, pool }
-            } else {
-                let is_live = |region| {
-                    snapshot
-                        .mesh
-                        .region(region)
-                        .and_then(|state| peers::live(state, edge.failover.tried_peers()))
-                        .is_some()
-                };
-                let live = regions
-                    .iter()
-                    .filter(|region| is_live(*region) && region::any_pool(tenant, split, *region).is_some());
-                Decision::Relay { tenant: index, region: live.reduce(|a, b| snapshot.mesh.prefer(a, b, 0))? }
-            };
-        let routed = ExplainedDecision { decision, rationale: routed.rationale.clone() };
-        edge.record_decision(&snapshot, &routed, true);
-        match edge.attempt_with_options(&snapshot, &routed, false).await {
-            Ok(response) => {
-                edge.record.withdraw_refusal();
-                return Some(response);
-            }
-            // The node's documents are newer, and reject the caller.
-            Err(failure) if failure.reason.row().status < 500 => return Some(edge.refuse(failure.reason)),
-            Err(_) => {}
-        }
-    }
-    None
-}
-
-impl<'a> Cacheable<'a> {
-    fn of(edge: &'a EdgeRequest, snapshot: &'a Snapshot, routed: &ExplainedDecision) -> Option<Self> {
-        let EdgeRequest { gateway, facts, .. } = edge;
-        let applied = edge.gate.applied()?;
-        let settings = applied.cache()?;
-        if !routed.rationale.record_here || applied.is_guarded() || bypass_reason(edge).is_some() {
-            return None;
-        }
-        let tenant = tenant(snapshot, routed)?;
-        let caller = Caller {
-            is_consumer: edge.record.consumer.is_some(),
-            ask: None,
-            consumers: &tenant.gate.as_ref()?.consumers,
-            presented: &facts.request.headers,
-            content_rule: tenant.content_rule(&facts.content()),
-            regions: permitted_regions(tenant, facts.path(), routed.rationale.client),
+async fn pass_on(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) -> EdgeResult {
+    let Some(reason) = bypass_reason(edge) else {
+        return match Box::pin(forward(edge, &mut routed.clone(), Caching::InRegion)).await {
+            Err(Reason::NoCompliantRegion) => Box::pin(outage::ask_live_nodes(edge, routed, forward)).await,
+            result => result,
         };
-        let head = applied.for_cache(&facts.request);
-        let profile = view(&settings.table, &head, facts.path())
-            .profile(&caller, gateway.shared.cache.secret(&*gateway.world.random));
-        Some(Self { tenant, settings, head, profile })
+    };
+    let response = Box::pin(forward(edge, &mut routed.clone(), Caching::Bypassed)).await?;
+    if let Some(tenant) = routed.tenant() {
+        invalidate(&edge.gateway, tenant, &edge.facts.request, &response);
     }
-
-    fn lookup(&'a self, snapshot: &'a Snapshot) -> Lookup<'a> {
-        Lookup {
-            tenant: self.tenant,
-            fleet: &snapshot.policy.fleet,
-            profile: &self.profile,
-            headers: &self.head.headers,
-        }
-    }
-
-    /// Returns whether the request of a fetch goes to the same pools. If not, it is cached after they are selected.
-    fn keeps_content_rule(&self, facts: &RequestFacts) -> bool {
-        self.tenant.content.is_empty() || {
-            let mut head = reduced(&self.settings.table, &facts.request);
-            remove_conditions(&mut head.headers);
-            let content = Content {
-                query: head.target.query().unwrap_or_default(),
-                headers: &head.headers,
-                ..facts.content()
-            };
-            self.tenant.content_rule(&content) == self.tenant.content_rule(&facts.content())
-        }
-    }
+    Ok(Served { response, status: CacheStatus::Bypass(reason), region: None }.finish(&mut edge.record))
 }
 
-impl Origin for EdgeOrigin<'_> {
+impl<F: Forwarder> Origin for EdgeOrigin<'_, F> {
     fn head(&self) -> &UpstreamRequest {
         &self.facts.request
     }
 
-    /// Routes a copy of the request like any other, so that residency is checked at each attempt.
+    /// Routes and forwards a copy of the request, which is not admitted again.
     fn send(self, head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
         let mut fetch = EdgeRequest {
             gateway: Rc::clone(self.gateway),
@@ -306,36 +170,24 @@ impl Origin for EdgeOrigin<'_> {
             budgets: EdgeBudgets::default(),
             failover: Failover::new(self.gateway.random.next_u32()),
             record,
-            error_format: ErrorFormat::Http,
             deadline: self.deadline,
-            is_admitted: true,
         };
+        let forward = self.forward;
         Box::pin(async move {
-            let response = fetch.dispatch().await;
-            (fetch.record.refusal().map_or(Ok(response), |reason| Err(Failure::sent(reason))), fetch.record)
+            let fetching = async {
+                let routed = &mut route(&mut fetch).await;
+                authenticate(&mut fetch, routed, |_, routed| routed.is_forwarded()).await?;
+                forward(&mut fetch, routed, Caching::Fetch(purpose)).await
+            };
+            let result = fetching.await.inspect_err(|reason| fetch.record.refused(*reason));
+            (result.map_err(Failure::sent), fetch.record)
         })
     }
 }
 
-fn finish(
-    edge: &mut EdgeRequest,
-    snapshot: &Snapshot,
-    routed: &ExplainedDecision,
-    mut served: Served,
-) -> Response<ResponseBody> {
-    if let Some((tenant, region)) = tenant(snapshot, routed).zip(served.region) {
-        responses::add_edge_headers(&edge.gateway, snapshot, tenant, region, &mut served.response);
+fn finish(edge: &mut EdgeRequest, routed: &Routed, mut served: Served) -> Response<ResponseBody> {
+    if let Some((tenant, region)) = routed.tenant().zip(served.region) {
+        responses::add_edge_headers(&edge.gateway, &routed.snapshot, tenant, region, &mut served.response);
     }
     served.finish(&mut edge.record)
 }
-
-fn bypass_reason(edge: &EdgeRequest) -> Option<CacheReason> {
-    let request = &edge.facts.request;
-    bypass(&request.method, &request.headers, request.is_upgrade, !edge.body.stream.is_empty())
-}
-
-fn tenant<'s>(snapshot: &'s Snapshot, routed: &ExplainedDecision) -> Option<&'s Arc<Tenant>> {
-    snapshot.policy.tenant(routed.rationale.tenant?)
-}
-
-const OUTAGE_ATTEMPTS_MAX: usize = 4;

@@ -23,7 +23,7 @@ use crate::message::UpstreamRequest;
 use crate::pipeline::regional::{
     AuthorizerOutcome, CacheDuty, RegionalHead, RegionalRequest, RegionalStages,
 };
-use crate::pipeline::{AttemptResult, guards, pool, responses, serve_in_region};
+use crate::pipeline::{AttemptResult, guards, in_region, pool, responses};
 
 /// A request for a pool of this region, on a route with a cache.
 #[derive(Clone, Copy)]
@@ -52,7 +52,7 @@ pub(in crate::pipeline) fn any_pool(
 }
 
 impl CachedInRegion<'_> {
-    /// Like [`serve_in_region`], with the cache. `presented` are the headers with the client's credentials, without
+    /// Like [`in_region::serve`], with the cache. `presented` are the headers with the client's credentials, without
     /// which the cache does not respond.
     pub(in crate::pipeline) async fn serve(
         self,
@@ -133,7 +133,7 @@ impl CachedInRegion<'_> {
             return Err(UNAVAILABLE);
         }
         regional.eviction = Some(&eviction);
-        Box::pin(serve_in_region(&regional, RegionalHead::Gated(head, stages), || true)).await
+        Box::pin(in_region::serve(&regional, RegionalHead::Gated(head, stages), || true)).await
     }
 
     fn regional<'r>(

@@ -18,8 +18,7 @@ use super::head;
 use super::recorded::Recorded;
 use crate::gateway::{DecisionSummary, Gateway, Origin, RequestRecord};
 use crate::ingress::OpaqueConnection;
-use crate::pipeline::budgets::{Charging, EdgeBudgets};
-use crate::pipeline::edge_gate::EdgeGate;
+use crate::pipeline::budgets::{BudgetStop, Charging, EdgeBudgets};
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::{self, RequestFacts};
 use crate::pipeline::pool;
@@ -179,11 +178,14 @@ impl EdgeConnection<'_> {
     async fn admit(&mut self, snapshot: &Snapshot, tenant: TenantIndex) -> Result<(), Reason> {
         let Self { gateway, facts, record, .. } = self;
         record.slot().assign(snapshot, tenant)?;
-        let gate = &EdgeGate::default();
         let mut budgets = EdgeBudgets::default();
-        match budgets.charge(Charging { gateway, facts, gate, record }, snapshot, tenant) {
+        match budgets.charge(Charging { gateway, facts, subject: None, record }, snapshot, tenant) {
             Ok(()) => Ok(()),
-            Err(stop) => budgets.settle(Charging { gateway, facts, gate, record }, stop).await,
+            Err(BudgetStop::Refuse(reason)) => Err(reason),
+            Err(BudgetStop::AwaitAllowance(wait)) => {
+                Box::pin(budgets.await_allowance(Charging { gateway, facts, subject: None, record }, *wait))
+                    .await
+            }
         }
     }
 

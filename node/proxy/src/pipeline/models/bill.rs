@@ -11,9 +11,9 @@ use graticule_node_link::models::ModelMeter;
 use graticule_node_models::ResponseReader;
 use graticule_node_policy::policy::ModelTarget;
 
+use super::token_account::TokenAccount;
 use crate::body::Traffic;
 use crate::gateway::RevocationSignal;
-use crate::pipeline::token_account::TokenAccount;
 
 /// Dropping it charges the attempt in progress, such as that of a client that has disconnected. Without one, the reservation
 /// is refunded.

@@ -8,11 +8,11 @@ use graticule_node_http::headers::X_REQUEST_ID;
 use graticule_node_models::ApiError;
 use graticule_node_routing::retry::Failure;
 
+use super::own_responses::{json, set_refusal_body};
+use super::token_account::TokenRefusal;
 use crate::gateway::GatewaySettings;
 use crate::message::{Response, UpstreamRequest};
-use crate::pipeline::model_responses::{json, set_refusal_body};
 use crate::pipeline::responses::{self, ErrorFormat};
-use crate::pipeline::token_account::TokenRefusal;
 use crate::response_body::ResponseBody;
 
 pub(super) enum Stop {

@@ -7,11 +7,11 @@ use graticule_node_base::Reason;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_http::headers;
 
-use super::parse;
-use super::responses::{self, ErrorFormat};
 use crate::gateway::Gateway;
 use crate::ingress::Upload;
 use crate::message::{ClientRequest, Response};
+use crate::pipeline::parse;
+use crate::pipeline::responses::{self, ErrorFormat};
 use crate::response_body::ResponseBody;
 
 /// A response that is being prepared. Boxed, because it has more than a thousand bytes and would be

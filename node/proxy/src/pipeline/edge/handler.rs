@@ -11,10 +11,11 @@ use graticule_node_routing::slots::Admission as SlotAdmission;
 use http::Version;
 
 use super::immediate::{self, refuse_overloaded};
-use super::{parse, serve_at_edge};
+use super::serve;
 use crate::gateway::Gateway;
 use crate::ingress::{Client, Handler, Upload};
 use crate::message::{ClientRequest, Response};
+use crate::pipeline::parse;
 use crate::response_body::ResponseBody;
 
 impl Handler for Gateway {
@@ -29,7 +30,7 @@ impl Handler for Gateway {
             return response;
         }
         match self.slots.acquire(|| parse::client_key(&self.settings, &request.headers, client)) {
-            Ok(guard) => serve_at_edge(self, request, client, guard),
+            Ok(guard) => serve(self, request, client, guard),
             Err(SlotAdmission::Queue) => Box::pin(serve_queued(self, request, client.clone())),
             Err(_) => refuse_overloaded(&self, &request),
         }
@@ -68,7 +69,7 @@ async fn serve_queued(
 ) -> Response<ResponseBody> {
     let key = parse::client_key(&gateway.settings, &request.headers, &client);
     match gateway.slots.queue_for_worker(key).await {
-        Some(guard) => serve_at_edge(gateway, request, &client, guard).await,
+        Some(guard) => serve(gateway, request, &client, guard).await,
         None => refuse_overloaded(&gateway, &request).await,
     }
 }

@@ -14,9 +14,9 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_telemetry::usage::{ModelAmounts, ModelKey, UsageKey};
 use tokio::time::Instant;
 
-use super::budgets::EdgeBudgets;
-use super::budgets::quotas::{EdgeQuotas, HeldQuota, QuotaStop, ask_for_allowance};
 use crate::gateway::Gateway;
+use crate::pipeline::budgets::EdgeBudgets;
+use crate::pipeline::budgets::quotas::{EdgeQuotas, HeldQuota, QuotaStop, ask_for_allowance};
 
 /// What the serving node has reserved for one request. Dropping it refunds that.
 #[derive(Debug)]

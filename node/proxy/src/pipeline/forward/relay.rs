@@ -13,14 +13,15 @@ use graticule_node_routing::decide::{Rationale, Snapshot, peers};
 use graticule_node_routing::providers::ProviderRules;
 use graticule_node_routing::retry::Failure;
 
-use super::edge_gate::EdgeGate;
-use super::failover::Failover;
-use super::parse::{CacheStage, RequestFacts};
-use super::{AttemptResult, idempotency, responses};
 use crate::body::RequestBody;
 use crate::gateway::{Gateway, Slot};
 use crate::informational::InformationalSender;
 use crate::message::UpstreamRequest;
+use crate::pipeline::edge_gate::EdgeGate;
+use crate::pipeline::edge_request::Caching;
+use crate::pipeline::failover::Failover;
+use crate::pipeline::parse::RequestFacts;
+use crate::pipeline::{AttemptResult, idempotency, responses};
 use crate::relay::{self, Tunnel, TunnelRequest};
 use crate::response_body::ResponseBody;
 
@@ -32,6 +33,7 @@ pub(super) struct RelayAttempt<'a> {
     pub(super) failover: &'a mut Failover,
     pub(super) gate: &'a EdgeGate,
     pub(super) slot: &'a Slot,
+    pub(super) caching: Caching,
 }
 
 impl RelayAttempt<'_> {
@@ -72,7 +74,7 @@ impl RelayAttempt<'_> {
             idempotency::withdraw(self.facts, self.failover).map_err(Failure::not_sent)?;
         }
         let mut attested = self.gate.applied().map(|gate| {
-            let mut caching = self.facts.cache.attested();
+            let mut caching = self.caching.attested();
             if !protects_identity && gate.has_key_caller() {
                 // The peer's cache would share the response among all keys.
                 caching.get_or_insert(EdgeCaching::ForClient);
@@ -130,14 +132,11 @@ impl RelayAttempt<'_> {
                 self.slot.add_terms(|terms| terms.providers.retain(|attested| *attested == provider));
             }
         }
-        let mut response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
+        let response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
         if let Some(outcome) = outcome
             && responses::is_marked_as_rejection(response.headers())
         {
             outcome.is_rejected.set(true);
-        }
-        if !matches!(self.facts.cache, CacheStage::Fetch(_)) {
-            responses::add_edge_headers(gateway, snapshot, tenant, region, &mut response);
         }
         Ok(response)
     }
@@ -165,7 +164,7 @@ impl RelayAttempt<'_> {
     /// Returns a tunnel to a node of `region` that the request was not sent to.
     fn tunnel(&self, snapshot: &Snapshot, tenant: &Tenant, region: RegionIndex) -> Option<Rc<Tunnel>> {
         let tunnels = &self.gateway.tunnels;
-        if self.facts.cache == CacheStage::InOutage {
+        if self.caching == Caching::InOutage {
             return tunnels.get(peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())?.id);
         }
         let in_flight = |peer| tunnels.in_flight(peer);
@@ -174,8 +173,11 @@ impl RelayAttempt<'_> {
             peers::choose(snapshot, region, &tenant.id, self.failover.tried_peers(), in_flight, random);
         let peer = peer.or_else(|| {
             // A node calls providers whatever the state of the tenant's backends is.
-            peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())
-                .filter(|_| self.is_for_model())
+            if self.is_for_model() {
+                peers::live(snapshot.mesh.region(region)?, self.failover.tried_peers())
+            } else {
+                None
+            }
         })?;
         tunnels.get(peer.id)
     }

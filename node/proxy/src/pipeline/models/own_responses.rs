@@ -7,13 +7,13 @@ use graticule_node_models::{ApiError, Endpoint};
 use graticule_node_policy::policy::GateRoute;
 use http::StatusCode;
 
-use super::responses;
 use crate::gateway::RequestRecord;
 use crate::message::Response;
+use crate::pipeline::responses;
 use crate::response_body::ResponseBody;
 
 /// Completes any response on a route to models at the edge. SDKs show the id of the request in their exceptions.
-pub(super) fn finish(
+pub(in crate::pipeline) fn finish(
     route: &GateRoute,
     path: &str,
     request_id: Option<&[u8]>,
@@ -32,18 +32,22 @@ pub(super) fn finish(
 }
 
 /// Records the refusal of a budget. No header of a provider gets this far.
-pub(super) fn record_refusal(record: &mut RequestRecord, response: &Headers) {
+pub(in crate::pipeline) fn record_refusal(record: &mut RequestRecord, response: &Headers) {
     if let Some(reason) = responses::refusal_in(response) {
         record.refused(reason);
     }
 }
 
-pub(super) fn set_refusal_body(response: &mut Response<ResponseBody>, reason: Reason, api: ModelApi) {
+pub(in crate::pipeline) fn set_refusal_body(
+    response: &mut Response<ResponseBody>,
+    reason: Reason,
+    api: ModelApi,
+) {
     response.headers_mut().insert("content-type", JSON);
     *response.body_mut() = ResponseBody::own(ApiError::from_reason(reason).body(api).into());
 }
 
-pub(super) fn json(status: StatusCode, body: Vec<u8>) -> Response<ResponseBody> {
+pub(in crate::pipeline) fn json(status: StatusCode, body: Vec<u8>) -> Response<ResponseBody> {
     Response::from_parts(
         status,
         [("content-type", JSON)].into_iter().collect(),
@@ -51,12 +55,12 @@ pub(super) fn json(status: StatusCode, body: Vec<u8>) -> Response<ResponseBody> 
     )
 }
 
-pub(super) fn format(route: &GateRoute, path: &str) -> ModelApi {
+pub(in crate::pipeline) fn format(route: &GateRoute, path: &str) -> ModelApi {
     Endpoint::api_of_path(below_route(route, path))
 }
 
 /// Returns what follows the prefix of the route that has `model_api` or `prompt`.
-pub(super) fn below_route<'p>(route: &GateRoute, path: &'p str) -> &'p str {
+pub(in crate::pipeline) fn below_route<'p>(route: &GateRoute, path: &'p str) -> &'p str {
     route.model.as_ref().and_then(|written| path.strip_prefix(written.path_prefix.as_str())).unwrap_or(path)
 }
 

@@ -1,0 +1,85 @@
+//! Sends an admitted request to a pool or to another node, and again elsewhere until there is a response.
+
+use graticule_node_base::Reason;
+use graticule_node_routing::decide::Decision;
+use graticule_node_routing::retry::{Alternative, Step};
+
+use super::authenticate::authenticate;
+use super::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
+use super::route::{await_suspect, route};
+use super::{AttemptResult, idempotency};
+
+mod attempt;
+mod relay;
+
+use attempt::{attempt, attempt_with_options, has_options};
+
+/// Forwards a request that is authenticated under the documents of `routed`.
+///
+/// Every retry is routed with the newest snapshot, which checks its residency. If that has new documents, its access is
+/// checked again too.
+pub(super) async fn forward(edge: &mut EdgeRequest, routed: &mut Routed, caching: Caching) -> EdgeResult {
+    // What is rare is boxed, because it would enlarge the future of every request.
+    loop {
+        if routed.lacks_region() {
+            Box::pin(await_region(edge, routed)).await?;
+        }
+        if edge.facts.request.is_deduplicated {
+            let tenant = routed.tenant().map(AsRef::as_ref);
+            idempotency::review(tenant, &mut edge.facts, &edge.failover)
+                .map_err(|reason| edge.refusal(reason))?;
+        }
+
+        edge.record_attempt(routed);
+        let result = if has_options(edge, routed) {
+            Box::pin(attempt_with_options(edge, routed, caching)).await
+        } else {
+            attempt(edge, routed, caching, None).await
+        };
+        if caching == Caching::InOutage {
+            return result.map_err(|failure| failure.reason);
+        }
+
+        let step = next_step(edge, routed, &result);
+        let pause = match (result, step) {
+            (Ok(mut response), _) => {
+                edge.body.complete_upgrade(edge.facts.upgrade.as_ref(), &mut response)?;
+                return Ok(response);
+            }
+            (Err(failure), Step::Stop) => return Err(edge.refusal(failure.reason)),
+            (Err(_), Step::Retry { pause, .. }) => pause,
+        };
+        if let Some(pause) = pause {
+            Box::pin(tokio::time::sleep(pause.draw(edge.gateway.random.next_u32()))).await;
+        }
+        *routed = route(edge).await;
+        authenticate(edge, routed, |_, routed| routed.is_forwarded()).await?;
+    }
+}
+
+/// Lets a request without a usable region wait for a suspect node, unless backends have failed.
+async fn await_region(edge: &mut EdgeRequest, routed: &mut Routed) -> Result<(), Reason> {
+    if edge.failover.has_backend_failure() {
+        // The record keeps the attempt that has failed.
+        return Err(edge.refusal(Reason::NoCompliantRegion));
+    }
+    while routed.lacks_region() && await_suspect(edge, routed).await {
+        authenticate(edge, routed, |_, routed| routed.is_forwarded()).await?;
+    }
+    Ok(())
+}
+
+/// Returns what follows an attempt, and releases what that holds if another one does.
+#[inline]
+fn next_step(edge: &mut EdgeRequest, routed: &Routed, result: &AttemptResult) -> Step<Alternative> {
+    let decision = routed.explained.decision;
+    let body = &edge.body.stream;
+    let step = edge.failover.next_step(&edge.gateway, &routed.snapshot, &edge.facts, body, decision, result);
+    if let Step::Retry { .. } = step {
+        body.end_reader();
+        if let Decision::Local { .. } = decision {
+            edge.record.slot().leave_pool();
+        }
+    }
+    step
+}

@@ -1,0 +1,124 @@
+//! One attempt at the edge: acts on a decision, with a pool, a model, another node, or a response of this node.
+
+use graticule_node_base::Reason;
+use graticule_node_policy::policy::{PoolIndex, TenantIndex};
+use graticule_node_routing::decide::{Decision, Snapshot};
+use graticule_node_routing::retry::Failure;
+use graticule_node_runtime::pinned_in_place;
+use tokio::time::timeout_at;
+
+use super::relay::RelayAttempt;
+use crate::informational::{InformationalChannel, InformationalResponse, InformationalSender};
+use crate::pipeline::edge_request::{Caching, EdgeRequest, Routed};
+use crate::pipeline::models::ModelStage;
+use crate::pipeline::regional::RegionalRequest;
+use crate::pipeline::{AttemptResult, cache, in_region, pool, responses};
+
+/// Makes an attempt. `informational` receives the backend's informational responses.
+#[inline]
+pub(super) async fn attempt(
+    edge: &mut EdgeRequest,
+    routed: &Routed,
+    caching: Caching,
+    informational: Option<&InformationalSender>,
+) -> AttemptResult {
+    let snapshot: &Snapshot = &routed.snapshot;
+    let mut response = match routed.explained.decision {
+        Decision::Refuse(reason) => return Err(Failure::not_sent(reason)),
+        Decision::Redirect { .. } => return Ok(responses::redirect(&edge.gateway.settings, &edge.facts)),
+        Decision::Respond { answer, .. } => {
+            return edge
+                .gate
+                .own_response(answer, &edge.facts)
+                .ok_or(Failure::not_sent(Reason::UnknownTenant));
+        }
+        Decision::Local { tenant, pool: PoolIndex::MODELS } => {
+            Box::pin(ask_model(edge, snapshot, tenant)).await?
+        }
+        Decision::Local { tenant, pool } if cache::edge::is_in_region(edge, caching) => {
+            cache::edge::serve_in_region(edge, snapshot, tenant, pool, informational).await?
+        }
+        Decision::Local { tenant, pool } => {
+            let EdgeRequest { gateway, facts, body, gate, failover, record, .. } = &*edge;
+            let target = pool::target(gateway, snapshot, tenant, pool, &facts.request.headers)
+                .ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
+            let regional =
+                RegionalRequest::new(gateway, snapshot, target, record, &body.stream, informational);
+            let may_wait = || !failover.has_other_region(gateway, facts, snapshot.here.region);
+            in_region::serve(&regional, gate.regional_head(&facts.request, &mut None), may_wait).await?
+        }
+        Decision::Relay { region, .. } => {
+            let attempt = RelayAttempt {
+                gateway: &edge.gateway,
+                facts: &mut edge.facts,
+                body: &mut edge.body.stream,
+                failover: &mut edge.failover,
+                gate: &edge.gate,
+                slot: edge.record.slot(),
+                caching,
+            };
+            // Boxed, because it would enlarge the future of every request.
+            pinned_in_place(move || {
+                attempt.send(snapshot, &routed.explained.rationale, region, informational)
+            })
+            .await?
+        }
+    };
+    // The cache adds these headers for each client.
+    if !matches!(caching, Caching::Fetch(_))
+        && let Some(tenant) = routed.tenant()
+    {
+        responses::add_edge_headers(&edge.gateway, snapshot, tenant, routed.region(), &mut response);
+    }
+    Ok(response)
+}
+
+/// Returns whether the attempt has a deadline, or passes on informational responses.
+#[inline]
+pub(super) fn has_options(edge: &EdgeRequest, routed: &Routed) -> bool {
+    edge.deadline.is_some() || passes_on_informational(edge, routed)
+}
+
+/// Like [`attempt`], for one that [has options](has_options).
+pub(super) async fn attempt_with_options(
+    edge: &mut EdgeRequest,
+    routed: &Routed,
+    caching: Caching,
+) -> AttemptResult {
+    let deadline = edge.deadline;
+    let is_passed_on = passes_on_informational(edge, routed) && caching != Caching::InOutage;
+    let writer = if is_passed_on { edge.facts.informational.clone() } else { None };
+    let attempting = async {
+        let Some((writer, version)) = &writer else {
+            return attempt(edge, routed, caching, None).await;
+        };
+        let (mut receiver, sender) = InformationalChannel::default().split();
+        let pass_on = |head: &InformationalResponse| writer.send(*version, head.status, &head.headers);
+        receiver.until(attempt(edge, routed, caching, Some(&sender)), pass_on).await
+    };
+    match deadline {
+        None => attempting.await,
+        Some(deadline) => timeout_at(deadline, attempting)
+            .await
+            .unwrap_or_else(|_| Err(Failure::sent(Reason::DeadlineExceeded))),
+    }
+}
+
+#[inline]
+fn passes_on_informational(edge: &EdgeRequest, routed: &Routed) -> bool {
+    routed.tenant().is_some_and(|tenant| tenant.informational) && edge.facts.informational.is_some()
+}
+
+async fn ask_model(edge: &EdgeRequest, snapshot: &Snapshot, tenant: TenantIndex) -> AttemptResult {
+    let EdgeRequest { gateway, facts, body, gate, record, .. } = edge;
+    let stage = ModelStage {
+        gateway,
+        snapshot,
+        tenant,
+        record,
+        body: &body.stream,
+        address: facts.client,
+        attested: None,
+    };
+    stage.serve(gate.regional_head(&facts.request, &mut None)).await
+}

@@ -1,0 +1,48 @@
+//! The order of the phases on the node that sends a request to a backend, which is the edge or a serving node.
+
+use graticule_node_policy::gate;
+use graticule_node_routing::retry::Failure;
+
+use super::regional::{RegionalHead, RegionalRequest};
+use super::{AttemptResult, guards, pool, responses};
+use crate::upstream::OutgoingRequest;
+
+/// Serves an authenticated and admitted request, of a client or of another node, with a pool of this region. The
+/// response is a backend's, or that of an authorizer which rejects the request.
+///
+/// `may_wait` is called if the pool is full, and returns whether the request queues for it.
+pub(super) async fn serve(
+    regional: &RegionalRequest<'_>,
+    head: RegionalHead<'_>,
+    may_wait: impl FnOnce() -> bool,
+) -> AttemptResult {
+    let (request, route) = match head {
+        RegionalHead::Plain(request) => (request, None),
+        RegionalHead::Gated(request, stages) => {
+            // Authorize externally, and inspect. Boxed, because it would enlarge the future of every request.
+            if let Some(routes) = stages.guarded
+                && let Some(rejection) = Box::pin(guards::check(regional.guarded(), routes, stages, request))
+                    .await
+                    .map_err(Failure::not_sent)?
+            {
+                return Ok(responses::from_backend(rejection));
+            }
+
+            // Rewrite the request.
+            gate::prepare_for_backend(stages.route, &mut request.target, &mut request.headers);
+            (&*request, Some(stages.route))
+        }
+    };
+
+    // Enter the pool, and send.
+    let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
+    let RegionalRequest { gateway, snapshot, record, ref target, eviction, .. } = *regional;
+    let mut response =
+        pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await?;
+
+    // Rewrite the response.
+    if let Some(route) = route {
+        gate::rewrite_response(route, &request.authority, response.headers_mut());
+    }
+    Ok(responses::from_backend(response))
+}

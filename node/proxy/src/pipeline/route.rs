@@ -1,0 +1,59 @@
+//! The phase that finds a request's tenant, and the nearest usable region that its rules permit.
+
+use graticule_node_base::Reason;
+use graticule_node_routing::decide::{Decision, ExplainedDecision, Rationale};
+
+use super::edge_request::{EdgeRequest, Routed};
+use crate::gateway::NotAuthorized;
+
+/// Decides where the request goes, with the newest snapshot and around what it has already tried.
+#[inline]
+pub(super) async fn route(edge: &mut EdgeRequest) -> Routed {
+    let snapshot = edge.gateway.snapshot();
+    let mut routed = Routed { explained: edge.failover.route(&snapshot, &edge.facts), snapshot };
+    if routed.explained.rationale.selected_by.is_some() {
+        Box::pin(verify_selection(edge, &mut routed)).await;
+    }
+    let gateway = &edge.gateway;
+    gateway.shared.confirmations.enforce(&routed.snapshot, &mut routed.explained, &*gateway.world.clock);
+    routed
+}
+
+/// Lets a request without a usable region wait for news of a suspect node, and routes it again. Returns `false` at once
+/// if no node is worth waiting for.
+pub(super) async fn await_suspect(edge: &mut EdgeRequest, routed: &mut Routed) -> bool {
+    let EdgeRequest { gateway, facts, failover, deadline, .. } = edge;
+    let Routed { snapshot, explained } = &*routed;
+    let Some(until) = failover.await_suspect_until(gateway, snapshot, facts, explained, *deadline) else {
+        return false;
+    };
+    gateway.snapshots.replaced(snapshot, until).await;
+    *routed = route(edge).await;
+    true
+}
+
+/// Verifies the credential that has selected the tenant, before anything depends on that tenant.
+///
+/// If it is not genuine, the decision becomes that for a credential that names no tenant. The response then shows neither
+/// the tenant's policies nor its regions, and the request is not counted for it.
+async fn verify_selection(edge: &mut EdgeRequest, routed: &mut Routed) {
+    let EdgeRequest { gateway, facts, record, .. } = edge;
+    let authenticator = &gateway.authenticator;
+    let Some(selected_by) = routed.explained.rationale.selected_by else { return };
+    let gate = routed.tenant().and_then(|tenant| tenant.gate.as_deref());
+    let mut key_deadline = None;
+    while let Some(gate) = gate {
+        match authenticator.verify_selection(gate, selected_by, &facts.request.headers, key_deadline) {
+            Ok(()) => return,
+            Err(NotAuthorized::AwaitsKey(wait)) => authenticator.await_key(wait, &mut key_deadline).await,
+            Err(NotAuthorized::Denied(denial)) => {
+                record.denied(gate, &denial);
+                break;
+            }
+        }
+    }
+    routed.explained = ExplainedDecision {
+        decision: Decision::Refuse(Reason::ConsumerUnknown),
+        rationale: Rationale::default(),
+    };
+}
