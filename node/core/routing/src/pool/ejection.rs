@@ -40,10 +40,16 @@ impl Ejection {
     pub(super) fn handle_timeout(&mut self, now: Moment) -> bool {
         let over = self.until.is_some_and(|until| until <= now);
         if over {
-            self.until = None;
-            self.back = now;
+            self.end(now);
         }
         over
+    }
+
+    /// Ends the ejection, even if it has not expired. Returns when it would have, if there is one.
+    pub(super) fn end(&mut self, now: Moment) -> Option<Moment> {
+        let until = self.until.take()?;
+        self.back = now;
+        Some(until)
     }
 }
 

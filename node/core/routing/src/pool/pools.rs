@@ -210,7 +210,9 @@ impl Pools {
             let Some(entry) = self.entries.get_mut(pool_index) else { continue };
             waited |= change.is_first && entry.handle_first_check(position, now);
             if change.transition == Some(Transition::Recovered) {
-                entry.mark_usable(|member| member.target == Some(position), now);
+                for ejection in entry.handle_recovery(position, now) {
+                    self.out.remove(&ejection);
+                }
             }
             self.rebuild(pool_index, now);
         }

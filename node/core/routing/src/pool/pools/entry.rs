@@ -126,9 +126,16 @@ impl Entry {
         targets.any(|target| health_status(target) == HealthStatus::Healthy)
     }
 
-    /// Records that members have just become usable.
-    pub(super) fn mark_usable(&mut self, which: impl Fn(&EntryMember) -> bool, now: Moment) {
-        self.members.iter_mut().filter(|member| which(member)).for_each(|member| member.since = Some(now));
+    /// Makes the members of a target usable that passes its check again. The check has seen their outage end, so the
+    /// requests that failed in it no longer count. Returns the ejections that end early, each with its planned end.
+    pub(super) fn handle_recovery(&mut self, target: usize, now: Moment) -> Vec<(Moment, MemberId)> {
+        let mut ended = Vec::new();
+        for member in self.members.iter_mut().filter(|member| member.target == Some(target)) {
+            member.since = Some(now);
+            member.streak.succeeded();
+            ended.extend(member.ejection.end(now).map(|until| (until, member.id)));
+        }
+        ended
     }
 
     /// Returns why the last request failed at a member.

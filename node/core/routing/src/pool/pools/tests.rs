@@ -113,6 +113,38 @@ fn backend_that_fails_requests_is_ejected_and_returns() {
 }
 
 #[test]
+fn recovery_from_a_failed_check_ends_the_ejection() {
+    let mut pools = adopted(vec![Some(pool(&[1, 2, 3], Some(check("/"))))]);
+    let first = id(&pools, 1);
+    let streak = Arc::clone(&state(&pools, 0).members()[0].streak);
+    streak.failed(5, Fault::Refused.number());
+    pools.handle_failures(first, StreakEvent::Full, START);
+    pools.handle_result(&target(1, "/"), Err(CheckFailure::Unreachable), seconds(2));
+    pools.handle_result(&target(1, "/"), Ok(()), seconds(4));
+    assert_eq!(usable(&pools, 0), addresses(&[2, 3]), "one success is no recovery");
+    pools.handle_result(&target(1, "/"), Ok(()), seconds(6));
+    assert_eq!(usable(&pools, 0), addresses(&[1, 2, 3]));
+    assert_eq!(pools.poll_return_timeout(), None);
+    assert_eq!(streak.failed(5, Fault::Refused.number()), Some(StreakEvent::Begun), "the count starts again");
+
+    pools.handle_failures(first, StreakEvent::Full, seconds(7));
+    assert_eq!(pools.poll_return_timeout(), Some(seconds(67)), "another ejection is still twice as long");
+}
+
+#[test]
+fn backend_that_never_failed_its_check_stays_ejected() {
+    let mut pools = adopted(vec![Some(pool(&[1, 2, 3], Some(check("/"))))]);
+    pools.handle_failures(id(&pools, 1), StreakEvent::Full, START);
+    pools.handle_result(&target(2, "/"), Err(CheckFailure::Unreachable), START);
+    for second in 1..=4 {
+        pools.handle_result(&target(1, "/"), Ok(()), seconds(second));
+        pools.handle_result(&target(2, "/"), Ok(()), seconds(second));
+    }
+    assert_eq!(usable(&pools, 0), addresses(&[2, 3]));
+    assert_eq!(pools.poll_return_timeout(), Some(seconds(30)));
+}
+
+#[test]
 fn only_backend_without_responses_is_reported_once_a_minute() {
     let mut pools = adopted(vec![Some(pool(&[1, 2], None))]);
     let streak = |last: usize| Arc::clone(&state(&pools, 0).members()[last - 1].streak);
