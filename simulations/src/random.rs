@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule::world::Chance;
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 
 /// The random source of one host: every call returns a different generator, in a fixed order.
 #[derive(Debug)]
@@ -24,6 +24,10 @@ impl Chance for SeededChance {
     fn generator(&self) -> SmallRng {
         let number = self.drawn.fetch_add(1, Ordering::Relaxed);
         SmallRng::seed_from_u64(derive(self.seed, &[number]))
+    }
+
+    fn simulated_key_seed(&self) -> Option<[u8; 32]> {
+        Some(self.generator().random())
     }
 }
 
@@ -46,7 +50,7 @@ pub(crate) enum Purpose {
     Disk = 7,
     /// The keys of token issuers and of their certificates.
     Issuer = 8,
-    /// The keys with which the ACME authority serves its API.
+    /// The keys of the ACME authority.
     Acme = 9,
 }
 

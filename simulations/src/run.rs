@@ -113,7 +113,8 @@ where
 static FIRST: Once = Once::new();
 
 /// Runs a small scenario. Lazily initialised global state consumes random numbers of the run that needs
-/// it first, so the result of that run is not reproducible and must be discarded.
+/// it first, so the result of that run is not reproducible and must be discarded. It uses ACME, because
+/// the parser of signing requests has such state.
 fn first() {
     let source = Source::new("first.toml", include_str!("run/first.toml"));
     if let (Some(scenario), _) = Scenario::parse("first", &source)

@@ -62,3 +62,14 @@ fn two_processes_have_equal_output() {
 fn another_seed_results_in_another_run() {
     assert_ne!(outcome(4).trace, outcome(5).trace);
 }
+
+#[test]
+fn lengths_of_signatures_do_not_change_a_run() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/encrypted.toml");
+    for seed in ["1", "2", "3", "4"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_graticule-sim"));
+        command.args(["run", file, "--seed", seed, "--trace"]);
+        let [first, second] = [(); 2].map(|()| command.output().unwrap().stdout);
+        assert!(!first.is_empty() && first == second, "the traces of seed {seed} differ");
+    }
+}

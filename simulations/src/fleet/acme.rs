@@ -93,7 +93,7 @@ impl AcmeCa {
         let listener = world.net.listen((ADDRESS, HTTPS_PORT).into(), false)?;
         let state = Rc::new(CaState {
             world,
-            signer: Signer::new().map_err(io::Error::other)?,
+            signer: Signer::new(&mut random).map_err(io::Error::other)?,
             accounts: RefCell::default(),
             orders: RefCell::default(),
             lifetime: Cell::new(LIFETIME),

@@ -225,13 +225,17 @@ impl Backend {
                 peeked = BufReader::new(Box::new(Box::pin(tls.accept(peeked)).await?));
             }
             if peeked.fill_buf().await?.starts_with(b"PRI ") {
-                let serving =
-                    http2::Builder::new(LocalExecutor).serve_connection(TokioIo::new(peeked), service);
+                let serving = http2::Builder::new(LocalExecutor)
+                    .auto_date_header(false)
+                    .serve_connection(TokioIo::new(peeked), service);
                 return Box::pin(serving).await.map_err(io::Error::other);
             }
             stream = Box::new(peeked);
         }
-        http1::Builder::new().serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
+        // hyper would take the date from the machine's clock.
+        let serving =
+            http1::Builder::new().auto_date_header(false).serve_connection(TokioIo::new(stream), service);
+        serving.await.map_err(io::Error::other)
     }
 
     async fn answer(

@@ -164,6 +164,6 @@ impl Issuer {
     }
 }
 
-fn key_pair(random: &mut SmallRng) -> io::Result<Ed25519KeyPair> {
+pub(super) fn key_pair(random: &mut SmallRng) -> io::Result<Ed25519KeyPair> {
     Ed25519KeyPair::from_seed_unchecked(&random.random::<[u8; 32]>()).map_err(io::Error::other)
 }

@@ -69,8 +69,10 @@ impl Provider {
                 let from = arrival.peer.ip();
                 task::spawn_detached("provider connection", async move {
                     let service = service_fn(|request| respond(request, from, &*react));
-                    if let Err(error) =
-                        http1::Builder::new().serve_connection(TokioIo::new(arrival.stream), service).await
+                    if let Err(error) = http1::Builder::new()
+                        .auto_date_header(false)
+                        .serve_connection(TokioIo::new(arrival.stream), service)
+                        .await
                     {
                         tracing::debug!(%error, "provider connection failed");
                     }

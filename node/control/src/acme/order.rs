@@ -217,7 +217,8 @@ impl Session<'_> {
         }
         let mut order = created?;
         self.authorize(&mut order, record).await?;
-        let (key, request) = new_key_and_request(host).map_err(|error| Error::Other(error.into()))?;
+        let random = &*self.orderer.acme.world.random;
+        let (key, request) = new_key_and_request(host, random).map_err(|error| Error::Other(error.into()))?;
         order.finalize_csr(&request).await?;
         self.wait_while(&mut order, OrderStatus::Processing).await?;
         let chain = order.certificate().await?.ok_or("the order has no certificate")?;

@@ -169,6 +169,12 @@ pub trait Clock: Debug + Send + Sync {
 pub trait Chance: Debug + Send + Sync {
     /// Returns a new generator for one task or worker.
     fn generator(&self) -> SmallRng;
+
+    /// Returns the seed of an Ed25519 key that replaces a random P-256 key for a host. Only simulations have one: the
+    /// lengths of ECDSA signatures are random, so a run could not be repeated.
+    fn simulated_key_seed(&self) -> Option<[u8; 32]> {
+        None
+    }
 }
 
 /// The files of a directory at one moment.

@@ -190,7 +190,7 @@ impl Certificates {
             provider: Arc::new(aws_lc_rs::default_provider()),
             current: ArcSwap::default(),
             issued: IssuedCertificates::default(),
-            challenges: Challenges::new(Arc::clone(&world.clock)),
+            challenges: Challenges::new(Arc::clone(&world.clock), Arc::clone(&world.random)),
         }))
     }
 

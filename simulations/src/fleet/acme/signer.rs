@@ -1,15 +1,18 @@
 //! Issues the certificates of the simulated ACME authority.
 
+use std::error::Error;
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rand::rngs::SmallRng;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
-    DnType, IsCa, Issuer, KeyPair, PKCS_ED25519, date_time_ymd,
+    DnType, IsCa, Issuer, KeyPair, date_time_ymd,
 };
 
 use super::CaFault;
 use super::orders::Order;
+use crate::fleet::issuer::key_pair;
 
 #[derive(Debug)]
 pub(super) struct Signer {
@@ -18,9 +21,9 @@ pub(super) struct Signer {
 }
 
 impl Signer {
-    pub(super) fn new() -> Result<Self, rcgen::Error> {
-        // Unlike those of ECDSA, its signatures have a fixed length.
-        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+    pub(super) fn new(random: &mut SmallRng) -> Result<Self, Box<dyn Error + Send + Sync>> {
+        // Nodes exchange digests of certificates as decimal numbers, so even their contents affect a run.
+        let key = KeyPair::try_from(key_pair(random)?.to_pkcs8v1()?.as_ref())?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "simulated ACME root");
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -58,7 +61,7 @@ impl Signer {
         params.serial_number = Some((order.number as u64 + 1).into());
         params.use_authority_key_identifier_extension = true;
         let certificate = if fault == Some(CaFault::WrongKey) {
-            params.signed_by(&KeyPair::generate()?, &self.issuer)?
+            params.signed_by(self.issuer.key(), &self.issuer)?
         } else {
             params.signed_by(&csr.public_key, &self.issuer)?
         };

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use graticule_node_base::{BodyError, Moment};
-use graticule_node_runtime::world::{Clock, sha256};
-use rcgen::{CertificateParams, CustomExtension, KeyPair};
+use graticule_node_runtime::world::{Chance, Clock, sha256};
+use rcgen::{CertificateParams, CustomExtension};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
+use super::issued::new_key;
 use crate::identity::WallClock;
 
 /// The protocol that a CA requests in TLS-ALPN-01.
@@ -21,6 +22,7 @@ pub const ACME_TLS_ALPN: &[u8] = b"acme-tls/1";
 /// The recent challenges of the whole fleet, the newest first.
 pub struct Challenges {
     clock: Arc<dyn Clock>,
+    random: Arc<dyn Chance>,
     pending: ArcSwap<Vec<Arc<Challenge>>>,
 }
 
@@ -32,8 +34,8 @@ struct Challenge {
 }
 
 impl Challenges {
-    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, pending: ArcSwap::default() }
+    pub(super) fn new(clock: Arc<dyn Clock>, random: Arc<dyn Chance>) -> Self {
+        Self { clock, random, pending: ArcSwap::default() }
     }
 
     /// Answers both kinds of challenges for some minutes. Only one thread may call this at a time.
@@ -75,7 +77,7 @@ impl Challenges {
 
     /// Its key is made for this one challenge, and no client trusts its certificate.
     fn validation_config(&self, host: &str, key_authorization: &str) -> Result<ServerConfig, BodyError> {
-        let key = KeyPair::generate()?;
+        let key = new_key(&*self.random)?;
         let mut params = CertificateParams::new([host.to_owned()])?;
         params.custom_extensions =
             vec![CustomExtension::new_acme_identifier(&sha256(key_authorization.as_bytes()))];

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use graticule_node_runtime::world::Chance;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
@@ -30,13 +31,22 @@ pub struct IssuedChain {
     pub authority_key_id: Option<Vec<u8>>,
 }
 
-/// Returns a new P-256 key in PEM, and a certificate signing request for `host` in DER.
-pub fn new_key_and_request(host: &str) -> Result<(String, Vec<u8>), rcgen::Error> {
-    let key = KeyPair::generate()?;
+/// Returns a new key in PEM, and a certificate signing request for `host` in DER.
+pub fn new_key_and_request(host: &str, random: &dyn Chance) -> Result<(String, Vec<u8>), rcgen::Error> {
+    let key = new_key(random)?;
     let mut params = CertificateParams::new([host.to_owned()])?;
     params.distinguished_name = DistinguishedName::new();
     Ok((key.serialize_pem(), params.serialize_request(&key)?.der().to_vec()))
 }
+
+/// Returns a new key for a host. Outside of simulations, it is a random P-256 key.
+pub(super) fn new_key(random: &dyn Chance) -> Result<KeyPair, rcgen::Error> {
+    let Some(seed) = random.simulated_key_seed() else { return KeyPair::generate() };
+    KeyPair::try_from([ED25519_PKCS8_PREFIX, seed.as_slice()].concat())
+}
+
+/// An Ed25519 key in PKCS #8 up to its seed (RFC 8410, section 7).
+const ED25519_PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
 impl IssuedChain {
     /// Reads a chain in PEM. The error completes "the certificate ...".
@@ -119,7 +129,9 @@ mod tests {
 
     #[test]
     fn certificate_needs_its_name_and_key_but_no_subject() {
-        let [(key, _), (other_key, _)] = ["a.example"; 2].map(|host| new_key_and_request(host).unwrap());
+        let random = graticule_node_runtime::world::World::system().random;
+        let [(key, _), (other_key, _)] =
+            ["a.example"; 2].map(|host| new_key_and_request(host, &*random).unwrap());
         let mut params = CertificateParams::new(["a.example".to_owned()]).unwrap();
         params.distinguished_name = DistinguishedName::new();
         let pem = params.self_signed(&KeyPair::from_pem(&key).unwrap()).unwrap().pem();
