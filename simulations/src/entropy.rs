@@ -2,16 +2,22 @@
 //!
 //! The standard library's hash maps, `rand`'s thread generator and the runtime's `select!` are all
 //! seeded by `getrandom(2)`. To control them, this program defines its own `getrandom`, and the build
-//! script makes the dynamic linker prefer it. On other threads it reads from the system. This is the
+//! script makes the dynamic linker prefer it. On other threads it reads from the system. tokio also mixes
+//! a counter of the process into its seed, so all runtimes come from copies of one builder. This is the
 //! only `unsafe` code in the repository, and only the simulator contains it: the node is linked without
 //! this crate.
 
 use std::cell::RefCell;
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
+use std::mem::ManuallyDrop;
+use std::panic::resume_unwind;
+use std::sync::{Mutex, PoisonError};
+use std::thread;
 
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
+use tokio::runtime::{Builder, Runtime};
 
 thread_local! {
     static STREAM: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
@@ -26,6 +32,42 @@ pub(crate) fn decide(seed: u64) {
     let own: extern "C" fn(*mut u8, usize, u32) -> isize = getrandom;
     std::hint::black_box(own);
     STREAM.with_borrow_mut(|stream| *stream = Some(SmallRng::seed_from_u64(seed)));
+}
+
+/// Builds a runtime with paused time, whose generator begins in the same state every time. That generator
+/// orders the branches of `select!` and the receivers of a `watch` channel, in libraries too.
+///
+/// tokio's own way to set the state, `Builder::rng_seed`, needs `--cfg tokio_unstable` in every build.
+#[expect(unsafe_code, reason = "a builder cannot be cloned, and building advances its generator")]
+pub(crate) fn runtime() -> io::Result<Runtime> {
+    let prototype = prototype()?;
+    // SAFETY: the prototype is never used or dropped, so what it owns stays valid. The copy is not dropped
+    // either, and `build` changes only the generator, which is stored inline; it clones all else.
+    let mut copy = ManuallyDrop::new(unsafe { std::ptr::read(prototype) });
+    copy.build()
+}
+
+/// Takes the first value of tokio's counter for simulations, which is the same in every process. Call it if
+/// another runtime is built before the first simulation.
+pub(crate) fn reserve() -> io::Result<()> {
+    prototype().map(drop)
+}
+
+fn prototype() -> io::Result<&'static Builder> {
+    static PROTOTYPE: Mutex<Option<&'static Builder>> = Mutex::new(None);
+    let mut prototype = PROTOTYPE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(prototype) = *prototype {
+        return Ok(prototype);
+    }
+    // A new thread has not requested random numbers yet.
+    let creating = thread::Builder::new().spawn(|| {
+        decide(0);
+        let mut builder = Box::new(Builder::new_current_thread());
+        builder.enable_time().start_paused(true);
+        builder
+    })?;
+    let builder = creating.join().unwrap_or_else(|panic| resume_unwind(panic));
+    Ok(prototype.insert(Box::leak(builder)))
 }
 
 /// Fills `buffer` from this thread's generator, if it has one, or from the system. Returns whether that
@@ -59,7 +101,6 @@ extern "C" fn getrandom(buffer: *mut u8, bytes: usize, _flags: u32) -> isize {
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;
-    use std::thread;
 
     use super::*;
 
@@ -79,6 +120,23 @@ mod tests {
         assert_eq!(drawn(Some(7)), drawn(Some(7)));
         assert_ne!(drawn(Some(7)).0, drawn(Some(8)).0);
         assert_ne!(drawn(Some(7)).1, drawn(Some(8)).1);
+    }
+
+    #[test]
+    fn every_runtime_breaks_ties_in_the_same_way() {
+        let ties = || {
+            runtime().unwrap().block_on(async {
+                let mut winners = Vec::new();
+                for _ in 0..64 {
+                    winners.push(tokio::select! { () = async {} => 1, () = async {} => 2 });
+                }
+                winners
+            })
+        };
+        let first = ties();
+        assert!(first.contains(&1) && first.contains(&2), "{first:?}");
+        drop(Builder::new_current_thread().build().unwrap());
+        assert_eq!(ties(), first);
     }
 
     #[test]

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use graticule::task;
 use graticule_geo::Coordinates;
-use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 use tokio::time::timeout;
 
@@ -48,7 +47,7 @@ impl Simulation {
         let thread = thread::Builder::new().name(format!("simulation-{seed}"));
         let running = thread.spawn(move || {
             entropy::decide(seed);
-            let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
+            let runtime = entropy::runtime()?;
             // Remaining values must also be dropped in virtual time.
             let _entered = runtime.enter();
             // In a local runtime, spawned tasks would not belong to the `LocalSet` of their process.

@@ -110,7 +110,7 @@ fn only_the_random_numbers_of_the_simulator_are_unsafe() {
     assert_eq!(unsafe_files, ["simulations/src/entropy.rs"]);
     let hook = sources().into_iter().find(|source| source.path == unsafe_files[0]).unwrap();
     let uses = hook.code().lines().filter(|line| has_word(line, "unsafe")).count();
-    assert_eq!(uses, 2, "one exported symbol, and one slice of its caller's buffer");
+    assert_eq!(uses, 3, "one exported symbol, one slice of its caller's buffer, and one copy of a builder");
     for directory in crates().iter().filter(|directory| *directory != "simulations") {
         assert!(!dependencies(directory).contains("graticule-sim"), "{directory} links the simulator");
     }

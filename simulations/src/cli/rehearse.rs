@@ -13,8 +13,8 @@ use serde_json::json;
 use super::check::finding;
 use crate::imported::Directory;
 use crate::rehearsal::{Acceptance, Setting, Verdict, page, rehearse, survey, table};
-use crate::report;
 use crate::words::counted;
+use crate::{entropy, report};
 
 /// Rehearse the failures of your own fleet.
 #[derive(Debug, clap::Args)]
@@ -70,6 +70,8 @@ pub(super) struct RehearseOptions {
 /// Runs the command, and returns its exit status.
 pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
     let acceptances = options.acceptances()?;
+    // Calls of the admin API build runtimes.
+    entropy::reserve().map_err(|error| Failure::with_cause("cannot start a thread", error))?;
     // The result for a directory does not depend on a variable that is set for other commands.
     let inherited = std::env::var("GRATICULE_ADMIN").ok().filter(|_| options.documents.is_none());
     let admin = options.admin.as_deref().or(inherited.as_deref()).map(str::trim);
