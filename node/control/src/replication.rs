@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_node_consensus::history::replica::Replica;
 use graticule_node_consensus::history::{Catalogue, DocumentsInForce};
@@ -52,6 +53,7 @@ pub struct DriverParts {
     in_force: Arc<DocumentsInForce>,
     disk: Arc<DocumentsDisk>,
     has_seeds: bool,
+    stage_time: Duration,
 }
 
 impl DriverParts {
@@ -85,12 +87,14 @@ pub async fn run(
         in_force,
         disk,
         has_seeds,
+        stage_time,
     } = *parts;
     let clock = Arc::clone(&world.clock);
     let catch_up = CatchUp::new(&catalogue, &keys.node, has_seeds, clock.now());
     let consensus = Consensus::new(keys.node.clone(), replica, Arc::clone(&catalogue));
     let consensus = SharedConsensus::new(consensus, saves, Rc::clone(&mesh));
-    let context = Rc::new(Context { world, background, keys, consensus, mesh, calls: channels.sender });
+    let context =
+        Rc::new(Context { world, background, keys, consensus, mesh, calls: channels.sender, stage_time });
     let documents = Documents::new(Rc::clone(&context), catalogue, in_force, disk, reload);
     let driver = Box::new(Driver::new(Rc::clone(&context), documents, catch_up, channels.state));
     tokio::select! {

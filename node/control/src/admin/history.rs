@@ -388,7 +388,7 @@ const BODY_BYTES_MAX: usize = 64 << 20;
 const BRIEF_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a call that only asks waits for them.
 const UNCONFIRMED_WAIT_MAX: Duration = Duration::from_secs(10);
-/// A rollout without complaints takes about 25 s.
+/// A rollout without complaints takes about 25 s by default, and 55 s with the longest `history.stage_time`.
 const ROLLOUT_WAIT_MAX: Duration = Duration::from_mins(1);
 
 #[cfg(test)]

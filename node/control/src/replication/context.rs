@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::Moment;
@@ -26,6 +27,8 @@ pub(super) struct Context {
     pub(super) mesh: Rc<Mesh>,
     /// For messages that other tasks send back to this one.
     pub(super) calls: mpsc::WeakSender<HistoryCall>,
+    /// The setting `history.stage_time`.
+    pub(super) stage_time: Duration,
 }
 
 impl Context {

@@ -28,7 +28,7 @@ pub(super) struct RolloutConductor {
 
 impl RolloutConductor {
     pub(super) fn new(context: Rc<Context>) -> Self {
-        Self { context, rollouts: Rollouts::default() }
+        Self { rollouts: Rollouts::new(context.stage_time), context }
     }
 
     pub(super) fn handle_report(&mut self, change: u64, node: NodeName, report: ChangeReport) {

@@ -103,6 +103,7 @@ impl DriverParts {
             in_force: Arc::default(),
             disk,
             has_seeds: !config.mesh.seeds.is_empty(),
+            stage_time: history.stage_time,
         })
     }
 

@@ -144,7 +144,7 @@ fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Option<Rollou
     })
 }
 
-/// A rollout without complaints takes about 25 s.
+/// A rollout without complaints takes about 25 s by default, and 55 s with the longest `history.stage_time`.
 pub(super) const WAIT_MAX: Duration = Duration::from_mins(1);
 const END_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const APPLY_TIME_MAX: Duration = Duration::from_secs(5);

@@ -1,10 +1,12 @@
 //! `[history]`: the replicated history of the fleet's documents.
 
+use std::time::Duration;
+
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{required, settings};
+use graticule_node_reader::settings::{default, required, settings};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{parsed, values};
+use graticule_node_reader::value_readers::{duration, parsed, values};
 
 settings! {
     /// The settings for the history of the fleet's documents.
@@ -12,6 +14,8 @@ settings! {
     pub struct HistoryConfig {
         /// The public keys of the signers that may sign every document, including the fleet document.
         root: Vec<SignerKey> = required("[\"ed25519:..\"]", keys);
+        /// How long each stage of a rollout has to last without a complaint while this node is the leader.
+        stage_time: Duration = default(Duration::from_secs(10), duration(STAGE_TIME_MIN..=STAGE_TIME_MAX));
     }
 }
 
@@ -25,3 +29,7 @@ fn keys(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<SignerKey>> {
 }
 
 const KEYS_MAX: usize = 16;
+/// Two intervals of the reports by which the leader judges a stage.
+const STAGE_TIME_MIN: Duration = Duration::from_secs(1);
+/// The revocation of a key waits at most a minute for a rollout of its tenant, so both stages must fit into that.
+const STAGE_TIME_MAX: Duration = Duration::from_secs(25);

@@ -13,6 +13,7 @@ use super::*;
 mod documentation;
 mod ranges;
 
+const ROOT_KEY: &str = "ed25519:0000000000000000000000000000000000000000000000000000000000000000";
 /// The smallest valid configuration.
 const MINIMAL: &str = r#"name = "n1"
 data = "/var/lib/graticule"

@@ -20,8 +20,12 @@ use observed::Observed;
 pub use report::{ChangeReport, TenantReport};
 
 /// The rollouts that the leader conducts.
-#[derive(Debug, Default)]
-pub struct Rollouts(BTreeMap<u64, Rollout>);
+#[derive(Debug)]
+pub struct Rollouts {
+    /// How long a stage has to last without a complaint.
+    stage_time: Duration,
+    by_change: BTreeMap<u64, Rollout>,
+}
 
 /// What the leader does next about a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,19 +67,25 @@ pub fn serving_regions(catalogue: &Catalogue, change: u64) -> BTreeSet<RegionNam
 }
 
 impl Rollouts {
+    /// Conducts rollouts whose stages each have to last `stage_time` without a complaint.
+    pub fn new(stage_time: Duration) -> Self {
+        Self { stage_time, by_change: BTreeMap::new() }
+    }
+
     /// Returns whether [`Rollouts::begin`] was called for a change.
     pub fn is_known(&self, change: u64) -> bool {
-        self.0.contains_key(&change)
+        self.by_change.contains_key(&change)
     }
 
     /// Begins to conduct a change. `regions` are its [`serving_regions`].
     pub fn begin(&mut self, change: u64, regions: BTreeSet<RegionName>, now: Moment) {
-        self.0.insert(change, Rollout { regions, since: now, stage: Vec::new(), nodes: BTreeMap::new() });
+        self.by_change
+            .insert(change, Rollout { regions, since: now, stage: Vec::new(), nodes: BTreeMap::new() });
     }
 
     /// Adds a node's report about a change.
     pub fn report(&mut self, change: u64, node: NodeName, report: ChangeReport, now: Moment) {
-        let Some(rollout) = self.0.get_mut(&change) else { return };
+        let Some(rollout) = self.by_change.get_mut(&change) else { return };
         rollout.nodes.entry(node).or_default().add(report, now);
     }
 
@@ -88,16 +98,24 @@ impl Rollouts {
         now: Moment,
     ) -> Vec<RolloutStep> {
         let rolling: Vec<_> = catalogue.changes().filter(|change| change.state.is_rolling()).collect();
-        self.0.retain(|index, _| rolling.iter().any(|change| change.index == *index));
+        self.by_change.retain(|index, _| rolling.iter().any(|change| change.index == *index));
         rolling
             .into_iter()
-            .filter_map(|change| self.0.get_mut(&change.index)?.step(change, live, now))
+            .filter_map(|change| {
+                self.by_change.get_mut(&change.index)?.step(change, live, self.stage_time, now)
+            })
             .collect()
     }
 }
 
 impl Rollout {
-    fn step(&mut self, change: &ChangeRecord, live: &[LiveNode], now: Moment) -> Option<RolloutStep> {
+    fn step(
+        &mut self,
+        change: &ChangeRecord,
+        live: &[LiveNode],
+        stage_time: Duration,
+        now: Moment,
+    ) -> Option<RolloutStep> {
         if self.stage != change.state.nodes() {
             self.since = now;
             self.stage = change.state.nodes().to_vec();
@@ -105,7 +123,10 @@ impl Rollout {
         if let Some(reason) = self.halt_reason(now) {
             return Some(RolloutStep::Halt { change: change.index, reason });
         }
-        let scope = self.next_scope(live).filter(|_| self.has_passed(live, now))?;
+        if !self.has_passed(live, stage_time, now) {
+            return None;
+        }
+        let scope = self.next_scope(live)?;
         Some(RolloutStep::Stage(Stage { change: change.index, scope, requests: self.requests() }))
     }
 
@@ -134,7 +155,7 @@ impl Rollout {
     }
 
     /// Returns whether all nodes of the stage have used the change for long enough.
-    fn has_passed(&self, live: &[LiveNode], now: Moment) -> bool {
+    fn has_passed(&self, live: &[LiveNode], stage_time: Duration, now: Moment) -> bool {
         if self.stage.is_empty() {
             // Gives the nodes time to report how much traffic they have.
             return now.since(self.since) >= SURVEY_TIME;
@@ -142,9 +163,9 @@ impl Rollout {
         let has_passed = |node: &NodeName| {
             let active = self.nodes.get(node).and_then(|observed| observed.active);
             let is_live = live.iter().any(|(name, _)| name == node);
-            is_live && active.is_some_and(|active| now.since(active) >= STAGE_TIME)
+            is_live && active.is_some_and(|active| now.since(active) >= stage_time)
         };
-        now.since(self.since) >= STAGE_TIME && self.stage.iter().all(has_passed)
+        now.since(self.since) >= stage_time && self.stage.iter().all(has_passed)
     }
 
     /// Returns the nodes of the next stage. Nodes that have not reported anything take no part in the history.
@@ -190,8 +211,6 @@ impl Rollout {
     }
 }
 
-/// How long a stage has to last without a complaint.
-const STAGE_TIME: Duration = Duration::from_secs(10);
 /// How long a node of the stage may be silent, or take to use the change. Some never do, for example because
 /// they refuse a signature.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

@@ -69,7 +69,7 @@ fn documented_defaults_are_those_of_missing_settings() {
          advertise = \"10.0.0.7:7400\"\ncertificate = \"c\"\nkey = \"k\"\nauthorities = \"a\"\n";
     let registries =
         "[discovery]\nkubernetes = {}\nconsul.url = 'http://c'\neureka.url = 'http://e/eureka'\n";
-    let text = &format!("{text}{registries}");
+    let text = &format!("{text}{registries}[history]\nroot = ['{ROOT_KEY}']\n");
     let defaults = read(text);
     for (table, key, default) in documented_settings() {
         // The default of `mesh.advertise` is another setting. Descriptions of defaults are not quoted.

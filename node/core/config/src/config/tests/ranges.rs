@@ -3,8 +3,8 @@
 use super::*;
 
 fn is_valid(settings: &[(&str, &str)]) -> bool {
-    let endpoint = [("otlp.endpoint", "http://127.0.0.1:4318")];
-    parse_with(MINIMAL, &[&endpoint, settings].concat()).0.is_some()
+    let required = [("otlp.endpoint", "http://127.0.0.1:4318"), ("history.root", ROOT_KEY)];
+    parse_with(MINIMAL, &[&required, settings].concat()).0.is_some()
 }
 
 #[test]
@@ -23,6 +23,7 @@ fn durations_are_accepted_exactly_within_their_ranges() {
         ("ingress.http2.ping_timeout", 1_000, 3_600_000),
         ("mesh.open_timeout", 10, 60_000),
         ("drain.deadline", 100, 3_600_000),
+        ("history.stage_time", 1_000, 25_000),
         ("usage.period", 1_000, 86_400_000),
     ] {
         let is_valid = |millis: u32| is_valid(&[("drain.delay", "0s"), (setting, &format!("{millis}ms"))]);

@@ -26,7 +26,7 @@ impl Fleet {
         catalogue.apply(3, &published(vec![root.revise("acme", 2, [BOTH, BOTH])])).unwrap();
         let live = [("eu-1", "eu"), ("eu-2", "eu"), ("us-1", "us"), ("us-2", "us")];
         let live = live.map(|(node, region)| (name(node), region.parse().unwrap())).into();
-        let rollouts = Rollouts::default();
+        let rollouts = Rollouts::new(Duration::from_secs(10));
         let now = Moment::from_millis(1_000);
         let mut fleet = Self { catalogue, rollouts, live, now, index: 4, counts: BTreeMap::new() };
         fleet.lead();
@@ -35,7 +35,7 @@ impl Fleet {
 
     /// Lets a new leader conduct the change.
     fn lead(&mut self) {
-        self.rollouts = Rollouts::default();
+        self.rollouts = Rollouts::new(self.rollouts.stage_time);
         self.rollouts.begin(3, serving_regions(&self.catalogue, 3), self.now);
     }
 
@@ -90,6 +90,23 @@ fn change_reaches_one_node_then_every_region_then_all() {
     let change = fleet.catalogue.changes().last().unwrap();
     assert_eq!(change.state, super::super::ChangeState::Active);
     assert!(change.requests > 200, "{}", change.requests);
+}
+
+#[test]
+fn each_stage_lasts_the_configured_time() {
+    for seconds in [2, 25] {
+        let mut fleet = Fleet::new();
+        fleet.rollouts = Rollouts::new(Duration::from_secs(seconds));
+        fleet.lead();
+        assert_eq!(fleet.pass(2 + seconds, |_, _| {}), None);
+        assert_eq!(fleet.nodes(), [name("eu-1")]);
+        assert_eq!(fleet.pass(1, |_, _| {}), None);
+        assert_eq!(fleet.nodes(), [name("eu-1"), name("us-1")]);
+        assert_eq!(fleet.pass(seconds - 1, |_, _| {}), None);
+        assert_eq!(fleet.nodes(), [name("eu-1"), name("us-1")]);
+        assert_eq!(fleet.pass(1, |_, _| {}), None);
+        assert_eq!(fleet.catalogue.changes().last().unwrap().state, super::super::ChangeState::Active);
+    }
 }
 
 #[test]
