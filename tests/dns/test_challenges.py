@@ -59,12 +59,14 @@ class Challenges(Case):
         self.obtain("covered", ["www.covered.test"])
 
     def obtain(self, tenant, hosts, rules=ANYWHERE):
-        """Adds a tenant, and waits for its certificates. A lookup may time out under load, but never lack its TXT value."""
+        """Adds a tenant, and waits for its certificates. Each must take one order, because CAs limit failed ones."""
+        orders = self.pebble.orders()
         self.fleet.add_tenant(tenant, rules, match=" }, { ".join(f'host = "{host}"' for host in hosts))
         for host in hosts:
             self.pebble.until_served(self.nodes, host.replace("*", "any"))
         errors = [line for node in self.nodes for line in node.log.read_text().splitlines() if "cannot obtain" in line]
-        self.assertNotRegex("\n".join(errors), "No TXT records found|Correct value not found")
+        self.assertEqual(errors, [])
+        self.assertEqual(self.pebble.orders(), orders + len(hosts))
 
     def fetch(self, url):
         """Requests a URL at the address that DNS gives."""

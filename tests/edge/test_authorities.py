@@ -91,13 +91,14 @@ class Authorities(Case):
 
     def test_rejected_nonces_are_retried(self):
         pebble = Pebble(self.directory)
-        # Pebble takes no seed. Three rejections in a row fail an order, which then backs off for longer than a test waits.
-        pebble.environment["PEBBLE_WFE_NONCEREJECT"] = "10"
+        # At this rate, some request is almost certainly rejected three times in a row, after which the library gives up.
+        pebble.environment["PEBBLE_WFE_NONCEREJECT"] = "35"
         self.enterContext(pebble)
         hosts = [f"shop-{number}.test" for number in range(10)]
         node = self.node(pebble.authority(), hosts=hosts)
         for host in hosts:
             pebble.until_served([node], host)
+        self.assertEqual(pebble.orders(), len(hosts))
 
     def test_empty_files_are_replaced(self):
         pebble = self.pebble()

@@ -152,11 +152,9 @@ impl Orderer {
         let session = self.issuer_of(certificate).ok_or_else(unknown)?;
         let revoking = async {
             let chain = IssuedChain::parse(host, &certificate.chain).map_err(unusable)?.chain;
-            session
-                .account(None)
-                .await?
-                .revoke(&RevocationRequest { certificate: &chain[0], reason: None })
-                .await
+            let account = session.account(None).await?;
+            let request = RevocationRequest { certificate: &chain[0], reason: None };
+            retry_bad_nonces(async || account.revoke(&request).await).await
         };
         match revoking.await {
             Err(Error::Api(problem)) if is(&problem, "alreadyRevoked") => Ok(()),
@@ -218,9 +216,10 @@ impl Session<'_> {
         let mut order = created?;
         self.authorize(&mut order, record).await?;
         let (key, request) = new_key_and_request(host).map_err(|error| Error::Other(error.into()))?;
-        order.finalize_csr(&request).await?;
+        retry_bad_nonces(async || order.finalize_csr(&request).await).await?;
         self.wait_while(&mut order, OrderStatus::Processing).await?;
-        let chain = order.certificate().await?.ok_or("the order has no certificate")?;
+        let chain = retry_bad_nonces(async || order.certificate().await).await?;
+        let chain = chain.ok_or("the order has no certificate")?;
 
         let issued = IssuedChain::parse(host, &chain).map_err(unusable)?;
         issued.with_key(&key).map_err(unusable)?;
@@ -252,7 +251,8 @@ impl Session<'_> {
         };
         let own = record.certificate.as_ref().filter(|certificate| certificate.account == account.id());
         if let Some(replaced) = own.and_then(|certificate| identifier(&record.host, certificate)) {
-            let created = account.new_order(&order().replaces(replaced)).await;
+            let replacing = order().replaces(replaced);
+            let created = retry_bad_nonces(async || account.new_order(&replacing).await).await;
             // The CA may lack ARI, or count the certificate as replaced by an order that was abandoned.
             if created.is_ok()
                 || matches!(self.transport.last_response().status, None | Some(StatusCode::TOO_MANY_REQUESTS))
@@ -260,13 +260,15 @@ impl Session<'_> {
                 return created;
             }
         }
-        account.new_order(&order()).await
+        retry_bad_nonces(async || account.new_order(&order()).await).await
     }
 
     /// An order for one name has one authorization, which may be valid already.
     async fn authorize(&self, order: &mut Order, record: &Record) -> Result<(), Error> {
         let Orderer { acme, mesh, .. } = self.orderer;
         let mut published = None;
+        // The order keeps the authorization that this fetches.
+        retry_bad_nonces(async || order.authorizations().next().await.transpose().map(drop)).await?;
         let mut authorizations = order.authorizations();
         let first = authorizations.next().await.transpose()?;
         if let Some(mut authorization) =
@@ -299,7 +301,7 @@ impl Session<'_> {
                 self.orderer.push_challenge(&record.host, challenge.key_authorization().as_str()).await?;
             }
             self.failure.set(Failure::Challenge);
-            challenge.set_ready().await?;
+            retry_bad_nonces(async || challenge.set_ready().await).await?;
         }
         let validated = self.wait_while(order, OrderStatus::Pending).await;
         if let Some(challenge) = published {
@@ -324,7 +326,7 @@ impl Session<'_> {
         let mut pause = POLL_INTERVAL_MIN;
         while order.state().status == status {
             sleep(pause).await;
-            order.refresh().await?;
+            retry_bad_nonces(async || order.refresh().await.map(drop)).await?;
             let requested = self.transport.last_response().retry_after_s.map(Duration::from_secs);
             pause = requested.unwrap_or(pause * 2).min(POLL_INTERVAL_MAX);
         }
@@ -357,10 +359,12 @@ impl Session<'_> {
         let contact = format!("mailto:{}", acme.email);
         let new =
             NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
-        let builder = Account::builder_with_http(Box::new(self.transport.clone()));
-        let (account, credentials) = builder
-            .create(&new, self.authority.directory.clone(), self.authority.external_account.as_ref())
-            .await?;
+        let create = async || {
+            Account::builder_with_http(Box::new(self.transport.clone()))
+                .create(&new, self.authority.directory.clone(), self.authority.external_account.as_ref())
+                .await
+        };
+        let (account, credentials) = retry_bad_nonces(create).await?;
         let account = StoredAccount {
             directory: self.authority.directory.clone(),
             url: account.id().to_owned(),
@@ -400,6 +404,18 @@ impl Session<'_> {
     }
 }
 
+/// Repeats a request whose nonce the CA has rejected, and which therefore had no effect (RFC 8555, section 6.5). The library
+/// gives up after three attempts, which would abandon the order.
+async fn retry_bad_nonces<T>(mut request: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
+    let mut rounds = 1;
+    loop {
+        match request().await {
+            Err(Error::Api(problem)) if is(&problem, "badNonce") && rounds < NONCE_ROUNDS_MAX => rounds += 1,
+            result => return result,
+        }
+    }
+}
+
 fn identifier(host: &str, certificate: &Certificate) -> Option<CertificateIdentifier<'static>> {
     let chain = IssuedChain::parse(host, &certificate.chain).ok()?;
     Some(CertificateIdentifier::new(chain.authority_key_id?.into(), chain.serial.into()))
@@ -418,6 +434,7 @@ const DOCUMENT_WAIT_MAX: Duration = Duration::from_secs(30);
 const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(10);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(250);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(15);
+const NONCE_ROUNDS_MAX: u32 = 5;
 const RETRY_AFTER_DEFAULT_S: u64 = 600;
 const LIFETIME_MIN_S: u64 = 10;
 const CLOCK_SKEW_MAX_S: u64 = 60;
