@@ -64,7 +64,7 @@ class ModelCase(Case):
     def start_nodes(cls):
         # Peers give up on a node that gets no CPU time for a second. Linux schedules each session as a group of its own.
         for node in cls.fleet.nodes:
-            node.command = ("setsid", *node.command, "--set", "mesh.open_timeout=1m")
+            node.command = ("setsid", *node.command)
         cls.fleet.start()
 
     @classmethod
