@@ -28,16 +28,31 @@ impl FleetWithHistory {
         Self { fleet, key, table }
     }
 
+    /// Adds the time of a rollout's stage, such as `1s`, to [`Self::table`].
+    #[must_use]
+    pub fn with_stage_time(mut self, time: &str) -> Self {
+        self.table = format!("{}\nstage_time = \"{time}\"", self.table);
+        self
+    }
+
     /// Starts a fleet and begins its history. The first node is the only voter.
     pub async fn start(plan: Plan) -> Self {
-        let mut started = Self::prepare(Fleet::prepare(plan).await).await;
-        for node in &mut started.fleet.nodes {
-            node.configure_also(&started.table);
+        Self::prepare(Fleet::prepare(plan).await).await.start_nodes().await
+    }
+
+    /// Like [`Self::start`], for tests that wait for rollouts.
+    pub async fn start_with_stage_time(plan: Plan, time: &str) -> Self {
+        Self::prepare(Fleet::prepare(plan).await).await.with_stage_time(time).start_nodes().await
+    }
+
+    async fn start_nodes(mut self) -> Self {
+        for node in &mut self.fleet.nodes {
+            node.configure_also(&self.table);
             node.start();
         }
-        started.fleet.until_connected().await;
-        started.found().await;
-        started
+        self.fleet.until_connected().await;
+        self.found().await;
+        self
     }
 
     /// Begins the history with the documents of the fleet, and waits until all nodes have it.

@@ -1,8 +1,8 @@
 //! Black-box tests: real binaries, real clients.
 //!
 //! A test describes a [`Plan`], starts it as a [`Fleet`] of processes, sends requests, and checks what
-//! arrived at the [`Backend`]s, which run inside the test. [`run_test`] runs tests side by side, and
-//! [`run_test_alone`] those that depend on timing.
+//! arrived at the [`Backend`]s, which run inside the test. [`run_test`] runs tests side by side,
+//! [`run_timing_test`] those that depend on timing, and [`run_test_alone`] those that need the whole machine.
 
 mod backend;
 mod binary;
@@ -21,9 +21,11 @@ mod plan;
 mod ports;
 mod readiness_aware_clients;
 mod recorder;
+mod signal;
 mod single_backend_fleet;
 mod source;
 mod timed_test;
+mod turns;
 mod upgrading;
 
 pub use backend::{Backend, BodySeen, Received};
@@ -46,7 +48,8 @@ pub use plan::{ATLANTIS, EU_WEST, Plan, UK};
 pub use ports::consecutive as consecutive_ports;
 pub use readiness_aware_clients::ReadinessAwareClients;
 pub use recorder::{Record, Recorded, Recorder};
+pub use signal::send_signal;
 pub use single_backend_fleet::{SingleBackendFleet, raw_backend, read_head};
 pub use source::{Source, sources, workspace};
-pub use timed_test::{eventually, run_test, run_test_alone};
+pub use timed_test::{eventually, run_test, run_test_alone, run_timing_test};
 pub use upgrading::{UpgradedStream, Upgrading};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use graticule_local_fleet as local_fleet;
 use graticule_node_api::client;
 
-use crate::{eventually, graticule};
+use crate::{eventually, graticule, send_signal};
 
 /// A node of a test fleet, running or not. Its process is killed on drop.
 #[derive(Debug)]
@@ -103,8 +103,7 @@ impl Node {
 
     /// Sends its process a signal, such as `TERM`.
     pub fn signal(&self, signal: &str) {
-        let sent = Command::new("kill").args([&format!("-{signal}"), &self.pid().to_string()]).status();
-        assert!(sent.expect("kill can be run").success(), "cannot send {signal} to {}", self.name);
+        send_signal(self.pid(), signal);
     }
 
     /// Waits until its process exits, and panics after `limit`.

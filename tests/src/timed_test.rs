@@ -2,27 +2,37 @@
 
 use std::fmt::Debug;
 use std::future::Future;
-use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use crate::now;
+use crate::turns::{Company, Turns};
 
-/// Runs a test that starts processes, beside others of its kind. It fails after `limit`.
+/// Runs a test that starts processes, beside five others. It fails after `limit`, not counting the wait for its turn.
 pub fn run_test(limit: Duration, test: impl Future<Output = ()>) {
-    let _shared = MACHINE.read().unwrap_or_else(PoisonError::into_inner);
-    run_within(limit, test);
+    run_within(Company::Many, limit, test);
 }
 
-/// Runs a test while no other one has processes. It fails after `limit`, not counting the wait for its turn.
+/// Like [`run_test`], but after those tests, and beside only two of its own kind.
 ///
-/// This is for tests that depend on timing, for those whose load would delay the nodes of other tests (a
-/// peer is suspect after 250 ms), and for programs that choose their own ports.
-pub fn run_test_alone(limit: Duration, test: impl Future<Output = ()>) {
-    let _exclusive = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
-    run_within(limit, test);
+/// This is for tests that need little CPU time but depend on timing: a peer is suspect after 250 ms.
+pub fn run_timing_test(limit: Duration, test: impl Future<Output = ()>) {
+    run_within(Company::Few, limit, test);
 }
 
-fn run_within(limit: Duration, test: impl Future<Output = ()>) {
+/// Like [`run_test`], but at the end, while no other test has processes.
+///
+/// This is for tests that keep the cores busy or measure them, and for programs that choose their own ports.
+pub fn run_test_alone(limit: Duration, test: impl Future<Output = ()>) {
+    run_within(Company::Nobody, limit, test);
+}
+
+fn run_within(company: Company, limit: Duration, test: impl Future<Output = ()>) {
+    let _turn = MACHINE.take(company);
+    // Shells usually grant 1,024 open files, which all tests of this process share.
+    let limits = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limits.maximum, ..limits });
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build_local(tokio::runtime::LocalOptions::default())
@@ -49,6 +59,6 @@ pub async fn eventually<T, E: Debug>(
     }
 }
 
-/// Held while a test runs. It works only among the tests of one process, as `cargo test` runs them.
-static MACHINE: RwLock<()> = RwLock::new(());
+/// It works only among the tests of one process, as `cargo test` runs them.
+static MACHINE: Turns = Turns::new();
 const PAUSE: Duration = Duration::from_millis(50);

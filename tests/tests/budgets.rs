@@ -27,7 +27,7 @@ fn client_address(number: u8) -> IpAddr {
 
 #[test]
 fn rejection_names_the_budget_and_leaves_the_connection_usable() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let fleet = single_node("logins = { rate = '2/h', path_prefix = '/login', per = 'address' }").await;
         let edge = fleet.edge("eu-central");
         for (client, connection) in
@@ -104,7 +104,7 @@ fn request_is_in_flight_until_its_response_ends() {
 
 #[test]
 fn flood_from_many_addresses_leaves_slots_for_another_tenant() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let plan =
             Plan::new([EU_CENTRAL]).tenant("acme", &tenant("acme", "")).tenant("beta", &tenant("beta", ""));
         let mut fleet = Fleet::prepare(plan).await;

@@ -1,6 +1,7 @@
 //! Compressed responses, from a backend of the edge's region and through a tunnel.
 
 use std::fs;
+use std::io::read_to_string;
 use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,6 +17,32 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 #[test]
+fn every_encoding_decodes_to_the_document() {
+    run_test(Duration::from_mins(1), async {
+        let (fleet, _) = fleet().await;
+        let document = document();
+        for mut connection in connections(&fleet).await {
+            for (encoding, path) in
+                ["gzip", "br", "zstd"].into_iter().flat_map(|name| [(name, "/"), (name, "/chunked")])
+            {
+                let request = TestRequest::get("shop.example", path).header("accept-encoding", encoding);
+                let response = connection.ask(&request).await.unwrap();
+                assert_eq!(response.header("content-encoding"), Some(encoding), "{path}");
+                let body = &response.body[..];
+                assert!(body.len() < document.len() / 5, "{encoding} {path}: {} bytes", body.len());
+                let decoded = match encoding {
+                    "gzip" => read_to_string(flate2::read::GzDecoder::new(body)),
+                    "br" => read_to_string(brotli::Decompressor::new(body, 4_096)),
+                    _ => read_to_string(zstd::Decoder::new(body).unwrap()),
+                };
+                assert!(decoded.unwrap() == document, "{encoding} {path}");
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs curl with HTTP/2, brotli and zstd; .ci/shell runs it"]
 fn curl_decodes_every_encoding() {
     run_test(Duration::from_mins(1), async {
         let (fleet, _) = fleet().await;

@@ -9,13 +9,14 @@ use std::time::Duration;
 use graticule_node_api::client;
 use graticule_tests::{
     CommandOutput, Connection, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, ReadinessAwareClients, Step,
-    TestRequest, US_EAST, ask, eventually, expect_all_served, graticule, run, run_test_alone,
+    TestRequest, US_EAST, ask, eventually, expect_all_served, graticule, run, run_test, run_test_alone,
+    run_timing_test,
 };
 use http::Method;
 
 #[test]
 fn cordoned_region_serves_only_tenants_that_have_no_other() {
-    run_test_alone(TEST_LIMIT, async {
+    run_timing_test(TEST_LIMIT, async {
         let fleet = start(1).await;
         let eu = fleet.node("eu-central-1");
         let us = fleet.node("us-east-1");
@@ -53,7 +54,7 @@ fn cordoned_region_serves_only_tenants_that_have_no_other() {
 
 #[test]
 fn cordoned_node_is_the_last_resort_of_its_peers() {
-    run_test_alone(TEST_LIMIT, async {
+    run_timing_test(TEST_LIMIT, async {
         let fleet = start(2).await;
         let eu = fleet.node("eu-central-1");
         let us = fleet.node("us-east-1");
@@ -68,7 +69,7 @@ fn cordoned_node_is_the_last_resort_of_its_peers() {
 
 #[test]
 fn cordon_outlasts_crashes_and_reaches_nodes_that_were_down() {
-    run_test_alone(TEST_LIMIT, async {
+    run_test(TEST_LIMIT, async {
         let mut fleet = start(1).await;
         let [eu, us] = &mut fleet.nodes[..] else { panic!("expected two nodes") };
         command(us, "cordon eu-central").await.succeeded();
@@ -100,8 +101,8 @@ fn cordon_outlasts_crashes_and_reaches_nodes_that_were_down() {
 
 #[test]
 fn apply_undrain_and_restart_leave_a_cordon_in_place() {
-    run_test_alone(TEST_LIMIT, async {
-        let mut published = FleetWithHistory::start(plan()).await;
+    run_test(TEST_LIMIT, async {
+        let mut published = FleetWithHistory::start_with_stage_time(plan(), "1s").await;
         published.run("us-east-1", &["cordon", "eu-central"]).await.succeeded();
         let changed = published.changed("changed", "globe", |text| format!("{text}# changed\n"));
         published.apply("us-east-1", &changed, &[]).await.succeeded();

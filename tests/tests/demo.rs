@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use graticule_tests::{
     Connection, TestRequest, TestResponse, Tls, ask, consecutive_ports, eventually, graticule, now, run,
-    run_test_alone,
+    run_test_alone, run_timing_test, send_signal,
 };
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -18,9 +18,10 @@ use tokio::time::timeout;
 
 #[test]
 fn json_line_describes_a_working_fleet() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let started_at = now();
-        let mut demo = Demo::start(&["--for", "30s", "--no-wan-delay"]).await;
+        let port = consecutive_ports(120).to_string();
+        let mut demo = Demo::start(&["--for", "30s", "--no-wan-delay", "--port", &port]).await;
         demo.is_as_documented();
         berlin_is_served_in_the_union_only(&demo).await;
         globe_is_served_over_tls(&demo).await;
@@ -31,7 +32,7 @@ fn json_line_describes_a_working_fleet() {
 
 #[test]
 fn interrupt_stops_all_processes() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let base = consecutive_ports(120);
         let base_text = base.to_string();
         let mut demo = Demo::start(&["--nodes-per-region", "1", "--port", &base_text]).await;
@@ -39,7 +40,7 @@ fn interrupt_stops_all_processes() {
         assert_eq!(demo.line.nodes[0].http.port(), base);
         // This demo has the delays between regions.
         berlin_is_served_in_the_union_only(&demo).await;
-        demo.signal("INT").await;
+        demo.signal("INT");
         demo.ends_with_success().await;
         demo.is_gone().await;
     });
@@ -49,7 +50,7 @@ fn interrupt_stops_all_processes() {
 fn killed_demo_leaves_no_processes() {
     run_test_alone(LIMIT, async {
         let mut demo = Demo::start(&["--nodes-per-region", "1", "--no-wan-delay"]).await;
-        demo.signal("KILL").await;
+        demo.signal("KILL");
         timeout(PATIENCE, demo.process.wait()).await.expect("a killed process ends").unwrap();
         demo.no_process_is_left().await;
         // The killed process could not remove its files.
@@ -59,8 +60,9 @@ fn killed_demo_leaves_no_processes() {
 
 #[test]
 fn text_output_shows_requests_and_commands_to_try() {
-    run_test_alone(LIMIT, async {
-        let ran = run(["demo", "--for", "1s", "--no-wan-delay"]).await.succeeded();
+    run_timing_test(LIMIT, async {
+        let port = consecutive_ports(120).to_string();
+        let ran = run(["demo", "--for", "1s", "--no-wan-delay", "--port", &port]).await.succeeded();
         let text = &ran.stdout;
         for client in ["134.76.10.46", "18.9.22.69", "137.132.21.27", "2001:638:607::1"] {
             assert!(text.contains(client), "{client} is not in\n{text}");
@@ -75,6 +77,7 @@ fn text_output_shows_requests_and_commands_to_try() {
 }
 
 #[test]
+#[ignore = "needs curl and sed; .ci/shell runs it"]
 fn printed_commands_ask_a_model_and_change_a_rule_on_all_nodes() {
     run_test_alone(LIMIT, async {
         let mut command = Command::new(graticule());
@@ -105,8 +108,7 @@ fn printed_commands_ask_a_model_and_change_a_rule_on_all_nodes() {
         let answer = ask().await;
         assert_eq!(answer.status.as_u16(), 200);
         assert_ne!(answer.region(), Some("us-east"));
-        let pid = process.id().expect("it is running").to_string();
-        assert!(Command::new("kill").arg(pid).status().await.unwrap().success());
+        send_signal(process.id().expect("it is running"), "TERM");
         assert!(timeout(PATIENCE, process.wait()).await.expect("it ends").unwrap().success());
     });
 }
@@ -229,10 +231,8 @@ impl Demo {
             .expect("the authority is in a directory of the demo's")
     }
 
-    async fn signal(&self, signal: &str) {
-        let pid = self.process.id().expect("it is running").to_string();
-        let sent = Command::new("kill").args([&format!("-{signal}"), &pid]).status().await;
-        assert!(sent.expect("`kill` can be run").success());
+    fn signal(&self, signal: &str) {
+        send_signal(self.process.id().expect("it is running"), signal);
     }
 
     async fn ends_by_itself(&mut self, not_before: std::time::Instant) {

@@ -184,7 +184,9 @@ fn check_reports_what_the_node_would_refuse() {
 fn signer_is_confined_to_its_networks_also_by_name() {
     run_test(LIMIT, async {
         let rules = "match = [{ host = 'acme.test' }]\nresidency.allow = ['any']";
-        let mut published = FleetWithHistory::start(Plan::new([EU_CENTRAL]).tenant("acme", rules)).await;
+        let mut published =
+            FleetWithHistory::start_with_stage_time(Plan::new([EU_CENTRAL]).tenant("acme", rules), "1s")
+                .await;
         let fleet = &published.fleet;
         let name = "eu-central-1";
         let backend = fleet.backends[0].address;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use graticule_tests::{
     EU_CENTRAL, EU_WEST, Fleet, Load, Outcome, Plan, Step, TestRequest, US_EAST, ask, eventually, now,
-    run_test_alone,
+    run_test, run_test_alone,
 };
 use http::Method;
 use tokio::time::sleep;
@@ -28,7 +28,7 @@ fn requests_fail_over_to_the_next_compliant_region() {
         sleep(Duration::from_secs(3)).await;
         let outcomes = load.stop().await;
 
-        let run_test_alone = FailoverOutcome {
+        let outcome = FailoverOutcome {
             fleet: &fleet,
             outcomes,
             first_kill,
@@ -36,21 +36,21 @@ fn requests_fail_over_to_the_next_compliant_region() {
             second_kill,
             second_detected,
         };
-        println!("{}", run_test_alone.figures());
-        run_test_alone.before_anything_the_nearest_region_serves();
-        run_test_alone.next_region_serves_requests();
-        run_test_alone.everything_that_can_be_repeated_is_answered();
-        run_test_alone.few_requests_fail_after_detection();
-        run_test_alone.nothing_that_must_not_be_repeated_is_done_twice();
-        run_test_alone.without_a_compliant_region_the_refusal_says_so();
-        run_test_alone.fallback_requests_are_served();
-        run_test_alone.forbidden_regions_receive_no_requests();
+        println!("{}", outcome.figures());
+        outcome.before_anything_the_nearest_region_serves();
+        outcome.next_region_serves_requests();
+        outcome.everything_that_can_be_repeated_is_answered();
+        outcome.few_requests_fail_after_detection();
+        outcome.nothing_that_must_not_be_repeated_is_done_twice();
+        outcome.without_a_compliant_region_the_refusal_says_so();
+        outcome.fallback_requests_are_served();
+        outcome.forbidden_regions_receive_no_requests();
     });
 }
 
 #[test]
 fn recovered_region_is_used_again() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         let mut fleet = fleet().await;
         kill(&mut fleet, "eu-west");
         kill(&mut fleet, "eu-central");

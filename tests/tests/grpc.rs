@@ -13,9 +13,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::{Stream, StreamExt, stream};
-use graticule_tests::{
-    Fleet, SingleBackendFleet, TestRequest, ask, consecutive_ports, eventually, run_test, run_test_alone,
-};
+use graticule_tests::{Fleet, SingleBackendFleet, TestRequest, ask, consecutive_ports, eventually, run_test};
 use http::uri::PathAndQuery;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -138,7 +136,7 @@ fn calls_end_with_unavailable_if_their_tunnel_is_lost() {
 
 #[test]
 fn deadline_ends_the_call_at_client_and_backend() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let (fleet, in_flight) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut request = message("");
@@ -153,7 +151,7 @@ fn deadline_ends_the_call_at_client_and_backend() {
 
 #[test]
 fn cancelled_call_ends_at_the_backend() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let (fleet, in_flight) = fleet().await;
         for edge in ["eu-central", "us-east"] {
             let mut client = client(&fleet, edge).await;

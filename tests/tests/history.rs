@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_api::client;
 use graticule_tests::{
     AP_SOUTHEAST, AdditionalNode, EU_CENTRAL, FleetWithHistory, Load, Outcome, Plan, Step, TestRequest,
-    US_EAST, ask, eventually, expect_all_served, run, run_test_alone,
+    US_EAST, ask, eventually, expect_all_served, run, run_test, run_timing_test,
 };
 use http::Method;
 
@@ -19,7 +19,7 @@ const ANYWHERE: &str = "[[match]]\nhost = \"beta.test\"\n[residency]\nallow = [\
 /// Starts three regions with a history. Requests of acme are served in Germany only.
 async fn start() -> FleetWithHistory {
     let plan = Plan::new([EU_CENTRAL, US_EAST, AP_SOUTHEAST]);
-    FleetWithHistory::start(plan.tenant("acme", GERMANY).tenant("beta", ANYWHERE)).await
+    FleetWithHistory::start_with_stage_time(plan.tenant("acme", GERMANY).tenant("beta", ANYWHERE), "3s").await
 }
 
 fn get(host: &'static str) -> Step {
@@ -28,7 +28,7 @@ fn get(host: &'static str) -> Step {
 
 #[test]
 fn document_that_breaks_its_tenant_is_rolled_back_and_affects_no_other() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let published = start().await;
         let fleet = &published.fleet;
         let pause = Duration::from_millis(20);
@@ -59,7 +59,7 @@ fn document_that_breaks_its_tenant_is_rolled_back_and_affects_no_other() {
 
 #[test]
 fn documents_are_served_without_a_majority_and_the_history_can_be_continued() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let mut published = start().await;
         published.add_voters().await;
         let slower = |text: String| text + "\n[limits]\nrequest_timeout = \"20s\"\n";
@@ -119,7 +119,7 @@ fn documents_are_served_without_a_majority_and_the_history_can_be_continued() {
 
 #[test]
 fn tenant_can_be_added_and_repaired_while_clients_send_requests() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let published = start().await;
         let edges = ["eu-central", "us-east", "ap-southeast"].map(|region| published.fleet.edge(region));
         let load = Load::start(&edges, 3, [get("gamma.test")], Duration::from_millis(50));
@@ -144,7 +144,7 @@ fn tenant_can_be_added_and_repaired_while_clients_send_requests() {
 
 #[test]
 fn requests_of_a_removed_tenant_are_refused_immediately() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let published = start().await;
         let edges = ["eu-central", "us-east", "ap-southeast"].map(|region| published.fleet.edge(region));
         let load = Load::start(&edges, 6, [get("acme.test"), get("beta.test")], Duration::from_millis(20));
@@ -178,7 +178,7 @@ fn requests_of_a_removed_tenant_are_refused_immediately() {
 
 #[test]
 fn document_that_a_node_does_not_accept_keeps_its_tenant_on_the_last_good_version() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let mut published = start().await;
         // Only the leader knows the new root key.
         published.key = published.fleet.scratch("new.key").display().to_string();
@@ -207,7 +207,7 @@ fn document_that_a_node_does_not_accept_keeps_its_tenant_on_the_last_good_versio
 
 #[test]
 fn change_waits_for_the_election_of_a_leader() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let mut published = start().await;
         published.add_voters().await;
         let changed = published.changed("changed", "acme", |text| text + "\n[limits]\nbody_bytes_max = 9\n");
@@ -220,7 +220,7 @@ fn change_waits_for_the_election_of_a_leader() {
 
 #[test]
 fn voter_that_has_lost_its_disk_is_reported() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let mut published = start().await;
         published.add_voters().await;
         let voter = published.fleet.node_mut("us-east-1");

@@ -7,13 +7,13 @@ use std::time::Duration;
 use graticule_node_api::client;
 use graticule_tests::{
     AP_SOUTHEAST, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, ReadinessAwareClients, Step, US_EAST,
-    eventually, expect_all_served, run_test_alone,
+    eventually, expect_all_served, run_timing_test,
 };
 use http::Method;
 
 #[test]
 fn no_request_fails_while_documents_move_to_a_history_and_back() {
-    run_test_alone(Duration::from_mins(3), async {
+    run_timing_test(Duration::from_mins(3), async {
         let mut migrating = FleetWithHistory::prepare(fleet().await).await;
         let load = ReadinessAwareClients::start(&migrating.fleet.nodes, 12, mix(), Duration::from_millis(20));
         let original = digest(&migrating.fleet).await;

@@ -25,8 +25,9 @@ fn with_tenants(plan: Plan) -> Plan {
     ["acme", "beta", "gamma"].into_iter().fold(plan, |plan, id| plan.tenant(id, &rules(id)))
 }
 
+/// Its rollouts last long enough for a few commands.
 async fn start() -> FleetWithHistory {
-    FleetWithHistory::start(with_tenants(Plan::new([EU_CENTRAL, US_EAST]))).await
+    FleetWithHistory::start_with_stage_time(with_tenants(Plan::new([EU_CENTRAL, US_EAST])), "5s").await
 }
 
 fn edit(directory: &Path, file: &str, change: impl FnOnce(String) -> String) {
@@ -148,7 +149,7 @@ fn pipelines_that_change_different_tenants_at_the_same_time_both_succeed() {
 }
 
 #[test]
-fn tenants_are_removed_only_within_the_limit_and_with_consent() {
+fn tenants_are_removed_only_within_the_limit_or_with_prune() {
     run_test(LIMIT, async {
         let published = start().await;
         let directory = published.fleet.copy_documents("partial");
@@ -160,18 +161,32 @@ fn tenants_are_removed_only_within_the_limit_and_with_consent() {
         assert!(refused.stderr.contains("2 tenants (acme, beta)"), "{refused:?}");
 
         fs::copy(published.fleet.documents().join(BETA), directory.join(BETA)).unwrap();
-        let status =
-            async |host| ask(published.fleet.edge("us-east"), &TestRequest::get(host, "/")).await.status;
-        for (answer, exit, expected) in [("\n", 2, 200), ("yes\n", 0, 404)] {
-            assert_eq!(apply_at_terminal(&published, &directory, answer).await, Some(exit));
-            assert_eq!(status("acme.test").await, expected);
-        }
+        published.apply(OTHER, &directory, &["--now"]).await.succeeded();
+        assert_eq!(status(&published, "acme.test").await, 404);
         fs::remove_dir_all(directory.join("tenants"))
             .and_then(|()| fs::create_dir(directory.join("tenants")))
             .unwrap();
         published.apply(OTHER, &directory, &["--now", "--prune"]).await.succeeded();
-        assert_eq!(status("gamma.test").await, 404);
+        assert_eq!(status(&published, "gamma.test").await, 404);
     });
+}
+
+#[test]
+#[ignore = "needs `script` of util-linux; .ci/shell runs it"]
+fn removal_at_a_terminal_needs_consent() {
+    run_test(LIMIT, async {
+        let published = start().await;
+        let directory = published.fleet.copy_documents("partial");
+        fs::remove_file(directory.join(ACME)).unwrap();
+        for (answer, exit, expected) in [("\n", 2, 200), ("yes\n", 0, 404)] {
+            assert_eq!(apply_at_terminal(&published, &directory, answer).await, Some(exit));
+            assert_eq!(status(&published, "acme.test").await, expected);
+        }
+    });
+}
+
+async fn status(published: &FleetWithHistory, host: &str) -> u16 {
+    ask(published.fleet.edge("us-east"), &TestRequest::get(host, "/")).await.status.as_u16()
 }
 
 /// Runs `apply` with `script` of util-linux, which gives it a terminal, and returns its exit status.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_tests::{
     Connection, EU_CENTRAL, Fleet, Pattern, Plan, TestRequest, Tls, US_EAST, eventually, now, run_test,
-    run_test_alone,
+    run_timing_test,
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::BodyExt;
@@ -80,7 +80,7 @@ fn request_arrives_as_from_an_http1_client() {
 
 #[test]
 fn maximum_number_of_streams_shares_one_connection() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let fleet = fleet().await;
         let mut connection = open(&fleet, "us-east", true).await;
         let mut answers = Vec::new();
@@ -163,7 +163,7 @@ impl Body for Pieces {
 
 #[test]
 fn draining_node_finishes_requests_and_sends_goaway() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_timing_test(Duration::from_mins(1), async {
         for over_tls in [false, true] {
             let plan = Plan::new([EU_CENTRAL]).tenant("eu-only", &rules()).certificate(&[HOST]);
             let mut fleet = Fleet::prepare(plan).await;

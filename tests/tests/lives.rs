@@ -170,7 +170,7 @@ fn file_that_names_another_life_replaces_a_tenant_in_the_same_instant() {
 #[test]
 fn restored_export_continues_a_life_and_another_file_begins_one() {
     run_test(LIMIT, async {
-        let mut published = FleetWithHistory::prepare(prepare().await).await;
+        let mut published = FleetWithHistory::prepare(prepare().await).await.with_stage_time("1s");
         published.fleet.nodes[0].configure_also(&published.table);
         published.fleet.nodes[0].start();
         published.fleet.until_connected().await;
@@ -207,7 +207,7 @@ fn restored_export_continues_a_life_and_another_file_begins_one() {
 #[test]
 fn history_begins_with_the_life_that_its_node_has_found() {
     run_test(LIMIT, async {
-        let mut published = FleetWithHistory::prepare(prepare().await).await;
+        let mut published = FleetWithHistory::prepare(prepare().await).await.with_stage_time("1s");
         published.fleet.nodes[0].configure_also(&published.table);
         published.fleet.nodes[0].start();
         let fleet = &published.fleet;

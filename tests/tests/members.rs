@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use graticule_node_api::{Forgotten, client};
 use graticule_tests::{
-    CommandOutput, EU_CENTRAL, Fleet, Node, Plan, US_EAST, consecutive_ports, eventually, run, run_test_alone,
+    CommandOutput, EU_CENTRAL, Fleet, Node, Plan, US_EAST, consecutive_ports, eventually, run, run_test,
 };
 
 #[test]
 fn lost_region_stays_critical_across_restarts_until_it_is_forgotten() {
-    run_test_alone(TEST_LIMIT, async {
+    run_test(TEST_LIMIT, async {
         let mut fleet = start(2).await;
         fleet.kill_region("eu-central");
         let [eu, _, first, second] = &mut fleet.nodes[..] else { panic!("expected four nodes") };
@@ -57,7 +57,7 @@ fn lost_region_stays_critical_across_restarts_until_it_is_forgotten() {
 
 #[test]
 fn nodes_that_have_left_or_are_revoked_are_not_lost() {
-    run_test_alone(TEST_LIMIT, async {
+    run_test(TEST_LIMIT, async {
         let mut fleet = start(2).await;
         let document = fleet.documents().join("fleet.toml");
         let [leaving, crashing, observer, _] = &mut fleet.nodes[..] else { panic!("expected four nodes") };
@@ -75,7 +75,7 @@ fn nodes_that_have_left_or_are_revoked_are_not_lost() {
 
 #[test]
 fn nodes_without_seeds_find_each_other_after_swapping_their_addresses() {
-    run_test_alone(TEST_LIMIT, async {
+    run_test(TEST_LIMIT, async {
         let mut fleet = start(2).await;
         for node in &fleet.nodes {
             node.kill();
@@ -95,7 +95,7 @@ fn nodes_without_seeds_find_each_other_after_swapping_their_addresses() {
 
 #[test]
 fn fleet_that_was_stopped_in_order_finds_its_moved_seed() {
-    run_test_alone(TEST_LIMIT, async {
+    run_test(TEST_LIMIT, async {
         let mut fleet = start(1).await;
         let [seed, other] = &mut fleet.nodes[..] else { panic!("expected two nodes") };
         other.signal("TERM");

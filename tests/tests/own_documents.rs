@@ -9,8 +9,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use graticule_tests::{
-    CommandOutput, EU_CENTRAL, Plan, TestRequest, US_EAST, ask, eventually, graticule, graticule_sim, run,
-    run_test, run_test_alone, self_signed,
+    CommandOutput, EU_CENTRAL, Plan, TestRequest, US_EAST, ask, consecutive_ports, eventually, graticule,
+    graticule_sim, run, run_test, self_signed, send_signal,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -18,11 +18,13 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn rehearsal_predicts_what_killing_a_region_of_the_demo_does() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let files = TempDir::new().unwrap();
         let mut command = Command::new(graticule());
         command.args(["demo", "--json", "--nodes-per-region", "1"]).env("TMPDIR", files.path());
+        command.args(["--port", &consecutive_ports(120).to_string()]);
         let mut process =
             command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
         let line = BufReader::new(process.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
@@ -53,16 +55,16 @@ fn rehearsal_predicts_what_killing_a_region_of_the_demo_does() {
         eventually("no tenant fails", PATIENCE, async || fail_exactly(&BTreeSet::new()).await).await;
         let victims =
             items(&demo["nodes"]).chain(items(&demo["backends"])).filter(|one| one["region"] == "eu-central");
-        let killed =
-            Command::new("kill").arg("-9").args(victims.map(|one| one["pid"].to_string())).status().await;
-        assert!(killed.unwrap().success());
+        for victim in victims {
+            send_signal(victim["pid"].as_u64().unwrap() as u32, "KILL");
+        }
         eventually("the predicted tenants fail", PATIENCE, async || fail_exactly(&predicted).await).await;
     });
 }
 
 #[test]
 fn fleet_with_files_gives_its_documents_and_traffic() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let fleet = Plan::new([EU_CENTRAL, US_EAST])
             .nodes_per_region(1)
             .tenant("globe", "match = [{ host = 'globe.example' }]\nresidency.allow = ['any']")
@@ -95,6 +97,7 @@ fn fleet_with_files_gives_its_documents_and_traffic() {
 }
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn every_kind_of_tenant_is_exercised_and_fails_over() {
     run_test(LIMIT, async {
         let found: Value = rehearse(&documents(KINDS), &["--json"]).await.succeeded().json();
@@ -158,6 +161,7 @@ fn scenario_keeps_access_rules_budgets_and_routes() {
 }
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn weakness_of_a_part_of_a_tenant_is_found_with_its_cause() {
     run_test(LIMIT, async {
         let directory = documents(WEAK);
@@ -182,6 +186,7 @@ fn weakness_of_a_part_of_a_tenant_is_found_with_its_cause() {
 }
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn cut_link_is_bypassed_unless_the_fleet_document_forbids_it() {
     run_test(LIMIT, async {
         let directory = documents(&[("shop", "plan = 'pro'")]);
@@ -203,6 +208,7 @@ fn cut_link_is_bypassed_unless_the_fleet_document_forbids_it() {
 }
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn leader_without_a_neighbour_takes_its_region_with_it() {
     run_test(LIMIT, async {
         let directory = documents(&[("pinned", "plan = 'pro'\nresidency.allow = ['set:HOME']")]);
@@ -212,6 +218,7 @@ fn leader_without_a_neighbour_takes_its_region_with_it() {
 }
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn exit_status_tells_a_pipeline_what_is_wrong() {
     run_test(LIMIT, async {
         let directory = documents(&[

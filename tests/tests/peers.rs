@@ -6,7 +6,7 @@ use std::time::Duration;
 use graticule_node_api::client;
 use graticule_tests::{
     ATLANTIS, AdditionalNode, Certificate, EU_CENTRAL, Fleet, Node, Plan, TestRequest, US_EAST, ask,
-    eventually, run, run_test, run_test_alone, wall,
+    eventually, run, run_test, wall,
 };
 
 #[test]
@@ -113,7 +113,7 @@ fn node_of_an_unknown_region_is_rejected() {
 
 #[test]
 fn expired_certificate_is_rejected() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         let mut fleet = plan().start().await;
         let out = fleet.scratch("late-certificate");
         let end = wall() + Duration::from_secs(8);

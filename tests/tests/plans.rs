@@ -126,7 +126,9 @@ fn selecting_key_that_only_the_serving_node_has_revoked_does_not_pass_as_anonymo
 fn changed_plan_is_one_change_for_all_its_tenants() {
     run_test(LIMIT, async {
         let plan = "match = [{ host = '{id}.app.test' }]\nheaders.response.x-plan = 'first'";
-        let mut history = FleetWithHistory::prepare(prepare(plan, &[("acme", ""), ("beta", "")]).await).await;
+        let mut history = FleetWithHistory::prepare(prepare(plan, &[("acme", ""), ("beta", "")]).await)
+            .await
+            .with_stage_time("1s");
         for node in &mut history.fleet.nodes {
             node.configure_also(&history.table);
             node.start();

@@ -13,7 +13,7 @@ use graticule_node_api::{Pool, client};
 use graticule_tests::{
     BackendBehaviour, BackendProtocol, ConfigurableBackend, Connection, EU_CENTRAL, EU_WEST, Fleet, Load,
     Outcome, Plan, Step, TestRequest, TestResponse, ask, consecutive_ports, eventually, run, run_test,
-    run_test_alone, tls_server,
+    run_test_alone, run_timing_test, tls_server,
 };
 use http::{Method, StatusCode};
 use tokio::time::sleep;
@@ -155,7 +155,7 @@ fn figures(outcomes: &[Outcome]) -> (usize, Duration, Duration) {
 
 #[test]
 fn retries_add_at_most_a_fifth_during_an_outage() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         for mood in [BackendBehaviour::Failing, BackendBehaviour::Resetting] {
             let backends: Vec<_> =
                 (0..3).map(|_| ConfigurableBackend::start(BackendProtocol::Http1, mood)).collect();
@@ -180,7 +180,7 @@ fn retries_add_at_most_a_fifth_during_an_outage() {
 
 #[test]
 fn retries_are_bounded_during_an_outage_of_two_regions() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_timing_test(Duration::from_mins(2), async {
         let [here, there] =
             [(); 2].map(|()| ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting));
         let pools = format!(
@@ -208,7 +208,7 @@ fn retries_are_bounded_during_an_outage_of_two_regions() {
 
 #[test]
 fn requests_fail_over_to_another_region_while_backends_fail() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_timing_test(Duration::from_mins(2), async {
         let here = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Resetting);
         let there = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Well);
         let pools = format!(
@@ -254,7 +254,7 @@ fn idempotent_request_is_retried_on_another_backend() {
 
 #[test]
 fn requests_above_the_pool_limit_are_refused() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_timing_test(Duration::from_mins(1), async {
         let slow = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Slow);
         let pool =
             format!("[pools.eu-central]\nbackends = {}\nlimits = {{ requests_max = 2 }}", listed([&slow]));
@@ -354,7 +354,7 @@ fn http2_backends_receive_the_requested_host() {
 
 #[test]
 fn grpc_check_accepts_only_serving() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let backend = ConfigurableBackend::start(BackendProtocol::Http2, BackendBehaviour::NotServing);
         let check = "{ kind = \"grpc\", service = \"acme.Shop\", interval = \"200ms\", timeout = \"100ms\" }";
         let pool = format!(
@@ -406,7 +406,7 @@ fn unreachable_backend_without_a_check_is_reported() {
 
 #[test]
 fn tcp_check_requires_a_listener() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let backend = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Failing);
         let address = backend.address;
         let check = "{ kind = \"tcp\", interval = \"200ms\", timeout = \"100ms\" }";

@@ -6,7 +6,7 @@ use std::time::Duration;
 use graticule_node_api::{QuotaQuery, QuotaUsage, client};
 use graticule_tests::{
     AP_SOUTHEAST, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, TestRequest, US_EAST, ask, eventually,
-    run, run_test, run_test_alone,
+    run, run_test, run_timing_test,
 };
 use sha2::{Digest, Sha256};
 
@@ -52,7 +52,7 @@ async fn until_serving(fleet: &Fleet) {
 
 #[test]
 fn quota_of_ten_admits_exactly_ten_at_any_mix_of_three_nodes_and_after_restarts() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let budgets = ["a", "b", "c", "d"]
             .map(|name| format!("budgets.{name} = {{ quota = '10/month', path_prefix = '/{name}' }}"));
         let plan =

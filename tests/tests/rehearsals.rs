@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use graticule_tests::{eventually, graticule_sim, run_test_alone};
+use graticule_tests::{eventually, graticule_sim, run_test, run_test_alone, send_signal};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -37,7 +37,7 @@ fn scenario_runs_with_processes_and_is_evaluated() {
 
 #[test]
 fn unsupported_fault_is_rejected_before_the_start() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let clock = "[[fault]]\nat = \"1s\"\nkind = \"clock\"\nnodes = [\"any\"]\ndrift_ppm = 9\n";
         let rehearsal = Rehearsal::of(&format!("{SMALL}\n{clock}"));
         let output = rehearsal.command(&["live", "small.toml"]).output().await.unwrap();
@@ -74,7 +74,7 @@ fn signal_stops_all_processes() {
         for signal in ["INT", "TERM"] {
             let rehearsal = Rehearsal::of(SMALL);
             let mut process = rehearsal.started().await;
-            send(&process, signal).await;
+            send_signal(process.id().expect("it runs"), signal);
             let status = timeout(PATIENCE, process.wait()).await.expect("it ends").unwrap();
             assert_eq!(status.code(), Some(2), "{signal}");
             rehearsal.has_left_nothing().await;
@@ -87,7 +87,7 @@ fn killed_run_leaves_no_processes() {
     run_test_alone(LIMIT, async {
         let rehearsal = Rehearsal::of(SMALL);
         let mut process = rehearsal.started().await;
-        send(&process, "KILL").await;
+        send_signal(process.id().expect("it runs"), "KILL");
         timeout(PATIENCE, process.wait()).await.expect("a killed process ends").unwrap();
         rehearsal.has_left_nothing().await;
     });
@@ -167,12 +167,6 @@ impl Rehearsal {
             fs::read_dir(self.temporary()).unwrap().map(|entry| entry.unwrap().path()).collect();
         assert!(left.is_empty(), "{left:?}");
     }
-}
-
-async fn send(process: &Child, signal: &str) {
-    let pid = process.id().expect("it runs").to_string();
-    let sent = Command::new("kill").args([&format!("-{signal}"), &pid]).status().await.unwrap();
-    assert!(sent.success(), "kill -{signal} {pid}");
 }
 
 /// Returns the command lines of all processes that contain the path of this directory.

@@ -6,14 +6,14 @@ use std::time::{Duration, SystemTime};
 use graticule_node_api::client;
 use graticule_tests::{
     EU_CENTRAL, Fleet, Load, Node, Plan, Step, TestRequest, US_EAST, ask, eventually, expect_all_served,
-    run_test, run_test_alone, wall,
+    run_test, run_timing_test, wall,
 };
 use http::Method;
 use tokio::time::sleep;
 
 #[test]
 fn tunnels_are_replaced_without_a_gap_before_their_certificates_expire() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_timing_test(Duration::from_mins(2), async {
         let mut fleet = Fleet::prepare(plan()).await;
         // Both ends renew, at different times.
         let ends = [("eu-central-1", 14), ("us-east-1", 18)]
@@ -42,7 +42,7 @@ fn tunnels_are_replaced_without_a_gap_before_their_certificates_expire() {
 
 #[test]
 fn node_is_not_ready_while_its_certificate_is_expired() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         let mut fleet = Fleet::prepare(plan()).await;
         install(&fleet, "us-east-1", wall() + Duration::from_secs(8));
         fleet.nodes.iter_mut().for_each(Node::start);

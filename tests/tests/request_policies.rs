@@ -11,7 +11,7 @@ use std::time::Duration;
 use graticule_node_api::{WhyQuery, client};
 use graticule_tests::{
     EU_CENTRAL, Fleet, FleetWithHistory, Issuer, Load, Node, Outcome, Plan, Step, TestRequest, US_EAST, ask,
-    eventually, now, raw_backend, read_head, run, run_test, run_test_alone,
+    eventually, now, raw_backend, read_head, run, run_test, run_timing_test,
 };
 use http::Method;
 use serde_json::json;
@@ -131,7 +131,7 @@ fn newer_document_decides_whichever_node_has_it() {
 
 #[test]
 fn newer_document_of_the_serving_node_decides_under_load() {
-    run_test_alone(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let mut fleet = prepare("").await;
         let serving = fleet.copy_documents("serving");
         fleet.node_mut("eu-central-1").set(&format!("documents={}", serving.display()));
@@ -225,7 +225,7 @@ fn changed_list_is_reloaded_and_a_broken_one_keeps_the_last_good_version() {
 
 #[test]
 fn issuer_is_asked_once_for_a_rotation_and_not_flooded_by_unknown_keys() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let (issuer, staff) = issuer().await;
         let plan =
             Plan::new([EU_CENTRAL]).tenant("acme", &format!("{IN_GERMANY}access = 'consumers'\n{staff}"));

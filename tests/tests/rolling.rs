@@ -10,13 +10,13 @@ use graticule_node_api::DrainQuery;
 use graticule_node_api::client;
 use graticule_tests::{
     AP_SOUTHEAST, EU_CENTRAL, Fleet, Outcome, Plan, ReadinessAwareClients, Region, Step, TestRequest,
-    US_EAST, ask, eventually, expect_all_served, graticule, run, run_test_alone,
+    US_EAST, ask, eventually, expect_all_served, graticule, run, run_test, run_test_alone, run_timing_test,
 };
 use http::Method;
 
 #[test]
 fn no_request_fails_while_every_node_is_replaced() {
-    run_test_alone(Duration::from_mins(3), async {
+    run_timing_test(Duration::from_mins(3), async {
         let mut fleet = fleet(&[EU_CENTRAL, US_EAST]).await;
         let load = ReadinessAwareClients::start(&fleet.nodes, 12, mix(), Duration::from_millis(20));
         replace_all(&mut fleet).await;
@@ -101,7 +101,7 @@ async fn refusals_are_understood(fleet: &Fleet, previous_reason: &str) {
 
 #[test]
 fn drain_command_can_be_cancelled() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = fleet(&[EU_CENTRAL, US_EAST]).await;
         let admin = fleet.node("us-east-1").admin.to_string();
         let told = run(["drain", "eu-central-1", "--admin", &admin]).await;
@@ -137,7 +137,7 @@ fn drain_command_can_be_cancelled() {
 
 #[test]
 fn second_signal_stops_a_node_immediately() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = fleet(&[EU_CENTRAL]).await;
         let node = &mut fleet.nodes[0];
         node.set("drain.delay=20s");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_tests::{
     Connection, Fleet, SingleBackendFleet, TestRequest, TestResponse, raw_backend, read_head, run_test,
-    run_test_alone,
+    run_timing_test,
 };
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -174,7 +174,7 @@ async fn in_pieces(fleet: &Fleet, (edge, http2): (&str, bool), bytes: usize) -> 
 
 #[test]
 fn request_timeout_applies_until_the_response_begins() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_timing_test(Duration::from_mins(1), async {
         let fleet = SingleBackendFleet {
             rules: "limits = { request_timeout = \"500ms\" }",
             ..SingleBackendFleet::default()

@@ -14,7 +14,7 @@ use futures_util::{StreamExt, stream};
 use graticule_tests::frames::{
     DATA, END_HEADERS, END_STREAM, FRAME_HEAD_BYTES, GOAWAY, HEADERS, PREFACE, RST_STREAM, SETTINGS, frame,
 };
-use graticule_tests::{EU_CENTRAL, Fleet, Plan, Record, Recorder, US_EAST, run_test_alone};
+use graticule_tests::{EU_CENTRAL, Fleet, Plan, Record, Recorder, US_EAST, run_test};
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -62,7 +62,7 @@ enum Got {
 
 #[test]
 fn no_request_is_smuggled() {
-    run_test_alone(Duration::from_mins(3), async {
+    run_test(Duration::from_mins(3), async {
         let recorder = Recorder::start().await;
         let fleet = fleet_before(recorder.address).await;
         let cases = corpus();

@@ -5,11 +5,11 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use graticule_tests::{EU_CENTRAL, Fleet, Plan, TestRequest, US_EAST, ask, run_test, run_test_alone};
+use graticule_tests::{EU_CENTRAL, Fleet, Plan, TestRequest, US_EAST, ask, run_test, run_timing_test};
 
 #[test]
 fn no_request_fails_while_the_only_edge_restarts() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_timing_test(Duration::from_mins(2), async {
         let mut fleet = prepared().await;
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use graticule_tests::{
     Connection, EU_CENTRAL, Fleet, Pattern, Plan, Received, TestRequest, TestResponse, US_EAST, ask,
-    eventually, fingerprint_of_pattern, now, run_test_alone,
+    eventually, fingerprint_of_pattern, now, run_test, run_test_alone,
 };
 use http::Method;
 use http_body_util::BodyExt;
@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::{sleep, timeout};
 
 #[test]
+#[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn gibibyte_bodies_arrive_complete_with_bounded_memory() {
     run_test_alone(Duration::from_mins(5), async {
         let fleet = fleet().await;
@@ -46,7 +47,7 @@ fn gibibyte_bodies_arrive_complete_with_bounded_memory() {
 
 #[test]
 fn client_that_stops_reading_pauses_the_backend() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         let fleet = fleet().await;
         let mut connection = Connection::open(fleet.edge("us-east")).await.unwrap();
         let asked = TestRequest::get(HOST, &format!("/download?bytes={GIBIBYTE}")).named("unread");
@@ -68,7 +69,7 @@ fn client_that_stops_reading_pauses_the_backend() {
 
 #[test]
 fn backend_that_stops_reading_pauses_the_client() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         let fleet = fleet().await;
         let mut connection = Connection::open(fleet.edge("us-east")).await.unwrap();
         let pattern = Pattern::new(GIBIBYTE);
@@ -91,7 +92,7 @@ fn backend_that_stops_reading_pauses_the_client() {
 
 #[test]
 fn client_disconnect_is_detected_at_the_backend() {
-    run_test_alone(Duration::from_mins(2), async {
+    run_test(Duration::from_mins(2), async {
         let fleet = fleet().await;
         for edge in ["us-east", "eu-central"] {
             goes_away_while_it_waits(&fleet, edge).await;

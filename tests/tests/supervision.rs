@@ -7,11 +7,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use graticule_node_api::client;
-use graticule_tests::{EU_CENTRAL, Fleet, Node, Plan, US_EAST, eventually, run_test, run_test_alone};
+use graticule_tests::{EU_CENTRAL, Fleet, Node, Plan, US_EAST, eventually, run_test};
 
 #[test]
 fn supervisor_is_notified_of_all_states() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let path = fleet.scratch("notify");
         let supervisor = UnixDatagram::bind(&path).expect("a socket");
@@ -41,7 +41,7 @@ fn supervisor_is_notified_of_all_states() {
 
 #[test]
 fn hangup_during_the_start_does_not_stop_a_node() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let node = &mut fleet.nodes[0];
         let text = fs::read_to_string(node.configuration()).expect("a configuration");
@@ -118,7 +118,7 @@ fn hangup_reloads_documents_and_certificates() {
 
 #[test]
 fn blocked_log_does_not_block_a_node() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_test(Duration::from_mins(1), async {
         let mut fleet = prepared().await;
         let (unread, log) = std::io::pipe().expect("a pipe");
         let mut filler = log.try_clone().expect("a pipe");

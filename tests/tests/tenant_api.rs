@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use graticule_tests::{
     AP_SOUTHEAST, CommandOutput, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, Region, TestRequest,
-    TestResponse, US_EAST, ask, eventually, run, run_test,
+    TestResponse, US_EAST, ask, eventually, run, run_test, run_timing_test,
 };
 use serde_json::{Value, json};
 
@@ -46,8 +46,9 @@ impl Saas {
     /// `prepare` can change the files of the fleet before its nodes start.
     async fn start_with(plan: Plan, prepare: impl AsyncFnOnce(&Fleet)) -> Self {
         let rules = "[[match]]\nhost = \"filed.test\"\n[residency]\nallow = [\"any\"]\n";
-        let mut published =
-            FleetWithHistory::prepare(Fleet::prepare(plan.tenant("filed", rules)).await).await;
+        let mut published = FleetWithHistory::prepare(Fleet::prepare(plan.tenant("filed", rules)).await)
+            .await
+            .with_stage_time("2s");
         let key = published.fleet.scratch("signup.key").display().to_string();
         write_plans(&published.fleet, run(["signer", "new", &key]).await.succeeded().stdout.trim());
         prepare(&published.fleet).await;
@@ -355,7 +356,7 @@ fn other_changes_are_rolled_out_in_stages() {
 
 #[test]
 fn concurrent_calls_lose_nothing_while_the_leader_is_killed() {
-    run_test(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let saas = Saas::start([EU_CENTRAL, US_EAST, AP_SOUTHEAST]).await;
         let fleet = &saas.published.fleet;
         saas.call("PUT tenants/acme", on("pro")).await.has(201);
@@ -480,7 +481,7 @@ fn issuing_a_key_points_out_a_new_consumer_and_a_past_expiry() {
 
 #[test]
 fn apply_and_verify_succeed_while_tenants_keep_signing_up() {
-    run_test(LIMIT, async {
+    run_timing_test(LIMIT, async {
         let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
         let documents = saas.published.fleet.documents();
         let verify = format!("verify {}", documents.display());

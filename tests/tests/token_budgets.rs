@@ -9,7 +9,7 @@ use std::time::Duration;
 use graticule_node_api::{QuotaQuery, QuotaUsage, UsageRecord, client};
 use graticule_tests::{
     EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, TestRequest, US_EAST, ask, eventually, raw_backend,
-    read_head, run, run_test, run_test_alone,
+    read_head, run, run_test,
 };
 use http::Method;
 use serde_json::json;
@@ -176,7 +176,7 @@ fn cost_of_each_consumer_is_limited_and_exported_across_a_restart() {
 
 #[test]
 fn regions_share_one_quota_of_tokens() {
-    run_test_alone(LIMIT, async {
+    run_test(LIMIT, async {
         let fleet = prepare("any", "budgets.monthly = { unit = 'tokens', quota = '5500/month' }").await;
         let mut published = FleetWithHistory::prepare(fleet).await;
         for node in &mut published.fleet.nodes {

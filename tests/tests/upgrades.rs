@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::{SinkExt, StreamExt};
 use graticule_tests::{
     Connection, EU_CENTRAL, Fleet, Node, Plan, SingleBackendFleet, TestRequest, US_EAST, UpgradedStream,
-    Upgrading, ask, raw_backend, read_head, run_test, run_test_alone, tls_server,
+    Upgrading, ask, raw_backend, read_head, run_test, run_timing_test, tls_server,
 };
 use http::{HeaderValue, Method, StatusCode};
 use hyper::body::Incoming;
@@ -188,7 +188,7 @@ async fn notice(fleet: &Fleet, gone: &mut tokio::sync::mpsc::Receiver<()>) {
 
 #[test]
 fn idle_upgraded_connection_is_closed_after_the_timeout() {
-    run_test_alone(Duration::from_mins(1), async {
+    run_timing_test(Duration::from_mins(1), async {
         let tables = "[ingress.limits]\nupgrade_timeout = \"1s\"";
         rest(
             &SingleBackendFleet { tables, ..SingleBackendFleet::default() }
