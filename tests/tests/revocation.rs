@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use graticule_node_api::{Disconnected, UsageQuery, client};
 use graticule_tests::{
     Connection, EU_CENTRAL, Fleet, Plan, TestRequest, US_EAST, ask, eventually, run, run_test,
-    run_timing_test, wall,
+    run_test_alone, wall,
 };
 use http::Method;
 use http_body_util::BodyExt;
@@ -27,12 +27,12 @@ use clients::{Client, Kind};
 
 #[test]
 fn edge_alone_ends_what_its_documents_forbid() {
-    run_timing_test(LIMIT, change_every_tenant(FAR));
+    run_test_alone(LIMIT, change_every_tenant(FAR));
 }
 
 #[test]
 fn serving_node_alone_ends_what_its_documents_forbid() {
-    run_timing_test(LIMIT, change_every_tenant(NEAR));
+    run_test_alone(LIMIT, change_every_tenant(NEAR));
 }
 
 /// Makes each change to a tenant of its own, at one node only.
