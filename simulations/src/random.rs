@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_runtime::world::Chance;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// The random source of one host: every call returns a different generator, in a fixed order.
 #[derive(Debug)]
