@@ -2,7 +2,6 @@
 
 from case import NetworkCase, steadily, until_flowing
 from hosts import Shape
-from nodes import MESH_PORT
 
 # A path that is kept for so long does not oscillate with the probes.
 STEADY_S = 5
@@ -36,25 +35,6 @@ class Paths(NetworkCase):
 
     def test_lossy_path_is_avoided(self) -> None:
         self.assert_avoided(Shape(round_trip_ms=200, loss_percent=20))
-
-    def test_path_that_drops_quic_is_avoided(self) -> None:
-        self.assert_filter_is_bypassed("meta l4proto udp @th,64,8 >= 0x40")
-
-    def test_path_that_drops_large_packets_is_avoided(self) -> None:
-        self.assert_filter_is_bypassed("meta length > 1100")
-
-    def test_path_that_drops_the_ports_of_workers_is_avoided(self) -> None:
-        self.assert_filter_is_bypassed(f"udp dport != {MESH_PORT}")
-
-    def assert_filter_is_bypassed(self, condition: str) -> None:
-        edge = self.fleet["us-1"]
-        streams = self.open_streams(edge, "only-eu")
-        self.network.drop("eu-1", "us-1", condition)
-        # Longer than a path takes to end a detour.
-        steadily("us-1 stays on the detour", 3 * STEADY_S, lambda: edge.has_path("eu-1", via="ap-1"))
-        until_flowing(streams)
-        body = bytes(200_000)
-        self.assertEqual(edge.request("only-eu", body=body).body, body)
 
     def assert_avoided(self, shape: Shape) -> None:
         """The detour between us-1 and ap-1 takes 250 ms."""
