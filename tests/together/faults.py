@@ -1,15 +1,16 @@
-"""Restarts of nodes and failures of links, one at a time."""
+"""Restarts of nodes, failures of links, and nodes that are forgotten by mistake, one at a time."""
 
 import asyncio
 
 from goals import detoured
 from harness import TIMEOUT_S, run
 from journal import Fault, now
+from nodes import Fleet
 from places import REGIONS
 from plans import Deck
 
 # The number of regions that each kind of fault names.
-KINDS = {"restart": 1, "crash": 1, "cut link": 2, "cut one direction": 2, "cut off region": 1}
+KINDS = {"restart": 1, "crash": 1, "cut link": 2, "cut one direction": 2, "cut off region": 1, "forget": 1}
 # A cut of one link lasts up to this much longer, until a request has taken the detour.
 DETOUR_PATIENCE_S = 30
 
@@ -32,7 +33,7 @@ async def inject_faults(fleet, journal, random, seconds):
             node.start()
             await until_ready(node)
         else:
-            await drop_packets(fault, journal, duration_s)
+            await drop_packets(fleet, fault, journal, duration_s)
         fault.ended = now()
         await asyncio.to_thread(fleet.export_usage)
 
@@ -44,7 +45,7 @@ async def until_ready(node):
         await asyncio.sleep(0.2)
 
 
-async def drop_packets(fault, journal, duration_s):
+async def drop_packets(fleet, fault, journal, duration_s):
     """Nodes get around a cut of one link through the third region. Only a region that is cut off is isolated."""
     region, *named = fault.regions
     near, far = REGIONS[region].node, "{ " + ", ".join(REGIONS[other].node for other in named or REGIONS.keys() - {region}) + " }"
@@ -55,8 +56,33 @@ async def drop_packets(fault, journal, duration_s):
     await asyncio.to_thread(run, "nft", table)
     fault.dropping_since = now()
     await asyncio.sleep(duration_s)
+    if fault.kind == "forget":
+        await forget(fleet, region)
     deadline = now() + DETOUR_PATIENCE_S
     while named and not detoured(journal, fault) and now() < deadline:
         await asyncio.sleep(0.5)
     fault.dropping_until = now()
     await asyncio.to_thread(run, "nft", "delete table ip faults")
+    if fault.kind == "forget":
+        await until_listed(fleet, region, "alive")
+
+
+async def forget(fleet: Fleet, region: str) -> None:
+    """Has the others forget the node of a region that is only cut off, and goes on serving its clients."""
+    await until_listed(fleet, region, "dead")
+    other = next(node for node in fleet.nodes.values() if node.region != region)
+    await asyncio.to_thread(other.cli, "forget", fleet.nodes[region].name)
+    await until_listed(fleet, region, None)
+
+
+async def until_listed(fleet: Fleet, region: str, state: str | None) -> None:
+    """Waits until all other nodes list that of a region in this state. None means that they do not list it."""
+    name = fleet.nodes[region].name
+    deadline = now() + TIMEOUT_S
+    for other in fleet.nodes.values():
+        while other.region != region:
+            status, nodes = await other.call("GET", "/v1/nodes")
+            if status == 200 and {node["name"]: node["state"] for node in nodes}.get(name) == state:
+                break
+            assert now() < deadline, f"{other.name} does not list {name} as {state}"
+            await asyncio.sleep(0.2)
