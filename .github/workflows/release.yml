@@ -13,7 +13,7 @@ jobs:
   version:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: .ci/versions "$GITHUB_REF_NAME"
@@ -24,7 +24,7 @@ jobs:
     # The programs need the C library of this distribution or a newer one.
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - name: Install what profile-guided optimisation needs
@@ -37,7 +37,7 @@ jobs:
         run: |
           node="$(node/packaging/optimize)"
           node/packaging/build --node "$node" --out dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: dist/graticule*
@@ -47,7 +47,7 @@ jobs:
     needs: version
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - name: Build the image, and run the demo in it
@@ -57,7 +57,7 @@ jobs:
           docker build --tag "graticule:$version" .
           docker run --rm --read-only --cap-drop ALL --tmpfs /tmp "graticule:$version" demo --for 1s
           docker save "graticule:$version" | gzip >"graticule-$version-image-$(uname -m).tar.gz"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: image
           path: graticule-*.tar.gz
@@ -67,11 +67,11 @@ jobs:
     needs: version
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: helm package node/packaging/chart
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: chart
           path: graticule-*.tgz
@@ -83,14 +83,26 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
-      - name: Create the draft
+      - name: Create the draft, or replace its files
+        shell: bash
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
+          tag="$GITHUB_REF_NAME" prerelease=false
+          [[ "$tag" != *-* ]] || prerelease=true
+          # The packages of a pre-release have a tilde in their names, which GitHub would replace after the checksums.
+          for file in graticule*; do [[ "$file" != *"~"* ]] || mv "$file" "${file//"~"/.}"; done
           sha256sum graticule* >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "${GITHUB_REF_NAME#v}" \
-            --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)." graticule* SHA256SUMS
+          # GitHub accepts a second draft for the same tag.
+          case "$(gh release view "$tag" --json isDraft --jq .isDraft)" in
+          true) gh release upload "$tag" --clobber graticule* SHA256SUMS ;;
+          false) echo "$tag is published already; release a new version" >&2 && exit 1 ;;
+          *)
+            gh release create "$tag" --draft --verify-tag --prerelease="$prerelease" --title "${tag#v}" \
+              --notes "See the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$tag/CHANGELOG.md)." graticule* SHA256SUMS
+            ;;
+          esac
