@@ -76,15 +76,19 @@ impl Query<'_> {
     async fn run(&mut self, lane: Lane<Payer>) -> QueryResult {
         let registry = self.service.registry;
         let _turn = if self.index.is_none() { Some(self.discovery.turn(registry, lane).await) } else { None };
-        match self.discovery.client(registry) {
-            Some(client) if registry == Registry::Consul => {
+        match (registry, self.discovery.client(registry)) {
+            (Registry::Consul, Some(client)) => {
                 // Consul adds up to a sixteenth to the time.
                 let limit =
                     self.index.map_or(QUERY_TIMEOUT, |_| client.config.interval * 17 / 16 + WATCH_GRACE);
                 timeout(limit, self.consul(client)).await?
             }
-            Some(client) => timeout(QUERY_TIMEOUT, self.eureka(client)).await?,
-            None => timeout(QUERY_TIMEOUT, self.srv()).await?,
+            (Registry::Eureka, Some(client)) => timeout(QUERY_TIMEOUT, self.eureka(client)).await?,
+            (Registry::Srv, _) => timeout(QUERY_TIMEOUT, self.srv()).await?,
+            // Kubernetes is watched, and services of a registry without settings are not followed.
+            (Registry::Kubernetes, _) | (Registry::Consul | Registry::Eureka, None) => {
+                Err(QueryError::Settings("this node cannot query the registry".to_owned()))
+            }
         }
     }
 }

@@ -138,7 +138,7 @@ impl<'a> ModelRequest<'a> {
         let fields = parse_body(utf8((*self.body).as_ref())?)?;
         let (provider, body) = if self.endpoint.api() == target.api {
             (self.endpoint, self.edit(&fields, target))
-        } else if self.endpoint == Endpoint::ChatCompletions {
+        } else if self.endpoint == Endpoint::ChatCompletions && target.api == ModelApi::Anthropic {
             let limit = self.output_limit(target.output_tokens_max).unwrap_or(DEFAULT_OUTPUT_TOKENS);
             (Endpoint::Messages, anthropic::request::to_messages(&fields)?.with("max_tokens", limit))
         } else {
