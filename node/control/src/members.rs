@@ -112,7 +112,7 @@ impl MemberStore {
             let has_joined = !*self.shared.readiness.joining.borrow();
             let was_unknown = has_joined && partitions.meets_older_node(&gossiped, &self.own);
             if partitions.has_ended(gossiped) || was_unknown {
-                self.shared.cache.write().purge_all_tenants();
+                self.shared.handle_absence();
             }
             tokio::select! {
                 biased;
@@ -130,8 +130,7 @@ impl MemberStore {
         if let Some(objection) = gossip.member(&self.own).and_then(|own| roster.objection(&own.announcement))
         {
             tracing::info!("peers took this node for a former member; it is a member again");
-            // Purges have not been sent to it in the meantime.
-            self.shared.cache.write().purge_all_tenants();
+            self.shared.handle_absence();
             roster = roster.merged(&objection);
         }
         let view = roster.complete(gossip, |region| fleet.region_by_name(region).is_some());

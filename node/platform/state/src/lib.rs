@@ -251,6 +251,11 @@ impl NodeState {
     pub fn is_ready(&self) -> bool {
         self.unready_reasons().next().is_none()
     }
+
+    /// Discards what may be outdated because peers have not known this node for a while, and sent it no orders.
+    pub fn handle_absence(&self) {
+        self.cache.write().purge_all_tenants();
+    }
 }
 
 /// The phase of a node's life, which its workers follow.
