@@ -31,25 +31,6 @@ mod immediate;
 use admit::{admit, charge_unauthorized, needs_access};
 use immediate::{FutureResponse, respond_now};
 
-/// Takes a parsed request to its response or refusal. Each phase runs once; one that has waited routes the request again.
-async fn respond(edge: &mut EdgeRequest) -> EdgeResult {
-    let routed = &mut route(edge).await;
-    if let Err(reason) = authenticate(edge, routed, needs_access).await {
-        return Err(charge_unauthorized(edge, routed, reason));
-    }
-    admit(edge, routed).await?;
-    if duty::is_owed(edge, routed)
-        && let Some(response) = Box::pin(duty::fulfil(edge, routed)).await?
-    {
-        return Ok(response);
-    }
-    if cache::edge::applies(edge, routed) {
-        cache::edge::respond(edge, routed, forward).await
-    } else {
-        forward(edge, routed, Caching::Off).await
-    }
-}
-
 /// Parses a client's request that has a slot, has [`respond`] get the response, and finishes that. Only the returned
 /// future waits.
 fn serve(
@@ -105,6 +86,25 @@ fn serve(
         edge.record.attach_to(&mut response);
         response
     })
+}
+
+/// Takes a parsed request to its response or refusal. Each phase runs once; one that has waited routes the request again.
+async fn respond(edge: &mut EdgeRequest) -> EdgeResult {
+    let routed = &mut route(edge).await;
+    if let Err(reason) = authenticate(edge, routed, needs_access).await {
+        return Err(charge_unauthorized(edge, routed, reason));
+    }
+    admit(edge, routed).await?;
+    if duty::is_owed(edge, routed)
+        && let Some(response) = Box::pin(duty::fulfil(edge, routed)).await?
+    {
+        return Ok(response);
+    }
+    if cache::edge::applies(edge, routed) {
+        cache::edge::respond(edge, routed, forward).await
+    } else {
+        forward(edge, routed, Caching::Off).await
+    }
 }
 
 /// Makes the last changes to any response or refusal.
