@@ -78,7 +78,9 @@ async fn observe(
         let mut behind: BTreeSet<_> = behind.iter().map(|node| node.name.to_string()).collect();
         if is_exact {
             let differing = history.differing_nodes.iter().cloned();
-            behind.extend(differing.filter(|node| !dead.contains(node) && !confirmed.contains(node)));
+            // The last announcement of a node counts for some seconds after it has died or left.
+            let is_gone = |name: &String| nodes.iter().any(|node| !node.alive && node.name.as_str() == name);
+            behind.extend(differing.filter(|node| !is_gone(node) && !confirmed.contains(node)));
         }
         let time = if later.is_some() { time.max(CONFIRMATION_TIME_MAX) } else { time };
         if behind.is_empty() && history.conflicts.is_empty() || started_at.elapsed() >= time {
