@@ -392,7 +392,12 @@ fn unreachable_backend_without_a_check_is_reported() {
         assert_eq!(backend.last_failure.as_deref(), Some("connection refused"));
         eventually("the failure is logged", Duration::from_secs(10), async || {
             let log = fleet.nodes[0].log();
-            if log.contains("requests get no answer") { Ok(()) } else { Err(log) }
+            if log.contains("requests get no answer") {
+                return Ok(());
+            }
+            // The failures above may all have come before those pools.
+            get(&fleet, "/").await;
+            Err(log)
         })
         .await;
         let log = fleet.nodes[0].log();
