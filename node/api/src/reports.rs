@@ -75,6 +75,15 @@ pub struct Status {
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, String>")]
     pub others: BTreeMap<NodeName, String>,
+    /// When the node's process started, in milliseconds since 1970. None if its release does not report it.
+    #[serde(default)]
+    pub started_ms: Option<u64>,
+    /// How often the node has been started again in the last 24 hours.
+    #[serde(default)]
+    pub restarts: Option<u32>,
+    /// How many of these restarts followed a crash or a kill.
+    #[serde(default)]
+    pub crashes: Option<u32>,
 }
 
 /// The requests of one tenant at one node, over about the last 5 s. Each node lists its busiest 200 tenants, and up to 100

@@ -294,6 +294,7 @@ fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
             .take(OTHERS_MAX)
             .map(|(name, member)| (name.clone(), member.state().label().to_owned()))
             .collect(),
+        ..api::Status::default()
     }
 }
 
