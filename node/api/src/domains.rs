@@ -32,7 +32,13 @@ pub struct Domain {
     pub state: String,
     /// The serial number of its certificate, in hexadecimal digits.
     pub serial: Option<String>,
-    /// When that expires.
+    /// The name of the CA in that certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// The ACME directory from which it was ordered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// When it expires.
     pub expires: Option<u64>,
     /// When it is to be renewed.
     pub renews: Option<u64>,
@@ -46,11 +52,37 @@ pub struct Domain {
     pub busy: bool,
     /// Why the last attempt has failed, or why none is made.
     pub error: Option<String>,
+    /// What `error` means, if it is about an order or a revocation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<DomainCause>,
     /// Set if the called node has a key for the host, although its region may not receive the tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// When a failed order is repeated, at the earliest.
     pub next_attempt: Option<u64>,
+}
+
+/// Why a host gets no certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainCause {
+    /// Who must act.
+    pub actor: DomainActor,
+    /// A code that never changes, such as `caa-forbids`. Later releases may add others.
+    pub code: String,
+    /// The HTTP status that the CA has given.
+    pub ca_status: Option<u16>,
+}
+
+/// Who must act so that a host gets its certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DomainActor {
+    /// The CA is down, slow or at a limit. The fleet keeps trying.
+    Ca,
+    /// The operator must correct a setting, an account or the network.
+    Fleet,
+    /// The owner of the domain must correct its records.
+    Customer,
 }
 
 /// The query of `GET /v1/domains`.

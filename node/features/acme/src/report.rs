@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use graticule_node_acme_core::{Account, Host, Record, why_unmanaged};
-use graticule_node_api::{Domain, Domains};
+use graticule_node_acme_core::{Account, Actor, Cause, ErrorCode, Host, Record, why_unmanaged};
+use graticule_node_api::{Domain, DomainActor, DomainCause, Domains};
 use graticule_node_policy::policy::{DnsZone, HostPattern, Tenant};
 
 use super::handle::Acme;
@@ -131,10 +131,19 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
     } else {
         progress.error.clone()
     };
+    let cause = if domain_state == DomainState::Unresolved {
+        Some(ErrorCode::NameUnresolved.into())
+    } else if orderer.is_none() && domain_state != DomainState::Valid {
+        Some(ErrorCode::NoOrderer.into())
+    } else {
+        progress.error.as_ref().and(progress.cause)
+    };
     let is_requested = progress.request.is_some() && progress.next_attempt <= now;
     Domain {
         state: domain_state.label().to_owned(),
         serial: certificate.map(|certificate| certificate.serial.clone()),
+        issuer: certificate.map(|certificate| certificate.directory.clone()),
+        directory: certificate.map(|certificate| certificate.directory.clone()),
         expires: certificate.map(|certificate| certificate.expires),
         renews: certificate.map(|_| progress.renews),
         regions: certificate
@@ -146,9 +155,19 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
         orderer: orderer.map(ToString::to_string),
         busy: progress.ordering.is_some() || progress.revoking.is_some() || is_requested,
         error,
+        cause: cause.map(described),
         next_attempt: Some(progress.next_attempt).filter(|at| *at > 0 && progress.ordering.is_none()),
         ..Domain::default()
     }
+}
+
+fn described(Cause { code, status }: Cause) -> DomainCause {
+    let actor = match code.actor() {
+        Actor::Ca => DomainActor::Ca,
+        Actor::Fleet => DomainActor::Fleet,
+        Actor::Customer => DomainActor::Customer,
+    };
+    DomainCause { actor, code: code.label().to_owned(), ca_status: status }
 }
 
 fn unmanaged(state: &State, tenant: &Tenant, pattern: &HostPattern) -> Domain {

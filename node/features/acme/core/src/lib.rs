@@ -3,6 +3,7 @@
 //! Times are seconds since 1970, because they are stored, and shared between nodes.
 
 mod accounts;
+mod cause;
 mod hosts;
 mod inventory;
 mod leaders;
@@ -13,6 +14,7 @@ mod record;
 mod tests;
 
 pub use accounts::{Account, Accounts};
+pub use cause::{Actor, Cause, ErrorCode};
 pub use hosts::{Host, Hosts, why_unmanaged};
 pub use inventory::{BUCKETS, Inventory};
 pub use leaders::{Leaders, regional_leaders};

@@ -6,6 +6,7 @@ use std::fmt;
 use graticule_gossip_core::{NodeName, RegionName};
 use serde::{Deserialize, Serialize};
 
+use crate::cause::Cause;
 use crate::stable_hash;
 
 pub type Regions = BTreeSet<RegionName>;
@@ -69,6 +70,9 @@ pub struct Progress {
     pub request: Option<Request>,
     /// The previous certificate, until it is revoked.
     pub revoking: Option<Box<Certificate>>,
+    /// What `error` means. Earlier releases drop it, so it is not in the digest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -201,7 +205,7 @@ impl Record {
         };
         let certificate = self.certificate.as_ref().map(common);
         let revoking = self.progress.revoking.as_deref().map(common).map(Box::new);
-        let progress = Progress { revoking, ..self.progress.clone() };
+        let progress = Progress { revoking, cause: None, ..self.progress.clone() };
         stable_hash(serde_json::to_vec(&(&self.host, certificate, progress)).unwrap_or_default())
     }
 }
