@@ -110,6 +110,8 @@ pub struct Outcome {
     pub served_here: bool,
     /// What the cache of this node has done, if it was involved.
     pub cache: Option<CacheOutcome>,
+    /// Time from the request head to the response head, if a response has begun.
+    pub head: Option<Duration>,
     /// Time from the request head to the end of the response.
     pub total: Duration,
 }
@@ -127,8 +129,15 @@ impl Outcome {
             complete: true,
             served_here: false,
             cache: None,
+            head: None,
             total: Duration::ZERO,
         }
+    }
+
+    /// Returns how long the client has waited: for the response head, or until it gave up.
+    #[inline]
+    pub fn latency(&self) -> Duration {
+        self.head.unwrap_or(self.total)
     }
 }
 

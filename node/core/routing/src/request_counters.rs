@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_base::cache_outcome::CacheResult;
@@ -37,9 +36,9 @@ pub struct TenantCounters {
 struct Counters {
     edge: Block,
     serving: Block,
-    /// The durations of requests from clients.
+    /// The [latencies](Outcome::latency) of requests from clients.
     received: LatencyHistogram,
-    /// The durations of requests that backends of this region have served, in either role.
+    /// The latencies of requests that backends of this region have served, in either role.
     served: LatencyHistogram,
 }
 
@@ -50,6 +49,8 @@ struct Block {
     reasons: [AtomicU64; Reason::ALL.len()],
     durations: [AtomicU64; BUCKETS],
     duration_us: AtomicU64,
+    latencies: [AtomicU64; LATENCY_BUCKETS],
+    latency_us: AtomicU64,
     bytes_up: AtomicU64,
     bytes_down: AtomicU64,
     repeats: AtomicU64,
@@ -66,10 +67,14 @@ pub struct Totals {
     /// Refusals, by [`Reason`].
     pub reasons: [u64; Reason::ALL.len()],
     /// Requests by duration: each is counted in the first bucket of [`DURATION_BOUNDS_MS`] that it fits
-    /// into, or in the last one if it is above all bounds.
+    /// into, or in the last one if it is above all bounds. An upgrade or a TCP connection lasts until it is established.
     pub durations: [u64; BUCKETS],
     /// The sum of all durations, in microseconds.
     pub duration_us: u64,
+    /// Requests by [latency](Outcome::latency), in the buckets of [`LATENCY_BOUNDS_MS`].
+    pub latencies: [u64; LATENCY_BUCKETS],
+    /// The sum of all latencies, in microseconds.
+    pub latency_us: u64,
     /// Bytes of request bodies that were read.
     pub bytes_up: u64,
     /// Bytes of response bodies that were forwarded.
@@ -135,16 +140,16 @@ impl TenantCounters {
     fn count(&self, worker: usize, outcome: &Outcome) {
         let Some(counters) = self.workers.get(worker) else { return };
         let counters = counters.get_or_init(Box::default);
-        let micros = outcome.total.as_micros() as u64;
+        let latency_us = outcome.latency().as_micros() as u64;
         if outcome.served_here {
-            add(counters.served.counter(micros), 1);
+            add(counters.served.counter(latency_us), 1);
         }
         match outcome.role {
             Role::Edge => {
-                counters.edge.count(outcome);
-                add(counters.received.counter(micros), 1);
+                counters.edge.count(outcome, latency_us);
+                add(counters.received.counter(latency_us), 1);
             }
-            Role::Serving => counters.serving.count(outcome),
+            Role::Serving => counters.serving.count(outcome, latency_us),
         }
     }
 
@@ -155,7 +160,7 @@ impl TenantCounters {
         classes.map(|counter| counter.load(Ordering::Relaxed)).sum()
     }
 
-    /// Returns the durations of requests from clients in microseconds, with their counts. Durations may repeat.
+    /// Returns the latencies of requests from clients in microseconds, with their counts. Latencies may repeat.
     pub fn received_latencies(&self) -> impl Iterator<Item = (u32, u64)> {
         self.used().flat_map(|counters| counters.received.counts())
     }
@@ -188,6 +193,8 @@ impl Default for Block {
             reasons: std::array::from_fn(|_| AtomicU64::new(0)),
             durations: std::array::from_fn(|_| AtomicU64::new(0)),
             duration_us: AtomicU64::new(0),
+            latencies: Default::default(),
+            latency_us: AtomicU64::new(0),
             bytes_up: AtomicU64::new(0),
             bytes_down: AtomicU64::new(0),
             repeats: AtomicU64::new(0),
@@ -199,13 +206,18 @@ impl Default for Block {
 }
 
 impl Block {
-    fn count(&self, outcome: &Outcome) {
-        add(&self.classes[Class::of(outcome.status) as usize], 1);
+    fn count(&self, outcome: &Outcome, latency_us: u64) {
+        let class = Class::of(outcome.status);
+        add(&self.classes[class as usize], 1);
         if let Some(reason) = outcome.reason {
             add(&self.reasons[reason as usize], 1);
         }
-        add(&self.durations[bucket(outcome.total)], 1);
-        add(&self.duration_us, outcome.total.as_micros() as u64);
+        let duration_us =
+            if class == Class::Switched { latency_us } else { outcome.total.as_micros() as u64 };
+        add(&self.durations[bucket(&DURATION_BOUNDS_MS, duration_us)], 1);
+        add(&self.duration_us, duration_us);
+        add(&self.latencies[bucket(&LATENCY_BOUNDS_MS, latency_us)], 1);
+        add(&self.latency_us, latency_us);
         if outcome.bytes_up > 0 {
             add(&self.bytes_up, outcome.bytes_up);
         }
@@ -235,6 +247,8 @@ impl Block {
         each(&self.reasons, &mut totals.reasons);
         each(&self.durations, &mut totals.durations);
         totals.duration_us += self.duration_us.load(Ordering::Relaxed);
+        each(&self.latencies, &mut totals.latencies);
+        totals.latency_us += self.latency_us.load(Ordering::Relaxed);
         totals.bytes_up += self.bytes_up.load(Ordering::Relaxed);
         totals.bytes_down += self.bytes_down.load(Ordering::Relaxed);
         totals.repeats += self.repeats.load(Ordering::Relaxed);
@@ -248,9 +262,9 @@ fn add(counter: &AtomicU64, more: u64) {
     counter.store(counter.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
 }
 
-fn bucket(duration: Duration) -> usize {
-    let above = |bound: &u64| duration > Duration::from_millis(*bound);
-    DURATION_BOUNDS_MS.iter().take_while(|bound| above(bound)).count()
+#[inline]
+fn bucket(bounds_ms: &[u64], micros: u64) -> usize {
+    bounds_ms.iter().take_while(|bound| micros > **bound * 1_000).count()
 }
 
 impl Default for Totals {
@@ -260,6 +274,8 @@ impl Default for Totals {
             reasons: [0; Reason::ALL.len()],
             durations: [0; BUCKETS],
             duration_us: 0,
+            latencies: [0; LATENCY_BUCKETS],
+            latency_us: 0,
             bytes_up: 0,
             bytes_down: 0,
             repeats: 0,
@@ -295,9 +311,10 @@ impl Totals {
     }
 
     fn numbers(&self) -> impl Iterator<Item = &u64> {
-        let Self { duration_us, bytes_up, bytes_down, repeats, broken, served, .. } = self;
-        let single = [duration_us, bytes_up, bytes_down, repeats, broken, served];
-        self.classes.iter().chain(&self.reasons).chain(&self.durations).chain(single).chain(&self.cache)
+        let Self { duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, .. } = self;
+        let single = [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served];
+        let buckets = self.durations.iter().chain(&self.latencies);
+        self.classes.iter().chain(&self.reasons).chain(buckets).chain(single).chain(&self.cache)
     }
 
     fn numbers_mut(&mut self) -> impl Iterator<Item = &mut u64> {
@@ -306,6 +323,8 @@ impl Totals {
             reasons,
             durations,
             duration_us,
+            latencies,
+            latency_us,
             bytes_up,
             bytes_down,
             repeats,
@@ -313,8 +332,8 @@ impl Totals {
             served,
             cache,
         } = self;
-        let single = [duration_us, bytes_up, bytes_down, repeats, broken, served];
-        classes.iter_mut().chain(reasons).chain(durations).chain(single).chain(cache)
+        let single = [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served];
+        classes.iter_mut().chain(reasons).chain(durations).chain(latencies).chain(single).chain(cache)
     }
 }
 
@@ -322,6 +341,10 @@ impl Totals {
 pub const DURATION_BOUNDS_MS: [u64; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000];
 /// One for each bound, and one for everything above.
 const BUCKETS: usize = DURATION_BOUNDS_MS.len() + 1;
+/// The upper bounds of the buckets of [`Totals::latencies`], in milliseconds.
+pub const LATENCY_BOUNDS_MS: [u64; 17] =
+    [1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 120_000, 300_000];
+const LATENCY_BUCKETS: usize = LATENCY_BOUNDS_MS.len() + 1;
 
 #[cfg(test)]
 mod tests;

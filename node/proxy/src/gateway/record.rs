@@ -58,8 +58,6 @@ pub(crate) struct RequestRecord {
     protocol: Protocol,
     started_at: Moment,
     accepted: Option<Moment>,
-    /// Known only if the request is logged or traced.
-    first_byte: Option<Moment>,
     /// The last decision, and the part of the snapshot that it is based on.
     decision: Option<(Rc<ActivePolicy>, DecisionSummary)>,
     traffic: Option<Traffic>,
@@ -125,6 +123,7 @@ impl RequestRecord {
             complete: false,
             served_here: false,
             cache: None,
+            head: None,
             total: std::time::Duration::ZERO,
         };
         let started_at = recorder.clock.now();
@@ -139,7 +138,6 @@ impl RequestRecord {
             protocol,
             started_at,
             accepted: None,
-            first_byte: None,
             decision: None,
             traffic: None,
             usage: None,
@@ -311,7 +309,7 @@ impl RequestRecord {
     /// Records the start of a response whose bytes the caller reports.
     #[inline]
     pub(crate) fn begin_response(&mut self, status: http::StatusCode) {
-        self.first_byte = self.head.as_ref().map(|_| self.recorder.clock.now());
+        self.outcome.head = Some(self.recorder.clock.now().since(self.started_at));
         // A refusal in the format of gRPC has status 200, so the status of the reason is kept.
         if self.outcome.reason.is_none() {
             self.outcome.status = Some(status.as_u16());
@@ -491,12 +489,11 @@ impl RequestRecord {
         if recorded.is_none() && summary.tenant.is_some() {
             return;
         }
-        let since = |moment: Option<Moment>| moment.map(|moment| moment.since(self.started_at));
         let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
         entry.regions[1] = self.region().map(|region| region.name.as_str());
         entry.decision = summary.label;
-        entry.accepted = since(self.accepted);
-        entry.first_byte = since(self.first_byte);
+        entry.accepted = self.accepted.map(|accepted| accepted.since(self.started_at));
+        entry.first_byte = outcome.head;
         // Without a tenant, there are no rules that allow the rest.
         if let Some((tenant, mask)) = recorded {
             entry.tenant = Some(tenant.id.as_str());

@@ -1,5 +1,7 @@
 //! Counters by tenant and worker.
 
+use std::time::Duration;
+
 use graticule_node_policy::policy::Tenant;
 use graticule_node_policy::policy::testing::{document, policy};
 use proptest::prelude::*;
@@ -21,6 +23,7 @@ fn outcome(status: u16, total_ms: u64) -> Outcome {
         complete: true,
         served_here: false,
         cache: None,
+        head: None,
         total: Duration::from_millis(total_ms),
     }
 }
@@ -70,11 +73,36 @@ fn requests_of_unknown_tenants_and_workers_are_not_counted_for_others() {
 
 #[test]
 fn duration_is_counted_in_first_bucket_that_fits() {
+    let bucket = |duration: Duration| bucket(&DURATION_BOUNDS_MS, duration.as_micros() as u64);
     assert_eq!(bucket(Duration::ZERO), 0);
     assert_eq!(bucket(Duration::from_millis(1)), 0);
     assert_eq!(bucket(Duration::from_micros(1_001)), 1);
     assert_eq!(bucket(Duration::from_secs(10)), BUCKETS - 2);
     assert_eq!(bucket(Duration::MAX), BUCKETS - 1);
+}
+
+#[test]
+fn open_websockets_and_streams_are_not_slow() {
+    let request_counters = RequestCounters::new(&policy(1, vec![tenant("a")]), 1);
+    for status in [101, 200] {
+        let head = Some(Duration::from_millis(2));
+        request_counters.count(FIRST, 0, &Outcome { head, served_here: true, ..outcome(status, 60_000) });
+    }
+    let totals = request_counters.totals(FIRST, Role::Edge);
+    assert_eq!((totals.latencies[1], totals.latency_us), (2, 4_000));
+    assert_eq!((totals.durations[1], totals.duration_us), (1, 60_002_000), "only the stream has a duration");
+    let counters = request_counters.of(FIRST).unwrap();
+    for judged in [counters.received_latencies().collect::<Vec<_>>(), counters.served_latencies().collect()] {
+        assert!(matches!(judged[..], [(1_875..=2_125, 2)]), "{judged:?}");
+    }
+}
+
+#[test]
+fn client_that_gives_up_has_waited_all_the_time() {
+    let request_counters = RequestCounters::new(&policy(1, vec![tenant("a")]), 1);
+    request_counters.count(FIRST, 0, &Outcome { status: None, ..outcome(200, 45_000) });
+    let minute = LATENCY_BOUNDS_MS.iter().position(|bound| *bound == 60_000).unwrap();
+    assert_eq!(request_counters.totals(FIRST, Role::Edge).latencies[minute], 1);
 }
 
 proptest! {

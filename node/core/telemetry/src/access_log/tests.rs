@@ -17,6 +17,7 @@ const OUTCOME: Outcome = Outcome {
     complete: false,
     served_here: false,
     cache: None,
+    head: None,
     total: Duration::from_micros(1_234_567),
 };
 

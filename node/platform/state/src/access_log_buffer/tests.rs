@@ -17,6 +17,7 @@ const OUTCOME: Outcome = Outcome {
     complete: true,
     served_here: false,
     cache: None,
+    head: None,
     total: Duration::ZERO,
 };
 
