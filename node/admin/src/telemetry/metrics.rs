@@ -29,6 +29,7 @@ mod certificates;
 mod history;
 mod issuers;
 mod plans;
+mod process;
 mod quotas;
 mod reloads;
 mod shared_pools;
@@ -120,9 +121,14 @@ impl Metrics {
         let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
         write_requests(tenants, &unknown_tenant, page);
         write_pools(snapshot, tenants, pools, page);
-        graticule_node_models::metrics::write(&self.sources.shared.models.meters, page);
+        graticule_node_models::metrics::write(
+            &self.sources.shared.models.meters,
+            &snapshot.policy,
+            tenants,
+            page,
+        );
         graticule_node_cache::metrics::write(&self.sources.shared.cache, page);
-        graticule_node_waf::metrics::write(&self.sources.shared.firewall, &snapshot.policy, page);
+        graticule_node_waf::metrics::write(&self.sources.shared.firewall, &snapshot.policy, tenants, page);
         plans::write(&snapshot.policy, tenants, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
         let now_s = self.sources.shared.time.now_s(&*self.sources.clock);
@@ -216,8 +222,7 @@ impl Metrics {
             "Log lines that were lost because the queue was full or standard error could not be written.",
             super::log_lines_lost() as f64,
         );
-        let cpu = self.sources.clock.cpu_time().as_secs_f64();
-        page.single("process_cpu_seconds_total", Kind::Counter, "Processor time, user and system.", cpu);
+        process::write(&*self.sources.clock, page);
     }
 
     /// Adds the counters of exported spans and of the access log.

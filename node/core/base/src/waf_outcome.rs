@@ -38,6 +38,19 @@ pub enum WafResult {
 }
 
 impl WafResult {
+    pub const ALL: [Self; 10] = [
+        Self::Passed,
+        Self::Blocked,
+        Self::Detected,
+        Self::Unreadable,
+        Self::TooLarge,
+        Self::Encoded,
+        Self::Streamed,
+        Self::Overloaded,
+        Self::Unavailable,
+        Self::EngineDown,
+    ];
+
     pub const fn label(self) -> &'static str {
         match self {
             Self::Passed => "passed",

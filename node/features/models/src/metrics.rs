@@ -1,39 +1,34 @@
 //! Metrics of the requests to the providers of models.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use graticule_node_telemetry::metrics::{Exposition, Kind};
+use graticule_node_policy::policy::{ModelTarget, Policy};
+use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
 
 use crate::{ModelMeter, ModelMeters};
 
-pub fn write(meters: &ModelMeters, page: &mut Exposition) {
-    let mut counter = |name, help, value: fn(&ModelMeter) -> f64| {
+/// Adds the metric families. Targets are written before their first request, so that `increase()` shows it.
+pub fn write(meters: &ModelMeters, policy: &Policy, series: &TenantSeries, page: &mut Exposition) {
+    let configured = configured(policy);
+    for (name, help, counter, unit) in COUNTERS {
         page.family(name, Kind::Counter, help);
+        let mut counts: BTreeMap<_, _> = configured.iter().map(|pair| (pair.clone(), 0)).collect();
         meters.for_each(|tenant, target, meter| {
+            counts.insert((tenant.to_owned(), target.clone()), counter(meter).load(Ordering::Relaxed));
+        });
+        for ((tenant, target), count) in &counts {
             page.sample(
                 &[("tenant", tenant), ("provider", target.provider.as_str()), ("model", &target.model)],
-                value(meter),
+                series.shown_since_start(tenant, *count) as f64 / unit,
             );
-        });
-    };
-    counter("graticule_model_requests_total", "Attempts at a model.", |meter| read(&meter.requests));
-    counter("graticule_model_failures_total", "Attempts at a model that failed.", |meter| {
-        read(&meter.failures)
-    });
-    counter("graticule_model_input_tokens_total", "Tokens of prompts.", |meter| read(&meter.input_tokens));
-    counter("graticule_model_cached_input_tokens_total", "Tokens of prompts that were cached.", |meter| {
-        read(&meter.cached_input_tokens)
-    });
-    counter("graticule_model_output_tokens_total", "Tokens of responses.", |meter| {
-        read(&meter.output_tokens)
-    });
-    counter("graticule_model_cost_total", "Cost of tokens.", |meter| read(&meter.cost) / 1e9);
+        }
+    }
 
-    let mut by_target = BTreeMap::new();
+    let empty = ([0; ModelMeter::FIRST_TOKEN_BOUNDS_MS.len() + 1], 0);
+    let mut by_target: BTreeMap<_, _> = configured.into_iter().map(|(_, target)| (target, empty)).collect();
     meters.for_each(|_, target, meter| {
-        let (counts, sum_us) =
-            by_target.entry(target.clone()).or_insert(([0; ModelMeter::FIRST_TOKEN_BOUNDS_MS.len() + 1], 0));
+        let (counts, sum_us) = by_target.entry(target.clone()).or_insert(empty);
         for (count, more) in counts.iter_mut().zip(&meter.first_token_counts) {
             *count += more.load(Ordering::Relaxed);
         }
@@ -50,6 +45,32 @@ pub fn write(meters: &ModelMeters, page: &mut Exposition) {
     }
 }
 
-fn read(counter: &AtomicU64) -> f64 {
-    counter.load(Ordering::Relaxed) as f64
+/// Returns the first pairs of a tenant and one of its targets. If there are more, their targets also get the shared label.
+fn configured(policy: &Policy) -> BTreeSet<(String, ModelTarget)> {
+    let mut all = policy.tenants.iter().flat_map(|tenant| {
+        let aliases = tenant.models.iter().flat_map(|models| models.values());
+        aliases.flat_map(|alias| &alias.targets).map(|target| (tenant.id.as_str(), target))
+    });
+    let mut pairs: BTreeSet<_> = all.by_ref().take(CONFIGURED_MAX).collect();
+    pairs.extend(all.take(CONFIGURED_MAX).map(|(_, target)| (TenantSeries::OTHER, target)));
+    pairs.into_iter().map(|(tenant, target)| (tenant.to_owned(), target.clone())).collect()
 }
+
+/// The name of a counter, its help text, the function that selects it, and the count that is shown as 1.
+type Row = (&'static str, &'static str, fn(&ModelMeter) -> &AtomicU64, f64);
+
+const COUNTERS: [Row; 6] = [
+    ("graticule_model_requests_total", "Attempts at a model.", |meter| &meter.requests, 1.0),
+    ("graticule_model_failures_total", "Attempts at a model that failed.", |meter| &meter.failures, 1.0),
+    ("graticule_model_input_tokens_total", "Tokens of prompts.", |meter| &meter.input_tokens, 1.0),
+    (
+        "graticule_model_cached_input_tokens_total",
+        "Tokens of prompts that were cached.",
+        |meter| &meter.cached_input_tokens,
+        1.0,
+    ),
+    ("graticule_model_output_tokens_total", "Tokens of responses.", |meter| &meter.output_tokens, 1.0),
+    ("graticule_model_cost_total", "Cost of tokens.", |meter| &meter.cost, 1e9),
+];
+/// The number of pairs of a tenant and a target that have series without requests.
+const CONFIGURED_MAX: usize = 1_000;

@@ -1,21 +1,34 @@
 //! The metrics of the web application firewall.
 
+use std::collections::BTreeSet;
+
+use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_policy::policy::Policy;
 use graticule_node_telemetry::metrics::{Exposition, Kind, TenantSeries};
 use graticule_node_waf_core::Health;
 
 use crate::Firewall;
 
-pub fn write(firewall: &Firewall, policy: &Policy, page: &mut Exposition) {
-    let tally = firewall.tally(policy);
+/// Adds the metric families. Results are written before their first request, so that `increase()` shows it.
+pub fn write(firewall: &Firewall, policy: &Policy, series: &TenantSeries, page: &mut Exposition) {
+    let mut tally = firewall.tally(policy);
+    let (labels_max, _) = series.label_capacity();
+    let protected =
+        policy.tenants.iter().filter(|tenant| tenant.gate.as_ref().is_some_and(|gate| gate.has_waf()));
+    for tenant in protected.take(labels_max) {
+        tally.tenants.entry(tenant.id.clone()).or_default();
+    }
+    let results = BTreeSet::from(WafResult::ALL.map(WafResult::label));
     let tenants = || {
         let own = tally.tenants.iter().map(|(tenant, counts)| (tenant.as_str(), counts));
         own.chain([(TenantSeries::OTHER, &tally.others)])
     };
     page.family("graticule_waf_requests_total", Kind::Counter, "Requests by the result of the firewall.");
-    for (tenant, counts) in tenants() {
-        for (result, count) in &counts.results {
-            page.sample(&[("tenant", tenant), ("result", result)], *count as f64);
+    let is_used = !tally.tenants.is_empty() || !tally.others.results.is_empty();
+    for (tenant, counts) in is_used.then(tenants).into_iter().flatten() {
+        for result in &results {
+            let count = series.shown_since_start(tenant, counts.results.get(result).copied().unwrap_or(0));
+            page.sample(&[("tenant", tenant), ("result", result)], count as f64);
         }
     }
     page.family("graticule_waf_rule_matches_total", Kind::Counter, "Requests that a rule has matched.");
@@ -25,8 +38,9 @@ pub fn write(firewall: &Firewall, policy: &Policy, page: &mut Exposition) {
         }
     }
     page.family("graticule_waf_engine_seconds_total", Kind::Counter, "Time that inspections have taken.");
-    for (tenant, counts) in tenants().filter(|(_, counts)| !counts.engine_time.is_zero()) {
-        page.sample(&[("tenant", tenant)], counts.engine_time.as_secs_f64());
+    for (tenant, counts) in is_used.then(tenants).into_iter().flatten() {
+        let micros = series.shown_since_start(tenant, counts.engine_time.as_micros() as u64);
+        page.sample(&[("tenant", tenant)], micros as f64 / 1e6);
     }
     page.family("graticule_waf_engine_up", Kind::Gauge, "Whether an engine has passed its last probe.");
     for engine in firewall.engines() {

@@ -28,6 +28,7 @@ mod datagrams;
 mod disk;
 mod names;
 mod net;
+mod process;
 mod random;
 mod supervisor;
 mod write_timeout;
@@ -35,6 +36,7 @@ mod write_timeout;
 pub use aliases::follow_aliases;
 pub use datagrams::{Datagram, DatagramSocket};
 pub use net::InheritedSockets;
+pub use process::ProcessUsage;
 pub use supervisor::{Supervisor, SupervisorNotification};
 pub use write_timeout::WriteTimeoutStream;
 
@@ -164,6 +166,11 @@ pub trait Clock: Debug + Send + Sync {
     /// Returns the CPU time that the calling thread has used; zero in worlds without threads.
     fn thread_cpu_time(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Returns what this process uses besides CPU time; nothing in worlds without processes. It may read files.
+    fn process_usage(&self) -> ProcessUsage {
+        ProcessUsage::default()
     }
 }
 

@@ -26,8 +26,8 @@ pub(super) fn write(
         .filter(|(_, tenant)| tenants.label(&tenant.id) == tenant.id.as_str());
     let limiters = labelled.flat_map(|(at, _)| snapshot.budgets.of(TenantIndex(at)));
     let limiters: Vec<_> = limiters.map(AsRef::as_ref).collect();
-    write_requests(&limiters, page);
-    write_tokens(&limiters, page);
+    write_requests(&limiters, tenants, page);
+    write_tokens(&limiters, tenants, page);
     write_shares(&limiters, page);
     write_leases(leases, page);
 }
@@ -41,20 +41,20 @@ fn write_enforcement(all: &[Arc<Limiter>], page: &mut Exposition) {
     page.samples("enforcement", Enforcement::ALL.map(|how| (how.label(), count(how))));
 }
 
-fn write_requests(limiters: &[&Limiter], page: &mut Exposition) {
+fn write_requests(limiters: &[&Limiter], tenants: &TenantSeries, page: &mut Exposition) {
     let help = "Requests that a budget has counted, by result.";
     page.family("graticule_budget_requests_total", Kind::Counter, help);
     for Limiter { key, budget, meter, .. } in limiters {
         for (result, count) in [("admitted", meter.admitted()), ("exceeded", meter.exceeded())] {
             page.sample(
                 &[("tenant", key.tenant()), ("budget", &budget.name), ("result", result)],
-                count as f64,
+                tenants.shown_since_start(key.tenant(), count) as f64,
             );
         }
     }
 }
 
-fn write_tokens(limiters: &[&Limiter], page: &mut Exposition) {
+fn write_tokens(limiters: &[&Limiter], tenants: &TenantSeries, page: &mut Exposition) {
     if !limiters.iter().any(|limiter| limiter.budget.is_for_models()) {
         return;
     }
@@ -65,7 +65,7 @@ fn write_tokens(limiters: &[&Limiter], page: &mut Exposition) {
         for (result, count) in [("admitted", tokens.used()), ("exceeded", tokens.exceeded())] {
             page.sample(
                 &[("tenant", key.tenant()), ("budget", &budget.name), ("result", result)],
-                count as f64,
+                tenants.shown_since_start(key.tenant(), count) as f64,
             );
         }
     }
@@ -123,7 +123,6 @@ mod tests {
         let mut tenants = TenantSeries::new(labels_max);
         let leases = LeaseControl::default();
         let mut page = Exposition::default();
-        // Only tenants with requests get a label.
         let counters = RequestCounters::new(&snapshot.policy, 1);
         let acme = Some(TenantIndex(0));
         counters.count(acme, 0, &Outcome::refused(Role::Edge, Reason::Draining));

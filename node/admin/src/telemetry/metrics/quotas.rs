@@ -39,7 +39,10 @@ pub(super) fn write(
         for (result, count) in
             [("admitted", tallies.common.admitted()), ("exceeded", tallies.common.exceeded())]
         {
-            page.sample(&[*tenant, *budget, ("result", result)], count as f64);
+            page.sample(
+                &[*tenant, *budget, ("result", result)],
+                tenants.shown_since_start(tenant.1, count) as f64,
+            );
         }
     }
     let help = "The used part of a quota that this node has served lately; of the fullest consumer if each has its own.";

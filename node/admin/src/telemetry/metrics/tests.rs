@@ -167,6 +167,17 @@ impl Clock for ManualClock {
 }
 
 #[test]
+fn process_metrics_exist_only_in_a_world_with_a_process() {
+    run(async {
+        let real = samples(&metrics(1).await.now().text());
+        let simulated = samples(&metrics_at(1, Arc::new(ManualClock::default())).await.now().text());
+        for name in ["process_start_time_seconds", "process_resident_memory_bytes", "process_open_fds"] {
+            assert!(real[name] > 0.0 && !simulated.contains_key(name), "{name}");
+        }
+    });
+}
+
+#[test]
 fn no_counter_falls_when_a_tenant_loses_its_label() {
     run(async {
         let hands = Arc::new(ManualClock::default());

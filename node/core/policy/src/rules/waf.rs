@@ -179,6 +179,11 @@ impl Gate {
                 && (self.ask(routes).is_some() || self.firewalls(routes).next().is_some())
     }
 
+    /// Returns whether any route has a firewall.
+    pub fn has_waf(&self) -> bool {
+        self.all_routes().any(|route| route.waf.is_some())
+    }
+
     /// Returns whether no request of the tenant is served without an engine.
     pub fn always_needs_waf_engine(&self) -> bool {
         self.all_routes().all(|route| blocking(route).is_some_and(|waf| !waf.fails_open))

@@ -48,7 +48,7 @@ pub fn write_pools(
     backends(&pools, page);
     gauges(&pools, page);
     refusals(&pools, tenants, counters, page);
-    retries(&saved, counters, page);
+    retries(&saved, tenants, counters, page);
 }
 
 fn gauges(pools: &PoolSums<'_>, page: &mut Exposition) {
@@ -69,17 +69,22 @@ fn refusals(pools: &PoolSums<'_>, tenants: &TenantSeries, counters: &PoolCounter
         counters.refusals.reported().map(|((tenant, pool), [count])| ((tenant.as_str(), pool), *count)),
     );
     for ((tenant, pool), count) in refusals {
-        page.sample(&[("tenant", tenant), ("pool", pool)], count as f64);
+        page.sample(&[("tenant", tenant), ("pool", pool)], tenants.shown(tenant, count) as f64);
     }
 }
 
-fn retries(saved: &BTreeMap<&str, u64>, counters: &PoolCounters, page: &mut Exposition) {
+fn retries(
+    saved: &BTreeMap<&str, u64>,
+    tenants: &TenantSeries,
+    counters: &PoolCounters,
+    page: &mut Exposition,
+) {
     let mut retries: BTreeMap<_, _> = saved.keys().map(|tenant| (*tenant, [0; 2])).collect();
     retries.extend(counters.retries.reported().map(|(tenant, counts)| (tenant.as_str(), *counts)));
     for (at, (name, help)) in RETRIES.into_iter().enumerate() {
         page.family(name, Kind::Counter, help);
         for (tenant, counts) in &retries {
-            page.sample(&[("tenant", tenant)], counts[at] as f64);
+            page.sample(&[("tenant", tenant)], tenants.shown(tenant, counts[at]) as f64);
         }
     }
     page.family("graticule_retries_saved", Kind::Gauge, "Retries that the budget currently permits.");

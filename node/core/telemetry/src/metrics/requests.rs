@@ -3,7 +3,7 @@
 use graticule_node_base::Reason;
 use graticule_node_base::cache_outcome::CacheResult;
 use graticule_node_base::outcome::{Class, Role};
-use graticule_node_routing::request_counters::{DURATION_BOUNDS_MS, Totals};
+use graticule_node_routing::request_counters::{DURATION_BOUNDS_MS, LATENCY_BOUNDS_MS, Totals};
 
 use super::{ByRole, Exposition, Kind, TenantSeries};
 
@@ -14,6 +14,8 @@ type Row = (&'static str, &'static str, fn(&Totals) -> u64);
 type FamilyRow = (&'static str, Kind, &'static str, fn(&Series<'_>, &mut Exposition));
 
 /// Adds the metric families of requests. `unknown_tenant` counts those without a known tenant.
+///
+/// Counters that are zero are written too: `increase()` misses the value with which a series begins.
 pub fn write_requests(tenants: &TenantSeries, unknown_tenant: &ByRole, page: &mut Exposition) {
     let all = tenants.series().chain([(TenantSeries::UNKNOWN, unknown_tenant)]);
     let series: Vec<_> = all.flat_map(|(tenant, totals)| Series::by_role(tenant, totals)).collect();
@@ -38,33 +40,30 @@ struct Series<'s> {
 }
 
 impl<'s> Series<'s> {
-    /// Returns the series of a tenant. A role that it never had has none.
+    /// Returns the series of a tenant.
     fn by_role(tenant: &'s str, totals: &'s ByRole) -> impl Iterator<Item = Self> {
-        let roles = Role::ALL.into_iter().zip(totals.iter()).filter(|(_, totals)| totals.requests() > 0);
+        let roles = Role::ALL.into_iter().zip(totals.iter());
         roles.map(move |(role, totals)| Self { labels: [("tenant", tenant), ("role", role.label())], totals })
     }
 }
 
 fn write_classes(series: &Series<'_>, page: &mut Exposition) {
     let [tenant, role] = series.labels;
-    for (class, count) in Class::ALL.into_iter().zip(series.totals.classes).filter(|(_, count)| *count > 0) {
+    for (class, count) in Class::ALL.into_iter().zip(series.totals.classes) {
         page.sample(&[tenant, role, ("class", class.label())], count as f64);
     }
 }
 
 fn write_reasons(series: &Series<'_>, page: &mut Exposition) {
     let [tenant, role] = series.labels;
-    for (reason, count) in Reason::ALL.into_iter().zip(series.totals.reasons).filter(|(_, count)| *count > 0)
-    {
+    for (reason, count) in Reason::ALL.into_iter().zip(series.totals.reasons) {
         page.sample(&[tenant, role, ("reason", reason.row().label)], count as f64);
     }
 }
 
 fn write_cache_results(series: &Series<'_>, page: &mut Exposition) {
     let [tenant, role] = series.labels;
-    for (result, count) in
-        CacheResult::ALL.into_iter().zip(series.totals.cache).filter(|(_, count)| *count > 0)
-    {
+    for (result, count) in CacheResult::ALL.into_iter().zip(series.totals.cache) {
         page.sample(&[tenant, role, ("result", result.label())], count as f64);
     }
 }
@@ -73,7 +72,11 @@ fn write_durations(series: &Series<'_>, page: &mut Exposition) {
     page.histogram(&series.labels, &DURATION_BOUNDS_MS, &series.totals.durations, series.totals.duration_us);
 }
 
-const FAMILIES: [FamilyRow; 4] = [
+fn write_latencies(series: &Series<'_>, page: &mut Exposition) {
+    page.histogram(&series.labels, &LATENCY_BOUNDS_MS, &series.totals.latencies, series.totals.latency_us);
+}
+
+const FAMILIES: [FamilyRow; 5] = [
     (
         "graticule_requests_total",
         Kind::Counter,
@@ -89,8 +92,14 @@ const FAMILIES: [FamilyRow; 4] = [
     (
         "graticule_request_duration_seconds",
         Kind::Histogram,
-        "Time from a request's head to the end of its response.",
+        "Time from a request's head to the end of its response, or until an upgrade or a TCP connection is established.",
         write_durations,
+    ),
+    (
+        "graticule_response_head_seconds",
+        Kind::Histogram,
+        "Time from a request's head to the head of its response, or until the client gave up.",
+        write_latencies,
     ),
     (
         "graticule_cache_requests_total",
@@ -118,15 +127,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_roles_and_classes_with_requests_have_series() {
+    fn every_series_exists_before_its_first_request() {
+        let text = |unknown: &ByRole| {
+            let mut page = Exposition::default();
+            write_requests(&TenantSeries::new(1), unknown, &mut page);
+            page.text()
+        };
         let mut unknown = ByRole::default();
-        unknown[Role::Serving as usize].classes[Class::ClientError as usize] = 2;
-        let mut page = Exposition::default();
-        write_requests(&TenantSeries::new(1), &unknown, &mut page);
-        let text = page.text();
-        let counted: Vec<_> =
-            text.lines().filter(|line| line.starts_with("graticule_requests_total")).collect();
-        assert_eq!(counted, [r#"graticule_requests_total{tenant="(none)",role="serving",class="4xx"} 2"#]);
-        assert!(!text.contains("edge") && !text.contains(TenantSeries::OTHER), "{text}");
+        let before = text(&unknown);
+        let totals = &mut unknown[Role::Serving as usize];
+        totals.classes[Class::ServerError as usize] = 2;
+        totals.reasons[Reason::Overloaded as usize] = 2;
+        totals.cache[CacheResult::Miss as usize] = 2;
+        let after = text(&unknown);
+        let changed: Vec<_> = after.lines().filter(|line| line.ends_with("} 2")).collect();
+        assert_eq!(changed.len(), 3, "{after}");
+        for line in changed {
+            assert!(before.contains(&line.replace("} 2", "} 0\n")), "{line}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Limits the number of tenant labels: the busiest tenants have their own label, and all others share
 //! one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_node_base::outcome::Role;
@@ -17,14 +17,27 @@ pub type ByRole = [Totals; Role::ALL.len()];
 #[derive(Debug)]
 pub struct TenantSeries {
     labels_max: usize,
-    /// The counters of each tenant at the last collection. Tenants without requests are left out.
+    /// The counters of each tenant at the last collection. Tenants that cannot get a label are left out.
     seen: BTreeMap<TenantId, ByRole>,
     /// The tenants with their own label.
     labelled: BTreeMap<TenantId, ByRole>,
+    /// The labels that are so new that their counters are still shown as zero.
+    held: BTreeMap<String, Hold>,
+    /// What is shown for them.
+    zeros: ByRole,
     rest: ByRole,
     /// Requests of each tenant since the last review.
     recent: BTreeMap<TenantId, u64>,
     reviewed: Option<Moment>,
+}
+
+/// `increase()` misses the value with which a series begins. So a label that appears together with requests shows
+/// zeros for [`HOLD_TIME`].
+#[derive(Debug)]
+struct Hold {
+    since: Moment,
+    /// Whether these are the first requests of the tenant at this node.
+    is_first: bool,
 }
 
 impl TenantSeries {
@@ -39,6 +52,8 @@ impl TenantSeries {
             labels_max,
             seen: BTreeMap::new(),
             labelled: BTreeMap::new(),
+            held: BTreeMap::new(),
+            zeros: ByRole::default(),
             rest: ByRole::default(),
             recent: BTreeMap::new(),
             reviewed: None,
@@ -46,8 +61,11 @@ impl TenantSeries {
     }
 
     /// Collects the current counters of all tenants. Tenants that have been removed lose their label.
+    /// Those without requests have one only while there are labels for all.
     pub fn collect(&mut self, totals: impl Iterator<Item = (TenantId, ByRole)>, now: Moment) {
-        let totals: Vec<_> = totals.filter(|(_, totals)| totals.iter().any(|t| t.requests() > 0)).collect();
+        let totals = self.candidates(totals);
+        let known: BTreeSet<_> = self.labelled.keys().cloned().collect();
+        let is_first_collection = self.reviewed.is_none();
         for (id, totals) in &totals {
             let before = self.seen.get(id).map_or(0, requests);
             let more = requests(totals).checked_sub(before).unwrap_or_else(|| requests(totals));
@@ -57,9 +75,15 @@ impl TenantSeries {
         self.labelled.retain(|id, _| is_here(id));
         self.recent.retain(|id, _| is_here(id));
         self.relabel(now);
+        self.held.retain(|_, hold| now.since(hold.since) < HOLD_TIME);
         let before = std::mem::take(&mut self.seen);
         for (id, totals) in totals {
             let before = before.get(&id).copied().unwrap_or_default();
+            let is_new = !is_first_collection && self.labelled.contains_key(&id) && !known.contains(&id);
+            if is_new && totals != before {
+                self.held
+                    .insert(id.as_str().to_owned(), Hold { since: now, is_first: requests(&before) == 0 });
+            }
             let into = self.labelled.get_mut(&id).unwrap_or(&mut self.rest);
             for ((now, before), into) in totals.iter().zip(&before).zip(into) {
                 now.accumulate(before, into);
@@ -68,9 +92,30 @@ impl TenantSeries {
         }
     }
 
+    /// Returns all tenants if there are labels for all, and otherwise those with requests.
+    fn candidates(&self, mut totals: impl Iterator<Item = (TenantId, ByRole)>) -> Vec<(TenantId, ByRole)> {
+        let first: Vec<_> = totals.by_ref().take(self.labels_max.saturating_add(1)).collect();
+        if first.len() <= self.labels_max {
+            return first;
+        }
+        first.into_iter().chain(totals).filter(|(_, totals)| requests(totals) > 0).collect()
+    }
+
+    /// Returns what to show of a `count` that was made under this label.
+    pub fn shown(&self, label: &str, count: u64) -> u64 {
+        if self.held.contains_key(label) { 0 } else { count }
+    }
+
+    /// Returns what to show of a tenant's `count` since the start of the node.
+    pub fn shown_since_start(&self, tenant: &str, count: u64) -> u64 {
+        if self.held.get(tenant).is_some_and(|hold| hold.is_first) { 0 } else { count }
+    }
+
     /// Returns all labels with their counters. The shared label is last.
     pub fn series(&self) -> impl Iterator<Item = (&str, &ByRole)> {
-        let own = self.labelled.iter().map(|(id, totals)| (id.as_str(), totals));
+        let own = self.labelled.iter().map(|(id, totals)| {
+            (id.as_str(), if self.held.contains_key(id.as_str()) { &self.zeros } else { totals })
+        });
         own.chain([(Self::OTHER, &self.rest)])
     }
 
@@ -113,6 +158,8 @@ fn requests(totals: &ByRole) -> u64 {
 
 /// The interval at which labels are reassigned to the busiest tenants.
 const REVIEW_INTERVAL: Duration = Duration::from_hours(1);
+/// Longer than the usual interval between scrapes, because others may collect metrics too.
+const HOLD_TIME: Duration = Duration::from_secs(20);
 
 #[cfg(test)]
 mod tests {
@@ -150,9 +197,11 @@ mod tests {
         let mut series = TenantSeries::new(1);
         collect(&mut series, 0, &[("a", 5), ("b", 1)]);
         collect(&mut series, 10, &[("a", 6), ("b", 50)]);
-        let seen = collect(&mut series, 3_600, &[("a", 6), ("b", 70)]);
+        collect(&mut series, 3_600, &[("a", 6), ("b", 70)]);
+        assert_eq!((series.shown("b", 1), series.shown_since_start("b", 1)), (0, 1));
+        let seen = collect(&mut series, 3_620, &[("a", 6), ("b", 70)]);
         assert_eq!(seen, labels(&[("b", 20), ("(other)", 50)]), "what b had before stays with the rest");
-        let seen = collect(&mut series, 3_601, &[("a", 9), ("b", 71)]);
+        let seen = collect(&mut series, 3_621, &[("a", 9), ("b", 71)]);
         assert_eq!(seen, labels(&[("b", 21), ("(other)", 53)]));
     }
 
@@ -160,8 +209,37 @@ mod tests {
     fn removed_tenant_frees_its_label_and_may_restart_at_zero() {
         let mut series = TenantSeries::new(1);
         collect(&mut series, 0, &[("a", 5)]);
-        assert_eq!(collect(&mut series, 1, &[("b", 2)]), labels(&[("b", 2), ("(other)", 0)]));
-        assert_eq!(collect(&mut series, 2, &[("a", 3), ("b", 2)]), labels(&[("b", 2), ("(other)", 3)]));
+        collect(&mut series, 1, &[("b", 2)]);
+        assert_eq!(collect(&mut series, 21, &[("b", 2)]), labels(&[("b", 2), ("(other)", 0)]));
+        assert_eq!(collect(&mut series, 22, &[("a", 3), ("b", 2)]), labels(&[("b", 2), ("(other)", 3)]));
+    }
+
+    #[test]
+    fn idle_tenants_have_labels_only_while_there_are_enough_for_all() {
+        let mut series = TenantSeries::new(2);
+        assert_eq!(
+            collect(&mut series, 0, &[("a", 0), ("b", 0)]),
+            labels(&[("a", 0), ("b", 0), ("(other)", 0)])
+        );
+        assert_eq!(
+            collect(&mut series, 1, &[("a", 7), ("b", 0)]),
+            labels(&[("a", 7), ("b", 0), ("(other)", 0)])
+        );
+        assert_eq!(
+            collect(&mut series, 2, &[("a", 7), ("b", 0), ("c", 0)]),
+            labels(&[("a", 7), ("(other)", 0)])
+        );
+    }
+
+    #[test]
+    fn label_that_appears_with_requests_begins_at_zero() {
+        let mut series = TenantSeries::new(1);
+        collect(&mut series, 0, &[("a", 0), ("b", 0)]);
+        for (now_s, shown) in [(15, 0), (30, 0), (45, 9)] {
+            let seen = collect(&mut series, now_s, &[("a", 0), ("b", 9)]);
+            assert_eq!(seen, labels(&[("b", shown), ("(other)", 0)]));
+            assert_eq!((series.shown("b", 9), series.shown_since_start("b", 9)), (shown, shown));
+        }
     }
 
     proptest! {
@@ -175,7 +253,8 @@ mod tests {
             for (at, more) in rounds.iter().enumerate() {
                 counts.iter_mut().zip(more).for_each(|(count, more)| *count += more);
                 let named: Vec<_> = ["a", "b", "c", "d", "e", "f"].into_iter().zip(counts).collect();
-                let seen = collect(&mut series, at as u64 * 60, &named);
+                collect(&mut series, at as u64 * 60, &named);
+                let seen = collect(&mut series, at as u64 * 60 + HOLD_TIME.as_secs(), &named);
                 prop_assert!(seen.len() <= 4);
                 // Within the first hour no label is taken away.
                 prop_assert_eq!(seen.iter().map(|(_, count)| count).sum::<u64>(), counts.iter().sum::<u64>());

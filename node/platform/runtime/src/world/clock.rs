@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use graticule_node_shared::Moment;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
-use super::Clock;
+use super::{Clock, ProcessUsage};
 
 /// `CLOCK_BOOTTIME`, the wall clock, and the CPU time of the process and of the calling thread.
 #[derive(Debug)]
@@ -29,6 +29,10 @@ impl Clock for SystemClock {
 
     fn thread_cpu_time(&self) -> Duration {
         duration(clock_gettime(ClockId::ThreadCPUTime))
+    }
+
+    fn process_usage(&self) -> ProcessUsage {
+        ProcessUsage::measure(self)
     }
 }
 
