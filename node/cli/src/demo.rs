@@ -20,11 +20,13 @@ mod fleet;
 mod incidents;
 mod models;
 mod plan;
+mod repairs;
 mod samples;
 mod show;
 mod traffic;
+mod websocket;
 
-use incidents::{Incident, Incidents};
+use incidents::Incident;
 
 /// Run a fleet of three regions on this machine, with backends and tenants, until Ctrl-C.
 #[derive(Debug, clap::Args)]
@@ -41,10 +43,10 @@ pub(super) struct DemoOptions {
     /// First of the consecutive ports to use; without it, free ports are chosen
     #[arg(long, value_name = "BASE", value_parser = clap::value_parser!(u16).range(1024..=60_000))]
     pub(super) port: Option<u16>,
-    /// Send steady requests for every tenant to every region
+    /// Send steady requests for every tenant to every region, also over WebSocket
     #[arg(long)]
     traffic: bool,
-    /// Stage incidents, to find them with the console; implies --traffic
+    /// Stage incidents, to find them with the console or alerts; deleting the printed file of one ends it; implies --traffic
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     incident: Vec<Incident>,
     /// Print one line of JSON when ready, and nothing else
@@ -103,7 +105,7 @@ async fn demo(options: &DemoOptions) -> Result<(), Failure> {
 /// Starts the fleet, describes it, and keeps it running for the given time.
 async fn run_fleet(options: &DemoOptions) -> Result<(), Failure> {
     let fleet = fleet::Fleet::start(options).await;
-    let fleet = fleet.map_err(|error| Failure::with_cause("cannot start the fleet", error))?;
+    let mut fleet = fleet.map_err(|error| Failure::with_cause("cannot start the fleet", error))?;
     if options.json {
         print(show::ready_line(&fleet)?);
     } else {
@@ -111,11 +113,10 @@ async fn run_fleet(options: &DemoOptions) -> Result<(), Failure> {
         samples::show(&fleet).await?;
         print(show::suggestions(&fleet));
     }
-    let incidents = Incidents(&options.incident);
-    let _clients =
-        (options.traffic || !options.incident.is_empty()).then(|| traffic::start(&fleet.nodes, incidents));
+    let _clients = (options.traffic || !options.incident.is_empty())
+        .then(|| traffic::start(&fleet.nodes, &fleet.incidents));
     tokio::select! {
-        Err(error) = incidents.disturb(&fleet.backends) => Err(Failure::with_cause("cannot stage the incident", error)),
+        Err(error) = repairs::stage_and_repair(&mut fleet) => Err(Failure::with_cause("cannot stage the incident", error)),
         () = tokio::time::sleep(options.for_time.unwrap_or(Duration::MAX)) => Ok(()),
     }
 }

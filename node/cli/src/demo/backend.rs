@@ -24,7 +24,7 @@ use tokio::process::ChildStdout;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
-use super::models;
+use super::{models, websocket};
 
 /// A running backend.
 #[derive(Debug)]
@@ -35,10 +35,11 @@ pub(super) struct Backend {
 }
 
 impl Backend {
-    /// Starts a backend and waits until it listens.
-    pub(super) async fn start(region: &'static str) -> io::Result<Self> {
+    /// Starts a backend on `port`, or on any if that is 0, and waits until it listens.
+    pub(super) async fn start(region: &'static str, port: u16) -> io::Result<Self> {
+        let listen = format!("127.0.0.1:{port}");
         let mut command = this_program()?;
-        command.args(["demo-backend", "--region", region, "--listen", "127.0.0.1:0"]).stdout(Stdio::piped());
+        command.args(["demo-backend", "--region", region, "--listen", &listen]).stdout(Stdio::piped());
         let mut process = Process::spawn(&mut command)?;
         let output = process.0.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let mut line = String::new();
@@ -90,6 +91,7 @@ pub(super) async fn run(listener: TcpListener, region: &str) -> io::Result<()> {
             let served = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .serve_connection(TokioIo::new(stream), service)
+                .with_upgrades()
                 .await;
             if let Err(error) = served {
                 tracing::debug!(%error, "backend connection failed");
@@ -103,6 +105,9 @@ async fn answer(
     backend: SocketAddr,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
+    if let Some(key) = websocket::key(&request) {
+        return Ok(websocket::accept(request, &key));
+    }
     let (parts, body) = request.into_parts();
     if let Some(path) = parts.uri.path().strip_prefix(models::PROVIDER_PREFIX) {
         return Ok(models::answer(region, &parts.method, path, body).await);

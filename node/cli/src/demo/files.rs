@@ -20,7 +20,7 @@ use super::plan::{PLANS, REGIONS, SHARED_POOL, TENANTS, Tenant, ZONE};
 pub(super) fn write_documents(
     directory: &Path,
     backends: &[Backend],
-    incidents: Incidents<'_>,
+    incidents: &Incidents,
 ) -> io::Result<()> {
     let tenants = directory.join("documents/tenants");
     fs::create_dir_all(&tenants)?;
@@ -70,8 +70,8 @@ pub(super) fn write_history(directory: &Path, nodes: &[Node]) -> io::Result<Stri
     Ok(format!("[history]\nroot = [\"{}\"]\n", key.public()))
 }
 
-/// Writes a certificate for each tenant's host to `clients`, and their authority to `clients.pem`.
-pub(super) fn write_certificates(directory: &Path, incidents: Incidents<'_>) -> io::Result<()> {
+/// Writes a certificate for each tenant's host to `clients`, and their authority to `clients.pem`. Returns the authority.
+pub(super) fn write_certificates(directory: &Path, incidents: &Incidents) -> io::Result<HostAuthority> {
     let authority = HostAuthority::new("graticule demo")?;
     fs::write(directory.join("clients.pem"), authority.certificate())?;
     fs::create_dir_all(directory.join("clients"))?;
@@ -79,7 +79,8 @@ pub(super) fn write_certificates(directory: &Path, incidents: Incidents<'_>) -> 
         let expires =
             incidents.validity_of(tenant.id).map(|validity| World::system().clock.wall() + validity);
         authority.issue_until(tenant.host, &directory.join("clients").join(tenant.id), expires)
-    })
+    })?;
+    Ok(authority)
 }
 
 fn tenant_document(tenant: &Tenant, backends: &[Backend]) -> String {

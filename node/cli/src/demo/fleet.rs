@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use graticule_local_fleet::wan::Relays;
 use graticule_local_fleet::{self as local_fleet, Node, Settings, link_between};
+use graticule_node_tls::identity::ca::HostAuthority;
 use tempfile::TempDir;
 
 use super::DemoOptions;
 use super::backend::{Backend, this_program};
 use super::files::{MESH, SIGNER_KEY, write_certificates, write_documents, write_history};
 use super::incidents::Incidents;
-use super::plan::{self, REGIONS};
+use super::plan::{self, REGIONS, TENANTS};
 
 /// A running fleet. Dropping it ends every process and removes every file.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(super) struct Fleet {
     pub(super) nodes: Vec<Node>,
     pub(super) backends: Vec<Backend>,
     pub(super) name_server: SocketAddr,
+    pub(super) incidents: Incidents,
+    host_authority: HostAuthority,
     _network: Relays,
     directory: TempDir,
 }
@@ -31,11 +34,11 @@ impl Fleet {
         let directory = tempfile::Builder::new().prefix("graticule-demo-").tempdir()?;
         let mut backends = Vec::new();
         for region in REGIONS.iter().flat_map(|region| [region.name; BACKENDS_PER_REGION]) {
-            backends.push(Backend::start(region).await?);
+            backends.push(Backend::start(region, 0).await?);
         }
-        let incidents = Incidents(&options.incident);
-        write_documents(directory.path(), &backends, incidents)?;
-        write_certificates(directory.path(), incidents)?;
+        let incidents = Incidents::new(&options.incident, &directory.path().join("incidents"))?;
+        write_documents(directory.path(), &backends, &incidents)?;
+        let host_authority = write_certificates(directory.path(), &incidents)?;
         let mut nodes = plan::nodes(directory.path(), options.nodes_per_region, options.port)?;
         let name_server = plan::add_name_server(&mut nodes, options.port)?;
         let history = write_history(directory.path(), &nodes)?;
@@ -51,7 +54,14 @@ impl Fleet {
             node.start(this_program()?.args(node.arguments()))?;
         }
         local_fleet::until_connected(nodes.iter(), READY_DEADLINE).await?;
-        Ok(Self { nodes, backends, name_server, _network: network, directory })
+        Ok(Self { nodes, backends, name_server, incidents, host_authority, _network: network, directory })
+    }
+
+    /// Replaces the certificates that expire with ones that do not.
+    pub(super) fn renew_certificates(&self) -> io::Result<()> {
+        let mut expiring = TENANTS.iter().filter(|tenant| self.incidents.validity_of(tenant.id).is_some());
+        let clients = self.directory.path().join("clients");
+        expiring.try_for_each(|tenant| self.host_authority.issue(tenant.host, &clients.join(tenant.id)))
     }
 
     /// Returns the first node of a region.

@@ -1,18 +1,20 @@
-//! Incidents that the demo can stage, to try the console with.
+//! Incidents that the demo can stage, to try the console and the alerts with.
 
-use std::io;
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fs, io};
 
+use aws_lc_rs::digest::{SHA256, digest};
+use clap::ValueEnum;
 use graticule_local_fleet::wan::LinkConditions;
 use graticule_local_fleet::{AP_SOUTHEAST, Node, US_EAST};
 use graticule_node_runtime::world::World;
 use rand::RngExt;
-use rustix::process::Signal;
 
-use super::backend::Backend;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Incident {
     /// The backends of ap-southeast are killed
     DeadBackends,
@@ -30,37 +32,84 @@ pub(crate) enum Incident {
     All,
 }
 
-/// The incidents of one run.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Incidents<'i>(pub(super) &'i [Incident]);
+/// The incidents of one run. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(super) struct Incidents(Arc<[Staged]>);
 
-impl Incidents<'_> {
-    fn has(self, incident: Incident) -> bool {
-        self.0.contains(&incident) || self.0.contains(&Incident::All)
+#[derive(Debug)]
+pub(super) struct Staged {
+    pub(super) incident: Incident,
+    pub(super) name: String,
+    /// The user deletes it to end the incident.
+    pub(super) file: PathBuf,
+    is_repaired: AtomicBool,
+}
+
+impl Staged {
+    pub(super) fn mark_repaired(&self) {
+        self.is_repaired.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Incidents {
+    /// Writes a file for each of the `chosen` incidents to `directory`.
+    pub(super) fn new(chosen: &[Incident], directory: &Path) -> io::Result<Self> {
+        fs::create_dir_all(directory)?;
+        let mut staged = Vec::new();
+        for incident in Incident::value_variants().iter().copied().filter(|known| *known != Incident::All) {
+            if let Some(value) = incident.to_possible_value()
+                && (chosen.contains(&incident) || chosen.contains(&Incident::All))
+            {
+                let name = value.get_name().to_owned();
+                let file = directory.join(&name);
+                fs::write(&file, "Delete this file to end the incident.\n")?;
+                staged.push(Staged { incident, name, file, is_repaired: AtomicBool::new(false) });
+            }
+        }
+        Ok(Self(staged.into()))
+    }
+
+    /// Returns those that have not been repaired.
+    pub(super) fn lasting(&self) -> impl Iterator<Item = &Staged> {
+        self.0.iter().filter(|staged| !staged.is_repaired.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn has(&self, incident: Incident) -> bool {
+        self.lasting().any(|staged| staged.incident == incident)
+    }
+
+    /// Returns the API key that a tenant's clients send. Those that were locked out get it with the repair.
+    pub(super) fn api_key_of(&self, tenant: &str) -> Option<&'static str> {
+        let was_staged = self.0.iter().any(|staged| staged.incident == Incident::LockedOutTenant);
+        (tenant == "zurich" && was_staged && !self.has(Incident::LockedOutTenant)).then_some(API_KEY)
     }
 
     /// Returns the keys to put before a tenant's document.
-    pub(super) fn keys_of(self, tenant: &str) -> String {
+    pub(super) fn keys_of(&self, tenant: &str) -> String {
         if tenant != "zurich" || !self.has(Incident::LockedOutTenant) {
             return String::new();
         }
-        let hash_of_no_key = "0123456789abcdef".repeat(4);
-        format!("access = \"consumers\"\nconsumers.app.keys = [\"{hash_of_no_key}\"]\n")
+        let mut hash = String::new();
+        for byte in digest(&SHA256, API_KEY.as_bytes()).as_ref() {
+            // Writing to a string never fails.
+            let _ = write!(hash, "{byte:02x}");
+        }
+        format!("access = \"consumers\"\nconsumers.app.keys = [\"{hash}\"]\n")
     }
 
     /// Returns the tables to add to the fleet document. Tunnels would otherwise avoid the lossy link.
-    pub(super) fn fleet_tables(self) -> &'static str {
+    pub(super) fn fleet_tables(&self) -> &'static str {
         if self.has(Incident::LossyLink) { "\n[detours]\nenabled = false\n" } else { "" }
     }
 
     /// Returns how long a tenant's certificate is valid, if it expires.
-    pub(super) fn validity_of(self, tenant: &str) -> Option<Duration> {
+    pub(super) fn validity_of(&self, tenant: &str) -> Option<Duration> {
         (tenant == "berlin" && self.has(Incident::ExpiringCertificate))
             .then_some(Duration::from_hours(5 * 24 + 12))
     }
 
     /// Returns the requests per second that a tenant's clients send to each region.
-    pub(super) fn rate_of(self, tenant: &str) -> u32 {
+    pub(super) fn rate_of(&self, tenant: &str) -> u32 {
         match tenant {
             "hobby" if self.has(Incident::ThrottledTenant) => 6,
             "hobby" => 1,
@@ -70,39 +119,25 @@ impl Incidents<'_> {
     }
 
     /// Returns the conditions between two nodes, which otherwise are `healthy`.
-    pub(super) fn link(self, ends: [&Node; 2], healthy: Option<LinkConditions>) -> Option<LinkConditions> {
+    pub(super) fn link(&self, ends: [&Node; 2], healthy: Option<LinkConditions>) -> Option<LinkConditions> {
         let crosses_pacific =
             [US_EAST, AP_SOUTHEAST].iter().all(|region| ends.iter().any(|node| node.region == region.name));
         if !crosses_pacific || !self.has(Incident::LossyLink) {
             return healthy;
         }
         let random = World::system().random;
+        let incidents = self.clone();
         Some(Arc::new(move |direction, bytes| match &healthy {
-            _ if random.generator().random_range(0..100) < LOSS_PERCENT => [None, None],
+            _ if incidents.has(Incident::LossyLink)
+                && random.generator().random_range(0..100) < LOSS_PERCENT =>
+            {
+                [None, None]
+            }
             Some(healthy) => healthy(direction, bytes),
             None => [Some(Duration::ZERO), None],
         }))
     }
-
-    /// Kills backends and slows them down.
-    pub(super) async fn disturb(self, backends: &[Backend]) -> io::Result<()> {
-        let signal = |region, signal| {
-            backends
-                .iter()
-                .filter(|backend| backend.region == region)
-                .try_for_each(|backend| backend.process.signal(signal))
-        };
-        if self.has(Incident::DeadBackends) {
-            signal(AP_SOUTHEAST.name, Signal::KILL)?;
-        }
-        if self.has(Incident::SlowRegion) {
-            tokio::time::sleep(NORMAL_TIME).await;
-            signal(US_EAST.name, Signal::USR1)?;
-        }
-        Ok(())
-    }
 }
 
 const LOSS_PERCENT: u64 = 8;
-/// Enough for the nodes to learn what is usual.
-const NORMAL_TIME: Duration = Duration::from_secs(25);
+const API_KEY: &str = "the-key-of-zurich-in-the-demo";

@@ -12,7 +12,7 @@ use crate::output::table;
 
 /// Returns the description of the fleet as one line of JSON.
 pub(super) fn ready_line(fleet: &Fleet) -> Result<String, Failure> {
-    let line = json!({
+    let mut line = json!({
         "ready": true,
         "authority": fleet.authority(),
         "clients_authority": fleet.clients_authority(),
@@ -20,6 +20,9 @@ pub(super) fn ready_line(fleet: &Fleet) -> Result<String, Failure> {
         "tenants": TENANTS.iter().map(tenant_json).collect::<Value>(),
         "backends": fleet.backends.iter().map(backend_json).collect::<Value>(),
     });
+    for staged in fleet.incidents.lasting() {
+        line["incidents"][&staged.name] = json!(staged.file);
+    }
     serde_json::to_string(&line).map_err(|error| Failure::with_cause("cannot write JSON", error))
 }
 
@@ -85,6 +88,7 @@ pub(super) fn suggestions(fleet: &Fleet) -> String {
         try_sign_up(eu, us),
         try_change(fleet, eu),
         try_outage(fleet, eu),
+        try_incidents(fleet),
     ];
     format!("\n{}\n\nCtrl-C ends everything and leaves nothing behind.", paragraphs.join("\n\n"))
 }
@@ -161,10 +165,17 @@ fn try_outage(fleet: &Fleet, eu: &Node) -> String {
     let pids = pids.join(" ");
     format!(
         "Stop a region:
-  kill -9 {pids}   # the EU goes dark: berlin is refused, globe is served elsewhere
-
-For incidents to find with the console, start the demo with --incident all."
+  kill -9 {pids}   # the EU goes dark: berlin is refused, globe is served elsewhere"
     )
+}
+
+fn try_incidents(fleet: &Fleet) -> String {
+    let commands: Vec<_> =
+        fleet.incidents.lasting().map(|staged| format!("  rm {}", staged.file.display())).collect();
+    if commands.is_empty() {
+        return "For incidents to find with the console, start the demo with --incident all.".to_owned();
+    }
+    format!("End an incident:\n{}", commands.join("\n"))
 }
 
 /// Returns how to call a program in the directory of this one: by its name if the shell finds it,

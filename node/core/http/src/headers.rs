@@ -51,7 +51,7 @@ pub use tracing::{
 };
 pub use upgrade::{
     UpgradeConversion, connect_to_upgrade, is_websocket_accepted, upgrade_response_to_connect,
-    upgrade_to_connect,
+    upgrade_to_connect, websocket_accept,
 };
 pub use vary::add_to_vary;
 pub use via::{NodeHeaders, is_loop};

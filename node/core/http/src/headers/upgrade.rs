@@ -119,7 +119,7 @@ fn websocket_key(headers: &Headers) -> Result<String, Reason> {
 }
 
 /// Returns the `Sec-WebSocket-Accept` for a key (RFC 6455, section 4.2.2).
-fn websocket_accept(key: &str) -> String {
+pub fn websocket_accept(key: &str) -> String {
     STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), WEBSOCKET_GUID].concat()))
 }
 
