@@ -24,6 +24,7 @@ RUN if [ "$WAF" = true ]; then \
     fi
 COPY --from=build /programs/ /usr/bin/
 COPY node/packaging/debian/copyright /usr/share/doc/graticule/
+COPY docs /usr/share/doc/graticule/docs
 # Kubernetes can verify runAsNonRoot only for a numeric user.
 USER 10001:10001
 # The only directory that a node writes to.
