@@ -96,6 +96,20 @@ install_debian_package() {
     "${apt[@]}" "${install[@]}" >/dev/null 2>&1 || { quietly "${apt[@]}" update && quietly "${apt[@]}" "${install[@]}"; }
 }
 
+# Puts the programs of a package in PATH. It is only unpacked, because installing it would start a server.
+use_unpacked_package() { # PACKAGE
+    local directory="$tools/$1-debian"
+    export PATH="$PATH:$directory"
+    (one_at_a_time unpack_debian_package "$1" "$directory")
+}
+
+unpack_debian_package() {
+    [ -d "$2" ] && return
+    has apt-get && rm -rf "$2.new" && mkdir -p "$2.new" && cd "$2.new" || return
+    apt-get download "$1" >/dev/null 2>&1 || { quietly apt-get update && quietly apt-get download "$1"; } || return
+    dpkg-deb --extract ./*.deb . && mv usr/bin "$2" && cd .. && rm -r "$2.new"
+}
+
 use_conda_package() { one_at_a_time install_conda_package "$@"; } # NAME VERSION; installs into $tools/NAME-VERSION
 
 install_conda_package() {

@@ -2,32 +2,138 @@
 rule_files:
   - alerts.yaml
 evaluation_interval: 1m
+group_eval_order:
+  - graticule-problems
+  - graticule-tenants
+  - graticule-pools
+  - graticule-nodes
+  - graticule-history
 tests:
+  - name: a problem pages once for all nodes that see it, lasts through a restart of the last one, and resolves
+    interval: 15s
+    input_series:
+      - series: graticule_problems{job="graticule",instance="a",kind="region-down",severity="critical",affected_node="us-1",affected_region="us",runbook="region-lost"}
+        values: 1x40 stale
+      - series: graticule_problems{job="graticule",instance="b",kind="region-down",severity="critical",affected_node="us-1",affected_region="us",runbook="region-lost"}
+        values: 1x79 stale _ 1x38 stale
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: GraticuleProblem
+        exp_alerts: &region_lost
+          - exp_labels: {job: graticule, kind: region-down, node: us-1, region: us, severity: critical, runbook: region-lost}
+            exp_annotations:
+              summary: region-down, node us-1, region us
+              action: graticule status shows the cause, and what to do first.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#region-lost
+      - {eval_time: 21m, alertname: GraticuleProblem, exp_alerts: *region_lost}
+      - {eval_time: 31m, alertname: GraticuleProblem, exp_alerts: []}
+  - name: a lasting warning alerts; a short one, a notice, a customer's DNS, one refusal and a slow model do not
+    interval: 15s
+    input_series:
+      - series: up{job="graticule",instance="a"}
+        values: 1x80
+      - series: graticule_problems{job="graticule",kind="tenant-throttled",severity="warning"}
+        values: 1x80
+      - series: graticule_problems{job="graticule",kind="voter-silent",severity="warning"}
+        values: 1x6 stale
+      - series: graticule_problems{job="graticule",kind="domain-misconfigured",severity="notice"}
+        values: 1x80
+      - series: graticule_acme_domains{job="graticule",state="failed"}
+        values: 1x80
+      - series: graticule_refusals_total{tenant="acme",role="edge",reason="no-compliant-region"}
+        values: 0x9 1x70
+      - series: graticule_response_head_seconds_bucket{tenant="chat",role="edge",le="30"}
+        values: 0+1x80
+      - series: graticule_response_head_seconds_bucket{tenant="chat",role="edge",le="+Inf"}
+        values: 0+1x80
+      - series: graticule_model_requests_total{tenant="chat"}
+        values: 0+1x80
+    promql_expr_test:
+      - expr: count by (alertname, kind) (count_over_time(ALERTS{alertstate="firing"}[20m]) or ALERTS{alertname="GraticuleOrdersFail"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="GraticuleProblem",kind="tenant-throttled"}', value: 1}
+  - name: a region that drains or is cordoned is not lost, and a lost one pages once
+    interval: 1m
+    input_series:
+      - series: graticule_peers{instance="a",region="us",condition="usable"}
+        values: 0x5
+      - series: graticule_peers{instance="a",region="us",condition="draining"}
+        values: 1x5
+      - series: graticule_peers{instance="a",region="ap",condition="usable"}
+        values: 0x5
+      - series: graticule_peers{instance="a",region="ap",condition="unreachable"}
+        values: 1x5
+      - series: graticule_problems{kind="region-down",severity="notice",affected_region="ap"}
+        values: 1x5
+      - series: graticule_peers{instance="a",region="af",condition="usable"}
+        values: 0x5
+      - series: graticule_peers{instance="a",region="af",condition="unreachable"}
+        values: 1x5
+      - series: graticule_peers{instance="b",region="af",condition="usable"}
+        values: 0x5
+      - series: graticule_peers{instance="b",region="af",condition="unreachable"}
+        values: 1x5
+    promql_expr_test:
+      - expr: count by (region) (ALERTS{alertname="GraticuleRegionUnreachable"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{region="af"}', value: 1}
+  - name: a fleet without a node that answers pages, and one without a list of problems or free descriptors warns
+    interval: 1m
+    input_series:
+      - series: up{job="graticule",instance="a"}
+        values: 1x9 0x5
+      - series: graticule_node_info{job="graticule",instance="a",node="eu-1",region="eu"}
+        values: 1x9 stale
+      - series: graticule_problems_known{job="graticule",instance="a"}
+        values: 0x9 stale
+      - series: process_open_fds{job="graticule",instance="a"}
+        values: 1000x9 stale
+      - series: process_max_fds{job="graticule",instance="a"}
+        values: 1024x9 stale
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="GraticuleProblemsUnknown"}', value: 1}
+          - {labels: '{alertname="GraticuleDescriptorsNearlyUsed",node="eu-1"}', value: 1}
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="GraticuleFleetDown"}', value: 1}
+          - {labels: '{alertname="GraticuleNodeDown",node="eu-1"}', value: 1}
   - name: errors of one tenant alert for that tenant alone
     interval: 1m
     input_series:
-      - series: graticule_requests_total{tenant="acme",role="edge",class="2xx"}
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x20
+      - series: graticule_requests_total{instance="a",tenant="acme",role="edge",class="2xx"}
         values: 0+90x20
-      - series: graticule_requests_total{tenant="acme",role="edge",class="5xx"}
+      - series: graticule_requests_total{instance="a",tenant="acme",role="edge",class="5xx"}
         values: 0+10x20
-      - series: graticule_requests_total{tenant="beta",role="edge",class="2xx"}
+      - series: graticule_requests_total{instance="a",tenant="beta",role="edge",class="2xx"}
         values: 0+99x20
-      - series: graticule_requests_total{tenant="beta",role="edge",class="5xx"}
+      - series: graticule_requests_total{instance="a",tenant="beta",role="edge",class="5xx"}
         values: 0+1x20
-      - series: graticule_requests_total{tenant="(none)",role="edge",class="5xx"}
+      - series: graticule_requests_total{instance="a",tenant="(none)",role="edge",class="5xx"}
         values: 0+9x20
     alert_rule_test:
       - eval_time: 15m
         alertname: GraticuleTenantErrors
         exp_alerts:
-          - exp_labels: {tenant: acme, severity: critical}
+          - exp_labels: {tenant: acme, severity: critical, runbook: tenant-failing}
             exp_annotations:
               summary: "acme: 10% of requests fail"
+              nodes: "a (eu) "
               action: Look at graticule_refusals_total by reason; without refusals the errors are the backends' own.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#tenant-failing
   - name: a short burst of refusals does not alert and a lasting one does
     interval: 1m
     input_series:
-      - series: graticule_refusals_total{tenant="acme",role="edge",reason="no-compliant-region"}
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x20
+      - series: graticule_refusals_total{instance="a",tenant="acme",role="edge",reason="no-compliant-region"}
         values: 0+1x20
     alert_rule_test:
       - eval_time: 1m
@@ -36,13 +142,17 @@ tests:
       - eval_time: 10m
         alertname: GraticuleNoCompliantRegion
         exp_alerts:
-          - exp_labels: {tenant: acme, severity: critical}
+          - exp_labels: {tenant: acme, severity: critical, runbook: backends-down}
             exp_annotations:
               summary: "acme: no region that its rules allow is able"
+              nodes: "a (eu) "
               action: graticule why --tenant TENANT names the reason for each region.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#backends-down
   - name: a pool without a usable backend alerts, also one without any, and one that is half down does not
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x11
       - series: graticule_pool_backends{instance="a",tenant="acme",pool="default",condition="usable"}
         values: 2 0x10
       - series: graticule_pool_backends{instance="a",tenant="acme",pool="default",condition="failed"}
@@ -61,17 +171,25 @@ tests:
       - eval_time: 5m
         alertname: GraticulePoolDown
         exp_alerts:
-          - exp_labels: {instance: a, tenant: acme, pool: default, severity: critical}
+          - exp_labels: {region: eu, tenant: acme, pool: default, severity: critical, runbook: backends-down}
             exp_annotations:
-              summary: "acme/default: no backend is usable at a"
+              summary: "acme/default: no backend is usable at 1 nodes of eu"
               action: /v1/pools says what is believed of each backend, and the log why. Without any, its name is not resolved.
-          - exp_labels: {instance: a, tenant: named, pool: default, severity: critical}
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#backends-down
+          - exp_labels: {region: eu, tenant: named, pool: default, severity: critical, runbook: backends-down}
             exp_annotations:
-              summary: "named/default: no backend is usable at a"
+              summary: "named/default: no backend is usable at 1 nodes of eu"
               action: /v1/pools says what is believed of each backend, and the log why. Without any, its name is not resolved.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#backends-down
   - name: a node that leaves is meant to be unready, one that starts is not for ever
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="leaving",node="leaving",region="eu"}
+        values: 1x10
+      - series: graticule_node_info{instance="cordoned",node="cordoned",region="eu"}
+        values: 1x10
+      - series: graticule_node_info{instance="stuck",node="stuck",region="eu"}
+        values: 1x10
       - series: graticule_ready{instance="leaving"}
         values: 0x10
       - series: graticule_draining{instance="leaving"}
@@ -90,10 +208,11 @@ tests:
       - eval_time: 5m
         alertname: GraticuleNodeNotReady
         exp_alerts:
-          - exp_labels: {instance: stuck, severity: warning}
+          - exp_labels: {instance: stuck, node: stuck, region: eu, severity: warning, runbook: node-not-ready}
             exp_annotations:
-              summary: stuck does not get ready
+              summary: stuck (eu) does not get ready
               action: /v1/ready says why; graticule status shows which regions it does not reach.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#node-not-ready
   - name: the other node of the own region is down, which is no region that is not reached but a dead node
     interval: 1m
     input_series:
@@ -111,6 +230,10 @@ tests:
         values: 1x10
       - series: graticule_nodes{job="graticule",instance="b",state="dead"}
         values: 1x10
+      - series: graticule_problems{job="graticule",instance="a",kind="node-down",severity="warning",affected_node="c",affected_region="eu"}
+        values: 1x10
+      - series: graticule_node_info{job="graticule",instance="c",node="c",region="eu"}
+        values: 1 stale
       - series: up{job="graticule",instance="a"}
         values: 1x10
       - series: up{job="graticule",instance="c"}
@@ -124,20 +247,25 @@ tests:
       - eval_time: 5m
         alertname: GraticuleNodeDead
         exp_alerts:
-          - exp_labels: {job: graticule, severity: warning}
+          - exp_labels: {job: graticule, severity: warning, runbook: node-down}
             exp_annotations:
               summary: 1 nodes are dead by gossip, and had not said that they were leaving
+              nodes: "c (eu) "
               action: graticule status names them; start them again. For one that is gone for good, run graticule forget.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#node-down
       - eval_time: 5m
         alertname: GraticuleNodeDown
         exp_alerts:
-          - exp_labels: {job: graticule, instance: c, severity: warning}
+          - exp_labels: {job: graticule, instance: c, node: c, region: eu, severity: warning, runbook: node-down}
             exp_annotations:
-              summary: c does not answer for its metrics
+              summary: c (eu) at c does not answer for its metrics
               action: Does the process run? Its log says why it ended. If it runs, is admin.listen open to Prometheus, and its token right?
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#node-down
   - name: a node that has left as it said is not dead
     interval: 1m
     input_series:
+      - series: graticule_node_info{job="graticule",instance="a",node="a",region="eu"}
+        values: 1x10
       - series: graticule_nodes{job="graticule",instance="a",state="left"}
         values: 1x10
       - series: graticule_nodes{job="graticule",instance="a",state="dead"}
@@ -165,13 +293,18 @@ tests:
       - eval_time: 5m
         alertname: GraticuleRegionUnreachable
         exp_alerts:
-          - exp_labels: {instance: a, region: us, severity: critical}
+          - exp_labels: {region: us, severity: critical, runbook: region-lost}
             exp_annotations:
-              summary: a reaches no node of us
-              action: graticule status --admin INSTANCE names the reason; is UDP open both ways?
+              summary: 1 nodes reach no node of us
+              action: graticule status names the reason; is UDP open both ways?
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#region-lost
   - name: a lasting detour warns, and so does a forwarder at its limit
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x11
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x11
       - series: graticule_peer_detoured{instance="a",peer="us-1",region="us"}
         values: 1x10
       - series: graticule_peer_detoured{instance="a",peer="ap-1",region="ap"}
@@ -184,20 +317,25 @@ tests:
       - eval_time: 9m
         alertname: GraticuleLinkDetoured
         exp_alerts:
-          - exp_labels: {instance: a, region: us, severity: warning}
+          - exp_labels: {severity: warning, runbook: link-detoured}
             exp_annotations:
-              summary: a reaches nodes of us by a detour
-              action: graticule status --admin INSTANCE says whether the direct path is broken, slow or lossy.
+              summary: 1 nodes reach others by a detour
+              nodes: "a (eu) "
+              action: graticule status says whether the direct path is broken, slow or lossy.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#link-detoured
       - eval_time: 9m
         alertname: GraticuleDetourDrops
         exp_alerts:
-          - exp_labels: {instance: b, severity: warning}
+          - exp_labels: {instance: b, node: b, region: eu, severity: warning, runbook: link-detoured}
             exp_annotations:
-              summary: b drops datagrams that it should forward for other nodes
+              summary: b (eu) drops datagrams that it should forward for other nodes
               action: Repair the direct link, or raise detours.mbit_max in fleet.toml.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#link-detoured
   - name: a certificate warns from two weeks before its end
     interval: 1h
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x48
       - series: graticule_certificate_expiry_timestamp_seconds{instance="a"}
         values: 1296000x48
       - series: graticule_ingress_certificate_expiry_timestamp_seconds{instance="a",pair="shop"}
@@ -209,23 +347,28 @@ tests:
       - eval_time: 36h
         alertname: GraticuleIngressCertificateExpires
         exp_alerts:
-          - exp_labels: {instance: a, pair: shop, severity: warning}
+          - exp_labels: {pair: shop, severity: warning, runbook: certificate-expires}
             exp_annotations:
-              summary: The certificate shop of a ends in 13d 12h 0m 0s
+              summary: The certificate shop ends in 13d 12h 0m 0s
+              nodes: "a (eu) "
               action: Replace certificate and key in the directory of ingress.certificates; no restart is needed.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#certificate-expires
       - eval_time: 12h
         alertname: GraticuleCertificateExpires
         exp_alerts: []
       - eval_time: 36h
         alertname: GraticuleCertificateExpires
         exp_alerts:
-          - exp_labels: {instance: a, severity: warning}
+          - exp_labels: {instance: a, node: a, region: eu, severity: warning, runbook: certificate-expires}
             exp_annotations:
-              summary: The certificate of a ends in 13d 12h 0m 0s
+              summary: The certificate of a (eu) ends in 13d 12h 0m 0s
               action: graticule ca issue, and replace certificate and key; no restart is needed.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#certificate-expires
   - name: files that stay refused alert, a copy in the making does not
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x13
       - series: graticule_reload_successful{instance="a",what="documents"}
         values: 1 0x10
       - series: graticule_reload_successful{instance="a",what="geo"}
@@ -234,13 +377,17 @@ tests:
       - eval_time: 5m
         alertname: GraticuleDocumentsRefused
         exp_alerts:
-          - exp_labels: {instance: a, what: documents, severity: warning}
+          - exp_labels: {what: documents, severity: warning, runbook: invalid-document}
             exp_annotations:
-              summary: a refuses its documents as they are; what was before them stays
+              summary: 1 nodes refuse their documents as they are; what was before them stays
+              nodes: "a (eu) "
               action: /v1/reloads shows the cause. Fix it before the node restarts, because it may not start with this file.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#invalid-document
   - name: a task that repeatedly blocks the control runtime alerts, a single long poll does not
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x11
       - series: graticule_control_poll_seconds_max{instance="a",task="health checks"}
         values: 0.001 0.2x9
       - series: graticule_control_poll_seconds_max{instance="a",task="admin"}
@@ -249,13 +396,18 @@ tests:
       - eval_time: 8m
         alertname: GraticuleControlBlocked
         exp_alerts:
-          - exp_labels: {instance: a, task: health checks, severity: warning}
+          - exp_labels: {instance: a, node: a, region: eu, task: health checks, severity: warning, runbook: node-suspected}
             exp_annotations:
-              summary: "a: health checks repeatedly blocks the control runtime for 200ms"
+              summary: "a (eu): health checks repeatedly blocks the control runtime for 200ms"
               action: Peers may suspect the node, and relayed requests fail. This is a defect; please report it with the task's name.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#node-suspected
   - name: the history has a leader if one voter knows it
     interval: 1m
     input_series:
+      - series: graticule_node_info{job="graticule",instance="a",node="a",region="eu"}
+        values: 1x16
+      - series: graticule_node_info{job="graticule",instance="b",node="b",region="eu"}
+        values: 1x16
       - series: graticule_history_has_leader{job="graticule",instance="a"}
         values: 1x5 0x10
       - series: graticule_history_has_leader{job="graticule",instance="b"}
@@ -267,13 +419,17 @@ tests:
       - eval_time: 8m
         alertname: GraticuleHistoryWithoutLeader
         exp_alerts:
-          - exp_labels: {job: graticule, severity: warning}
+          - exp_labels: {job: graticule, severity: warning, runbook: documents-cannot-be-changed}
             exp_annotations:
               summary: Documents cannot be changed, because their history has no leader
+              nodes: "a (eu) b (eu) "
               action: Requests are served, except those of strict budgets. graticule voter list names the voters; start those that are down.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#documents-cannot-be-changed
   - name: conflicts, discarded changes and a failing disk alert while they last
     interval: 1m
     input_series:
+      - series: graticule_node_info{job="graticule",instance="a",node="a",region="eu"}
+        values: 1x15
       - series: graticule_history_conflicts{job="graticule",instance="a"}
         values: 0x4 1x4 0x5
       - series: graticule_history_changes_discarded{job="graticule",instance="a"}
@@ -284,36 +440,43 @@ tests:
       - eval_time: 8m
         alertname: GraticuleHistoryConflict
         exp_alerts:
-          - exp_labels: {job: graticule, severity: critical}
+          - exp_labels: {job: graticule, severity: critical, runbook: conflicts}
             exp_annotations:
               summary: The histories of documents on some nodes conflict
+              nodes: "a (eu) "
               action: Nodes may serve different documents. graticule status names them and the way out.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/history.md#conflicts
       - eval_time: 12m
         alertname: GraticuleHistoryConflict
         exp_alerts: []
       - eval_time: 8m
         alertname: GraticuleChangesDiscarded
         exp_alerts:
-          - exp_labels: {instance: a, job: graticule, severity: warning}
+          - exp_labels: {job: graticule, severity: warning, runbook: recovery}
             exp_annotations:
-              summary: a has discarded changes after a recovery
-              action: Its log names them. Publish those that are still needed again.
+              summary: 1 nodes have discarded changes after a recovery
+              nodes: "a (eu) "
+              action: Their logs name them. Publish those that are still needed again.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/history.md#recovery
       - eval_time: 12m
         alertname: GraticuleChangesDiscarded
         exp_alerts: []
       - eval_time: 8m
         alertname: GraticuleHistoryNotSaved
         exp_alerts:
-          - exp_labels: {instance: a, job: graticule, severity: warning}
+          - exp_labels: {instance: a, node: a, region: eu, job: graticule, severity: warning, runbook: disks-and-restarts}
             exp_annotations:
-              summary: a cannot save the history of documents
+              summary: a (eu) cannot save the history of documents
               action: It uses new documents from memory. Its log has the error of the disk.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/history.md#disks-and-restarts
       - eval_time: 12m
         alertname: GraticuleHistoryNotSaved
         exp_alerts: []
   - name: a halted change alerts until it is replaced, and one that was rolled back for 15 minutes
     interval: 1m
     input_series:
+      - series: graticule_node_info{job="graticule",instance="a",node="a",region="eu"}
+        values: 1x61
       - series: graticule_history_changes{job="graticule",instance="a",state="rolling"}
         values: 1x60
       - series: graticule_history_changes{job="graticule",instance="a",state="halted"}
@@ -327,27 +490,36 @@ tests:
       - eval_time: 12m
         alertname: GraticuleRolloutFailed
         exp_alerts:
-          - exp_labels: {job: graticule, state: halted, severity: warning}
+          - exp_labels: {job: graticule, state: halted, severity: warning, runbook: rollout-halted}
             exp_annotations:
               summary: A change of documents was halted
               action: graticule history show has the reason. Correct the documents and publish them again.
-          - exp_labels: {job: graticule, state: rolled-back, severity: warning}
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#rollout-halted
+          - exp_labels: {job: graticule, state: rolled-back, severity: warning, runbook: rollout-halted}
             exp_annotations:
               summary: A change of documents was rolled-back
               action: graticule history show has the reason. Correct the documents and publish them again.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#rollout-halted
       - eval_time: 40m
         alertname: GraticuleRolloutFailed
         exp_alerts:
-          - exp_labels: {job: graticule, state: halted, severity: warning}
+          - exp_labels: {job: graticule, state: halted, severity: warning, runbook: rollout-halted}
             exp_annotations:
               summary: A change of documents was halted
               action: graticule history show has the reason. Correct the documents and publish them again.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#rollout-halted
       - eval_time: 55m
         alertname: GraticuleRolloutFailed
         exp_alerts: []
   - name: a node that receives no changes alerts, and one that is scraped later does not
     interval: 1m
     input_series:
+      - series: graticule_node_info{job="graticule",instance="a",node="a",region="eu"}
+        values: 1x21
+      - series: graticule_node_info{job="graticule",instance="late",node="late",region="eu"}
+        values: 1x21
+      - series: graticule_node_info{job="graticule",instance="stuck",node="stuck",region="eu"}
+        values: 1x21
       - series: graticule_history_index{job="graticule",instance="a"}
         values: 1+1x20
       - series: graticule_history_index{job="graticule",instance="late"}
@@ -360,30 +532,35 @@ tests:
       - eval_time: 10m
         alertname: GraticuleHistoryLags
         exp_alerts:
-          - exp_labels: {job: graticule, instance: stuck, severity: warning}
+          - exp_labels: {job: graticule, instance: stuck, node: stuck, region: eu, severity: warning, runbook: documents-cannot-be-changed}
             exp_annotations:
-              summary: stuck does not receive changes of documents
+              summary: stuck (eu) does not receive changes of documents
               action: It continues with its last documents. graticule status shows which nodes it does not reach; its log may say why.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#documents-cannot-be-changed
       - eval_time: 4m
         alertname: GraticuleDocumentsRejected
         exp_alerts: []
       - eval_time: 10m
         alertname: GraticuleDocumentsRejected
         exp_alerts:
-          - exp_labels: {job: graticule, instance: a, severity: warning}
+          - exp_labels: {job: graticule, severity: warning, runbook: document-rejected}
             exp_annotations:
-              summary: a has rejected documents because of their signatures
-              action: Its log names document, version and reason. If no signer has tried to publish it, a key or a node may be compromised.
+              summary: 1 nodes have rejected documents because of their signatures
+              nodes: "a (eu) "
+              action: Their logs name document, version and reason. If no signer has tried to publish it, a key or a node may be compromised.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#document-rejected
   - name: slow requests, skew, lost lines, faulty certificates, panics and limits alert
     interval: 1m
     input_series:
-      - series: graticule_request_duration_seconds_bucket{tenant="acme",role="edge",le="2.5"}
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x41
+      - series: graticule_response_head_seconds_bucket{tenant="acme",role="edge",le="2.5"}
         values: 0+1x40
-      - series: graticule_request_duration_seconds_bucket{tenant="acme",role="edge",le="10"}
+      - series: graticule_response_head_seconds_bucket{tenant="acme",role="edge",le="10"}
         values: 0+100x40
-      - series: graticule_request_duration_seconds_bucket{tenant="acme",role="edge",le="+Inf"}
+      - series: graticule_response_head_seconds_bucket{tenant="acme",role="edge",le="+Inf"}
         values: 0+100x40
-      - series: graticule_refusals_total{tenant="acme",role="serving",reason="policy-skew"}
+      - series: graticule_refusals_total{instance="a",tenant="acme",role="serving",reason="policy-skew"}
         values: 0+1x40
       - series: graticule_access_log_lines_total{instance="a",result="dropped"}
         values: 0+1x40
@@ -400,7 +577,7 @@ tests:
       - series: graticule_pool_backends{instance="a",tenant="acme",pool="default",condition="ejected"}
         values: 1x40
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="GraticuleTenantSlow"}', value: 1}
@@ -415,6 +592,10 @@ tests:
   - name: one tenant is held back at two nodes, and another only for a moment
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x15
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x15
       - series: graticule_shared_pool_held_back{instance="a",pool="app",tenant="acme"}
         values: 1x15
       - series: graticule_shared_pool_held_back{instance="b",pool="app",tenant="acme"}
@@ -422,14 +603,20 @@ tests:
       - series: graticule_shared_pool_held_back{instance="a",pool="app",tenant="beta"}
         values: _x8 1 1 stale
     promql_expr_test:
-      - expr: count by (alertname, tenant) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, tenant) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 12m
         exp_samples:
           - {labels: '{alertname="GraticuleTenantHeldBack",tenant="acme"}', value: 1}
 
-  - name: a node has no steward, another has a drifting clock, and a third lacks a lease only for a moment
+  - name: a node has no leader, another has a drifting clock, and a third lacks a lease only for a moment
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x10
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x10
+      - series: graticule_node_info{instance="c",node="c",region="eu"}
+        values: 1x10
       - series: graticule_budgets{instance="a",enforcement="no-lease"}
         values: 2x9
       - series: graticule_lease_steward{instance="a"}
@@ -443,17 +630,30 @@ tests:
       - series: graticule_lease_steward{instance="c",steward="c"}
         values: 1x9
     promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 5m
         exp_samples:
-          - {labels: '{alertname="GraticuleBudgetWithoutLease",instance="a"}', value: 1}
-          - {labels: '{alertname="GraticuleBudgetsApproximate",instance="a"}', value: 1}
-          - {labels: '{alertname="GraticuleBudgetsApproximate",instance="b"}', value: 1}
+          - {labels: '{alertname="GraticuleBudgetWithoutLease"}', value: 1}
+          - {labels: '{alertname="GraticuleBudgetsApproximate"}', value: 1}
           - {labels: '{alertname="GraticuleVoterSilent"}', value: 1}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: GraticuleBudgetsApproximate
+        exp_alerts:
+          - exp_labels: {severity: warning, runbook: budget-without-a-lease}
+            exp_annotations:
+              summary: 2 nodes may exceed budgets
+              nodes: "a (eu) b (eu) "
+              action: They have no leader, a clock drifts, or a name is used twice. graticule budget TENANT shows which.
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#budget-without-a-lease
 
   - name: two tenants have nearly used their quotas, one of them with a plan, and a third has not
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x15
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x15
       - series: graticule_quota_used_ratio{instance="a",tenant="acme",budget="monthly"}
         values: 0.95x15
       - series: graticule_quota_used_ratio{instance="a",tenant="beta",budget="monthly"}
@@ -467,7 +667,7 @@ tests:
       - series: graticule_tenant_plan_info{instance="b",tenant="acme",plan="free"}
         values: 1x15
     promql_expr_test:
-      - expr: count by (alertname, tenant, plan) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, tenant, plan) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 12m
         exp_samples:
           - {labels: '{alertname="GraticuleQuotaNearlyUsed",tenant="acme",plan="free"}', value: 1}
@@ -477,6 +677,12 @@ tests:
   - name: a node counts quotas without a leader, another cannot save them, and a third misses one election
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x10
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x10
+      - series: graticule_node_info{instance="c",node="c",region="eu"}
+        values: 1x10
       - series: graticule_quota_leader_reached{instance="a"}
         values: 0x9
       - series: graticule_quota_store_failing{instance="b"}
@@ -484,15 +690,21 @@ tests:
       - series: graticule_quota_leader_reached{instance="c"}
         values: 1x5 0 1x3
     promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 6m
         exp_samples:
-          - {labels: '{alertname="GraticuleQuotasApproximate",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleQuotasApproximate"}', value: 1}
           - {labels: '{alertname="GraticuleQuotaCountsNotSaved",instance="b"}', value: 1}
 
   - name: one firewall engine is down, one has only restarted, and one is missing
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x5
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x5
+      - series: graticule_node_info{instance="c",node="c",region="eu"}
+        values: 1x5
       - series: graticule_waf_engine_up{instance="a",engine="127.0.0.1:8480"}
         values: 0x5
       - series: graticule_waf_tenants_without_engine{instance="a"}
@@ -502,7 +714,7 @@ tests:
       - series: graticule_waf_tenants_without_engine{instance="c"}
         values: 3x5
     promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 4m
         exp_samples:
           - {labels: '{alertname="GraticuleWafEngineDown",instance="a"}', value: 1}
@@ -511,12 +723,14 @@ tests:
   - name: the keys of one issuer are fetched every ten minutes, and those of another are not
     interval: 10m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x9
       - series: graticule_issuer_keys_age_seconds{instance="a",issuer="up"}
         values: 599x9
       - series: graticule_issuer_keys_age_seconds{instance="a",issuer="down"}
         values: 0+600x9
     promql_expr_test:
-      - expr: count by (alertname, issuer) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, issuer) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 71m
         exp_samples:
           - {labels: '{alertname="GraticuleIssuerKeysOld",issuer="down"}', value: 1}
@@ -524,6 +738,12 @@ tests:
   - name: one name server fails amid junk queries, one has only restarted, and one reaches no node
     interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x20
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x20
+      - series: graticule_node_info{instance="c",node="c",region="eu"}
+        values: 1x20
       - series: graticule_dns_responses_total{instance="a",transport="udp",code="noerror"}
         values: 0+90x20
       - series: graticule_dns_responses_total{instance="a",transport="udp",code="servfail"}
@@ -543,15 +763,17 @@ tests:
       - series: graticule_dns_nodes{instance="c",state="unreachable"}
         values: 0x9 3x10
     promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="GraticuleNameServerFails",instance="a"}', value: 1}
-          - {labels: '{alertname="GraticuleNameServerWithoutNodes",instance="c"}', value: 1}
+          - {labels: '{alertname="GraticuleNameServerWithoutNodes"}', value: 1}
 
   - name: an API server stays down, and Consul is back after a minute
     interval: 30s
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x8
       - series: graticule_discovery_age_seconds{instance="a",kind="kubernetes",source="kubernetes:shop/api"}
         values: 0+30x8
       - series: graticule_discovery_age_seconds{instance="a",kind="kubernetes",source="kubernetes:shop/web"}
@@ -559,31 +781,38 @@ tests:
       - series: graticule_discovery_age_seconds{instance="a",kind="consul",source="consul:api"}
         values: 0 0 0 0 10 40 70 0 0
     promql_expr_test:
-      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 3m
         exp_samples:
           - {labels: '{alertname="GraticuleDiscoveryFailing",kind="kubernetes"}', value: 1}
 
   - name: one node reaches no CA and cannot save certificates, and another is without a CA for half an hour
-    interval: 5m
+    interval: 1m
     input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x70
+      - series: graticule_node_info{instance="b",node="b",region="eu"}
+        values: 1x70
       - series: graticule_acme_can_order{instance="a"}
-        values: 0x14
+        values: 0x70
       - series: graticule_acme_can_order{instance="b"}
-        values: 1x7 0x6
+        values: 1x39 0x30
       - series: graticule_acme_store_failing{instance="a"}
-        values: 1x14
+        values: 1x70
       - series: graticule_acme_domains{instance="a",state="overdue"}
-        values: 2x14
+        values: 2x70
       - series: graticule_acme_domains{instance="b",state="overdue"}
-        values: 2x14
+        values: 2x70
+      - series: graticule_problems{instance="a",kind="certificate-order-fails",severity="warning"}
+        values: 1x70
       - series: graticule_acme_domains{instance="a",state="failed"}
-        values: 1x14
+        values: 1x70
     promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!="GraticuleFleetDown"})
         eval_time: 66m
         exp_samples:
+          - {labels: '{alertname="GraticuleProblem"}', value: 1}
           - {labels: '{alertname="GraticuleRenewalOverdue"}', value: 1}
           - {labels: '{alertname="GraticuleOrdersFail"}', value: 1}
-          - {labels: '{alertname="GraticuleCannotOrder",instance="a"}', value: 1}
+          - {labels: '{alertname="GraticuleCannotOrder"}', value: 1}
           - {labels: '{alertname="GraticuleCertificatesNotSaved",instance="a"}', value: 1}
