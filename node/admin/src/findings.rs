@@ -25,11 +25,21 @@ impl OwnCertificates {
     /// Returns the keys of these tenants' hosts that a node of the region `here` must not have. Takes a while with many
     /// tenants or certificates.
     pub fn misplaced_keys(&self, tenants: &[Arc<Tenant>], here: RegionIndex) -> Vec<MisplacedKey> {
+        misplaced_keys(tenants, here, || self.of_clients().flat_map(Certificates::held).collect())
+    }
+
+    /// Like [`misplaced_keys`](Self::misplaced_keys), without the platform's automatic wildcard. Its hosts with restricted
+    /// receiving have certificates of their own, and nothing is left to mend.
+    fn removable_keys(&self, tenants: &[Arc<Tenant>], here: RegionIndex) -> Vec<MisplacedKey> {
+        misplaced_keys(tenants, here, || self.of_clients().flat_map(Certificates::supplied).collect())
+    }
+
+    fn of_clients(&self) -> impl Iterator<Item = &Certificates> {
         let Self { ingress, admin, .. } = self;
         let admin = admin
             .iter()
             .filter(|admin| ingress.as_ref().is_none_or(|own| own.directory() != admin.directory()));
-        misplaced_keys(tenants, here, || ingress.iter().chain(admin).flat_map(Certificates::held).collect())
+        ingress.iter().chain(admin)
     }
 }
 
@@ -59,7 +69,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
             .as_ref()
             .and_then(|acme| local::domains(&graticule_node_acme::report(acme, |_| true).domains, now_s)),
     );
-    let misplaced = state.certificates.misplaced_keys(&snapshot.policy.tenants, snapshot.here.region);
+    let misplaced = state.certificates.removable_keys(&snapshot.policy.tenants, snapshot.here.region);
     let keys = misplaced.into_iter().map(|key| KeyOutside {
         tenant: key.tenant.to_string(),
         host: key.host.to_string(),
@@ -111,6 +121,11 @@ fn certificates(state: &AdminState) -> Vec<Certificate> {
             expires_s: seconds(expires),
         }));
     }
+    all.extend(state.uploads.irreplaceable().into_iter().map(|(tenant, expires_s)| Certificate {
+        name: format!("uploaded certificate of tenant {tenant}"),
+        verifiers: "clients",
+        expires_s,
+    }));
     all
 }
 

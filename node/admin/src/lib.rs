@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::routing::{MethodRouter, get, post};
 use graticule_gossip_core::{NodeName, RegionName, View};
-use graticule_node_acme::Acme;
+use graticule_node_acme::{Acme, Uploads};
 use graticule_node_api::{Problem, Route};
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
@@ -127,6 +127,8 @@ pub struct AdminState {
     pub usage: Option<UsageLog>,
     /// The automatic certificates, if they are enabled.
     pub acme: Option<Arc<Acme>>,
+    /// The certificates that tenants have uploaded.
+    pub uploads: Arc<Uploads>,
     pub name_server: Arc<NameServer>,
 }
 

@@ -28,6 +28,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let is_change = input.is_some() || order.is_some() || disconnection.is_some() || forgotten.is_some();
     let role = if is_change { AdminRole::Operator } else { AdminRole::Viewer };
     let is_about_history = tenants::is_remote_call(&call.path)
+        || tenants::is_about_upload(&call.path)
         || history_use::is_remote_call(&call.path)
         || history_position::is_remote_call(&call.path)
         || current_rules::is_remote_call(&call.path);
@@ -60,6 +61,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if tenants::is_remote_call(&call.path) {
         return tenants::answer_remote(state, &call.path).await;
+    }
+    if tenants::is_about_upload(&call.path) {
+        return tenants::answer_about_upload(state, &call.path).await;
     }
     if history_use::is_remote_call(&call.path) {
         return history_use::answer_remote(state, &call.path).await;

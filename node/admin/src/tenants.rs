@@ -18,6 +18,7 @@ use super::{AdminState, domains, quotas, requirement};
 
 mod batches;
 mod call;
+mod certificate;
 mod draft;
 mod reads;
 mod refusal;
@@ -28,6 +29,7 @@ mod writes;
 
 use batches::Batches;
 use call::Call;
+pub(super) use certificate::{answer_about_upload, is_about_upload};
 use draft::Signer;
 use refusal::Refusal;
 pub(super) use serving::{answer_remote, is_remote_call};
@@ -77,6 +79,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
     let (mut head, body) = request.into_parts();
     let (caller, _admission) = state.access.admit_to_tenants(&head, state.clock.now())?;
     let call = Call::read(route, caller, &mut head).await?;
+    if certificate::ROUTES.contains(&route) {
+        return Box::pin(certificate::respond(&state, &call, body)).await;
+    }
     let history = state.history.as_ref().ok_or_else(super::problems::no_history)?;
     let read = |respond| reads::in_background(&state, history, call.clone(), respond);
     let action = match route {
@@ -86,6 +91,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         }
         TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey => {
             return read(reads::one).await;
+        }
+        TenantRoute::GetCertificate | TenantRoute::PutCertificate | TenantRoute::DeleteCertificate => {
+            return Box::pin(certificate::respond(&state, &call, body)).await;
         }
         TenantRoute::ListConsumers => return read(reads::consumers).await,
         TenantRoute::ListKeys => return read(reads::keys).await,

@@ -80,6 +80,15 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
     let settings = ShutdownSettings { delay: Duration::from_secs(5), deadline: Duration::from_secs(25) };
     let state = AdminState {
         acme: None,
+        uploads: graticule_node_acme::Uploads::new(graticule_node_acme::UploadsSetup {
+            world: &World::system(),
+            shared: &shared,
+            data: "/dev/null".as_ref(),
+            region: "eu".parse().unwrap(),
+            certificates: None,
+            has_history: false,
+            threads: Threads::Own,
+        }),
         name_server: Arc::default(),
         world: World::system(),
         drain_control: Arc::new(DrainControl::new(&World::system(), Arc::clone(&shared), settings)),

@@ -28,8 +28,11 @@ pub struct Domain {
     pub host: String,
     /// The tenant's id.
     pub tenant: String,
-    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file` or `unmanaged`.
+    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file`, `uploaded` or `unmanaged`.
     pub state: String,
+    /// The wildcard whose certificate it uses or waits for. State and dates are then those of that certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wildcard: Option<String>,
     /// The serial number of its certificate, in hexadecimal digits.
     pub serial: Option<String>,
     /// The name of the CA in that certificate.

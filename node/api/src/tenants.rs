@@ -1,11 +1,13 @@
 //! The tenant API: creates, changes and removes tenants, their consumers and their keys.
 
 mod calls;
+mod certificate;
 mod description;
 mod routes;
 mod types;
 
 pub use calls::TenantCall;
+pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;
 pub use routes::{Parameter, TenantRoute};
 pub use types::{

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use super::output::{print, print_error, print_json, table};
 use super::{AdminOptions, Failure, display_path, source};
 
+mod certificate;
 mod change;
 mod consumers;
 mod disconnect;
@@ -85,6 +86,9 @@ pub(super) enum TenantCommand {
         #[arg(long)]
         erase: bool,
     },
+    /// Upload, show and remove the certificate for a tenant's own hosts
+    #[command(subcommand)]
+    Certificate(certificate::CertificateCommand),
     /// List, add, approve and remove the consumers of a tenant
     #[command(subcommand)]
     Consumer(ConsumerCommand),
@@ -139,6 +143,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         TenantCommand::Disconnect(options) => disconnect::run(options),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
+        TenantCommand::Certificate(command) => certificate::run(command),
         TenantCommand::Consumer(command) => consumers::run_consumer(command),
         TenantCommand::Key(command) => consumers::run_key(command),
     }

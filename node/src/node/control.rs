@@ -101,6 +101,8 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let history = start_history(&mut setup, &mesh, channels);
     let dns_responder = dns_responder(&setup.resources);
     let certificates = start_acme(&setup.resources, &mesh, Rc::clone(&dns_responder));
+    let copying = acme::copy_uploads(Arc::clone(&setup.resources.uploads), Rc::clone(&mesh));
+    let uploads = task::spawn("uploads", Box::pin(copying));
     let zone = start_dns(&setup.resources, &mesh, dns_responder)?;
     let queues = MeshQueues { gossip: outbound, calls: remote_calls };
     let mut tasks = Vec::from(mesh::start(&setup.resources, Rc::clone(&fleet.tracking), mesh, queues));
@@ -114,7 +116,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     }
     tasks.extend(local.start(setup.resources, setup.reloads, policies)?);
     tasks.extend(exporting.into_iter().chain(history).chain(certificates));
-    tasks.extend([zone, task::spawn("members", members)]);
+    tasks.extend([zone, uploads, task::spawn("members", members)]);
     Ok(Control { tasks, view: fleet.view, history: fleet.history })
 }
 
@@ -268,11 +270,11 @@ fn start_dns(
 }
 
 fn start_acme(
-    Resources { world, net, acme, identity, .. }: &Resources,
+    Resources { world, net, acme, uploads, identity, .. }: &Resources,
     mesh: &Rc<Mesh>,
     own: Rc<dns::Responder>,
 ) -> Option<Task> {
-    mesh.add_handler(Rc::new(acme::Responder(acme.clone())));
+    mesh.add_handler(Rc::new(acme::Responder(acme.clone(), Arc::clone(uploads))));
     let acme = acme.clone()?;
     let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
     let zone = FleetZone(ChallengePublisher { mesh: Rc::clone(mesh), own, region: identity.own().region });

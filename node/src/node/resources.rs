@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::Generation;
-use graticule_node_acme::{Acme, AcmeSetup};
+use graticule_node_acme::{Acme, AcmeSetup, Uploads, UploadsSetup};
 use graticule_node_admin::OwnCertificates;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::cordons::CordonStore;
@@ -55,6 +55,7 @@ pub(super) struct Resources {
     pub(super) certificates: Option<Certificates>,
     /// The automatic certificates, if they are enabled.
     pub(super) acme: Option<Arc<Acme>>,
+    pub(super) uploads: Arc<Uploads>,
     pub(super) name_server: Arc<NameServer>,
     pub(super) admin_certificates: Option<Certificates>,
     pub(super) sockets: ControlSockets,
@@ -87,7 +88,8 @@ impl Resources {
         let mut history = loader.open_history().await?;
         let files = loader.read_files(history.as_deref_mut()).await?;
         let mut resources = Self::bind(loader, files, history)?;
-        let Self { world, config, shared, identity, certificates, .. } = &resources;
+        Box::pin(resources.uploads.load()).await;
+        let Self { world, config, shared, identity, certificates, uploads, .. } = &resources;
         if let Some((acme, certificates)) = config.acme.as_ref().zip(certificates.clone()) {
             let setup = AcmeSetup {
                 world,
@@ -96,6 +98,7 @@ impl Resources {
                 shared,
                 region: identity.own().region,
                 certificates,
+                uploads: Arc::clone(uploads),
                 threads,
             };
             resources.acme = Some(Box::pin(Acme::open(setup)).await.map_err(StartError::Acme)?);
@@ -139,6 +142,15 @@ impl Resources {
         };
         let shared = Arc::new(shared);
         Ok(Self {
+            uploads: Uploads::new(UploadsSetup {
+                world: &world,
+                shared: &shared,
+                data: &config.data,
+                region: identity.own().region,
+                certificates: certificates.clone(),
+                has_history: history.is_some(),
+                threads,
+            }),
             cordons: CordonStore::open(&world, &shared, &config.data, threads),
             members: MemberStore::open(&world, &shared, identity.own().mesh, &config.data, threads),
             world,

@@ -66,10 +66,17 @@ fn token_for_one_tenant_reaches_nothing_else() {
                 status(&server, method.as_str(), &path, token).await
             };
             // 409 is the response of a node without a history.
-            assert_eq!(call("acme", "acme").await, 409, "{route:?}");
+            // Certificates need none: this tenant has no upload, the body is empty, and the disk is missing.
+            let admitted = match route {
+                api::tenants::TenantRoute::GetCertificate => 404,
+                api::tenants::TenantRoute::PutCertificate => 400,
+                api::tenants::TenantRoute::DeleteCertificate => 507,
+                _ => 409,
+            };
+            assert_eq!(call("acme", "acme").await, admitted, "{route:?}");
             assert_eq!(call("beta", "acme").await, 403, "{route:?}");
             assert_eq!(call("acme", "").await, 401, "{route:?}");
-            assert_eq!(call("acme", "see").await, if method.is_safe() { 409 } else { 403 }, "{route:?}");
+            assert_eq!(call("acme", "see").await, if method.is_safe() { admitted } else { 403 }, "{route:?}");
         }
         assert_eq!(status(&server, "POST", "/v1/tenants/acme/keys", "acme").await, 404);
         assert_eq!(status(&server, "POST", "/v1/tenants/acme/keys", "").await, 401);

@@ -93,13 +93,19 @@ fn responses(route: TenantRoute, schemas: &mut SchemaGenerator) -> Map<String, V
             .then_some(("201", "Created, and served by all live nodes; `rollout` names the others")),
         is_change.then_some(("202", "Published, but not served by all live nodes yet; see `rollout`")),
     ];
-    let successes = successes.into_iter().flatten().map(|(status, description)| {
+    let is_upload = route == TenantRoute::PutCertificate;
+    let of_certificates = [
+        is_upload.then_some(("201", "The tenant's first upload, which all live nodes serve")),
+        (is_upload || route == TenantRoute::DeleteCertificate)
+            .then_some(("202", "Saved, but not confirmed by all live nodes; see `pending_nodes`")),
+    ];
+    let successes = successes.into_iter().chain(of_certificates).flatten().map(|(status, description)| {
         (status.to_owned(), json!({ "description": description, "headers": headers, "content": content }))
     });
     let problem =
         json!({ "application/problem+json": { "schema": schemas.subschema_for::<TenantProblem>() } });
     let errors = ERRORS.iter().chain(CHANGE_ERRORS.iter().filter(|_| is_change));
-    let errors = errors.map(|(status, description)| {
+    let errors = errors.chain(is_upload.then_some(&UPLOAD_ERROR)).map(|(status, description)| {
         ((*status).to_owned(), json!({ "description": description, "content": problem }))
     });
     let unconfirmed =
@@ -122,6 +128,8 @@ const ERRORS: [(&str, &str); 8] = [
     ("503", "The history has no leader; repeat the call"),
     ("default", "Another error"),
 ];
+
+const UPLOAD_ERROR: (&str, &str) = ("422", "The certificate or the key cannot be used; see `pointer`");
 
 const CHANGE_ERRORS: [(&str, &str); 3] = [
     ("412", "The condition of a header does not hold"),

@@ -3,6 +3,7 @@
 use http::Method;
 use schemars::{Schema, SchemaGenerator};
 
+use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
 use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, KeyDocument, KeyPage, KeyResource, MergePatch, NewKey,
     Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
@@ -88,6 +89,12 @@ routes! {
         &[], => DocumentTexts;
     EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases the texts of a removed tenant",
         &[Parameter::DryRun, Parameter::Adopt, Parameter::RequireAll], => Removal;
+    GetCertificate: GET "/v1/tenants/{id}/certificate", "The certificate that was uploaded for a tenant, without its key",
+        &[], => CertificateResource;
+    PutCertificate: PUT "/v1/tenants/{id}/certificate", "Uploads or replaces the certificate for a tenant's own hosts; the node must be in its receiving regions",
+        &[Parameter::Wait, Parameter::RequireAll], CertificateUpload => CertificateResource;
+    DeleteCertificate: DELETE "/v1/tenants/{id}/certificate", "Removes the uploaded certificate and its key",
+        &[Parameter::Wait, Parameter::RequireAll], => CertificateRemoval;
     ListQuotas: GET "/v1/tenants/{id}/quotas", "What a tenant has used of its quotas, and when they begin again",
         &[Parameter::Consumer], => Vec<QuotaUsage>;
     ResetQuota: POST "/v1/tenants/{id}/quotas/{budget}/reset", "Sets what is used of a quota to 0",

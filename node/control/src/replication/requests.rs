@@ -8,7 +8,7 @@ use std::sync::Arc;
 use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::{
     Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, Entry, Halt, Progress, Request, Response,
-    SubmitError, VoterChange, check_change_with, check_readable, summary,
+    SubmitError, VoterChange, check_change_with, check_fallbacks_readable, check_readable, summary,
 };
 use graticule_node_consensus::raft::{Replica, ReplicaError};
 use graticule_node_consensus::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
@@ -211,7 +211,10 @@ impl Requests {
                 return Ok(Accepted::Known(index));
             }
             check_change_with(claims, &catalogue, keys.root_signers(), &change)?;
-            oldest.map_or(Ok(()), |(node, format)| check_readable(change.documents(), &node, format))?;
+            if let Some((node, format)) = oldest {
+                check_readable(change.documents(), &node, format)?;
+                check_fallbacks_readable(claims, &catalogue, &change, &node, format)?;
+            }
             let summary = Some(summary(&catalogue, &change.revisions));
             Ok(Accepted::New(Entry::Change(Change { summary, ..change })))
         };

@@ -25,7 +25,8 @@ mod summary;
 pub(crate) mod testing;
 
 pub use acceptance::{
-    ChangeRefusal, check_change, check_change_with, check_founding, check_readable, check_tenant_document,
+    ChangeRefusal, check_change, check_change_with, check_fallbacks_readable, check_founding, check_readable,
+    check_tenant_document,
 };
 pub use catalogue::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,

@@ -94,6 +94,8 @@ pub struct Policy {
     pub preserves_header_case: bool,
     /// Whether any tenant has `unconfirmed_max`.
     pub needs_confirmations: bool,
+    /// The domains below which plans give each tenant a host, such as `app.example` for `{id}.app.example`.
+    pub plan_domains: Vec<String>,
     pub digest: Digest,
 }
 

@@ -82,6 +82,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         plans: Vec::new(),
         client_authorities: graticule_node_policy::policy::ClientAuthorities::default(),
         preserves_header_case: false,
+        plan_domains: Vec::new(),
         needs_confirmations: false,
         tenants,
         digest: Digest([0; 32]),

@@ -14,10 +14,11 @@ use graticule_node_tls::identity::{PeerIdentity, protocol_version};
 
 use super::handle::Acme;
 use super::state::State;
+use super::uploads::Uploads;
 
 /// Answers the calls of peers. It has no [`Acme`] on a node without automatic certificates.
 #[derive(Debug)]
-pub struct Responder(pub Option<Arc<Acme>>);
+pub struct Responder(pub Option<Arc<Acme>>, pub Arc<Uploads>);
 
 impl CallHandler for Responder {
     fn kind(&self) -> StreamKind {
@@ -35,6 +36,10 @@ impl CallHandler for Responder {
     ) -> LocalBoxFuture<'a, Result<Vec<u8>, BodyError>> {
         Box::pin(async move {
             let call = serde_json::from_slice(&call)?;
+            if let Call::Uploads(call) = call {
+                let answer = self.1.answer(from, call).await.map_or(Answer::Refused, Answer::Uploads);
+                return Ok(serde_json::to_vec(&answer)?);
+            }
             let answer = match &self.0 {
                 Some(acme) => answer(acme, from.region.clone(), call).await.ok_or("no answer")?,
                 None => Answer::Disabled,
@@ -115,6 +120,6 @@ fn decide(state: &mut State, node: &NodeName, from: &RegionName, call: Call) -> 
             });
             Answer::Done
         }
-        Call::Challenge { .. } | Call::Renew { .. } => Answer::Refused,
+        Call::Challenge { .. } | Call::Renew { .. } | Call::Uploads(_) => Answer::Refused,
     }
 }

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::authority::Authority;
 use super::files::Files;
 use super::state::State;
+use super::uploads::Uploads;
 
 /// The arguments of [`Acme::open`].
 pub struct AcmeSetup<'a> {
@@ -26,12 +27,14 @@ pub struct AcmeSetup<'a> {
     /// The region in the node's certificate.
     pub region: RegionName,
     pub certificates: Certificates,
+    pub uploads: Arc<Uploads>,
     pub threads: Threads,
 }
 
 pub struct Acme {
     pub(super) world: World,
     pub(super) shared: Arc<NodeState>,
+    pub(super) uploads: Arc<Uploads>,
     pub(super) node: NodeName,
     pub(super) region: RegionName,
     pub(super) email: String,
@@ -52,7 +55,7 @@ pub(crate) struct Counts {
     pub(crate) failed: AtomicU64,
     pub(crate) rate_limited: AtomicU64,
     /// In the order of `DomainState::MANAGED`.
-    pub(crate) domains: [AtomicU64; 6],
+    pub(crate) domains: [AtomicU64; 7],
     pub(crate) is_disk_failing: AtomicBool,
 }
 
@@ -66,7 +69,7 @@ pub(super) struct Renewal {
 impl Acme {
     /// Reads the node's certificates, and hands them to its listeners. The error is for the operator.
     pub async fn open(setup: AcmeSetup<'_>) -> Result<Arc<Self>, String> {
-        let AcmeSetup { world, config, acme, shared, region, certificates, threads } = setup;
+        let AcmeSetup { world, config, acme, shared, region, certificates, uploads, threads } = setup;
         let authorities = acme
             .authorities
             .iter()
@@ -84,6 +87,7 @@ impl Acme {
         Ok(Arc::new(Self {
             world: world.clone(),
             shared: Arc::clone(shared),
+            uploads,
             node: config.name.clone(),
             region,
             email: acme.email.clone(),
@@ -120,6 +124,7 @@ impl Acme {
     pub(super) fn with_blocking<T>(&self, job: impl FnOnce(&mut State, u64) -> T) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.follow(&self.shared.snapshot().policy);
+        state.inventory.set_uploaded(self.uploads.suspended());
         let result = job(&mut state, self.world.clock.wall_s());
         state.publish();
         result

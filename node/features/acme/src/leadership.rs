@@ -86,6 +86,7 @@ fn step(acme: &Acme, state: &mut State, fleet: Fleet, now: u64) -> Vec<(String, 
     state.addresses.retain(|node, _| *node == acme.node || connected.contains(node));
     state.inventory.remove_obsolete(now);
     state.save();
+    state.supersede(now);
     report::count(acme, state, now);
     if !may_order {
         return Vec::new();

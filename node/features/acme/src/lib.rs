@@ -1,4 +1,4 @@
-//! Automatic certificates: orders them from CAs, and copies them between the nodes that may have them.
+//! Automatic certificates: orders them from CAs, and copies them and uploaded ones between the nodes that may have them.
 //!
 //! `graticule_node_acme_core` decides. The records are used only on a thread of their own, because there can be many, and
 //! handshakes depend on nothing here but the table of certificates.
@@ -24,12 +24,16 @@ mod order;
 mod report;
 mod state;
 mod transport;
+mod upload_copying;
+mod uploads;
 
 pub use authority::Authority;
 pub use calls::Responder;
 pub use dns01::ChallengeZone;
 pub use handle::{Acme, AcmeSetup};
 pub use report::report;
+pub use upload_copying::copy_uploads;
+pub use uploads::{Saved, UploadError, Uploads, UploadsSetup};
 
 /// Takes part in ordering and copying until the future is dropped.
 pub fn run(

@@ -19,11 +19,19 @@ pub(crate) enum DomainState {
     Failed,
     Unresolved,
     File,
+    Uploaded,
 }
 
 impl DomainState {
-    pub(crate) const MANAGED: [Self; 6] =
-        [Self::Valid, Self::Overdue, Self::Pending, Self::Failed, Self::Unresolved, Self::File];
+    pub(crate) const MANAGED: [Self; 7] = [
+        Self::Valid,
+        Self::Overdue,
+        Self::Pending,
+        Self::Failed,
+        Self::Unresolved,
+        Self::File,
+        Self::Uploaded,
+    ];
 
     pub(crate) fn label(self) -> &'static str {
         match self {
@@ -33,14 +41,19 @@ impl DomainState {
             Self::Failed => "failed",
             Self::Unresolved => "unresolved",
             Self::File => "file",
+            Self::Uploaded => "uploaded",
         }
     }
 
     fn of(state: &State, name: &str, host: &Host, now: u64) -> Self {
         let is_usable =
             |record: &Record| record.key.is_some() || !host.regions.contains(state.inventory.region());
-        match state.inventory.get(name) {
+        let wildcard = state.inventory.wildcard_for(name, now);
+        match state.inventory.get(wildcard.unwrap_or(name)) {
             _ if state.certificates.has_file_for(name) => Self::File,
+            // Only the wildcard itself is reported as failing.
+            Some(record) if wildcard.is_some() && record.valid(now).is_some() => Self::Valid,
+            _ if wildcard.is_some() => Self::Pending,
             Some(record) if record.is_overdue(now) => Self::Overdue,
             Some(record) if record.valid(now).is_some() && is_usable(record) => Self::Valid,
             Some(record) if record.progress.is_unresolved => Self::Unresolved,
@@ -53,8 +66,11 @@ impl DomainState {
 /// Updates the gauges.
 pub(super) fn count(acme: &Acme, state: &State, now: u64) {
     let mut counts = DomainState::MANAGED.map(|_| 0);
+    let uploads = acme.uploads.served();
     for (name, host) in &state.inventory.hosts().wanted {
-        counts[DomainState::of(state, name, host, now) as usize] += 1;
+        let own = DomainState::of(state, name, host, now);
+        let is_uploaded = uploads.serves(name, matches!(own, DomainState::Valid | DomainState::File));
+        counts[if is_uploaded { DomainState::Uploaded } else { own } as usize] += 1;
     }
     for (gauge, count) in acme.counts.domains.iter().zip(counts) {
         gauge.store(count, Ordering::Relaxed);
@@ -68,6 +84,7 @@ pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
         let hosts = state.inventory.hosts();
         let mut domains = Vec::new();
         let mut regions = BTreeSet::new();
+        let uploads = acme.uploads.served();
         for tenant in hosts.policy.tenants.iter().filter(|tenant| is_selected(tenant)) {
             for pattern in
                 tenant.claims.iter().filter_map(|claim| claim.host.as_ref()).collect::<BTreeSet<_>>()
@@ -76,9 +93,19 @@ pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
                 let domain = match hosts.wanted.get(&name) {
                     Some(host) => {
                         regions.extend(host.regions.iter());
-                        managed(state, &name, host, now)
+                        covered(state, &name, host, now).unwrap_or_else(|| managed(state, &name, host, now))
                     }
                     None => unmanaged(state, tenant, pattern),
+                };
+                let has_other = matches!(domain.state.as_str(), "valid" | "file");
+                let domain = match uploads.domain(&name) {
+                    Some(upload) if uploads.is_suspended(&name) => upload,
+                    // An order that fails now leaves the host without a certificate soon.
+                    Some(upload) if uploads.serves(&name, has_other) => {
+                        Domain { error: domain.error, cause: domain.cause, ..upload }
+                    }
+                    Some(expired) if domain.state == "unmanaged" => expired,
+                    _ => domain,
                 };
                 domains.push(Domain { host: name, tenant: tenant.id.to_string(), ..domain });
             }
@@ -97,6 +124,23 @@ pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
             domains,
             zone: None,
         }
+    })
+}
+
+/// Describes a host by the wildcard that stands in for its own certificate, if one does.
+fn covered(state: &State, name: &str, host: &Host, now: u64) -> Option<Domain> {
+    let wildcard = state.inventory.wildcard_for(name, now)?;
+    let own = DomainState::of(state, name, host, now);
+    if own == DomainState::File {
+        return None;
+    }
+    Some(Domain {
+        state: own.label().to_owned(),
+        wildcard: Some(wildcard.to_owned()),
+        error: (own == DomainState::Pending).then(|| format!("it waits for the certificate of `{wildcard}`")),
+        cause: None,
+        busy: false,
+        ..managed(state, wildcard, state.inventory.hosts().wanted.get(wildcard)?, now)
     })
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::{Account, Accounts, Hosts, Inventory, Leaders, Queue, Record};
 use graticule_node_policy::policy::Policy;
-use graticule_node_tls::certificates::Certificates;
+use graticule_node_tls::certificates::{Certificates, WildcardExceptions};
 
 use super::files::{Files, certified};
 
@@ -26,6 +26,8 @@ pub(super) struct State {
     /// Whether the last write has failed.
     pub(super) is_disk_failing: bool,
     files: Files,
+    /// The hosts whose own certificates have given way to a wildcard.
+    superseded: BTreeSet<String>,
     unsaved: BTreeSet<String>,
     are_accounts_unsaved: bool,
 }
@@ -47,9 +49,11 @@ impl State {
             problem: None,
             is_disk_failing: false,
             files,
+            superseded: BTreeSet::new(),
             unsaved: BTreeSet::new(),
             are_accounts_unsaved: false,
         };
+        state.present_exceptions();
         state.inventory.records().for_each(|record| state.present(&record.host));
         state.publish();
         Ok(state)
@@ -58,7 +62,17 @@ impl State {
     pub(super) fn follow(&mut self, policy: &Arc<Policy>) {
         if !Arc::ptr_eq(policy, &self.inventory.hosts().policy) {
             self.inventory.set_hosts(Hosts::of(Arc::clone(policy)));
+            self.present_exceptions();
         }
+    }
+
+    /// Lets wildcards serve the hosts whose own certificates are no longer renewed.
+    pub(super) fn supersede(&mut self, now: u64) {
+        let inventory = &self.inventory;
+        let own = inventory.records().filter(|record| record.key.is_some()).map(|record| &record.host);
+        let superseded = own.filter(|host| inventory.wildcard_for(host, now).is_some()).cloned().collect();
+        let before = std::mem::replace(&mut self.superseded, superseded);
+        before.symmetric_difference(&self.superseded).for_each(|host| self.present(host));
     }
 
     pub(super) fn own_accounts(&self) -> &[Account] {
@@ -128,7 +142,16 @@ impl State {
 
     fn present(&self, host: &str) {
         let record = self.inventory.get(host).filter(|_| self.inventory.hosts().wanted.contains_key(host));
+        let record = if self.superseded.contains(host) { None } else { record };
         self.certificates.issued().set(host, record.and_then(|record| certified(record).ok()?));
+    }
+
+    fn present_exceptions(&self) {
+        let Hosts { wildcards, wanted, .. } = self.inventory.hosts();
+        let sealed = wildcards.sealed.iter().filter(|host| wanted.contains_key(*host)).cloned().collect();
+        self.certificates
+            .issued()
+            .set_exceptions(WildcardExceptions { foreign: wildcards.foreign.clone(), sealed });
     }
 }
 

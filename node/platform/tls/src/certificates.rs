@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use std::{fmt, io};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use graticule_node_policy::policy::{AuthorityNames, PresentedCertificate};
 use graticule_node_runtime::world::{Disk, World};
 use rustls::ServerConfig;
@@ -29,13 +29,15 @@ mod key_possession;
 mod layout;
 mod pair;
 mod table;
+mod uploaded;
 
 pub use challenges::{ACME_TLS_ALPN, Challenges};
-pub use issued::{IssuedCertificates, IssuedChain, new_key_and_request};
+pub use issued::{IssuedCertificates, IssuedChain, WildcardExceptions, new_key_and_request};
 use key_possession::KeyPossession;
 use layout::PairPaths;
 use pair::Pair;
 use table::{CertificateTable, Contents, PairState};
+pub use uploaded::{PairError, PresentedUpload, UploadedCertificates, UploadedPair};
 
 /// The certificates of one directory. Cheap to clone; all clones see a reload.
 #[derive(Clone)]
@@ -56,6 +58,7 @@ struct Inner {
     provider: Arc<CryptoProvider>,
     current: ArcSwap<CertificateTable>,
     issued: IssuedCertificates,
+    uploaded: ArcSwapOption<UploadedCertificates>,
     challenges: Challenges,
 }
 
@@ -133,14 +136,21 @@ impl Certificates {
         current.pairs.values().filter_map(shown).collect()
     }
 
-    /// Returns the certificates whose keys can be in the wrong region: all files, and the wildcards from ACME. Any other
-    /// key from ACME has one host, and follows its rules.
+    /// Returns the certificates whose keys can be in the wrong region: all files and uploads, and the wildcards from
+    /// ACME. Any other key from ACME has one host, and follows its rules.
     pub fn held(&self) -> Vec<PresentedCertificate> {
         let issued = self.0.issued.wildcards().into_iter().map(|host| PresentedCertificate {
             file: format!("the automatic certificate {host}"),
             names: vec![host],
         });
-        self.shown().into_iter().chain(issued).collect()
+        self.supplied().into_iter().chain(issued).collect()
+    }
+
+    /// Returns the certificates that somebody has put on this node, and can take away: files and uploads.
+    pub fn supplied(&self) -> Vec<PresentedCertificate> {
+        let mut supplied = self.shown();
+        supplied.extend(self.0.uploaded.load().iter().flat_map(|uploaded| uploaded.held.iter().cloned()));
+        supplied
     }
 
     /// Returns whether there is a certificate for clients that send no server name.
@@ -190,6 +200,7 @@ impl Certificates {
             provider: Arc::new(aws_lc_rs::default_provider()),
             current: ArcSwap::default(),
             issued: IssuedCertificates::default(),
+            uploaded: ArcSwapOption::empty(),
             challenges: Challenges::new(Arc::clone(&world.clock), Arc::clone(&world.random)),
         }))
     }
@@ -209,12 +220,51 @@ impl Certificates {
 
     /// Returns whether there is a certificate for this server name.
     pub fn covers(&self, server_name: &str) -> bool {
-        self.has_file_for(server_name) || self.0.issued.get(server_name).is_some()
+        self.find(Some(server_name)).is_some()
     }
 
-    /// Returns whether the directory has a certificate for this server name.
+    /// Returns whether there is a certificate for this server name that was not uploaded.
+    pub fn covers_without_uploads(&self, server_name: &str) -> bool {
+        self.find_without_uploads(Some(server_name)).is_some()
+    }
+
+    /// Returns whether the directory has a certificate for this server name, and it needs no other.
     pub fn has_file_for(&self, server_name: &str) -> bool {
-        self.0.current.load().find(Some(server_name)).is_some()
+        let files = self.0.current.load();
+        if self.0.issued.is_sealed(server_name) {
+            files.has_name(server_name)
+        } else {
+            files.find(Some(server_name)).is_some()
+        }
+    }
+
+    /// Replaces the uploaded certificates, which are preferred to all others.
+    pub fn set_uploaded(&self, uploaded: UploadedCertificates) {
+        self.0.uploaded.store((!uploaded.held.is_empty()).then(|| Arc::new(uploaded)));
+    }
+
+    fn find(&self, server_name: Option<&str>) -> Option<Arc<CertifiedKey>> {
+        let uploaded = self.0.uploaded.load();
+        let upload = uploaded.as_deref().and_then(|all| all.find(server_name?.trim_end_matches('.')));
+        match upload {
+            Some(upload) if !upload.is_last_resort => Some(Arc::clone(&upload.certified)),
+            _ => self.find_without_uploads(server_name).or_else(|| Some(Arc::clone(&upload?.certified))),
+        }
+    }
+
+    fn find_without_uploads(&self, server_name: Option<&str>) -> Option<Arc<CertifiedKey>> {
+        let Inner { current, issued, .. } = &*self.0;
+        let files = current.load();
+        let Some(host) = server_name.map(|name| name.trim_end_matches('.')) else {
+            return files.find(None).cloned();
+        };
+        if issued.is_sealed(host)
+            && !files.has_name(host)
+            && let Some(own) = issued.exact(host)
+        {
+            return Some(own);
+        }
+        files.find(Some(host)).cloned().or_else(|| issued.get(host))
     }
 
     /// Returns the TLS configuration for serving HTTP/2 and HTTP/1.1 with these certificates.
@@ -246,10 +296,11 @@ impl Certificates {
         )
     }
 
-    /// Returns the TLS configuration for serving only HTTP/1.1 with these certificates.
+    /// Returns the TLS configuration for serving only HTTP/1.1 with these certificates, except those of tenants.
     pub fn http1_server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
         let mut tls = ServerConfig::clone(&*self.server_config()?);
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        tls.cert_resolver = Arc::new(WithoutUploads(self.clone()));
         Ok(Arc::new(tls))
     }
 
@@ -345,8 +396,16 @@ fn configure(
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let from_file = self.0.current.load().find(hello.server_name()).map(Arc::clone);
-        from_file.or_else(|| self.0.issued.get(hello.server_name()?.trim_end_matches('.')))
+        self.find(hello.server_name())
+    }
+}
+
+#[derive(Debug)]
+struct WithoutUploads(Certificates);
+
+impl ResolvesServerCert for WithoutUploads {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.0.find_without_uploads(hello.server_name())
     }
 }
 

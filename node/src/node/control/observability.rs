@@ -106,6 +106,7 @@ pub(super) fn admin_state(
         history: fleet.history.clone(),
         tenant_publisher,
         acme: setup.resources.acme.clone(),
+        uploads: Arc::clone(&setup.resources.uploads),
         name_server: Arc::clone(&setup.resources.name_server),
     })
 }

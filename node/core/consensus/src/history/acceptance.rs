@@ -155,6 +155,44 @@ pub fn check_founding(documents: &[SignedDocument], root: RootSigners<'_>) -> Re
     documents.iter().try_for_each(check_identity)
 }
 
+/// Checks that `node`, which reads documents up to `format`, accepts the changed tenants beside the others. An earlier
+/// release refuses a host with restricted receiving below a fallback, and would serve it as the fallback's. `index` must
+/// have followed `catalogue`.
+pub fn check_fallbacks_readable(
+    index: &ClaimIndex,
+    catalogue: &Catalogue,
+    change: &Change,
+    node: &NodeName,
+    format: DocumentFormat,
+) -> Result<(), String> {
+    if format >= DocumentFormat::FALLBACKS {
+        return Ok(());
+    }
+    let after = Outcome::active(catalogue).with(change.documents());
+    let plans = after.plans();
+    let read = |path: &DocumentPath| plans.check_tenant(&after.get(path)?.source()?, None).0;
+    let changed_plans = change.documents().filter_map(|signed| match signed.path.kind() {
+        DocumentKind::Plan(name) => Some(name),
+        _ => None,
+    });
+    let changed_plans: Vec<_> = changed_plans.collect();
+    let paths = change.documents().map(|signed| &signed.path).filter(|path| path.is_tenant());
+    let changed: Vec<_> = paths.chain(index.tenants_of(&changed_plans)).filter_map(read).collect();
+    let claimed: Vec<_> = changed.iter().map(|tenant| tenant.claimed_requests()).collect();
+    let all: Vec<_> = index.neighbours(&claimed).filter_map(read).chain(changed.iter().cloned()).collect();
+    for fallback in all.iter().filter(|tenant| tenant.has_wildcard()) {
+        if let Some(tenant) = all.iter().find(|tenant| tenant.shares_exclusive_host_with(fallback)) {
+            return Err(format!(
+                "`{node}` runs an earlier release, in which tenant `{}` cannot have its hosts to itself below the \
+                 wildcard of tenant `{}`; upgrade all nodes first",
+                tenant.id(),
+                fallback.id()
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Checks that `node`, which reads documents up to `format`, knows all keys of these documents.
 pub fn check_readable<'d>(
     documents: impl IntoIterator<Item = &'d SignedDocument>,

@@ -94,8 +94,8 @@ pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
         && paired(tenants(before), tenants(after)).all(|(_, versions)| is_routine(versions))
 }
 
-/// Returns each tenant that claims requests which another one had and still claims, with that other one. Returns
-/// `None` if there are too many claims to compare.
+/// Returns each tenant that claims requests which another one had and still claims, with that other one. The host
+/// that a plan gives to a tenant is not taken from a wildcard above it. Returns `None` if there are too many claims to compare.
 pub fn takeovers(before: &LoadedDocuments, after: &LoadedDocuments) -> Option<Vec<(TenantId, TenantId)>> {
     takeover::pairs(before, after)
 }

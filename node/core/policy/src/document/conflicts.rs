@@ -24,6 +24,8 @@ pub(super) struct Claimant<'d> {
     pub(super) claims: &'d [Located<TenantMatch>],
     /// The setting that forbids sharing hosts, if it has one.
     pub(super) exclusive_hosts: Option<ExclusiveHosts>,
+    /// Whether it has no plan and is not managed by the tenant API, so that its wildcards are the platform's.
+    pub(super) is_platform: bool,
 }
 
 /// A conflict between two tenants, which are given as positions in the checked list.
@@ -146,7 +148,17 @@ fn shared_host(
                 diagnostic: tenant.error(location, message, help),
             });
         };
-        let (first, other_host) = overlapping(hosts, host, at)?;
+        // A fallback gets none of the requests for a host that is claimed as a whole.
+        let is_whole = |own: &Located<TenantMatch>| {
+            let TenantMatch { host: own, path_prefix, header, credential, .. } = &own.value;
+            let has_all_paths = path_prefix.as_ref().is_none_or(|prefix| prefix.as_path() == "/");
+            own.as_ref() == Some(host) && has_all_paths && header.is_none() && credential.is_none()
+        };
+        let is_fallback = |other: usize| {
+            (tenants[other].is_platform || claim.location.is_inherited())
+                && tenant.claims.iter().any(is_whole)
+        };
+        let (first, other_host) = overlapping(hosts, host, at, is_fallback)?;
         let other = &tenants[first].id.value;
         let own = &tenant.id.value;
         let message = format!("`{setting}`, but tenant `{other}` shares the host `{host}` of tenant `{own}`");
@@ -155,11 +167,13 @@ fn shared_host(
     })
 }
 
-/// Returns a claim of a tenant other than `at` that matches some of the hosts that `host` matches.
+/// Returns a claim of a tenant other than `at` that matches some of the hosts that `host` matches. The wildcards of
+/// fallbacks above it do not count.
 fn overlapping<'d>(
     hosts: &Hosts<'d>,
     host: &HostPattern,
     at: usize,
+    is_fallback: impl Fn(usize) -> bool,
 ) -> Option<(usize, &'d Located<TenantMatch>)> {
     let other = |claims: &Vec<(usize, &'d Located<TenantMatch>)>| {
         claims.iter().find(|(tenant, _)| *tenant != at).copied()
@@ -175,7 +189,9 @@ fn overlapping<'d>(
     };
     let above = || {
         let ends = name.match_indices('.').map(|(dot, _)| dot + 1);
-        ends.filter(|end| *end < name.len()).find_map(|end| hosts.get(&name[..end]).and_then(other))
+        let mut claims =
+            ends.filter(|end| *end < name.len()).filter_map(|end| hosts.get(&name[..end])).flatten();
+        claims.find(|(tenant, _)| *tenant != at && !is_fallback(*tenant)).copied()
     };
     same.or_else(under).or_else(above)
 }
@@ -216,6 +232,7 @@ pub(super) fn build_policy(documents: &Documents, tenants: Vec<Arc<Tenant>>) -> 
         client_authorities: ClientAuthorities::build(gates),
         preserves_header_case: tenants.iter().any(|tenant| tenant.preserves_header_case()),
         needs_confirmations: tenants.iter().any(|tenant| tenant.unconfirmed_max.is_some()),
+        plan_domains: documents.plans.iter().flat_map(|plan| plan.domains()).map(str::to_owned).collect(),
         fleet: documents.fleet.fleet().clone(),
         plans: documents.plans.iter().map(|plan| (plan.name().clone(), plan.version())).collect(),
         claims: TenantMatcher::build(claims).ok()?,

@@ -24,6 +24,9 @@ impl DocumentFormat {
     /// The first format whose nodes accept all counts of quotas in the history.
     pub const COUNTS: Self = Self(5);
 
+    /// The first format in which a host with restricted receiving can be below the wildcard of a fallback.
+    pub const FALLBACKS: Self = Self(6);
+
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
         match announced {

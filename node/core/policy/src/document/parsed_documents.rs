@@ -213,6 +213,8 @@ impl ParsedTenant {
             id: self.reading.id.as_ref()?,
             claims: &self.reading.claims,
             exclusive_hosts: self.reading.exclusive_hosts,
+            is_platform: self.reading.plan.is_none()
+                && self.reading.document.as_ref().is_none_or(|document| !document.is_managed),
         })
     }
 

@@ -16,7 +16,7 @@ use super::tenant::TenantDocument;
 use super::tenant::plan::{ID_PLACEHOLDER, PlanText, merge};
 use super::tenant::reading::{self, Origin};
 use crate::digest::Canonical;
-use crate::policy::{Digest, DocumentVersion, PlanName, Tenant};
+use crate::policy::{Digest, DocumentVersion, HostPattern, PlanName, Tenant, TenantId};
 use crate::rules::shared::canonical_text;
 use crate::rules::shared::files::{Files, UsedFiles};
 
@@ -104,6 +104,27 @@ impl PlanDocument {
     /// Returns the paths of all files that it names, sorted.
     pub fn named_files(&self) -> Vec<String> {
         self.specimen.named_files()
+    }
+
+    /// Returns the domains directly below which it gives each tenant a host.
+    pub(super) fn domains(&self) -> impl Iterator<Item = &str> {
+        self.hosts_with_id().filter_map(|host| match host {
+            HostPattern::Exact(name) => {
+                Some(name.split_once('.')?.1).filter(|rest| !rest.contains(SPECIMEN_ID))
+            }
+            HostPattern::Wildcard(_) => None,
+        })
+    }
+
+    /// Returns whether it gives `host` to the tenant `id`, and to no other.
+    pub(super) fn gives_host(&self, id: &TenantId, host: &HostPattern) -> bool {
+        let host = host.to_string();
+        self.hosts_with_id().any(|own| own.to_string().replace(SPECIMEN_ID, id.as_str()) == host)
+    }
+
+    fn hosts_with_id(&self) -> impl Iterator<Item = &HostPattern> {
+        let hosts = self.specimen.claims.iter().filter_map(|claim| claim.value.host.as_ref());
+        hosts.filter(|host| host.name().contains(SPECIMEN_ID))
     }
 
     /// Returns a digest that covers the files that it names.

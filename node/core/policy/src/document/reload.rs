@@ -269,6 +269,7 @@ fn claimant(document: &TenantDocument) -> Claimant<'_> {
         id: &document.id,
         claims: &document.claims,
         exclusive_hosts: document.exclusive_hosts(),
+        is_platform: document.plan().is_none() && !document.is_managed,
     }
 }
 

@@ -79,6 +79,7 @@ impl Resolver<'_> {
             id: document.id.value.clone(),
             life: document.life.clone().unwrap_or_default(),
             is_life_written: document.life.is_some(),
+            is_managed: document.is_managed,
             succession: None,
             version: document.version(),
             plan: document.plan().cloned(),

@@ -8,8 +8,8 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Locat
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, BudgetLimit, Digest, DocumentVersion, Life, Mode, PlanName, Pool, PoolName, TenantId,
-    TenantMatch,
+    AddressMask, BudgetLimit, Digest, DocumentVersion, HostPattern, Life, Mode, PlanName, Pool, PoolName,
+    TenantId, TenantMatch,
 };
 
 mod authority_file;
@@ -50,6 +50,8 @@ pub struct TenantDocument {
     pub(super) body: Arc<TenantBody>,
     /// The life that its comment names.
     pub(super) life: Option<Life>,
+    /// Whether the tenant API manages it.
+    pub(super) is_managed: bool,
     /// A hash of the keys that the tenant has written itself, without `version`, `id` and `plan`.
     pub(super) own_keys: u64,
     digest: Digest,
@@ -224,6 +226,22 @@ impl TenantDocument {
     /// Returns the setting that forbids sharing its hosts, if it has one.
     pub(super) fn exclusive_hosts(&self) -> Option<ExclusiveHosts> {
         exclusive_hosts(&self.mode, Some(&self.residency), &self.routes)
+    }
+
+    pub fn has_wildcard(&self) -> bool {
+        self.claims.iter().any(|claim| matches!(claim.value.host, Some(HostPattern::Wildcard(_))))
+    }
+
+    /// Returns whether one of both must have its hosts to itself, and the other has a wildcard above one of them. Releases
+    /// before 0.4.0 take that for a conflict.
+    pub fn shares_exclusive_host_with(&self, other: &Self) -> bool {
+        let shares = |own: &TenantMatch| {
+            let mut others = other.claims.iter().map(|claim| &claim.value);
+            own.host.is_some() && others.any(|other| other.host.is_some() && other.shares_host_with(own))
+        };
+        self.id() != other.id()
+            && self.exclusive_hosts().or(other.exclusive_hosts()).is_some()
+            && self.claims.iter().any(|claim| shares(&claim.value))
     }
 
     /// Returns whether both documents mean the same. The default `response_timeout` has the digest of 30 s.

@@ -22,6 +22,8 @@ pub struct Tenant {
     pub life: Life,
     /// Whether its document names that life. If not, other nodes may know it by another name.
     pub is_life_written: bool,
+    /// Whether the tenant API manages its document, so that a customer may have chosen its hosts.
+    pub is_managed: bool,
     /// Set by a node if another tenant has had this id before.
     pub succession: Option<Succession>,
     pub version: DocumentVersion,
@@ -99,6 +101,7 @@ impl Tenant {
             id,
             life: Life::UNNAMED,
             is_life_written: false,
+            is_managed: false,
             succession: None,
             version: DocumentVersion(1),
             plan: None,

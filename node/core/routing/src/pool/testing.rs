@@ -57,6 +57,7 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
         plans: Vec::new(),
         client_authorities: graticule_node_policy::policy::ClientAuthorities::default(),
         preserves_header_case: false,
+        plan_domains: Vec::new(),
         needs_confirmations: false,
         digest: Digest([0; 32]),
     }

@@ -8,6 +8,7 @@ use graticule_node_policy::policy::{Fleet, HostPattern, Mode, Policy, Receiving,
 
 use crate::record::{Certificate, Regions};
 use crate::stable_hash;
+use crate::wildcards::{Cover, Wildcards};
 
 /// A host that needs a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +40,7 @@ impl Host {
 pub struct Hosts {
     pub policy: Arc<Policy>,
     pub wanted: BTreeMap<String, Host>,
+    pub wildcards: Wildcards,
 }
 
 impl Hosts {
@@ -66,7 +68,16 @@ impl Hosts {
                 }
             }
         }
-        Self { policy, wanted }
+        let wildcards = Wildcards::of(&policy, |name| wanted.contains_key(name));
+        Self { policy, wanted, wildcards }
+    }
+
+    /// Returns the wildcard that can stand in for the certificate of a host.
+    pub(crate) fn cover(&self, name: &str) -> Option<Cover<'_>> {
+        if self.wildcards.is_empty() {
+            return None;
+        }
+        self.wildcards.cover(name, &self.wanted.get(name)?.tenant)
     }
 
     /// Returns whether the host needs a certificate, and `region` may have its key.
@@ -80,7 +91,7 @@ impl Hosts {
             return !host.regions.contains(region);
         }
         let owner = self.policy.claims.owner_of_host(host).and_then(|index| self.policy.tenant(index));
-        // Documents cannot have a wildcard above another tenant's restricted host, but the key of a removed one covers it.
+        // The key of a removed wildcard serves nobody, and must not stay where it covers a restricted host.
         let covered = host.strip_prefix("*.").into_iter().flat_map(|parent| {
             self.policy.tenants.iter().filter(move |tenant| {
                 let mut hosts =
@@ -112,7 +123,7 @@ pub fn why_unmanaged(fleet: &Fleet, tenant: &Tenant, host: &HostPattern) -> Opti
     })
 }
 
-fn restricted_regions(policy: &Policy, tenant: &Tenant) -> Option<Regions> {
+pub(crate) fn restricted_regions(policy: &Policy, tenant: &Tenant) -> Option<Regions> {
     let regions = Receiving::of(tenant)?.key_regions().iter();
     Some(regions.filter_map(|index| Some(policy.fleet.region(index)?.name.clone())).collect())
 }

@@ -4,6 +4,7 @@
 //! another tenant.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
 
@@ -22,6 +23,8 @@ pub struct Inventory {
     /// The digests of the buckets, by the regions of sender and receiver.
     digests: BTreeMap<[RegionName; 2], Vec<u64>>,
     changed: BTreeSet<String>,
+    /// The hosts whose orders an uploaded certificate suspends.
+    uploaded: Arc<BTreeSet<String>>,
 }
 
 #[derive(Debug)]
@@ -35,8 +38,14 @@ impl Inventory {
     /// Creates the inventory of a node in `region` from the records on its disk.
     pub fn new(region: RegionName, hosts: Hosts, records: impl Iterator<Item = Record>) -> Self {
         let entries = records.map(|record| (record.host.clone(), Entry::of(record))).collect();
-        let mut inventory =
-            Self { region, hosts, entries, digests: BTreeMap::new(), changed: BTreeSet::new() };
+        let mut inventory = Self {
+            region,
+            hosts,
+            entries,
+            digests: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            uploaded: Arc::default(),
+        };
         for record in inventory.records().cloned().collect::<Vec<_>>() {
             inventory.store(record);
         }
@@ -57,6 +66,38 @@ impl Inventory {
 
     pub fn records(&self) -> impl Iterator<Item = &Record> {
         self.entries.values().map(|entry| &entry.record)
+    }
+
+    pub fn set_uploaded(&mut self, hosts: Arc<BTreeSet<String>>) {
+        self.uploaded = hosts;
+    }
+
+    /// Returns whether an upload or a wildcard makes orders for a host unnecessary.
+    pub fn is_covered(&self, host: &str, now: u64) -> bool {
+        let is_valid = |host: &str| self.get(host).is_some_and(|record| record.valid(now).is_some());
+        // An upload serves no other tenant, so it does not replace the platform's wildcard.
+        self.uploaded.contains(host) && !self.hosts.wildcards.has_dependants(host)
+            || self
+                .hosts
+                .cover(host)
+                .is_some_and(|cover| is_valid(cover.wildcard) || cover.is_awaited && !is_valid(host))
+    }
+
+    /// Returns the wildcard that serves a host in the place of a certificate of its own, or that the host waits for.
+    pub fn wildcard_for(&self, host: &str, now: u64) -> Option<&str> {
+        let cover = self.hosts.cover(host)?;
+        let usable = |host: &str| {
+            let is_outside = !self.hosts.is_received_in(host, &self.region);
+            let record = self.get(host).filter(|record| record.key.is_some() || is_outside)?;
+            Some((record.valid(now)?.obtained, record.progress.renews))
+        };
+        let stands_in = match (usable(cover.wildcard), usable(host)) {
+            _ if self.get(host).is_some_and(Record::has_request) => false,
+            // Only an operator has a later one ordered, and it is not renewed.
+            (Some((since, _)), own) => own.is_none_or(|(obtained, renews)| obtained < since || now >= renews),
+            (None, own) => cover.is_awaited && own.is_none(),
+        };
+        stands_in.then_some(cover.wildcard)
     }
 
     /// Returns the hosts whose records or rules have changed since the last call.

@@ -12,6 +12,8 @@ mod queue;
 mod record;
 #[cfg(test)]
 mod tests;
+mod uploads;
+mod wildcards;
 
 pub use accounts::{Account, Accounts};
 pub use cause::{Actor, Cause, ErrorCode};
@@ -21,6 +23,8 @@ pub use leaders::{Leaders, regional_leaders};
 pub use messages::{Answer, Call};
 pub use queue::{Job, Queue, Surroundings};
 pub use record::{Certificate, ChallengeKind, Failure, Progress, Record, Regions, Request, Secret};
+pub use uploads::{Upload, UploadAnswer, UploadCall, UploadRefusal, UploadStore, UploadedCertificate};
+pub use wildcards::Wildcards;
 
 /// Returns a hash that is the same on every node and in every release.
 pub fn stable_hash(bytes: impl AsRef<[u8]>) -> u64 {

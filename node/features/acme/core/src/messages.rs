@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::Account;
 use crate::record::{Record, Request};
+use crate::uploads::{UploadAnswer, UploadCall};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -23,6 +24,8 @@ pub enum Call {
         known: BTreeSet<u64>,
         after: String,
     },
+    /// Only nodes with `graticule/5` know this call.
+    Uploads(UploadCall),
     /// Makes the node answer the CA's challenge.
     Challenge {
         host: String,
@@ -47,6 +50,7 @@ pub enum Answer {
         accounts: Vec<Account>,
     },
     Digests(Vec<u64>),
+    Uploads(UploadAnswer),
     Records {
         records: Vec<Record>,
         has_more: bool,

@@ -113,7 +113,8 @@ impl Queue {
         for (name, host) in &hosts.wanted {
             let record = inventory.get(name).unwrap_or(&blank);
             // An operator can order ahead, so that a file can be removed without a gap.
-            let is_covered = (around.has_file)(name) && !record.has_request();
+            let is_covered =
+                ((around.has_file)(name) || inventory.is_covered(name, around.now)) && !record.has_request();
             if around.leaders.orderer(host) != Some(around.node) || is_covered {
                 self.waiting.remove(name);
             } else if !self.running.contains_key(name)

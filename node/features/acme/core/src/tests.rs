@@ -269,8 +269,9 @@ fn rate_limit_pauses_its_tenant_and_all_only_if_many_meet_it() {
 }
 
 #[test]
-fn no_wildcard_key_covers_a_host_with_fewer_receiving_regions() {
-    let wildcard = tenant_known_by("all", "host = '*.shop.example'", ANY);
+fn no_wildcard_key_of_a_customer_covers_a_host_with_fewer_receiving_regions() {
+    let mut wildcard = tenant_known_by("all", "host = '*.shop.example'", ANY);
+    wildcard.text.splice(..0, *b"# Managed by the tenant API\n");
     let restricted = tenant_known_by("eu", "host = 'eu.shop.example'", EU);
     assert!(errors(&[wildcard, restricted.clone()]).contains("shares the host"));
     let after_removal = Hosts::of(Arc::new(loaded(&[restricted]).policy));

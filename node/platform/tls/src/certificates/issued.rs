@@ -1,6 +1,6 @@
 //! Certificates from ACME: requests them, checks them, and keeps them for handshakes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
@@ -18,7 +18,19 @@ use crate::identity::LeafCertificate;
 type Shard = ArcSwap<HashMap<Arc<str>, Arc<CertifiedKey>>>;
 
 /// The certificates in use, by host. A change copies only one of many shards.
-pub struct IssuedCertificates(Box<[Shard]>);
+pub struct IssuedCertificates {
+    shards: Box<[Shard]>,
+    exceptions: ArcSwap<WildcardExceptions>,
+}
+
+/// The hosts for which a wildcard does not do.
+#[derive(Debug, Default)]
+pub struct WildcardExceptions {
+    /// The automatic wildcard above them belongs to another customer.
+    pub foreign: BTreeSet<String>,
+    /// They use a wildcard, also one from a file, only until they have a certificate of their own.
+    pub sealed: BTreeSet<String>,
+}
 
 /// A chain that is for the expected host. Times are seconds since 1970.
 #[derive(Debug)]
@@ -84,20 +96,37 @@ impl IssuedChain {
 
 impl Default for IssuedCertificates {
     fn default() -> Self {
-        Self(std::iter::repeat_with(Shard::default).take(SHARDS).collect())
+        Self {
+            shards: std::iter::repeat_with(Shard::default).take(SHARDS).collect(),
+            exceptions: ArcSwap::default(),
+        }
     }
 }
 
 impl IssuedCertificates {
     pub(super) fn get(&self, host: &str) -> Option<Arc<CertifiedKey>> {
-        let exact = |name: &str| self.shard(name).load().get(name).cloned();
-        exact(host).or_else(|| exact(&format!("*.{}", host.split_once('.')?.1)))
+        self.exact(host).or_else(|| {
+            let wildcard = self.exact(&format!("*.{}", host.split_once('.')?.1))?;
+            (!self.exceptions.load().foreign.contains(host)).then_some(wildcard)
+        })
+    }
+
+    pub(super) fn exact(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+        self.shard(host).load().get(host).cloned()
+    }
+
+    pub(super) fn is_sealed(&self, host: &str) -> bool {
+        self.exceptions.load().sealed.contains(host)
+    }
+
+    pub fn set_exceptions(&self, exceptions: WildcardExceptions) {
+        self.exceptions.store(Arc::new(exceptions));
     }
 
     /// Returns the hosts that are wildcards, in order.
     pub(super) fn wildcards(&self) -> Vec<String> {
         let mut hosts = Vec::new();
-        for shard in &self.0 {
+        for shard in &self.shards {
             hosts.extend(shard.load().keys().filter(|host| host.starts_with("*.")).map(ToString::to_string));
         }
         hosts.sort_unstable();
@@ -116,7 +145,7 @@ impl IssuedCertificates {
     }
 
     fn shard(&self, host: &str) -> &Shard {
-        &self.0[BuildHasherDefault::<DefaultHasher>::new().hash_one(host) as usize % SHARDS]
+        &self.shards[BuildHasherDefault::<DefaultHasher>::new().hash_one(host) as usize % SHARDS]
     }
 }
 

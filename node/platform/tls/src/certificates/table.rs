@@ -80,6 +80,11 @@ impl CertificateTable {
         self.pairs.iter().filter_map(is_new).collect()
     }
 
+    /// Returns whether a certificate has this very name, and not only a wildcard above it.
+    pub(super) fn has_name(&self, host: &str) -> bool {
+        self.by_name.contains_key(host)
+    }
+
     /// Returns the certificate for a server name, or for clients that send none.
     pub(super) fn find(&self, host: Option<&str>) -> Option<&Arc<CertifiedKey>> {
         let Some(host) = host else { return self.by_name.get(NO_SERVER_NAME) };

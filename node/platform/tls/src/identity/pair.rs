@@ -34,6 +34,17 @@ impl PairFiles<'_> {
         Ok((chain, key.map_err(|unusable| unusable.at(self.key, self.remedy))?))
     }
 
+    /// Like [`read`](Self::read), for contents that are in no files. The paths only name them in errors.
+    pub fn parse(
+        self,
+        certificate: &[u8],
+        key: &[u8],
+    ) -> Result<(Chain, PrivateKeyDer<'static>), IdentityError> {
+        let chain = pem::certificates(certificate, CHAIN_MAX);
+        let chain = chain.map_err(|unusable| unusable.at(self.certificate, self.remedy))?;
+        Ok((chain, pem::key(key).map_err(|unusable| unusable.at(self.key, self.remedy))?))
+    }
+
     /// Combines a chain with its key. Puts the certificate that belongs to the key first, followed by
     /// its issuers.
     pub fn join(

@@ -60,6 +60,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
         plans: Vec::new(),
         client_authorities: graticule_node_policy::policy::ClientAuthorities::default(),
         preserves_header_case: false,
+        plan_domains: Vec::new(),
         needs_confirmations: false,
         digest: Digest([0; 32]),
     })

@@ -121,6 +121,48 @@ fn only_an_operator_takes_over_requests_and_only_in_stages() {
     assert_eq!(history.refusal(added(&history.root, "c", taking), false), "");
 }
 
+const SEALED: &str = "residency = { allow = ['country:DE'], receive = 'allowed' }";
+
+/// Returns a history in which the tenant `site` has this match.
+fn with_fallback(claim: &str) -> History {
+    let mut history = History::new();
+    let text = format!(
+        "version = 1\nid = 'site'\nmatch = [{{ {claim} }}]\npools = 'app'\nresidency.allow = ['any']"
+    );
+    let site = Revision {
+        document: history.root.sign("tenants/site.toml", 1, Some(text)),
+        fallback: history.root.sign("tenants/site.toml", 2, None),
+    };
+    assert_eq!(history.refusal(site.clone(), false), "");
+    append(&mut history.catalogue, [immediate(site)]);
+    history
+}
+
+#[test]
+fn fallback_does_not_block_the_hosts_of_plans() {
+    for claim in ["host = '*.app.example'", "host = '*.example'", "path_prefix = '/'"] {
+        let mut history = with_fallback(claim);
+        for keys in ["", SEALED] {
+            assert_eq!(history.refusal(added(&history.signup, "c", keys), true), "", "{claim} {keys}");
+        }
+        let other = added(&history.root, "c", "match = [{ host = 'www.app.example' }]");
+        assert_contains(&history.refusal(other, true), "would take over requests of tenant `site`");
+    }
+}
+
+#[test]
+fn restricted_host_below_a_fallback_waits_for_the_upgrade_of_all_nodes() {
+    let mut history = with_fallback("host = '*.app.example'");
+    history.index.follow(&history.catalogue);
+    let is_accepted = |keys, format| {
+        let change = change(vec![added(&history.signup, "c", keys)], true);
+        let node = "eu-1".parse().unwrap();
+        check_fallbacks_readable(&history.index, &history.catalogue, &change, &node, DocumentFormat(format))
+            .is_ok()
+    };
+    assert_eq!([is_accepted("", 5), is_accepted(SEALED, 5), is_accepted(SEALED, 6)], [true, false, true]);
+}
+
 #[test]
 fn signer_with_plans_cannot_take_over_requests_by_a_rollback() {
     let mut history = History::new();

@@ -47,8 +47,18 @@ pub(super) fn pairs(before: &LoadedDocuments, after: &LoadedDocuments) -> Option
             let is_contested = |claim: &TenantMatch| {
                 let old =
                     earlier.and_then(|earlier| earlier.claims.iter().find(|old| old.is_same_place(claim)));
+                // A wider claim is only the fallback for the hosts that plans reserve for their ids.
+                let is_reserved = claim
+                    .host
+                    .as_ref()
+                    .is_some_and(|host| after.documents.plans.iter().any(|plan| plan.gives_host(to, host)));
+                let is_fallback = |own: &TenantMatch| {
+                    is_reserved && specificity(own) < specificity(claim) && own.host != claim.host
+                };
                 // A new key can make an old claim overlap with another.
-                let is_new = |own: &TenantMatch| touch(claim, own) && old.is_none_or(|old| !touch(old, own));
+                let is_new = |own: &TenantMatch| {
+                    touch(claim, own) && !is_fallback(own) && old.is_none_or(|old| !touch(old, own))
+                };
                 remaining.is_some_and(|from| from.claims.iter().any(is_new))
             };
             if claims(taker).any(is_contested) {

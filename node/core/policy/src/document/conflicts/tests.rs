@@ -92,16 +92,31 @@ fn overlapping_hosts_are_a_conflict() {
         ("*.shop.example", "*.workshop.example", false),
         ("shop.example", "example", false),
     ] {
-        let both = [
+        let mut both = [
             alone("a", &format!("host = \"{first_host}\"")),
             known_by("b", &format!("host = \"{second_host}\"")),
         ];
+        both[1].text.splice(..0, format!("{}\n", graticule_node_reader::source::MANAGED_MARK).into_bytes());
         if shared {
             assert!(errors(&both).contains("shares the host"), "{first_host} {second_host}");
         } else {
             loaded(&both);
         }
     }
+}
+
+#[test]
+fn fallback_of_the_platform_may_be_above_a_restricted_host_that_is_claimed_as_a_whole() {
+    let fallback = || known_by("site", "host = '*.app.example'");
+    for host in ["a.app.example", "*.a.app.example"] {
+        loaded(&[alone("a", &format!("host = '{host}'")), fallback()]);
+    }
+    let partly = alone("a", "host = 'a.app.example'\npath_prefix = '/a'");
+    assert!(errors(&[partly, fallback()]).contains("shares the host"));
+    let restricted_fallback = alone("site", "host = '*.app.example'");
+    assert!(
+        errors(&[known_by("a", "host = 'a.app.example'"), restricted_fallback]).contains("shares the host")
+    );
 }
 
 #[test]
@@ -163,8 +178,8 @@ proptest! {
         let my_claims = [claim(&first_host)];
         let second_claims = [claim(&second_host)];
         let tenants = [
-            Claimant { plan_file: None, file: "a", id: &a, claims: &my_claims, exclusive_hosts: Some(ExclusiveHosts::ReceiveAllowed(Location::Document)) },
-            Claimant { plan_file: None, file: "b", id: &b, claims: &second_claims, exclusive_hosts: None },
+            Claimant { is_platform: false, plan_file: None, file: "a", id: &a, claims: &my_claims, exclusive_hosts: Some(ExclusiveHosts::ReceiveAllowed(Location::Document)) },
+            Claimant { is_platform: false, plan_file: None, file: "b", id: &b, claims: &second_claims, exclusive_hosts: None },
         ];
         prop_assert_eq!(!conflicts(&tenants).is_empty(), overlap);
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
-use graticule_node_reader::source::Source;
+use graticule_node_reader::source::{MANAGED_MARK, Source};
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
 use graticule_node_reader::value_readers::parsed;
@@ -45,6 +45,7 @@ impl TenantReader<'_> {
         let origin = Origin {
             signed_by: source.signed_by.as_ref(),
             life: life.as_ref(),
+            is_managed: text.as_str().starts_with(MANAGED_MARK),
             own_keys: own_keys(tree.as_table().unwrap_or_default()),
             ..Origin::default()
         };
@@ -164,6 +165,7 @@ fn from_template(
         id: document.id().clone(),
         life: document.life.clone().unwrap_or_default(),
         is_life_written: document.life.is_some(),
+        is_managed: document.is_managed,
         version: document.version(),
         claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
         ..Tenant::clone(like)

@@ -50,6 +50,8 @@ pub(in crate::document) struct Origin<'o> {
     pub(in crate::document) plan_budgets: Arc<[Budget]>,
     /// The life that its comment names.
     pub(in crate::document) life: Option<&'o Life>,
+    /// Whether its text has the mark of the tenant API.
+    pub(in crate::document) is_managed: bool,
     /// The request headers that the plan sets, also in tables that the tenant replaces.
     pub(in crate::document) plan_headers: &'o [PlanHeaders],
     /// See [`TenantDocument::own_keys`].
@@ -223,6 +225,7 @@ impl Identity {
                 claims: Arc::clone(&claims),
                 body,
                 life: origin.life.cloned(),
+                is_managed: origin.is_managed,
                 own_keys: origin.own_keys,
                 digest: Digest([0; 32]),
             });

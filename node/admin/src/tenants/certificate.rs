@@ -1,0 +1,235 @@
+//! Uploads, shows and removes the certificate of a tenant. This needs neither the history nor a signing key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use graticule_gossip_core::NodeName;
+use graticule_node_acme::{Saved, UploadError};
+use graticule_node_acme_core::UploadRefusal;
+use graticule_node_api::tenants::{
+    CertificateRemoval, CertificateResource, CertificateSpread, FieldError, TenantRoute,
+};
+use graticule_node_config::config::AdminRole;
+use graticule_node_editing::{Object, Target};
+use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_policy::document::DocumentFormat;
+use graticule_node_policy::policy::TenantId;
+use graticule_node_tls::certificates::PairError;
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+
+use super::call::{self, Call};
+use super::refusal::Refusal;
+use crate::confirmation::{self, ANSWER_DELAY_MAX, Answers};
+use crate::{AdminState, requirement};
+
+pub(super) const ROUTES: [TenantRoute; 3] =
+    [TenantRoute::GetCertificate, TenantRoute::PutCertificate, TenantRoute::DeleteCertificate];
+
+pub(super) async fn respond(state: &AdminState, call: &Call, body: Body) -> Result<Response, Refusal> {
+    let tenant = call.tenant()?;
+    check_tenant(state, call, tenant)?;
+    let pair = match call.route {
+        TenantRoute::PutCertificate => Some(texts(call::body(state, body, b"").await?)?),
+        TenantRoute::DeleteCertificate => None,
+        _ => return show(state, tenant),
+    };
+    let saved = state.uploads.change(tenant.to_string(), pair).await;
+    let Saved { counter, existed, certificate } = saved.map_err(|error| refusal(state, tenant, error))?;
+    let serial = certificate.as_ref().map(|certificate| certificate.serial.as_str());
+    tracing::info!(%tenant, serial, token = call.caller.name.as_deref(), "changed an uploaded certificate");
+    let spread = until_served(state, tenant, counter, certificate.is_none()).await;
+    let unconfirmed = requirement::with_left(spread.unconfirmed_nodes.clone(), &spread.left_nodes);
+    let status = if !spread.pending_nodes.is_empty() {
+        StatusCode::ACCEPTED
+    } else if certificate.is_some() && !existed {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    let response = match certificate {
+        Some(certificate) => (status, Json(CertificateResource { spread, ..certificate })).into_response(),
+        None => (status, Json(CertificateRemoval { existed, spread })).into_response(),
+    };
+    Ok(call.options.conclude(Some(unconfirmed), response).await)
+}
+
+/// Returns whether a call of another node is one for [`answer_about_upload`].
+pub(crate) fn is_about_upload(path: &str) -> bool {
+    path.starts_with(PATH)
+}
+
+/// Responds to another node that asks whether this one has an upload. The call needs no token, because every node may
+/// copy that.
+pub(crate) async fn answer_about_upload(state: &AdminState, path: &str) -> AdminAnswer {
+    let waiting = async {
+        let (tenant, counter) = path.strip_prefix(PATH)?.split_once('/')?;
+        timeout(ANSWER_DELAY_MAX, until_served_here(state, tenant, counter.parse().ok()?)).await.ok()
+    };
+    AdminAnswer { status: if waiting.await.is_some() { SERVED } else { NOT_SERVED }, body: Bytes::new() }
+}
+
+/// Checks that the tenant exists. A sign-up service cannot change the certificates of the operator's own tenants.
+fn check_tenant(state: &AdminState, call: &Call, id: &TenantId) -> Result<(), Refusal> {
+    let snapshot = state.shared.snapshot();
+    let tenant = snapshot.policy.tenant_by_id(id).and_then(|index| snapshot.policy.tenant(index));
+    let tenant = tenant.ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;
+    let is_entitled = call.caller.role == AdminRole::Operator || call.caller.tenants.is_some();
+    if call.route == TenantRoute::GetCertificate
+        || is_entitled
+        || tenant.is_managed
+        || state.history.is_none()
+    {
+        return Ok(());
+    }
+    let detail =
+        format!("`{id}` was published with `graticule apply`; use an operator's token, or one that names it");
+    Err(Refusal::new(409, "not-managed", "Not managed by the API", detail))
+}
+
+fn show(state: &AdminState, tenant: &TenantId) -> Result<Response, Refusal> {
+    let certificate = state.uploads.get(tenant.as_str()).ok_or_else(|| {
+        let detail = format!("no certificate was uploaded for `{tenant}`");
+        Refusal::new(404, "unknown-certificate", "Unknown certificate", detail)
+    })?;
+    Ok(Json(certificate).into_response())
+}
+
+/// Returns the certificate and the key of a body. Errors quote nothing of it.
+fn texts(mut body: Object) -> Result<[String; 2], Refusal> {
+    let bad = |pointer: &str, detail: &str| {
+        let error = FieldError { pointer: pointer.to_owned(), detail: detail.to_owned(), help: None };
+        Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![error])
+    };
+    let Some(Value::String(certificate)) = body.remove("certificate") else {
+        return Err(bad(
+            "/certificate",
+            "expected `certificate`, a string with the certificate and its issuers in PEM",
+        ));
+    };
+    let key = match body.remove("key") {
+        Some(Value::String(key)) => key,
+        None | Some(Value::Null) if certificate.contains("PRIVATE KEY") => certificate.clone(),
+        _ => return Err(bad("/key", "expected `key`, a string with the private key in PEM")),
+    };
+    if !body.is_empty() {
+        return Err(bad("", "expected only `certificate` and `key`; append the issuers to `certificate`"));
+    }
+    Ok([certificate, key])
+}
+
+fn refusal(state: &AdminState, tenant: &TenantId, error: UploadError) -> Refusal {
+    match error {
+        UploadError::Pair(PairError { is_about_key, problem, remedy }) => {
+            let part = if is_about_key { "key" } else { "certificate" };
+            Refusal::new(422, "invalid-certificate", "Invalid certificate", "").with_errors(vec![
+                FieldError {
+                    pointer: format!("/{part}"),
+                    detail: format!("the {part} {problem}"),
+                    help: Some(remedy.to_owned()),
+                },
+            ])
+        }
+        UploadError::Refused(UploadRefusal::UnknownTenant) => Refusal::not_found(tenant, &Target::Tenant),
+        UploadError::Refused(UploadRefusal::NotDecrypted) => {
+            let detail = format!(
+                "nodes do not decrypt the connections of `{tenant}`; give the certificate to its backends"
+            );
+            Refusal::new(409, "not-decrypted", "Not decrypted", detail)
+        }
+        UploadError::Refused(UploadRefusal::OutsideRegions(regions)) => {
+            let regions: Vec<_> = regions.iter().map(ToString::to_string).collect();
+            let detail = format!(
+                "this node is in {}, which may not have the keys of `{tenant}`, and has kept nothing; call a node in its \
+                 receiving regions ({})",
+                state.region,
+                if regions.is_empty() { "its rules leave none".to_owned() } else { regions.join(", ") }
+            );
+            Refusal::new(409, "outside-regions", "Outside the receiving regions", detail)
+        }
+        UploadError::Refused(UploadRefusal::NoOwnHost) => Refusal::new(422, "no-own-host", "No own host", "")
+            .with_errors(vec![FieldError {
+                pointer: "/certificate".to_owned(),
+                detail: format!("the certificate covers no host that `{tenant}` has to itself"),
+                help: Some(
+                    "add the host first, and wait until it is served; a wildcard covers one label".to_owned(),
+                ),
+            }]),
+        UploadError::Refused(UploadRefusal::NarrowerHost(host)) => {
+            let detail = format!(
+                "the certificate also covers `{host}`, whose key may be in fewer regions; upload one without that name"
+            );
+            Refusal::new(409, "narrower-host", "Host with narrower regions", detail)
+        }
+        UploadError::Disk(error) => {
+            let detail =
+                format!("this node cannot write to its data directory ({error}); nothing has changed");
+            Refusal::new(507, "cannot-save", "Cannot save", detail)
+        }
+        UploadError::Unavailable => Refusal::new(
+            503,
+            "not-ready",
+            "Not ready",
+            "this node is not ready; repeat the call, or call another",
+        ),
+    }
+}
+
+/// Waits until all live nodes have a change. Those of earlier releases never get an upload, so they have none to remove.
+async fn until_served(
+    state: &AdminState,
+    tenant: &TenantId,
+    counter: u64,
+    is_removal: bool,
+) -> CertificateSpread {
+    let view = Arc::clone(&state.view.borrow());
+    let older = view.live().filter(|node| {
+        node.node != state.node
+            && DocumentFormat::of_node(node.document_format, &node.software) < FIRST_FORMAT
+    });
+    let older: Vec<_> = older.map(|node| node.node.clone()).collect();
+    let path = format!("{PATH}{tenant}/{counter}");
+    let ask = |node: NodeName| {
+        let (older, path) = (&older, &path);
+        async move {
+            if node == state.node {
+                until_served_here(state, tenant.as_str(), counter).await;
+            } else if !older.contains(&node) {
+                confirmation::call_until(state, &node, path, |answer| {
+                    (answer.status == SERVED).then_some(())
+                })
+                .await;
+            } else if !is_removal {
+                return Err("it runs an earlier release, which serves no uploaded certificates".to_owned());
+            }
+            Ok(())
+        }
+    };
+    let Answers { unconfirmed, late, .. } = confirmation::ask_all(state, confirmation::WAIT_MAX, ask).await;
+    let pending =
+        unconfirmed.iter().map(|one| &one.node).filter(|node| late.contains(node) || older.contains(node));
+    CertificateSpread {
+        pending_nodes: pending.map(ToString::to_string).collect(),
+        unconfirmed_nodes: unconfirmed,
+        left_nodes: confirmation::left_nodes(state),
+    }
+}
+
+async fn until_served_here(state: &AdminState, tenant: &str, counter: u64) {
+    while !state.uploads.has(tenant.to_owned(), counter).await {
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The path between nodes, which the id and the counter follow.
+const PATH: &str = "/v1/has-upload/";
+const SERVED: u16 = 204;
+const NOT_SERVED: u16 = 404;
+/// The document format of the first release with uploads.
+const FIRST_FORMAT: DocumentFormat = DocumentFormat(6);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);

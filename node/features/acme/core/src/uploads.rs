@@ -1,0 +1,383 @@
+//! The certificates that tenants have uploaded: whose they are, which hosts they serve, and where their keys may be.
+//!
+//! They are apart from the automatic ones, so that no order and no earlier release can replace them. Every change passes
+//! `UploadStore::settled`, which removes a key that this node's documents forbid.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_policy::policy::{Mode, Policy, PresentedCertificate, Tenant, TenantId, misplaced_keys};
+use serde::{Deserialize, Serialize};
+
+use crate::hosts::restricted_regions;
+use crate::inventory::BUCKETS;
+use crate::record::{Regions, Secret};
+use crate::stable_hash;
+use crate::wildcards::{claimed_hosts, parent_of};
+
+/// The last upload or removal of one tenant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upload {
+    pub tenant: String,
+    pub life: String,
+    /// Whether the tenant's document names that life.
+    pub is_life_written: bool,
+    /// Orders the changes of a tenant: milliseconds since 1970, or one more than the previous change.
+    pub counter: u64,
+    /// `None` after a removal.
+    pub certificate: Option<UploadedCertificate>,
+    /// In PEM, only in receiving regions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Secret>,
+    /// The regions that have the key; none once the rules have left all of them. Each node maintains this for itself.
+    pub regions: Regions,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadedCertificate {
+    /// In PEM.
+    pub chain: String,
+    pub names: Vec<String>,
+    pub serial: String,
+    pub issuer: String,
+    pub not_before: u64,
+    pub expires: u64,
+}
+
+/// Why a node does not accept an upload.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum UploadRefusal {
+    UnknownTenant,
+    /// The tenant's backends terminate TLS.
+    NotDecrypted,
+    /// The node is not in these receiving regions.
+    OutsideRegions(Regions),
+    /// The certificate covers no host that the tenant has to itself.
+    NoOwnHost,
+    /// It also covers this host of a tenant with narrower receiving regions.
+    NarrowerHost(String),
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum UploadCall {
+    /// Says that the caller's uploads have changed, so that the node compares them now.
+    Changed,
+    /// Asks for the digests of all buckets, unless their XOR is `digest`.
+    Compare { digest: u64 },
+    /// Asks for some uploads of a bucket whose tenants follow `after`, and whose digests are not `known`.
+    Fetch { bucket: usize, known: BTreeSet<u64>, after: String },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum UploadAnswer {
+    Done,
+    Digests(Vec<u64>),
+    Uploads { uploads: Vec<Upload>, has_more: bool },
+}
+
+#[derive(Debug)]
+pub struct UploadStore {
+    region: RegionName,
+    policy: Arc<Policy>,
+    entries: BTreeMap<String, Upload>,
+    /// For how long a tenant can be missing without losing its upload.
+    absence_s_max: u64,
+    absent_since: BTreeMap<String, u64>,
+    changed: BTreeSet<String>,
+}
+
+impl Upload {
+    pub fn uploaded_s(&self) -> u64 {
+        self.counter / 1_000
+    }
+
+    /// Returns when orders begin again, and when any other certificate is preferred.
+    pub fn deadlines(&self) -> Option<[u64; 2]> {
+        let UploadedCertificate { not_before, expires, .. } = *self.certificate.as_ref()?;
+        let ordering_s = (expires.saturating_sub(not_before) / 3).min(ORDERING_S_MAX);
+        let handover_s = (expires.saturating_sub(self.uploaded_s()) / 10).clamp(2, HANDOVER_S_MAX);
+        Some([ordering_s.max(handover_s), handover_s].map(|span| expires.saturating_sub(span)))
+    }
+
+    /// Nodes can have different names for a life that no document names. Then the time decides.
+    fn belongs_to(&self, tenant: &Tenant) -> bool {
+        let is_named = self.is_life_written || tenant.is_life_written;
+        let is_older = tenant.succession.is_some_and(|succession| self.uploaded_s() < succession.since_s);
+        self.life == tenant.life.to_string() || !is_named && !is_older
+    }
+
+    fn rank(&self) -> (u64, Option<&str>) {
+        (self.counter, self.certificate.as_ref().map(|certificate| &*certificate.serial))
+    }
+
+    fn bucket(&self) -> usize {
+        stable_hash(&self.tenant) as usize % BUCKETS
+    }
+
+    fn carries_key(&self, from: &RegionName, to: &RegionName) -> bool {
+        self.key.is_some() && self.regions.contains(from) && self.regions.contains(to)
+    }
+
+    fn digest(&self, from: &RegionName, to: &RegionName) -> u64 {
+        let (counter, serial) = self.rank();
+        let has_key = self.carries_key(from, to);
+        stable_hash(format!("{} {counter} {} {has_key}", self.tenant, serial.unwrap_or_default()))
+    }
+}
+
+impl UploadStore {
+    /// Creates the store of a node in `region` from the uploads on its disk.
+    pub fn new(
+        region: RegionName,
+        policy: Arc<Policy>,
+        absence_s_max: u64,
+        saved: Vec<Upload>,
+        now: u64,
+    ) -> Self {
+        let mut store = Self {
+            region,
+            policy,
+            entries: saved.into_iter().map(|upload| (upload.tenant.clone(), upload)).collect(),
+            absence_s_max,
+            absent_since: BTreeMap::new(),
+            changed: BTreeSet::new(),
+        };
+        store.settle_all(now);
+        store
+    }
+
+    pub fn region(&self) -> &RegionName {
+        &self.region
+    }
+
+    /// Returns what the disk must have for a tenant, even one that is missing.
+    pub fn stored(&self, tenant: &str) -> Option<&Upload> {
+        self.entries.get(tenant)
+    }
+
+    pub fn get(&self, tenant: &str) -> Option<&Upload> {
+        self.entries.get(tenant).filter(|upload| !self.absent_since.contains_key(&upload.tenant))
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Upload> {
+        self.entries.values().filter(|upload| !self.absent_since.contains_key(&upload.tenant))
+    }
+
+    /// Returns the tenants whose uploads have changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// Applies the documents in force, and returns whether they are new.
+    pub fn follow(&mut self, policy: &Arc<Policy>, now: u64) -> bool {
+        let is_new = !Arc::ptr_eq(policy, &self.policy);
+        if is_new || !self.absent_since.is_empty() {
+            self.policy = Arc::clone(policy);
+            self.settle_all(now);
+        }
+        is_new
+    }
+
+    /// Returns the next upload of a tenant, or its removal, for [`insert`](Self::insert).
+    pub fn draft(
+        &self,
+        tenant: &str,
+        pair: Option<(UploadedCertificate, Secret)>,
+        now_ms: u64,
+    ) -> Result<Upload, UploadRefusal> {
+        let owner = self.tenant(tenant).ok_or(UploadRefusal::UnknownTenant)?;
+        let regions = self.key_regions(owner);
+        let (certificate, key) = pair.unzip();
+        if let Some(certificate) = &certificate {
+            self.check(owner, &regions, &certificate.names)?;
+        }
+        Ok(Upload {
+            tenant: tenant.to_owned(),
+            life: owner.life.to_string(),
+            is_life_written: owner.is_life_written,
+            counter: self.get(tenant).map_or(0, |last| last.counter.saturating_add(1)).max(now_ms),
+            certificate,
+            key,
+            regions,
+        })
+    }
+
+    pub fn insert(&mut self, upload: Upload) {
+        if let Some(upload) = self.settled(upload)
+            && self.entries.get(&upload.tenant) != Some(&upload)
+        {
+            self.changed.insert(upload.tenant.clone());
+            self.entries.insert(upload.tenant.clone(), upload);
+        }
+    }
+
+    /// Merges the upload of a peer in the region `from`. A certificate with its key is never given up for one without.
+    pub fn merge(&mut self, from: &RegionName, mut other: Upload, now: u64) {
+        let Some(tenant) = self.tenant(&other.tenant) else { return };
+        if !self.key_regions(tenant).contains(from) {
+            other.key = None;
+        }
+        // No later change could outrank a counter from the far future.
+        let is_plausible = other.uploaded_s() <= now + CLOCK_ERROR_S_MAX;
+        let is_better = self.get(&other.tenant).is_none_or(|own| {
+            let lacks_key = other.certificate.is_some() && other.key.is_none();
+            if own.key.is_some() {
+                other.rank() > own.rank() && !lacks_key
+            } else {
+                other.rank() > own.rank() || other.rank() == own.rank() && other.key.is_some()
+            }
+        });
+        if is_plausible && is_better {
+            self.insert(other);
+        }
+    }
+
+    /// Returns the hosts and wildcards that an upload serves: those of its names that its tenant has to itself.
+    pub fn hosts(&self, upload: &Upload) -> BTreeSet<String> {
+        let found = self.tenant(&upload.tenant).zip(upload.certificate.as_ref());
+        found.map(|(tenant, certificate)| self.own_hosts(tenant, &certificate.names)).unwrap_or_default()
+    }
+
+    /// Returns the hosts directly below these wildcards that their tenants do not have to themselves.
+    pub fn foreign_hosts(&self, wildcards: &BTreeMap<String, &str>) -> Vec<String> {
+        if wildcards.is_empty() {
+            return Vec::new();
+        }
+        let foreign = claimed_hosts(&self.policy).filter(|(tenant, host)| {
+            let owner = parent_of(host).and_then(|domain| wildcards.get(domain));
+            owner.is_some_and(|owner| *owner != tenant.id.as_str())
+        });
+        foreign.map(|(_, host)| host.to_string()).collect()
+    }
+
+    /// Returns a digest for each bucket of what a node in `from` sends to one in `to`.
+    pub fn digests(&self, from: &RegionName, to: &RegionName) -> Vec<u64> {
+        let mut digests = vec![0; BUCKETS];
+        for upload in self.all() {
+            digests[upload.bucket()] ^= upload.digest(from, to);
+        }
+        digests
+    }
+
+    /// Returns the digests of the uploads in a bucket that a node in `from` need not send.
+    pub fn known(&self, from: &RegionName, bucket: usize) -> BTreeSet<u64> {
+        let uploads = self.all().filter(|upload| upload.bucket() == bucket);
+        uploads.map(|upload| upload.digest(from, &self.region)).collect()
+    }
+
+    /// Answers a node in the region `to`, with the keys that it may have.
+    pub fn answer(&self, to: &RegionName, call: &UploadCall) -> UploadAnswer {
+        match call {
+            UploadCall::Changed => UploadAnswer::Done,
+            UploadCall::Compare { digest } => {
+                let digests = self.digests(&self.region, to);
+                let is_same = digests.iter().fold(0, |all, one| all ^ one) == *digest;
+                if is_same { UploadAnswer::Done } else { UploadAnswer::Digests(digests) }
+            }
+            UploadCall::Fetch { bucket, known, after } => {
+                let mut missing = self.all().filter(|upload| {
+                    upload.tenant > *after
+                        && upload.bucket() == *bucket
+                        && !known.contains(&upload.digest(&self.region, to))
+                });
+                let for_caller = |upload: &Upload| {
+                    let key = if upload.carries_key(&self.region, to) { upload.key.clone() } else { None };
+                    Upload { key, ..upload.clone() }
+                };
+                let uploads = missing.by_ref().take(UPLOADS_PER_ANSWER_MAX).map(for_caller).collect();
+                UploadAnswer::Uploads { uploads, has_more: missing.next().is_some() }
+            }
+        }
+    }
+
+    fn check(&self, tenant: &Tenant, regions: &Regions, names: &[String]) -> Result<(), UploadRefusal> {
+        if tenant.mode != Mode::Http {
+            return Err(UploadRefusal::NotDecrypted);
+        }
+        if !regions.contains(&self.region) {
+            return Err(UploadRefusal::OutsideRegions(regions.clone()));
+        }
+        if self.own_hosts(tenant, names).is_empty() {
+            return Err(UploadRefusal::NoOwnHost);
+        }
+        let presented = || vec![PresentedCertificate { file: String::new(), names: names.to_vec() }];
+        let indexes = regions.iter().filter_map(|region| self.policy.fleet.region_by_name(region));
+        let mut misplaced =
+            indexes.flat_map(|region| misplaced_keys(&self.policy.tenants, region, presented));
+        misplaced.next().map_or(Ok(()), |key| Err(UploadRefusal::NarrowerHost(key.host.to_string())))
+    }
+
+    fn settle_all(&mut self, now: u64) {
+        let absent_before = std::mem::take(&mut self.absent_since);
+        for (tenant, upload) in std::mem::take(&mut self.entries) {
+            let since = absent_before.get(&tenant).copied().unwrap_or(now);
+            if self.tenant(&tenant).is_none() && now.saturating_sub(since) < self.absence_s_max {
+                self.absent_since.insert(tenant.clone(), since);
+                self.entries.insert(tenant, upload);
+                continue;
+            }
+            let before = (upload.key.is_some(), upload.regions.clone());
+            let settled = self.settled(upload);
+            if settled
+                .as_ref()
+                .is_none_or(|upload| upload.key.is_some() != before.0 || upload.regions != before.1)
+            {
+                self.changed.insert(tenant.clone());
+            }
+            self.entries.extend(settled.map(|upload| (tenant, upload)));
+        }
+    }
+
+    /// Returns what this node may keep of an upload; nothing if its tenant is gone.
+    fn settled(&self, mut upload: Upload) -> Option<Upload> {
+        let tenant = self.tenant(&upload.tenant).filter(|tenant| upload.belongs_to(tenant))?;
+        let regions = self.key_regions(tenant);
+        let is_given_away = upload.certificate.as_ref().is_some_and(|certificate| {
+            let is_claimed = |name: &String| self.policy.claims.owner_of_host(name).is_some();
+            certificate.names.iter().any(is_claimed) && self.own_hosts(tenant, &certificate.names).is_empty()
+        });
+        if is_given_away || upload.certificate.is_none() || !regions.contains(&self.region) {
+            upload.key = None;
+        }
+        let is_lost = is_given_away || upload.key.is_none() && upload.regions.is_disjoint(&regions);
+        upload.regions = if is_lost { Regions::new() } else { regions };
+        Some(upload)
+    }
+
+    fn own_hosts(&self, tenant: &Tenant, names: &[String]) -> BTreeSet<String> {
+        let index = self.policy.tenant_by_id(&tenant.id);
+        let is_covered = |domain: &str| names.iter().any(|name| name.strip_prefix("*.") == Some(domain));
+        let claimed = tenant.claims.iter().filter_map(|claim| claim.host.as_ref());
+        let below_wildcards =
+            claimed.filter(|host| parent_of(host).is_some_and(is_covered)).map(ToString::to_string);
+        let candidates = names.iter().cloned().chain(below_wildcards);
+        candidates.filter(|host| self.policy.claims.owner_of_host(host) == index).collect()
+    }
+
+    fn key_regions(&self, tenant: &Tenant) -> Regions {
+        if tenant.mode != Mode::Http {
+            return Regions::new();
+        }
+        let all = || self.policy.fleet.regions.iter().map(|region| region.name.clone()).collect();
+        restricted_regions(&self.policy, tenant).unwrap_or_else(all)
+    }
+
+    fn tenant(&self, id: &str) -> Option<&Tenant> {
+        let index = self.policy.tenant_by_id(&id.parse::<TenantId>().ok()?)?;
+        self.policy.tenant(index).map(Arc::as_ref)
+    }
+}
+
+/// Orders begin this long before the expiry, or after two thirds of the lifetime.
+const ORDERING_S_MAX: u64 = 30 * 86_400;
+/// Another certificate takes over this long before the expiry, because the clocks of clients differ.
+const HANDOVER_S_MAX: u64 = 3_600;
+const CLOCK_ERROR_S_MAX: u64 = 86_400;
+/// An upload has less than 64 KiB in JSON.
+const UPLOADS_PER_ANSWER_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,231 @@
+//! The access to a node's uploaded certificates, with or without `[acme]`.
+//!
+//! Until a node has an upload or hears of one, it has neither their state nor their thread, and makes no calls.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::UNIX_EPOCH;
+use std::{fmt, io};
+
+use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_acme_core::{UploadAnswer, UploadCall, UploadRefusal};
+use graticule_node_api::Domain;
+use graticule_node_api::tenants::CertificateResource;
+use graticule_node_runtime::task::{Background, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
+use graticule_node_tls::certificates::{Certificates, PairError};
+use graticule_node_tls::identity::PeerIdentity;
+use tokio::sync::watch;
+
+mod files;
+mod pair;
+mod served;
+mod state;
+
+use files::Files;
+use served::Served;
+use state::State;
+
+/// The arguments of [`Uploads::new`].
+pub struct UploadsSetup<'a> {
+    pub world: &'a World,
+    pub shared: &'a Arc<NodeState>,
+    /// The node's data directory.
+    pub data: &'a Path,
+    /// The region in the node's certificate.
+    pub region: RegionName,
+    /// `None` without an HTTPS listener.
+    pub certificates: Option<Certificates>,
+    pub has_history: bool,
+    pub threads: Threads,
+}
+
+pub struct Uploads {
+    pub(crate) shared: Arc<NodeState>,
+    pub(crate) region: RegionName,
+    pub(crate) is_used: watch::Sender<bool>,
+    /// Rises with each change that peers should copy.
+    pub(crate) revision: watch::Sender<u64>,
+    /// How often each peer has said that its uploads have changed.
+    pub(crate) hints: watch::Sender<BTreeMap<NodeName, u64>>,
+    /// Whether a peer knows no uploads, and so still needs automatic certificates.
+    pub(crate) has_older_peer: AtomicBool,
+    world: World,
+    files: Files,
+    certificates: Option<Certificates>,
+    has_history: bool,
+    threads: Threads,
+    thread: OnceLock<Option<Background>>,
+    /// Only `thread` takes the lock.
+    state: Mutex<Option<State>>,
+    served: watch::Sender<Arc<Served>>,
+}
+
+/// An upload or a removal that this node has saved.
+#[derive(Debug)]
+pub struct Saved {
+    /// For [`Uploads::has`].
+    pub counter: u64,
+    /// Whether the tenant had a certificate before.
+    pub existed: bool,
+    /// `None` after a removal.
+    pub certificate: Option<CertificateResource>,
+}
+
+/// Why nothing has changed.
+#[derive(Debug)]
+pub enum UploadError {
+    Pair(PairError),
+    Refused(UploadRefusal),
+    Disk(io::Error),
+    /// The node has just started, or its thread for uploads has failed.
+    Unavailable,
+}
+
+impl Uploads {
+    pub fn new(setup: UploadsSetup<'_>) -> Arc<Self> {
+        let UploadsSetup { world, shared, data, region, certificates, has_history, threads } = setup;
+        Arc::new(Self {
+            shared: Arc::clone(shared),
+            region,
+            is_used: watch::Sender::default(),
+            revision: watch::Sender::default(),
+            hints: watch::Sender::default(),
+            has_older_peer: AtomicBool::new(false),
+            world: world.clone(),
+            files: Files::new(Arc::clone(&world.disk), data),
+            certificates,
+            has_history,
+            threads,
+            thread: OnceLock::new(),
+            state: Mutex::default(),
+            served: watch::Sender::default(),
+        })
+    }
+
+    /// Reads the uploads on the disk, if there are any, and hands them to the listeners.
+    pub async fn load(self: &Arc<Self>) {
+        if !self.files.paths().is_empty() {
+            self.with(|_, _| ()).await;
+        }
+    }
+
+    /// Checks and saves the certificate and the key of a tenant, or removes them.
+    pub async fn change(
+        self: &Arc<Self>,
+        tenant: String,
+        pair: Option<[String; 2]>,
+    ) -> Result<Saved, UploadError> {
+        // The documents on the disk of a node that has just started may permit more than the current ones.
+        if *self.shared.readiness.outdated.borrow() {
+            return Err(UploadError::Unavailable);
+        }
+        let since_1970 = self.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
+        let changing = self.with(move |state, _| state.change(&tenant, pair, now_ms));
+        changing.await.unwrap_or(Err(UploadError::Unavailable))
+    }
+
+    pub fn get(&self, tenant: &str) -> Option<CertificateResource> {
+        self.served.borrow().by_tenant.get(tenant).map(|upload| upload.resource.clone())
+    }
+
+    /// Returns whether this node serves and has saved the change with this counter, or a later one.
+    pub async fn has(self: &Arc<Self>, tenant: String, counter: u64) -> bool {
+        let is_used = *self.is_used.borrow();
+        is_used && self.with(move |state, _| state.has(&tenant, counter)).await == Some(true)
+    }
+
+    /// Describes a host that an upload covers. Without another certificate, one that has expired is `failed`.
+    pub fn domain(&self, host: &str) -> Option<Domain> {
+        self.served.borrow().domain(host)
+    }
+
+    /// Returns the tenants whose hosts have nothing but their upload, each with its expiry.
+    pub fn irreplaceable(&self) -> Vec<(String, u64)> {
+        let served = self.served();
+        let has_other =
+            |host: &String| self.certificates.as_ref().is_none_or(|all| all.covers_without_uploads(host));
+        let resources = served.by_tenant.values().map(|upload| &upload.resource);
+        let needed = resources.filter(|upload| upload.has_key && !upload.hosts.iter().all(has_other));
+        needed.map(|upload| (upload.tenant.clone(), upload.expires)).collect()
+    }
+
+    /// Returns the hosts that need no orders.
+    pub(crate) fn suspended(&self) -> Arc<BTreeSet<String>> {
+        if self.has_older_peer.load(Ordering::Relaxed) {
+            return Arc::default();
+        }
+        Arc::clone(&self.served.borrow().suspended)
+    }
+
+    pub(crate) fn served(&self) -> Arc<Served> {
+        Arc::clone(&self.served.borrow())
+    }
+
+    /// Returns `None` if this node cannot answer yet.
+    pub(crate) async fn answer(
+        self: &Arc<Self>,
+        from: &PeerIdentity,
+        call: UploadCall,
+    ) -> Option<UploadAnswer> {
+        if *self.shared.readiness.outdated.borrow() {
+            return None;
+        }
+        if matches!(call, UploadCall::Changed) {
+            self.hints.send_modify(|hints| *hints.entry(from.node.clone()).or_default() += 1);
+        }
+        let region = from.region.clone();
+        self.with(move |state, _| state.store.answer(&region, &call)).await
+    }
+
+    /// Runs `job` with the state and the time on the thread for uploads. It always sees the newest documents.
+    pub(crate) async fn with<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&mut State, u64) -> T + Send + 'static,
+    ) -> Option<T> {
+        let thread = self.thread.get_or_init(|| {
+            let started = Background::start_urgent("uploads", self.threads);
+            started.inspect_err(|error| tracing::error!(%error, "cannot start the thread for uploads")).ok()
+        });
+        self.is_used.send_if_modified(|is_used| !std::mem::replace(is_used, true));
+        let uploads = Arc::clone(self);
+        thread.as_ref()?.run(move || uploads.with_blocking(job)).await
+    }
+
+    fn with_blocking<T>(&self, job: impl FnOnce(&mut State, u64) -> T) -> T {
+        let now = self.world.clock.wall_s();
+        let policy = Arc::clone(&self.shared.snapshot().policy);
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = state.get_or_insert_with(|| {
+            let absence_s_max = if self.has_history { 0 } else { FILE_ABSENCE_S_MAX };
+            State::load(self.files.clone(), self.region.clone(), Arc::clone(&policy), absence_s_max, now)
+        });
+        state.follow(&policy, now);
+        let result = job(state, now);
+        let has_changed = state.save();
+        if let Some((served, presented)) = state.publish(now) {
+            if let Some(certificates) = &self.certificates {
+                certificates.set_uploaded(presented);
+            }
+            // The previous one is freed outside the lock.
+            drop(self.served.send_replace(Arc::new(served)));
+        }
+        if has_changed {
+            self.revision.send_modify(|revision| *revision += 1);
+        }
+        result
+    }
+}
+
+impl fmt::Debug for Uploads {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Uploads").field("region", &self.region).finish_non_exhaustive()
+    }
+}
+
+/// A tenant's file can be missing while a directory is copied, and no CA brings an uploaded key back.
+const FILE_ABSENCE_S_MAX: u64 = 5;

@@ -1,0 +1,120 @@
+//! What the uploads of a node amount to at one time, for reports and for the queue of orders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use graticule_node_acme_core::{Upload, UploadStore};
+use graticule_node_api::Domain;
+use graticule_node_api::tenants::CertificateResource;
+
+#[derive(Debug, Default)]
+pub(crate) struct Served {
+    pub(super) by_tenant: BTreeMap<String, Arc<Description>>,
+    by_host: BTreeMap<String, Arc<Description>>,
+    /// The hosts that need no orders.
+    pub(super) suspended: Arc<BTreeSet<String>>,
+    /// When the state of an upload changes next.
+    pub(super) valid_until: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Description {
+    pub(super) resource: CertificateResource,
+    pub(super) stage: Stage,
+    /// When orders begin again.
+    renews: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    Active,
+    /// Its hosts are ordered again.
+    Expiring,
+    /// Any other certificate is preferred.
+    Ending,
+    Expired,
+}
+
+impl Served {
+    pub(super) fn of(store: &UploadStore, now: u64) -> Self {
+        let mut served = Self { valid_until: u64::MAX, ..Self::default() };
+        let mut suspended = BTreeSet::new();
+        for upload in store.all() {
+            let Some(description) = Description::of(store, upload, now).map(Arc::new) else { continue };
+            let CertificateResource { hosts, expires, has_key, .. } = &description.resource;
+            let times = upload.deadlines().into_iter().flatten().chain([*expires]);
+            served.valid_until = times.filter(|time| *time > now).fold(served.valid_until, u64::min);
+            if *has_key && description.stage == Stage::Active {
+                suspended.extend(hosts.iter().cloned());
+            }
+            if *has_key || !upload.regions.contains(store.region()) {
+                served.by_host.extend(hosts.iter().map(|host| (host.clone(), Arc::clone(&description))));
+            }
+            served.by_tenant.insert(upload.tenant.clone(), description);
+        }
+        Self { suspended: Arc::new(suspended), ..served }
+    }
+
+    /// Returns whether clients of a host get its upload, given whether it has another valid certificate.
+    pub(crate) fn serves(&self, host: &str, has_other: bool) -> bool {
+        let last = if has_other { Stage::Expiring } else { Stage::Ending };
+        self.by_host.get(host).is_some_and(|upload| upload.stage <= last)
+    }
+
+    pub(crate) fn is_suspended(&self, host: &str) -> bool {
+        self.by_host.get(host).is_some_and(|upload| upload.stage == Stage::Active)
+    }
+
+    pub(crate) fn domain(&self, host: &str) -> Option<Domain> {
+        let Description { resource, stage, renews } = &**self.by_host.get(host)?;
+        let has_expired = *stage == Stage::Expired;
+        Some(Domain {
+            host: host.to_owned(),
+            tenant: resource.tenant.clone(),
+            state: if has_expired { "failed" } else { "uploaded" }.to_owned(),
+            serial: Some(resource.serial.clone()),
+            issuer: Some(resource.issuer.clone()),
+            expires: Some(resource.expires),
+            renews: Some(*renews),
+            regions: resource.regions.clone(),
+            has_key: resource.has_key,
+            error: has_expired.then(|| "its uploaded certificate has expired; upload another".to_owned()),
+            ..Domain::default()
+        })
+    }
+}
+
+impl Description {
+    /// Returns `None` for a removal.
+    pub(super) fn of(store: &UploadStore, upload: &Upload, now: u64) -> Option<Self> {
+        let certificate = upload.certificate.as_ref()?;
+        let [renews, handover] = upload.deadlines()?;
+        let stages =
+            [(certificate.expires, Stage::Expired), (handover, Stage::Ending), (renews, Stage::Expiring)];
+        let stage =
+            stages.into_iter().find(|(since, _)| now >= *since).map_or(Stage::Active, |(_, stage)| stage);
+        let is_lost = upload.regions.is_empty();
+        let hosts = if is_lost { Vec::new() } else { Vec::from_iter(store.hosts(upload)) };
+        let state = match stage {
+            Stage::Expired => "expired",
+            _ if is_lost => "key-lost",
+            _ if hosts.is_empty() => "unused",
+            Stage::Expiring | Stage::Ending => "expiring",
+            Stage::Active => "active",
+        };
+        let resource = CertificateResource {
+            tenant: upload.tenant.clone(),
+            state: state.to_owned(),
+            serial: certificate.serial.clone(),
+            issuer: certificate.issuer.clone(),
+            names: certificate.names.clone(),
+            hosts,
+            uploaded: upload.uploaded_s(),
+            expires: certificate.expires,
+            regions: upload.regions.iter().map(ToString::to_string).collect(),
+            has_key: upload.key.is_some(),
+            ..CertificateResource::default()
+        };
+        Some(Self { resource, stage, renews })
+    }
+}

@@ -1,0 +1,162 @@
+//! Everything that a node knows about uploaded certificates. Handshakes and the disk follow its changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use graticule_gossip_core::RegionName;
+use graticule_node_acme_core::{Upload, UploadStore};
+use graticule_node_policy::policy::{Policy, PresentedCertificate};
+use graticule_node_tls::certificates::{PresentedUpload, UploadedCertificates};
+use rustls::sign::CertifiedKey;
+
+use super::files::Files;
+use super::served::{Description, Served, Stage};
+use super::{Saved, UploadError, pair};
+
+pub(crate) struct State {
+    pub(crate) store: UploadStore,
+    files: Files,
+    /// By tenant.
+    keys: BTreeMap<String, Arc<CertifiedKey>>,
+    unsaved: BTreeSet<String>,
+    is_disk_failing: bool,
+    /// Until when what was published holds.
+    published_until: u64,
+}
+
+impl State {
+    pub(super) fn load(
+        files: Files,
+        region: RegionName,
+        policy: Arc<Policy>,
+        absence_s_max: u64,
+        now: u64,
+    ) -> Self {
+        let mut saved = files.uploads();
+        let mut keys = BTreeMap::new();
+        for upload in &mut saved {
+            match pair::certified(upload) {
+                Some(certified) => drop(keys.insert(upload.tenant.clone(), Arc::new(certified))),
+                None => upload.key = None,
+            }
+        }
+        let store = UploadStore::new(region, policy, absence_s_max, saved, now);
+        Self { store, files, keys, unsaved: BTreeSet::new(), is_disk_failing: false, published_until: 0 }
+    }
+
+    pub(super) fn follow(&mut self, policy: &Arc<Policy>, now: u64) {
+        if self.store.follow(policy, now) {
+            self.published_until = 0;
+        }
+    }
+
+    /// Changes nothing unless the disk has the change.
+    pub(super) fn change(
+        &mut self,
+        tenant: &str,
+        texts: Option<[String; 2]>,
+        now_ms: u64,
+    ) -> Result<Saved, UploadError> {
+        let now = now_ms / 1_000;
+        let accepted = texts.map(|[certificate, key]| pair::accept(&certificate, &key, now));
+        let accepted = accepted.transpose().map_err(UploadError::Pair)?;
+        let upload = self.store.draft(tenant, accepted.as_ref().map(pair::stored), now_ms);
+        let upload = upload.map_err(UploadError::Refused)?;
+        self.files.write(&upload).map_err(UploadError::Disk)?;
+        let mut certificate = Description::of(&self.store, &upload, now).map(|upload| upload.resource);
+        if let Some((certificate, pair)) = certificate.as_mut().zip(accepted)
+            && pair.lacks_issuers
+        {
+            let warning = "the chain has no intermediate certificate; most clients refuse it unless a root has signed it";
+            certificate.warnings.push(warning.to_owned());
+        }
+        let existed = self.store.get(tenant).is_some_and(|last| last.certificate.is_some());
+        let counter = upload.counter;
+        self.store.insert(upload);
+        Ok(Saved { counter, existed, certificate })
+    }
+
+    /// Checks and merges the upload of a peer.
+    pub(crate) fn merge(&mut self, from: &RegionName, upload: Upload, now: u64) {
+        if upload.key.is_none() || pair::certified(&upload).is_some() {
+            self.store.merge(from, upload, now);
+        }
+    }
+
+    pub(super) fn has(&self, tenant: &str, counter: u64) -> bool {
+        let is_complete = |upload: &Upload| {
+            upload.certificate.is_none()
+                || upload.key.is_some()
+                || !upload.regions.contains(self.store.region())
+        };
+        !self.unsaved.contains(tenant)
+            && self.store.get(tenant).is_some_and(|upload| upload.counter >= counter && is_complete(upload))
+    }
+
+    /// Writes the changes, and returns whether there are new ones. What cannot be written is served from memory, and
+    /// tried again.
+    pub(super) fn save(&mut self) -> bool {
+        let changed = self.store.take_changed();
+        for tenant in &changed {
+            self.published_until = 0;
+            match self.store.stored(tenant).and_then(pair::certified) {
+                Some(certified) => self.keys.insert(tenant.clone(), Arc::new(certified)),
+                None => self.keys.remove(tenant),
+            };
+        }
+        let has_changed = !changed.is_empty();
+        let mut failure = None;
+        for tenant in std::mem::take(&mut self.unsaved).union(&changed) {
+            if let Err(error) = self.save_one(tenant) {
+                failure = Some(error);
+                self.unsaved.insert(tenant.clone());
+            }
+        }
+        if !self.is_disk_failing
+            && let Some(error) = &failure
+        {
+            tracing::error!(%error, "cannot save uploaded certificates in the data directory; serving them from memory");
+        }
+        self.is_disk_failing = failure.is_some();
+        has_changed
+    }
+
+    /// Returns what reports and handshakes use from now on, if that has changed.
+    pub(super) fn publish(&mut self, now: u64) -> Option<(Served, UploadedCertificates)> {
+        if now < self.published_until {
+            return None;
+        }
+        let served = Served::of(&self.store, now);
+        self.published_until = served.valid_until;
+        let mut presented = UploadedCertificates::default();
+        let mut wildcards = BTreeMap::new();
+        for (tenant, upload) in &served.by_tenant {
+            let Some(certified) = self.keys.get(tenant) else { continue };
+            let file = format!("the uploaded certificate of tenant {tenant}");
+            presented.held.push(PresentedCertificate { file, names: upload.resource.names.clone() });
+            let entry = PresentedUpload {
+                certified: Arc::clone(certified),
+                is_last_resort: upload.stage >= Stage::Ending,
+            };
+            for host in &upload.resource.hosts {
+                presented.by_name.insert(host.clone(), Some(entry.clone()));
+                wildcards.extend(host.strip_prefix("*.").map(|domain| (domain.to_owned(), tenant.as_str())));
+            }
+        }
+        for host in self.store.foreign_hosts(&wildcards) {
+            presented.by_name.entry(host).or_default();
+        }
+        Some((served, presented))
+    }
+
+    fn save_one(&self, tenant: &str) -> io::Result<()> {
+        let Some(upload) = self.store.stored(tenant) else { return self.files.remove(tenant) };
+        let written = self.files.write(upload);
+        // A full disk must not keep a forbidden key.
+        if written.is_err() && upload.key.is_none() {
+            self.files.remove(tenant)?;
+        }
+        written
+    }
+}
