@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use graticule_node_reader::source::Source;
+use graticule_node_reader::value_readers::{parse_duration, parse_size};
 use graticule_sim::generated;
 use graticule_sim::scenario::{Scenario, schema};
 use serde_json::Value;
@@ -56,10 +57,8 @@ fn faults(schema: &Value, value: &Value, at: &str) -> Vec<String> {
                 let text = value.as_str().unwrap_or_default();
                 let fits = match says.as_str().unwrap() {
                     "^[A-Z]{2}$" => text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_uppercase()),
-                    "^[0-9]+(ms|s|m|h)$" => {
-                        let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
-                        unit.len() < text.len() && ["ms", "s", "m", "h"].contains(&unit)
-                    }
+                    "^([0-9]+(ms|s|m|h|d))+$" => parse_duration(text).is_some(),
+                    "^[0-9]+ ?([KMGT]i?|k)?B$" => !value.is_string() || parse_size(text).is_some(),
                     other => panic!("unsupported pattern {other}"),
                 };
                 found.extend((!fits).then(|| format!("{at}: does not match {says}")));

@@ -7,7 +7,7 @@ use graticule_node_reader::toml_tree::Node;
 
 use super::context::{Context, entry};
 use super::table::{Table, Written, written};
-use super::values::{boolean, integer, one_of, share, span};
+use super::values::{boolean, integer, one_of, share, size, span};
 
 written! {
     /// The effects of a fault on the packets of a link.
@@ -24,7 +24,7 @@ written! {
         /// The share of datagrams that are held back until later ones have overtaken them.
         pub reordered: f64 = share().optional(),
         /// Bandwidth in bytes per second; unlimited if absent.
-        pub bytes_per_second: Option<u64> = integer::<u64>(1_000..=1_000_000_000_000).optional(),
+        pub bytes_per_second: Option<u64> = size::<u64>(1_000..=1_000_000_000_000).optional(),
         /// The longest time that a packet waits for the bandwidth before it is dropped; 250 ms if absent.
         pub queue: Option<Duration> = span().optional().check(check_queue),
     }

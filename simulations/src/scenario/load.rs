@@ -13,7 +13,7 @@ use super::context::Context;
 use super::form::Flat;
 use super::period::{begin, end};
 use super::table::written;
-use super::values::{all, boolean, country, integer, name_in, one_of, text, time};
+use super::values::{all, boolean, country, integer, name_in, one_of, size, text, time};
 use super::{Caller, select};
 
 written! {
@@ -42,9 +42,9 @@ written! {
         /// The credentials of the clients.
         pub caller: Caller = Flat(Caller::visit),
         /// The length of each request's body in bytes.
-        pub body_bytes: u32 = integer(0..=BODY_BYTES_MAX.into()).or("0"),
+        pub body_bytes: u32 = size(0..=BODY_BYTES_MAX.into()).or("0"),
         /// The length of each response's body in bytes; a few bytes if absent.
-        pub response_bytes: Option<u32> = integer::<u32>(0..=BODY_BYTES_MAX.into()).optional(),
+        pub response_bytes: Option<u32> = size::<u32>(0..=BODY_BYTES_MAX.into()).optional(),
         /// The distribution of arrival times.
         pub arrivals: Arrivals = Flat(arrivals),
         /// Arrivals are skipped while this many requests of the load are in flight; no limit if absent.

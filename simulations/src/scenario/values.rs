@@ -35,6 +35,14 @@ pub(super) fn integer<T: TryFrom<i64> + 'static>(range: RangeInclusive<i64>) -> 
     form(schema, value_readers::integer(range)).then(|_, _, value| value.try_into().ok())
 }
 
+/// A number of bytes, or a size with a unit.
+pub(super) fn size<T: TryFrom<i64> + 'static>(range: RangeInclusive<i64>) -> Form<T> {
+    let min = *range.start();
+    let max = *range.end();
+    let schema = move || json!({ "type": ["integer", "string"], "minimum": min, "maximum": max, "pattern": "^[0-9]+ ?([KMGT]i?|k)?B$" });
+    form(schema, value_readers::size(range)).then(|_, _, value| value.try_into().ok())
+}
+
 pub(super) fn number(range: RangeInclusive<f64>) -> Form<f64> {
     let min = *range.start();
     let max = *range.end();
@@ -65,9 +73,12 @@ pub(super) fn time(range: RangeInclusive<Duration>) -> Form<Duration> {
     let min = *range.start();
     let max = *range.end();
     let schema = move || {
-        let about =
-            format!("A whole number and ms, s, m or h: \"{}\" to \"{}\".", shown_time(min), shown_time(max));
-        json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h)$", "description": about })
+        let about = format!(
+            "Whole numbers with d, h, m, s or ms, such as \"1m30s\": \"{}\" to \"{}\".",
+            shown_time(min),
+            shown_time(max)
+        );
+        json!({ "type": "string", "pattern": "^([0-9]+(ms|s|m|h|d))+$", "description": about })
     };
     form(schema, value_readers::duration(range))
 }

@@ -7,6 +7,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_mesh::shutdown::ShutdownSettings;
 use graticule_node_policy::destination::DestinationRules;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
+use graticule_node_reader::network_readers::{ListenAddress, ResolverAddress};
 use graticule_node_reader::settings::{combined, default, optional, required, section, settings, within};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
@@ -82,7 +83,7 @@ settings! {
         /// The engines of the web application firewall.
         waf: WafConfig = section(WafConfig::read);
         /// The DNS servers that resolve the names of backends; the system's own if there are none.
-        dns_servers: Vec<SocketAddr> = within("servers", default(Vec::new(), values(8, address))) => "dns";
+        dns_servers: Vec<SocketAddr> = within("servers", default(Vec::new(), values(8, resolver))) => "dns";
         /// The sources for geolocation of IP addresses.
         geo: GeoConfig = section(GeoConfig::read);
         /// Maximum number of requests in flight.
@@ -220,7 +221,13 @@ fn access_log(diagnostics: &Diagnostics, node: &Node) -> Option<PathBuf> {
 }
 
 fn address(diagnostics: &Diagnostics, node: &Node) -> Option<SocketAddr> {
-    expecting("an address and port such as `0.0.0.0:8080` or `[::]:8080`")(diagnostics, node)
+    let read = expecting("an address and port such as `0.0.0.0:8080` or `[::]:8080`");
+    read(diagnostics, node).map(|ListenAddress(address)| address)
+}
+
+fn resolver(diagnostics: &Diagnostics, node: &Node) -> Option<SocketAddr> {
+    let read = expecting("an address such as `192.0.2.53` or `192.0.2.53:5353`");
+    read(diagnostics, node).map(|ResolverAddress(address)| address)
 }
 
 fn path(diagnostics: &Diagnostics, node: &Node) -> Option<PathBuf> {

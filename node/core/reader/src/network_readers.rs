@@ -1,6 +1,7 @@
 //! Reads networks and addresses, for documents and the configuration of nodes.
 
-use std::net::IpAddr;
+use std::net::{AddrParseError, IpAddr, SocketAddr};
+use std::str::FromStr;
 
 use graticule_node_base::network_set::NetworkSet;
 use ipnet::IpNet;
@@ -8,6 +9,34 @@ use ipnet::IpNet;
 use super::diagnostics::{Diagnostics, Location, shortened};
 use super::toml_tree::Node;
 use super::value_readers::{text, values};
+
+/// An address to listen on. `:80` stands for `0.0.0.0:80`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ListenAddress(pub SocketAddr);
+
+impl FromStr for ListenAddress {
+    type Err = AddrParseError;
+
+    fn from_str(text: &str) -> Result<Self, AddrParseError> {
+        let host = if text.starts_with(':') { "0.0.0.0" } else { "" };
+        format!("{host}{text}").parse().map(Self)
+    }
+}
+
+/// The address of a DNS resolver. Without a port, it has the port 53.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ResolverAddress(pub SocketAddr);
+
+impl FromStr for ResolverAddress {
+    type Err = AddrParseError;
+
+    fn from_str(text: &str) -> Result<Self, AddrParseError> {
+        match text.parse::<IpAddr>() {
+            Ok(address) => Ok(Self(SocketAddr::new(address, 53))),
+            Err(_) => text.parse().or_else(|_| format!("{text}:53").parse()).map(Self),
+        }
+    }
+}
 
 /// Reads a network such as `10.0.0.0/8`, or a single address.
 pub fn network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {

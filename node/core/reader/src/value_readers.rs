@@ -14,10 +14,12 @@ use super::suggestions::nearest;
 use super::toml_tree::{Node, Value};
 
 mod countries;
+mod sizes;
 mod times;
 
 pub use countries::warn_if_unassigned;
 pub use countries::{assigned_country, country, intended_country};
+pub use sizes::{parse_size, size};
 pub use times::unix_time;
 
 /// Reads a string of at most 4,096 bytes.
@@ -119,7 +121,7 @@ pub fn header_value(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderValu
     value
 }
 
-/// Reads a duration such as `"250ms"`, in a range.
+/// Reads a duration such as `"250ms"`, `"7d"` or `"1h30m"`, in a range.
 pub fn duration(range: RangeInclusive<Duration>) -> impl Fn(&Diagnostics, &Node) -> Option<Duration> {
     move |diagnostics, node| {
         let value = node.as_text().and_then(parse_duration);
@@ -128,7 +130,8 @@ pub fn duration(range: RangeInclusive<Duration>) -> impl Fn(&Diagnostics, &Node)
             let least = shown_duration(*range.start());
             let most = shown_duration(*range.end());
             let example = if range.contains(&EXAMPLE) { &shown_duration(EXAMPLE) } else { &most };
-            let help = || format!("write a whole number and `ms`, `s`, `m` or `h`, such as \"{example}\"");
+            let help =
+                || format!("write a whole number and `ms`, `s`, `m`, `h` or `d`, such as \"{example}\"");
             let help = value.is_none().then(help);
             mismatch_with(diagnostics, node, &format!("a duration from \"{least}\" to \"{most}\""), help);
         }
@@ -240,15 +243,25 @@ fn borrowed_text<'n>(diagnostics: &Diagnostics, node: &'n Node) -> Option<&'n st
     }
 }
 
-fn parse_duration(text: &str) -> Option<Duration> {
-    let digits_end = text.find(|letter: char| !letter.is_ascii_digit())?;
-    let (digits, unit) = text.split_at(digits_end);
-    let (_, millis) = UNITS.iter().find(|(name, _)| *name == unit)?;
-    let count: u64 = digits.parse().ok()?;
-    count.checked_mul(*millis).map(Duration::from_millis)
+/// Parses whole numbers with units, the largest unit first: `90s`, `7d` or `1h30m`.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let mut units = std::iter::once(DAY).chain(UNITS);
+    let mut rest = text;
+    let mut total: u64 = 0;
+    loop {
+        let (digits, after) = rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit())?);
+        let (unit, next) =
+            after.split_at(after.find(|letter: char| letter.is_ascii_digit()).unwrap_or(after.len()));
+        let (_, millis) = units.find(|(name, _)| *name == unit)?;
+        total = total.checked_add(digits.parse::<u64>().ok()?.checked_mul(millis)?)?;
+        if next.is_empty() {
+            return Some(Duration::from_millis(total));
+        }
+        rest = next;
+    }
 }
 
-/// Formats a duration as it is written in documents.
+/// Formats a duration as every release reads it: one number, and no days.
 pub fn shown_duration(duration: Duration) -> String {
     let millis = duration.as_millis() as u64;
     // Zero is a multiple of every unit.
@@ -259,6 +272,7 @@ pub fn shown_duration(duration: Duration) -> String {
 
 /// Units of durations in milliseconds, the largest first.
 const UNITS: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+const DAY: (&str, u64) = ("d", 86_400_000);
 
 /// The example in the help for malformed durations, unless it is out of range.
 const EXAMPLE: Duration = Duration::from_secs(90);

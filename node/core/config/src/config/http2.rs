@@ -9,7 +9,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Location};
 use graticule_node_reader::settings::{combined, default, optional, settings};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration};
+use graticule_node_reader::value_readers::{count, duration, size};
 
 settings! {
     /// The limits of one HTTP/2 connection. None of them is left to the defaults of the HTTP library.
@@ -18,15 +18,15 @@ settings! {
         /// Maximum number of concurrent streams.
         streams_max: u32 = default(100, count(COUNTS));
         /// Fixed flow-control window of a stream, in bytes.
-        stream_window_bytes: Option<u32> = optional(count(WINDOW_BYTES));
+        stream_window_bytes: Option<u32> = optional(size(WINDOW_BYTES));
         /// Fixed flow-control window of the connection, in bytes.
-        connection_window_bytes: Option<u32> = optional(count(WINDOW_BYTES));
+        connection_window_bytes: Option<u32> = optional(size(WINDOW_BYTES));
         /// Maximum size of a frame from the client, in bytes.
-        frame_bytes_max: u32 = default(FRAME_BYTES, count(FRAME_BYTES..=(1 << 24) - 1));
+        frame_bytes_max: u32 = default(FRAME_BYTES, size(FRAME_BYTES..=(1 << 24) - 1));
         /// Maximum size of the decoder's table for header compression (HPACK), in bytes.
-        header_table_bytes_max: u32 = default(4_096, count(0..=64 << 10));
+        header_table_bytes_max: u32 = default(4_096, size(0..=64 << 10));
         /// Maximum size of the send buffer for one response, in bytes.
-        send_buffer_bytes_max: u32 = default(256 << 10, count(FRAME_BYTES..=16 << 20));
+        send_buffer_bytes_max: u32 = default(256 << 10, size(FRAME_BYTES..=16 << 20));
         /// Maximum number of streams that the client has reset before they were processed.
         pending_resets_max: u32 = default(20, count(COUNTS));
         /// Maximum number of streams that were reset because of the client's errors, while the

@@ -10,11 +10,12 @@ use graticule_node_http::headers::{ClientAddressHeader, ClientAddressRule};
 use graticule_node_http::path as request_paths;
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::network_readers::ListenAddress;
 use graticule_node_reader::network_readers::network;
 use graticule_node_reader::settings::{combined, default, optional, section, settings};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, expecting, list, text, values};
+use graticule_node_reader::value_readers::{count, duration, expecting, list, size, text, values};
 use http::HeaderName;
 use http::uri::PathAndQuery;
 use ipnet::IpNet;
@@ -58,11 +59,11 @@ settings! {
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct IngressLimits {
         /// Maximum size of a request head, in bytes.
-        header_bytes_max: u32 = default(32 << 10, count(1..=1 << 20));
+        header_bytes_max: u32 = default(32 << 10, size(1..=1 << 20));
         /// Maximum number of headers in a request.
         headers_max: u32 = default(100, count(1..=1_000));
         /// The memory of each worker for request bodies that are read whole, in bytes.
-        buffered_bytes_max: u32 = default(128 << 20, count(1 << 16..=u32::MAX));
+        buffered_bytes_max: u32 = default(128 << 20, size(1 << 16..=u32::MAX));
         /// Timeout for the first bytes of a connection, which identify the version of HTTP.
         sniff_timeout: Duration = default(Duration::from_secs(10), duration(TIMEOUTS));
         /// Timeout for a PROXY protocol header.
@@ -112,7 +113,10 @@ fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {
 }
 
 fn dns(table: &Table<'_>) -> Vec<SocketAddr> {
-    let listener = expecting::<SocketAddr>("an address and port such as `198.51.100.4:53`");
+    let read = expecting("an address and port such as `198.51.100.4:53`");
+    let listener = |diagnostics: &Diagnostics, node: &Node| {
+        read(diagnostics, node).map(|ListenAddress(address)| address)
+    };
     let written = table.or("dns", Vec::new(), list(DNS_LISTENERS_MAX, listener));
     for at in written.iter().filter(|at| at.value.port() == 0) {
         table.diagnostics().error_with(

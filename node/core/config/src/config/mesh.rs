@@ -113,6 +113,9 @@ fn dial(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<NodeName, Soc
     let node = |entry: &Entry| {
         let node = name(diagnostics, entry);
         let address = mesh_address(diagnostics, &entry.node);
+        if address.is_some() && entry.node.as_text().is_some_and(|text| text.starts_with(':')) {
+            diagnostics.error(entry.node.location, "expected the address of that node before the port");
+        }
         node.zip(address)
     };
     Some(written.iter().filter_map(node).collect())

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use graticule_gossip_core::NodeName;
 use graticule_node_policy::document::changes::takeovers;
 use graticule_node_policy::document::{
-    DocumentFormat, Documents, FleetDocument, LoadedDocuments, Plans, TenantDocument, check_plan,
-    check_tenant, first_conflict, load, load_with_files,
+    DocumentFormat, Documents, FleetDocument, LaterSpelling, LoadedDocuments, Plans, TenantDocument,
+    check_plan, check_tenant, first_conflict, load, load_with_files,
 };
 use graticule_node_policy::policy::{Fleet, PlanName, TenantId};
 use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Location};
@@ -172,6 +172,16 @@ pub fn check_readable<'d>(
             return Err(format!(
                 "{}: `{node}` runs an earlier release that cannot read `{key}`, and would keep the document that it \
                  has; upgrade all nodes first, or leave the key out",
+                document.path
+            ));
+        }
+        if format < DocumentFormat::SPELLINGS
+            && let Some(LaterSpelling { key, earlier }) =
+                document.source().and_then(|source| LaterSpelling::find(&source))
+        {
+            return Err(format!(
+                "{}: `{node}` runs an earlier release that cannot read `{key}` as it is written, and would keep the \
+                 document that it has; upgrade all nodes first, or write {earlier}",
                 document.path
             ));
         }

@@ -10,12 +10,13 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
-use graticule_node_reader::toml_tree::{Entry, parse};
+use graticule_node_reader::toml_tree::Entry;
 use graticule_node_reader::value_readers::{country, distinct, integer, list, parsed};
 
 use super::Documents;
 use super::tenant::{AuthorityFile, ByRegion, pool};
 use crate::digest::Canonical;
+use crate::document::spellings::parse;
 use crate::policy::{
     DetourRules, Digest, DocumentVersion, Fleet, NamedPools, Pool, PoolName, ProviderName, Region,
 };

@@ -24,6 +24,9 @@ impl DocumentFormat {
     /// The first format whose nodes accept all counts of quotas in the history.
     pub const COUNTS: Self = Self(5);
 
+    /// The format that has added days, durations with several units, sizes with a unit, and prices as numbers.
+    pub const SPELLINGS: Self = Self(6);
+
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
         match announced {
@@ -42,7 +45,7 @@ impl DocumentFormat {
 
     /// Like [`unknown_key`](Self::unknown_key), for a parsed document of either kind.
     pub(super) fn unknown_key_in(self, tree: &Node) -> Option<String> {
-        self.search(if tree.get("mesh").is_some() { "fleet" } else { "tenant" }, tree)
+        self.search(kind_of(tree), tree)
     }
 
     fn search(self, table: &str, node: &Node) -> Option<String> {
@@ -81,7 +84,7 @@ impl DocumentFormat {
     }
 
     /// Returns the kind of table that `key` leads to, which is empty for plain values; `None` if it is unknown.
-    fn table_of(self, table: &str, key: &str) -> Option<&'static str> {
+    pub(super) fn table_of(self, table: &str, key: &str) -> Option<&'static str> {
         let is_in_table = |policy: &Declaration| {
             table == "route" || table == "tenant" && policy.scope == Scope::TenantAndRoutes
         };
@@ -96,6 +99,11 @@ impl DocumentFormat {
             rows.flat_map(|(_, _, keys)| keys.split(' ')).map(|key| key.split_once(':').unwrap_or((key, "")));
         keys.find(|(name, _)| *name == key || *name == "*").map(|(_, inner)| inner)
     }
+}
+
+/// Returns the kind of table that a whole document is.
+pub(super) fn kind_of(tree: &Node) -> &'static str {
+    if tree.get("mesh").is_some() { "fleet" } else { "tenant" }
 }
 
 /// Returns the key of a consumer that leads to its issuer's keys, if it has an `http` URL. Format 3 has added those.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
-use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
+use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use graticule_node_reader::value_readers::{boolean, integer};
 
 use super::fleet::FleetNames;
@@ -16,6 +16,7 @@ use super::tenant::TenantDocument;
 use super::tenant::plan::{ID_PLACEHOLDER, PlanText, merge};
 use super::tenant::reading::{self, Origin};
 use crate::digest::Canonical;
+use crate::document::spellings::parse;
 use crate::policy::{Digest, DocumentVersion, PlanName, Tenant};
 use crate::rules::shared::canonical_text;
 use crate::rules::shared::files::{Files, UsedFiles};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, optional, settings};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, mismatch, one_of, shown_duration, text, values};
+use graticule_node_reader::value_readers::{duration, mismatch, one_of, shown_duration, size, text, values};
 use http::Method;
 
 use super::explanation::{Explanation, Phase};
@@ -24,7 +24,7 @@ settings! {
         stale_if_error: Duration = default(Duration::ZERO, duration(Duration::ZERO..=TTL_MAX));
         /// How long a response is used after a backend has sent or confirmed it, including stale use.
         ttl_max: Duration = default(Self::DEFAULT_TTL_MAX, duration(Duration::from_secs(1)..=TTL_MAX));
-        body_bytes_max: u32 = default(8 << 20, count(1..=1 << 30));
+        body_bytes_max: u32 = default(8 << 20, size(1..=1 << 30));
         /// The names of the query parameters that neither the key nor the backend gets.
         ignore_query: Vec<String> = default(Vec::new(), values(IGNORED_PARAMETERS_MAX, parameter));
         is_per_caller: bool = default(false, one_of(&[("tenant", false), ("caller", true)])) => "per";

@@ -7,7 +7,7 @@ use graticule_node_http::headers::{Headers, add_to_vary};
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::table_reader::{Key, Table, keys};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, mismatch, non_empty, one_of, parsed, values};
+use graticule_node_reader::value_readers::{mismatch, non_empty, one_of, parsed, size, values};
 use http::StatusCode;
 
 use super::GateRoute;
@@ -289,7 +289,7 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Compression> {
     Some(Compression {
         encodings: table.or("encodings", default.encodings, encodings),
         content_types: table.or("content_types", default.content_types, content_types),
-        body_bytes_min: table.or("body_bytes_min", default.body_bytes_min, count(1..=1 << 30)),
+        body_bytes_min: table.or("body_bytes_min", default.body_bytes_min, size(1..=1 << 30)),
     })
 }
 

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{optional, settings};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{duration, integer};
+use graticule_node_reader::value_readers::{duration, size};
 
 use super::GateRoute;
 use super::explanation::Explanation;
@@ -49,14 +48,9 @@ impl RoutePolicy for RequestLimits {
 
 settings! {
     RequestLimits {
-        body_bytes_max = optional(body_bytes);
+        body_bytes_max = optional(size(0..=1_u64 << 40));
         request_timeout = optional(duration(Duration::from_millis(1)..=Duration::from_hours(24)));
     }
-}
-
-/// Reads a size of up to 1 TiB.
-fn body_bytes(diagnostics: &Diagnostics, node: &Node) -> Option<u64> {
-    integer(0..=1 << 40)(diagnostics, node).map(i64::unsigned_abs)
 }
 
 pub(crate) fn canonical(limits: RequestLimits) -> Canonical {

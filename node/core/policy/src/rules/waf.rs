@@ -7,7 +7,9 @@ use std::time::Duration;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, settings};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, count, duration, mismatch, one_of, parsed, values};
+use graticule_node_reader::value_readers::{
+    boolean, count, duration, mismatch, one_of, parsed, size, values,
+};
 
 use super::explanation::{APPLIES, Explanation, Phase};
 use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
@@ -31,7 +33,7 @@ settings! {
         skip_rules: BTreeSet<u32> = default(BTreeSet::new(), rules);
         skip_fields: BTreeSet<WafField> = default(BTreeSet::new(), fields);
         inspects_body: bool = default(Self::DEFAULT.inspects_body, boolean) => "body";
-        body_bytes_max: u32 = default(Self::DEFAULT.body_bytes_max, count(1..=1 << 20));
+        body_bytes_max: u32 = default(Self::DEFAULT.body_bytes_max, size(1..=1 << 20));
         /// How long a request waits for its turn, and again for its verdict.
         timeout: Duration = default(Self::DEFAULT.timeout, duration(Duration::from_millis(10)..=Self::TIMEOUT_MAX));
         /// Whether requests pass while all engines are down.

@@ -113,12 +113,46 @@ fn durations() {
 }
 
 #[test]
+fn duration_has_days_and_several_units_in_descending_order() {
+    for (written, millis) in
+        [("7d", 604_800_000), ("1h30m", 5_400_000), ("1d2h3m4s5ms", 93_784_005), ("1m90s", 150_000)]
+    {
+        assert_eq!(parse_duration(written), Some(Duration::from_millis(millis)), "{written}");
+    }
+    for wrong in ["", "d", "30m1h", "1h1h", "1h30", "1h 30m", "h30m", "1h-5m", "213503982334d23h"] {
+        assert_eq!(parse_duration(wrong), None, "{wrong}");
+    }
+}
+
+#[test]
+fn size_is_a_number_of_bytes_or_has_a_unit() {
+    let form = || size(1..=1_u32 << 30);
+    for (written, bytes) in [
+        ("512", 512),
+        ("'512B'", 512),
+        ("'256MiB'", 268_435_456),
+        ("'1 GiB'", 1 << 30),
+        ("'10kB'", 10_000),
+        ("'2MB'", 2_000_000),
+    ] {
+        assert_eq!(read(written, form()).0, Some(bytes), "{written}");
+    }
+    for wrong in ["0", "-1", "'2GiB'", "'1.5MiB'", "'1M'", "'1Mb'", "'MiB'", "'512'", "'99999999999TiB'"] {
+        let message = refused(wrong, form());
+        assert!(
+            message.starts_with("expected an integer from 1 to 1073741824 (bytes), or a size"),
+            "{message}"
+        );
+    }
+}
+
+#[test]
 fn malformed_duration_is_reported_with_an_example() {
     let up_to = |most| duration(Duration::ZERO..=most);
     for written in ["\"2.5s\"", "\"60sec\"", "\"-10s\"", "60"] {
         assert_eq!(
             help(written, up_to(Duration::from_hours(1))).as_deref(),
-            Some("write a whole number and `ms`, `s`, `m` or `h`, such as \"90s\"")
+            Some("write a whole number and `ms`, `s`, `m`, `h` or `d`, such as \"90s\"")
         );
     }
     // The example is within the range.

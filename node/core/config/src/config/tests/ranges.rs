@@ -33,6 +33,27 @@ fn durations_are_accepted_exactly_within_their_ranges() {
 }
 
 #[test]
+fn short_spellings_mean_the_same_as_the_long_ones() {
+    for (setting, short, long) in [
+        ("ingress.http", ":80", "0.0.0.0:80"),
+        ("ingress.https", ":443", "0.0.0.0:443"),
+        ("ingress.tcp", ":5432", "0.0.0.0:5432"),
+        ("metrics.listen", ":9902", "0.0.0.0:9902"),
+        ("dns.servers", "192.0.2.1,::1,[::2],192.0.2.2:54", "192.0.2.1:53,[::1]:53,[::2]:53,192.0.2.2:54"),
+        ("cache.bytes_max", "1GiB", "1073741824"),
+        ("ingress.limits.header_bytes_max", "64KiB", "65536"),
+        ("ingress.limits.buffered_bytes_max", "256MiB", "268435456"),
+        ("ingress.http2.stream_window_bytes", "1MB", "1000000"),
+        ("usage.period", "1d", "24h"),
+        ("drain.deadline", "1m30s", "90s"),
+    ] {
+        let read = |value| parse_with(MINIMAL, &[(setting, value)]).0.expect(setting);
+        assert_eq!(read(short), read(long), "{setting}");
+    }
+    assert!(!is_valid(&[("mesh.advertise", ":7400")]) && !is_valid(&[("mesh.dial.a", ":7400")]));
+}
+
+#[test]
 fn lists_are_accepted_up_to_their_limits() {
     for (setting, item, max) in [
         ("ingress.trusted", "2001:db8::#", 256),

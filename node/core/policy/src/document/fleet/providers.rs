@@ -11,7 +11,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
 use graticule_node_reader::value_readers::{
-    boolean, distinct, duration, file_path, list, mismatch_with, non_empty, one_of, parsed, text, values,
+    boolean, distinct, duration, file_path, list, non_empty, one_of, parsed, text, values,
 };
 use http::uri::Authority;
 
@@ -228,7 +228,7 @@ fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, P
             return None;
         }
         let table = Table::open(diagnostics, &entry.node, PRICE_KEYS)?;
-        let input = table.required("input", price)?.value;
+        let input = table.required("input", parsed::<Cost>)?.value;
         if table.entry("output").is_none() {
             diagnostics.warn(
                 entry.location,
@@ -238,9 +238,9 @@ fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, P
         }
         let prices = Prices {
             input,
-            cached_input: table.or("cached_input", input, price),
-            cache_write: table.or("cache_write", input, price),
-            output: table.or("output", Cost(0), price),
+            cached_input: table.or("cached_input", input, parsed::<Cost>),
+            cache_write: table.or("cache_write", input, parsed::<Cost>),
+            output: table.or("output", Cost(0), parsed::<Cost>),
         };
         Some((entry.key.as_str().into(), prices))
     };
@@ -250,19 +250,6 @@ fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, P
             .filter_map(of_model)
             .collect(),
     )
-}
-
-fn price(diagnostics: &Diagnostics, node: &Node) -> Option<Cost> {
-    if node.as_text().is_none() {
-        mismatch_with(
-            diagnostics,
-            node,
-            "a decimal number as a string",
-            node.as_number().map(|number| format!("write \"{number}\"")),
-        );
-        return None;
-    }
-    parsed(diagnostics, node)
 }
 
 const KEYS: &[Key] = &[

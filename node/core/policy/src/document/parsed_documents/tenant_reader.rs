@@ -5,7 +5,7 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
-use graticule_node_reader::toml_tree::{Entry, Node, Value, parse};
+use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use graticule_node_reader::value_readers::parsed;
 
 use super::ParsedTenant;
@@ -14,6 +14,7 @@ use crate::document::fleet::{FleetDocument, FleetNames};
 use crate::document::life_text;
 use crate::document::plans::{PlanDocument, Plans, Template};
 use crate::document::resolve::{check_names, resolve};
+use crate::document::spellings::parse;
 use crate::document::tenant::TenantParseResult;
 use crate::document::tenant::plan::merge;
 use crate::document::tenant::reading::{self, Origin, is_identity};

@@ -9,7 +9,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count, duration, one_of, parsed};
+use graticule_node_reader::value_readers::{boolean, duration, one_of, parsed, size};
 
 use super::mode;
 use crate::policy::{
@@ -162,7 +162,7 @@ impl<'d> PoolReader<'d> {
             connect_timeout: table.or("connect_timeout", default.connect_timeout, up_to(MINUTE)),
             response_timeout: table.optional("response_timeout", up_to(HOUR)).map(|at| at.value),
             header_case: header_case(table, protocol),
-            buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, count(0..=BUFFERED_BYTES_MAX)),
+            buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, size(0..=BUFFERED_BYTES_MAX)),
             wait_for_backends: wait_for_backends(table, &backends),
             headers,
             backends: backends.into_iter().map(|at| at.value).collect(),

@@ -45,7 +45,7 @@ fn mistakes_are_named() {
         ("countries = ['any']", "countries = []", "at least one"),
         ("countries = ['any']", "countries = ['set:EEA']", "unknown set"),
         ("de.example/v1", "de.example/v1/chat/completions", "remove `/chat/completions`"),
-        ("key = 'eu'", "prices.large.input = 2.5", "write \"2.5\""),
+        ("key = 'eu'", "prices.large.input = -2.5", "at most 9 decimal places"),
     ] {
         assert!(messages(old, new).contains(expected), "{new}: {}", messages(old, new));
     }
