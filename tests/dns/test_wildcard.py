@@ -1,0 +1,79 @@
+"""A SaaS gets the wildcard of its sign-ups from Pebble, through the tenant of its page "no such workspace"."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+from urllib.request import Request, urlopen
+
+from clients import curl, serial
+from fleet import ANYWHERE, backend
+from harness import TIMEOUT_S, Case, eventually, run
+from pebble import Pebble, acme_settings, domain
+from resolvers import ZONE, delegated_fleet
+
+WILDCARD = "*.app.test"
+SIGN_UPS = 1_000
+
+
+class Wildcard(Case):
+    def setUp(self) -> None:
+        self.enterContext(backend())
+        self.pebble = self.enterContext(Pebble(self.directory))
+        root, signup = (run("graticule", "signer", "new", self.directory / f"{name}.key").strip() for name in ("root", "signup"))
+        settings = f'history.root = ["{root}"]\nadmin.signing_key = "../signup.key"\n{acme_settings(self.pebble.authority())}'
+        self.fleet, self.zone = delegated_fleet(type(self), ("eu-central", "us-east"), settings)
+        self.nodes = self.fleet.nodes
+        with (self.fleet.documents / "fleet.toml").open("a") as document:
+            document.write('[pools.app.eu-central]\nbackends = ["127.0.0.1:3000"]\n')
+            document.write(f'[signers.signup]\nkey = "{signup}"\nplans = ["pro"]\n')
+        (self.fleet.documents / "plans").mkdir()
+        (self.fleet.documents / "plans/pro.toml").write_text(f'pools = "app"\nmatch = [{{ host = "{{id}}.app.test" }}]\n{ANYWHERE}\n')
+        self.fleet.add_tenant("site", match=f'host = "{WILDCARD}"')
+        for node in self.nodes:
+            node.start()
+        for node in self.nodes:
+            node.until("the tunnels are usable", lambda node=node: node.usable_peers() == 1)
+        self.nodes[0].admin("history", "init", self.fleet.documents, "--key", self.directory / "root.key")
+        for node in self.nodes:
+            node.until_ready()
+
+    def test_thousand_sign_ups_cause_one_order(self) -> None:
+        inside, outside = self.nodes
+        self.zone.add(f"{WILDCARD}. CNAME site.{ZONE}.")
+        tenants = [f"customer{number}" for number in range(SIGN_UPS)]
+        with ThreadPoolExecutor(16) as callers:
+            list(callers.map(self.sign_up, tenants[:100]))
+            # These hosts resolve, so they could be ordered, while the wildcard lacks its record.
+            domain(inside, WILDCARD, "unresolved")
+            self.assertEqual(domain(inside, "customer0.app.test", "pending")["wildcard"], WILDCARD)
+            self.zone.add(f"_acme-challenge.app.test. CNAME _acme-challenge.site.{ZONE}.")
+            list(callers.map(self.sign_up, tenants[100:]))
+        wildcard = self.pebble.until_served(self.nodes, "nobody.app.test")
+        for node in self.nodes:
+            states = [entry["state"] for entry in json.loads(node.get("/v1/domains"))["domains"]]
+            self.assertEqual(states, ["valid"] * (SIGN_UPS + 1))
+            self.assertEqual({serial(node.address, f"{tenant}.app.test", self.pebble.roots) for tenant in tenants[::50]}, {wildcard})
+        self.assertEqual([self.tenant_of(host) for host in ("customer999", "nobody")], ["customer999", "site"])
+        self.assertEqual(self.pebble.orders(), 1)
+
+        sealed = self.sign_up("sealed", residency={"allow": ["set:EU"], "receive": "allowed"})
+        self.assertIn("has a key for `sealed.app.test`", sealed["rollout"]["warnings"][0]["detail"])
+        self.pebble.until_served(self.nodes, "sealed.app.test", replacing=wildcard)
+        self.assertEqual([domain(node, "sealed.app.test")["has_key"] for node in self.nodes], [True, False])
+        self.assertEqual(self.pebble.orders(), 2)
+        self.assertNotIn("key-outside-regions", outside.get("/v1/problems"))
+
+    def sign_up(self, tenant: str, **keys: object) -> Any:
+        body = json.dumps({"plan": "pro"} | keys).encode()
+        request = Request(f"http://{self.nodes[0].address}:9901/v1/tenants/{tenant}", body, method="PUT")
+
+        def call() -> Any:
+            with urlopen(request, timeout=TIMEOUT_S) as response:
+                return json.load(response)
+
+        # A call is repeated if it meets the rate limit of the API.
+        return eventually(f"{tenant} has signed up", call)
+
+    def tenant_of(self, label: str) -> Any:
+        _, body = curl(self.nodes[0].address, f"https://{label}.app.test/", self.pebble.roots)
+        return json.loads(body)["x-graticule-tenant"]
