@@ -18,6 +18,7 @@ mod dns_zone;
 mod fleet;
 mod mode;
 mod pool;
+mod proof;
 mod provider;
 mod receiving;
 mod residency;
@@ -46,6 +47,7 @@ pub use pool::{
     Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
     SecretId, Service,
 };
+pub use proof::{HostProof, ProofState};
 pub use provider::{ModelAlias, ModelTarget, Models, Provider, ProviderName};
 pub use receiving::Receiving;
 pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};

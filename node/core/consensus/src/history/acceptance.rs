@@ -348,10 +348,15 @@ impl Proposal<'_> {
         }
         let [old, new] =
             [old, new].map(|documents| documents.and_then(|(fleet, sources)| load(&fleet, &sources).ok()));
-        let Some(pairs) = old.zip(new).and_then(|(old, new)| takeovers(&old, &new)) else {
+        let loaded = old.as_ref().zip(new.as_ref());
+        let Some(mut pairs) = loaded.and_then(|(old, new)| takeovers(old, new)) else {
             let problem = "it is not certain that these matches leave the requests of other tenants to them";
             return Err(ChangeRefusal::Conflict(format!("{problem}; make them more specific")));
         };
+        pairs.retain(|(to, from)| {
+            !(self.manages_both(to, from)
+                && loaded.is_some_and(|(old, new)| gains_only_proven_hosts(to, old, new)))
+        });
         let is_refused = |id| {
             is_immediate
                 || self.changed(&DocumentPath::tenant(id)).is_some_and(|new| self.must_not_take_over(new))
@@ -363,7 +368,16 @@ impl Proposal<'_> {
         })
     }
 
-    /// Documents that the tenant API manages never take requests from another tenant.
+    /// Returns whether the tenant API manages `other`, and the signer who changes `changed` could change it too.
+    fn manages_both(&self, changed: &TenantId, other: &TenantId) -> bool {
+        let new = self.changed(&DocumentPath::tenant(changed));
+        new.zip(self.catalogue.active(&DocumentPath::tenant(other))).is_some_and(|(new, other)| {
+            other.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
+                && self.rights.may_replace(&new.key, other)
+        })
+    }
+
+    /// Documents that the tenant API manages take no requests from another tenant, unless DNS has proven them.
     fn must_not_take_over(&self, new: &SignedDocument) -> bool {
         self.rights.is_limited_to_plans(&new.key)
             || new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
@@ -453,6 +467,15 @@ impl Proposal<'_> {
     fn tenants(&self) -> impl Iterator<Item = &SignedDocument> {
         self.change.documents().filter(|new| new.path.is_tenant())
     }
+}
+
+/// Returns whether DNS has proven the hosts of all claims that a tenant gains.
+fn gains_only_proven_hosts(id: &TenantId, old: &LoadedDocuments, new: &LoadedDocuments) -> bool {
+    let [old, new] = [old, new].map(|loaded| loaded.policy.tenant(loaded.policy.tenant_by_id(id)?));
+    old.zip(new).is_some_and(|(old, new)| {
+        let mut gained = new.claims.iter().filter(|claim| !old.claims.contains(claim));
+        gained.all(|claim| claim.host.as_ref().is_some_and(|host| new.has_proven(host)))
+    })
 }
 
 fn check_new_signature(rights: &SignerRights, signed: &SignedDocument) -> Result<(), String> {

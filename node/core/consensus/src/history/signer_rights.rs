@@ -206,6 +206,12 @@ impl SignerRights {
         })
     }
 
+    /// Returns whether the holder of `key` could publish another version of `active`.
+    pub(super) fn may_replace(&self, key: &SignerKey, active: &SignedDocument) -> bool {
+        self.listed(key).is_none_or(|signer| permits(signer, &active.path))
+            && self.check_replacement(key, active).is_ok()
+    }
+
     /// Checks that a signer with `backends` does not reach others through a plan or a shared pool. The plans of a signer
     /// may use any.
     pub(super) fn check_inherited_backends(

@@ -76,7 +76,7 @@ pub fn widens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
 }
 
 /// Returns whether the documents differ only in what a service does to its customers every day: it adds, suspends,
-/// resumes and removes tenants, and changes their API keys. Unless a tenant [takes over](takeovers) requests, none of
+/// resumes and removes tenants, changes their API keys, and records proofs of their hosts. Unless a tenant [takes over](takeovers) requests, none of
 /// this changes where a request is served.
 pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
     let [old_plans, new_plans] =
@@ -85,7 +85,7 @@ pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
         Versions::Added(_) | Versions::Removed(_) => true,
         Versions::Both(TenantVersion { document: old, .. }, TenantVersion { document: new, .. }) => {
             old.has_routing_of(new)
-                && old.written_claims().eq(new.written_claims())
+                && old.claims_differ_only_by_proofs(new)
                 && gate::differ_only_in_keys(old, new)
         }
     };

@@ -21,6 +21,9 @@ impl DocumentFormat {
     /// The format that has added plans.
     pub const PLANS: Self = Self(4);
 
+    /// The format that has added `domains` and their proofs.
+    pub const DOMAINS: Self = Self(6);
+
     /// The first format whose nodes accept all counts of quotas in the history.
     pub const COUNTS: Self = Self(5);
 
@@ -209,6 +212,9 @@ const KEYS: &[FormatRow] = &[
     (6, "detours", "enabled exclude_regions mbit_max"),
     (6, "signer", "files may_claim"),
     (6, "residency", "binding"),
+    (6, "tenant", "domains proofs:proofs prove_domains"),
+    (6, "proofs", "*:proof"),
+    (6, "proof", "state token"),
     (6, "tenant", "unconfirmed_max"),
 ];
 

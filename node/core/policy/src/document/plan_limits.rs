@@ -65,6 +65,16 @@ fn entries(table: Option<&Node>) -> &[Entry] {
     table.and_then(Node::as_table).unwrap_or_default()
 }
 
-const TENANT_KEYS: &[&str] =
-    &["version", "id", "plan", "match", "residency", "consumers", "suspended", "unconfirmed_max"];
+const TENANT_KEYS: &[&str] = &[
+    "version",
+    "id",
+    "plan",
+    "match",
+    "residency",
+    "consumers",
+    "suspended",
+    "unconfirmed_max",
+    "domains",
+    "proofs",
+];
 const CONSUMER_KEYS: &[&str] = &["keys", "scopes", "header", "pending"];

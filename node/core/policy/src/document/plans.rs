@@ -101,6 +101,11 @@ impl PlanDocument {
         self.text.version
     }
 
+    /// Returns whether the hosts that the tenant API adds to its tenants need a proof of ownership.
+    pub fn demands_proof(&self) -> bool {
+        self.text.demands_proof
+    }
+
     /// Returns the paths of all files that it names, sorted.
     pub fn named_files(&self) -> Vec<String> {
         self.specimen.named_files()
@@ -161,21 +166,25 @@ fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
     for entry in entries.iter() {
         let help = match entry.key.as_str() {
             "id" => "each tenant has its own; write `{id}` where a host, path or header needs it",
+            "domains" | "proofs" => "they belong to one tenant; give the plan its hosts in `[[match]]`",
             "plan" => "plans do not inherit; repeat the keys of the other plan",
             _ => continue,
         };
         diagnostics.error_with(entry.location, format!("a plan cannot have `{}`", entry.key), help);
     }
-    entries.retain(|entry| !matches!(entry.key.as_str(), "id" | "plan" | "version"));
+    entries.retain(|entry| !matches!(entry.key.as_str(), "id" | "plan" | "version" | "domains" | "proofs"));
     let version = DocumentVersion(version?.unsigned_abs());
     let mut entries = entries.clone();
     let is_binding = take_binding(&mut entries, diagnostics);
+    let demand = entries.iter().position(|entry| entry.key == "prove_domains").map(|at| entries.remove(at));
+    let demands_proof = demand.and_then(|entry| boolean(diagnostics, &entry.node)).unwrap_or_default();
     Some(PlanText {
         name: name?,
         file: Arc::clone(diagnostics.file()),
         version,
         entries,
         is_binding,
+        demands_proof,
         digest: Canonical::of("plan/1").number(version.0).list([canonical_text(&tree)]).digest(),
         source_digest: Canonical::of(&source.name).bytes(&source.text).digest(),
     })

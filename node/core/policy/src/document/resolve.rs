@@ -76,6 +76,7 @@ impl Resolver<'_> {
             .and_then(|signer| crate::policy::Signer::backend_networks_of(signer, signers));
         Tenant {
             claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
+            proofs: Arc::clone(&document.proofs),
             id: document.id.value.clone(),
             life: document.life.clone().unwrap_or_default(),
             is_life_written: document.life.is_some(),

@@ -8,8 +8,8 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Locat
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, BudgetLimit, Digest, DocumentVersion, Life, Mode, PlanName, Pool, PoolName, TenantId,
-    TenantMatch,
+    AddressMask, BudgetLimit, Digest, DocumentVersion, HostProof, Life, Mode, PlanName, Pool, PoolName,
+    TenantId, TenantMatch,
 };
 
 mod authority_file;
@@ -24,6 +24,7 @@ pub(super) mod models;
 pub(super) mod place;
 pub(super) mod plan;
 pub(super) mod pool;
+mod proofs;
 pub(super) mod reading;
 pub(super) mod residency_rules;
 mod route;
@@ -35,6 +36,7 @@ pub(super) use claim::path_prefix;
 pub(super) use content::RawContentRule;
 pub(super) use gate::{GateDocument, TableName};
 pub(super) use pool::{ByRegion, UNNAMED};
+pub use proofs::ClaimedHost;
 pub(super) use reading::TenantParseResult;
 pub(super) use residency_rules::{ClientRule, PermissionRules, PermittedPlaces, Rules, UnknownClientRule};
 pub(super) use route::RouteRules;
@@ -45,7 +47,12 @@ pub struct TenantDocument {
     pub(super) file: Arc<str>,
     pub(super) id: Located<TenantId>,
     pub(super) version: Located<DocumentVersion>,
+    /// The claims in force.
     pub(super) claims: Arc<[Located<TenantMatch>]>,
+    /// The claims that wait for a proof.
+    unproven: Arc<[Located<TenantMatch>]>,
+    /// Ordered by host.
+    pub(super) proofs: Arc<[HostProof]>,
     /// All other keys, which it dereferences to.
     pub(super) body: Arc<TenantBody>,
     /// The life that its comment names.
@@ -249,15 +256,11 @@ impl TenantDocument {
     }
 
     fn identity(&self) -> Canonical {
-        Canonical::of("tenant/2")
+        let canonical = Canonical::of("tenant/2")
             .text(self.id.value.as_str())
             .number(self.version.value.0)
-            .set(self.written_claims())
-    }
-
-    /// Returns the canonical encoding of each claim, without API keys.
-    pub(super) fn written_claims(&self) -> impl Iterator<Item = Canonical> {
-        self.claims.iter().map(|claim| claim::canonical(&claim.value))
+            .set(self.claims.iter().map(|claim| claim::canonical(&claim.value)));
+        self.append_proofs(canonical)
     }
 }
 

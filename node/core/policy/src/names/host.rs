@@ -51,6 +51,17 @@ impl HostPattern {
         name.contains('.') && !name.contains([':', '_']) && name.parse::<std::net::Ipv4Addr>().is_err()
     }
 
+    /// Returns whether it is the name of a registered domain itself, which cannot have a CNAME.
+    pub fn is_apex(&self) -> bool {
+        matches!(self, Self::Exact(name) if psl::domain_str(name) == Some(name.as_str()))
+    }
+
+    /// Returns whether it is a wildcard that matches all hosts of `inner`.
+    pub fn includes(&self, inner: &Self) -> bool {
+        matches!(self, Self::Wildcard(suffix)
+            if inner.name().strip_suffix(suffix.as_str()).is_some_and(|labels| labels.ends_with('.')))
+    }
+
     /// Maximum length of a host name in DNS, in bytes.
     pub const BYTES_MAX: usize = 253;
 

@@ -8,9 +8,9 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Life, Mode, Models, Permission,
-    PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch,
-    TrafficSplit,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life, Mode,
+    Models, Permission, PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId,
+    TenantMatch, TrafficSplit,
 };
 
 /// The validated document of one tenant.
@@ -34,8 +34,10 @@ pub struct Tenant {
     pub mode: Mode,
     /// Whether nodes with `[acme]` order certificates for its hosts.
     pub acme: bool,
-    /// The claims that its requests are recognised by, as written.
+    /// The claims that its requests are recognised by, as written, without those of unproven hosts.
     pub claims: Vec<TenantMatch>,
+    /// The hosts that need or have a proof of ownership, in order.
+    pub proofs: Arc<[HostProof]>,
     /// Where it may be served, for requests that no route matches.
     pub residency: Residency,
     /// Rules for some of its paths, longest path prefix first.
@@ -107,6 +109,7 @@ impl Tenant {
             mode: Mode::Http,
             acme: true,
             claims: Vec::new(),
+            proofs: Arc::default(),
             residency: Residency::for_all_clients(permission),
             routes: Arc::default(),
             pools: Arc::default(),
@@ -131,6 +134,11 @@ impl Tenant {
     /// Returns whether both are versions of one tenant: they have the same id and the same life.
     pub fn is_same_life(&self, other: &Self) -> bool {
         self.id == other.id && self.life == other.life
+    }
+
+    /// Returns whether DNS has proven that it owns a host.
+    pub fn has_proven(&self, host: &HostPattern) -> bool {
+        HostProof::find(&self.proofs, host).is_some_and(|proof| proof.state.is_proven())
     }
 
     /// Returns whether a node that has this version of a document with its id still has a predecessor.

@@ -71,12 +71,8 @@ pub struct MatchConflict {
 impl TenantMatch {
     /// Returns whether some host, or the port of a TCP service, matches both claims.
     pub fn shares_host_with(&self, other: &Self) -> bool {
-        let includes = |outer: &HostPattern, inner: &HostPattern| {
-            matches!(outer, HostPattern::Wildcard(suffix)
-                if inner.name().strip_suffix(suffix.as_str()).is_some_and(|labels| labels.ends_with('.')))
-        };
         match (&self.host, &other.host) {
-            (Some(own), Some(other)) => own == other || includes(own, other) || includes(other, own),
+            (Some(own), Some(other)) => own == other || own.includes(other) || other.includes(own),
             _ => self.port == other.port,
         }
     }

@@ -21,16 +21,19 @@ pub struct Host {
     pub(crate) owner: Arc<str>,
     /// Since when this node has had the tenant, if it is a successor and the only one.
     pub(crate) succeeded_s: Option<u64>,
+    /// Whether DNS has proven it for its only tenant, which has then not got it from an operator.
+    pub(crate) is_proven: bool,
 }
 
 impl Host {
     /// Returns whether a certificate was kept for another tenant, or for another life of this one. A host that goes
-    /// from one tenant to another without a gap keeps its certificate, so that no handshake fails.
+    /// from one tenant to another without a gap keeps its certificate, so that no handshake fails, unless it is taken over.
     pub(crate) fn disowns(&self, certificate: &Certificate) -> bool {
         let owner = certificate.owner.as_deref();
         // Nodes can name a life differently, so a certificate from within it is never ordered again.
         let is_older = self.succeeded_s.is_some_and(|since_s| certificate.obtained <= since_s);
-        owner != Some(&*self.owner) && (certificate.is_orphaned || is_older && owner != Some(SHARED))
+        owner != Some(&*self.owner)
+            && (certificate.is_orphaned || self.is_proven || is_older && owner != Some(SHARED))
     }
 }
 
@@ -49,20 +52,19 @@ impl Hosts {
         for tenant in &policy.tenants {
             let regions = restricted_regions(&policy, tenant).map_or_else(|| Arc::clone(&all), Arc::new);
             let patterns = tenant.claims.iter().filter_map(|claim| claim.host.as_ref());
-            for name in patterns
-                .filter(|host| why_unmanaged(&policy.fleet, tenant, host).is_none())
-                .map(ToString::to_string)
-            {
-                let host = wanted.entry(name).or_insert_with_key(|name| Host {
+            for pattern in patterns.filter(|host| why_unmanaged(&policy.fleet, tenant, host).is_none()) {
+                let host = wanted.entry(pattern.to_string()).or_insert_with_key(|name| Host {
                     tenant: tenant.id.clone(),
                     regions: Arc::clone(&regions),
                     hash: stable_hash(name),
                     owner: format!("{}@{}", tenant.id, tenant.life).into(),
                     succeeded_s: tenant.succession.map(|succession| succession.since_s),
+                    is_proven: tenant.has_proven(pattern),
                 });
                 if host.tenant != tenant.id {
                     host.owner = SHARED.into();
                     host.succeeded_s = None;
+                    host.is_proven = false;
                 }
             }
         }

@@ -21,7 +21,7 @@ pub(super) fn check(
     let offered = of_plans.iter().filter(|offer| own_plans.contains(offer.plan));
     let offered = offered.filter_map(|offer| Some((offer.for_id(document.id().as_str())?, *offer))).collect();
     let check = ClaimCheck { signer, document, held, of_plans, offered };
-    for claim in document.claims.iter().take_while(|_| !diagnostics.is_full()) {
+    for claim in document.all_claims().take_while(|_| !diagnostics.is_full()) {
         if let Some(excess) = check.excess(claim) {
             let message = format!("signer `{}` cannot claim {}: {}", signer.name, claim.value, excess.reason);
             let advice = format!(
@@ -99,7 +99,7 @@ impl ClaimCheck<'_> {
     /// that it is made from. It may block whatever they block, so that only the tenant's own choices are refused.
     fn precedents(&self, claim: &TenantMatch) -> Vec<Claimed<'_>> {
         let held = self.held.iter().filter_map(|old| {
-            let same = old.claims.iter().find(|old| old.value.is_same_place(claim))?;
+            let same = old.all_claims().find(|old| old.value.is_same_place(claim))?;
             Some(Claimed::of(old, &same.value))
         });
         let offered = self.offered.iter().filter(|(own, _)| includes(own, claim));

@@ -74,6 +74,11 @@ fn written_differences(
         [true, false] => others.push(Difference::new(Effect::Neutral, "residency no longer binding")),
         _ => {}
     }
+    match plans.map(PlanDocument::demands_proof) {
+        [false, true] => others.push(Difference::new(Effect::Neutral, "new domains now need proof")),
+        [true, false] => others.push(Difference::new(Effect::Neutral, "new domains no longer need proof")),
+        _ => {}
+    }
     WrittenDifferences { residency, others }
 }
 

@@ -94,7 +94,13 @@ fn description(document: &TenantDocument) -> Part {
         (format!("model {name}"), part.with("output_tokens_max", alias.output_tokens_max.as_ref().map(value)))
     });
     Part::default()
-        .with_all(document.claims.iter().map(|claim| (requests::claim(&claim.value), Part::default())))
+        .with_all(document.all_claims().map(|claim| (requests::claim(&claim.value), Part::default())))
+        .with_all(
+            document
+                .proofs
+                .iter()
+                .map(|proof| (format!("proof of {}", proof.host), value(proof.state.name()))),
+        )
         .with_all(document.content.iter().map(|rule| (requests::rule(rule), requests::pools(rule))))
         .with_all(
             document.pools.iter().map(|(name, at)| (format!("pool in {name}"), pool::description(&at.value))),

@@ -166,6 +166,7 @@ fn from_template(
         is_life_written: document.life.is_some(),
         version: document.version(),
         claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
+        proofs: Arc::clone(&document.proofs),
         ..Tenant::clone(like)
     });
     finished(TenantParseResult { files: template.files.clone(), ..reading }, tenant, diagnostics)

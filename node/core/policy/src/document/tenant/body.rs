@@ -17,7 +17,7 @@ use crate::policy::{
 };
 use crate::rules::limits;
 
-/// All keys of a tenant and its plan apart from `id`, `version` and `match`.
+/// All keys of a tenant and its plan apart from `id`, `version`, `match`, `domains` and `proofs`.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
 pub struct TenantBody {

@@ -20,24 +20,42 @@ use super::plan::ID_PLACEHOLDER;
 use crate::digest::Canonical;
 use crate::policy::{CredentialMatch, Gate, HeaderMatch, HostPattern, HostPatternError, TenantMatch};
 
-/// Reads every `[[match]]`, and returns a claim for each of its hosts.
+/// Reads every `[[match]]` and `domains`, and returns a claim for each of their hosts.
 pub(super) fn read(table: &Table<'_>) -> Vec<Located<TenantMatch>> {
     let diagnostics = table.diagnostics();
+    let has_domains =
+        table.entry("domains").is_some_and(|entry| entry.node.as_list().is_none_or(|list| !list.is_empty()));
+    let matches = |diagnostics, node| tables(diagnostics, node, TenantDocument::CLAIMS_MAX);
     let written =
-        table.required("match", |diagnostics, node| tables(diagnostics, node, TenantDocument::CLAIMS_MAX));
-    let Some(Located { value: nodes, location }) = written else {
-        return Vec::new();
-    };
-    if nodes.is_empty() {
+        if has_domains { table.optional("match", matches) } else { table.required("match", matches) };
+    if let Some(Located { value: nodes, location }) = &written
+        && nodes.is_empty()
+        && !has_domains
+    {
         diagnostics.error_with(
-            location,
+            *location,
             "no match for the tenant's requests",
             "add `[[match]]` with `host = \"..\"`",
         );
     }
     let id = table.entry("id").and_then(|id| id.node.as_text()).unwrap_or_default();
-    let mut claims: Vec<Located<TenantMatch>> =
-        nodes.into_iter().flat_map(|node| read_match(diagnostics, node, id)).collect();
+    let mut claims: Vec<Located<TenantMatch>> = written
+        .into_iter()
+        .flat_map(|at| at.value)
+        .flat_map(|node| read_match(diagnostics, node, id))
+        .collect();
+    for domain in table.or("domains", Vec::new(), list(TenantDocument::CLAIMS_MAX, host)) {
+        let claim = domain.map(|host| TenantMatch {
+            host: Some(host),
+            path_prefix: None,
+            header: None,
+            credential: None,
+            port: None,
+        });
+        if claims.iter().all(|other| other.value != claim.value) {
+            claims.push(claim);
+        }
+    }
     if let Some(over) = claims.get(TenantDocument::CLAIMS_MAX) {
         diagnostics.error(over.location, format!("more than {} claims", TenantDocument::CLAIMS_MAX));
         claims.truncate(TenantDocument::CLAIMS_MAX);

@@ -86,8 +86,7 @@ fn entries(node: &Node) -> &[Entry] {
 }
 
 const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp", Mode::Tcp)];
-const TENANT_KEYS: &str =
-    "version id mode plan suspended unconfirmed_max match residency networks pools budgets record";
+const TENANT_KEYS: &str = "version id mode plan suspended unconfirmed_max match domains proofs residency networks pools budgets record";
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
 const BUDGET_KEYS: &str = "rate burst per strict shadow in_flight_max except quota first_day";

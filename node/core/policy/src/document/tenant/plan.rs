@@ -17,6 +17,8 @@ pub(in crate::document) struct PlanText {
     pub(in crate::document) entries: Vec<Entry>,
     /// Whether its tenants can only narrow its residency. `entries` lack that key.
     pub(in crate::document) is_binding: bool,
+    /// Whether the new hosts of its tenants need a proof of ownership. `entries` lack that key.
+    pub(in crate::document) demands_proof: bool,
     /// The digest of its keys and version, whatever their layout is.
     pub(in crate::document) digest: Digest,
     /// The digest of its bytes.

@@ -13,12 +13,12 @@ use graticule_node_reader::value_readers::{boolean, count, integer, one_of, pars
 use super::plan::{PlanHeaders, PlanText};
 use super::{
     ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
-    content, exclusive_hosts, gate, mode, models, pool, residency_rules, route, unconfirmed,
+    content, exclusive_hosts, gate, mode, models, pool, proofs, residency_rules, route, unconfirmed,
 };
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, Digest, DocumentVersion, Gate, Life, PlanName, PoolName, RequestLimits, Tenant,
-    TenantId, TenantMatch,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, PlanName, PoolName, RequestLimits,
+    Tenant, TenantId, TenantMatch,
 };
 use crate::rules::shared::files::{Files, UsedFiles};
 use crate::rules::shared::{GateReader, TenantParts};
@@ -68,7 +68,7 @@ pub(in crate::document) fn read(
 ) -> TenantParseResult {
     let Some(table) = Table::open(diagnostics, tree, &KEYS) else { return TenantParseResult::default() };
     let is_read = |key| !origin.is_part || table.entry(key).is_some();
-    let identity = Identity::read(&table, is_read("match"));
+    let identity = Identity::read(&table, is_read("match") || is_read("domains"), origin);
     let residency = if is_read("residency") {
         table.required("residency", residency_rules::read).map(|at| at.value)
     } else {
@@ -140,18 +140,18 @@ pub(in crate::document) fn read_with_body(
     let Some(table) = Table::open(diagnostics, tree, &KEYS) else { return TenantParseResult::default() };
     TenantParseResult {
         exclusive_hosts: exclusive_hosts(&body.mode, Some(&body.residency), &body.routes),
-        ..Identity::read(&table, true).with_body(Some(Arc::clone(body)), origin, diagnostics)
+        ..Identity::read(&table, true, origin).with_body(Some(Arc::clone(body)), origin, diagnostics)
     }
 }
 
 /// Reads the id of a document whose plan is not known, and checks its version and the names of its keys.
 pub(in crate::document) fn read_id(tree: &Node, diagnostics: &Diagnostics) -> Option<Located<TenantId>> {
-    Identity::read(&Table::open(diagnostics, tree, &KEYS)?, false).id
+    Identity::read(&Table::open(diagnostics, tree, &KEYS)?, false, &Origin::default()).id
 }
 
 /// Returns whether a key belongs to one tenant, and not to its [`TenantBody`].
 pub(in crate::document) fn is_identity(key: &str) -> bool {
-    matches!(key, "id" | "version" | "match")
+    matches!(key, "id" | "version" | "match" | "domains" | "proofs")
 }
 
 fn shared_budgets(budgets: Vec<Located<Budget>>, of_plan: &Arc<[Budget]>) -> Arc<[Budget]> {
@@ -166,6 +166,7 @@ struct Identity {
     version: Option<Located<i64>>,
     id: Option<Located<TenantId>>,
     claims: Vec<Located<TenantMatch>>,
+    proofs: Arc<[HostProof]>,
 }
 
 /// The pools of a tenant, with the rules that select them.
@@ -192,11 +193,12 @@ struct Settings {
 }
 
 impl Identity {
-    fn read(table: &Table<'_>, reads_claims: bool) -> Self {
+    fn read(table: &Table<'_>, reads_claims: bool, origin: &Origin<'_>) -> Self {
         Self {
             version: table.required("version", integer(1..=i64::MAX)),
             id: table.required("id", parsed),
             claims: if reads_claims { claim::read(table) } else { Vec::new() },
+            proofs: proofs::read(table, origin.plan.is_some_and(|plan| plan.demands_proof)),
         }
     }
 
@@ -214,6 +216,7 @@ impl Identity {
                 mode::check_claims(diagnostics, body.mode.value, &self.claims);
             }
         }
+        let unproven = proofs::take_unproven(&mut self.claims, &self.proofs);
         let claims: Arc<[_]> = self.claims.into();
         let document =
             self.id.clone().zip(self.version).zip(body).map(|((id, version), body)| TenantDocument {
@@ -221,6 +224,8 @@ impl Identity {
                 id,
                 version: version.map(|version| DocumentVersion(version.unsigned_abs())),
                 claims: Arc::clone(&claims),
+                unproven,
+                proofs: self.proofs,
                 body,
                 life: origin.life.cloned(),
                 own_keys: origin.own_keys,
@@ -314,6 +319,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys(
             "mode acme plan suspended weight named_pools content expose_region redirect_http informational limits budgets record models",
         ),
+        keys("domains proofs"),
         keys("unconfirmed_max"),
         keys("idempotency_keys"),
     ];

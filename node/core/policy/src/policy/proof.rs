@@ -1,0 +1,50 @@
+//! Whether DNS has shown that a host belongs to the tenant that claims it.
+
+use crate::names::HostPattern;
+
+/// An entry of `[proofs]`. A host without one needs no proof.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostProof {
+    pub host: HostPattern,
+    pub state: ProofState,
+    /// The value of the TXT record that proves this claim, and no other.
+    pub token: Box<str>,
+    /// Whether the tenant's plan has `prove_domains`.
+    pub is_demanded: bool,
+}
+
+/// How far the proof of a claim has got.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProofState {
+    Pending,
+    /// Proven by a CNAME to a name of the tenant.
+    Cname,
+    /// Proven by a TXT record.
+    Txt,
+    /// DNS has proven another tenant, which has taken the host over.
+    Lost,
+}
+
+impl ProofState {
+    pub(crate) const NAMES: &[(&str, Self)] =
+        &[("pending", Self::Pending), ("cname", Self::Cname), ("txt", Self::Txt), ("lost", Self::Lost)];
+
+    /// Returns its name in documents and in the API.
+    pub fn name(self) -> &'static str {
+        Self::NAMES.iter().find(|(_, state)| *state == self).map_or("", |(name, _)| name)
+    }
+
+    pub fn is_proven(self) -> bool {
+        matches!(self, Self::Cname | Self::Txt)
+    }
+}
+
+impl HostProof {
+    /// The length of a token.
+    pub const TOKEN_DIGITS: usize = 32;
+
+    /// Returns the proof of `host` among `proofs`, which are ordered by host.
+    pub(crate) fn find<'p>(proofs: &'p [Self], host: &HostPattern) -> Option<&'p Self> {
+        proofs.get(proofs.binary_search_by(|proof| proof.host.cmp(host)).ok()?)
+    }
+}
