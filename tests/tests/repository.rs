@@ -196,7 +196,10 @@ fn crates_below(directory: &str) -> BTreeSet<String> {
 /// Returns whether a crate must perform no I/O. Time and random numbers are its arguments.
 fn is_pure(directory: &str) -> bool {
     directory.split('/').any(|name| name == "core")
-        || matches!(directory, "geo" | "node/api" | "node/admin/diagnosis" | "node/admin/editing")
+        || matches!(
+            directory,
+            "geo" | "node/api" | "node/admin/diagnosis" | "node/admin/editing" | "node/admin/ownership"
+        )
 }
 
 /// Returns the files in a directory of modules, each with the name of its top-level module.

@@ -31,17 +31,27 @@ pub(super) async fn get(
 }
 
 /// Responds with the domains of one tenant, or of all.
-pub(super) async fn list(
-    state: Arc<AdminState>,
-    id: Option<String>,
-    checks: bool,
-) -> Result<Response, Problem> {
+async fn list(state: Arc<AdminState>, id: Option<String>, checks: bool) -> Result<Response, Problem> {
     let snapshot = state.shared.snapshot();
-    let acme = if snapshot.policy.fleet.dns.is_some() { state.acme.clone() } else { Some(enabled(&state)?) };
+    if snapshot.policy.fleet.dns.is_none() {
+        enabled(&state)?;
+    }
     if let Some(id) = &id {
         responses::find_tenant(&snapshot, id)?;
     }
+    drop(snapshot);
     let is_for_one = id.is_some();
+    let mut domains = collect(&state, id).await?;
+    if let Some(zone) = domains.zone.as_mut().filter(|_| checks) {
+        check_zone(&state.world, zone, is_for_one).await;
+    }
+    Ok(problems::in_background(state, move |_: &AdminState| Json(domains).into_response()).await)
+}
+
+/// Returns what this node knows about the domains of one tenant or of all, without looking anything up.
+pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Domains, Problem> {
+    let snapshot = state.shared.snapshot();
+    let acme = state.acme.clone();
     let served = state.name_server.authority.load().served.clone();
     let certificates = state.certificates.clone();
     let node = state.node.clone();
@@ -59,6 +69,7 @@ pub(super) async fn list(
             &certificates.misplaced_keys(&tenants, snapshot.here.region),
             &node,
         );
+        domains.domains.extend(tenants.iter().flat_map(|tenant| unproven(tenant)));
         domains
             .addresses
             .extend(served.iter().flat_map(|served| served.edges()).flat_map(|edge| &edge.addresses));
@@ -66,11 +77,17 @@ pub(super) async fn list(
         domains.addresses.dedup();
         domains
     });
-    let mut domains = listing.await.ok_or_else(problems::panicked)?;
-    if let Some(zone) = domains.zone.as_mut().filter(|_| checks) {
-        check_zone(&state.world, zone, is_for_one).await;
-    }
-    Ok(problems::in_background(state, move |_: &AdminState| Json(domains).into_response()).await)
+    listing.await.ok_or_else(problems::panicked)
+}
+
+fn unproven(tenant: &Tenant) -> impl Iterator<Item = Domain> {
+    tenant.proofs.iter().filter(|proof| !proof.state.is_proven()).map(|proof| Domain {
+        host: proof.host.to_string(),
+        tenant: tenant.id.to_string(),
+        state: UNPROVEN.to_owned(),
+        error: Some(format!("DNS has not proven it; see `graticule tenant domain list {}`", tenant.id)),
+        ..Domain::default()
+    })
 }
 
 fn add_warnings(domains: &mut [Domain], misplaced: &[MisplacedKey], node: &NodeName) {
@@ -132,6 +149,9 @@ fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {
     let detail = "this node has no automatic certificates; add `[acme]` with `email` to its node.toml";
     state.acme.clone().ok_or_else(|| problem(409, "no-acme", "No ACME", detail.to_owned()))
 }
+
+/// The state of a host whose claim is not in force.
+pub(super) const UNPROVEN: &str = "unproven";
 
 #[cfg(test)]
 mod tests {

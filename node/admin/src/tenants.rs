@@ -10,15 +10,20 @@ use axum::{Json, Router};
 use graticule_node_api::tenants::TenantRoute;
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_control::history::signing_key::SigningKey;
-use graticule_node_editing::Action;
+use graticule_node_editing::{Action, Object};
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::{AdminState, domains, quotas, requirement};
+use super::{AdminState, quotas, requirement};
 
 mod batches;
 mod call;
+mod domains;
 mod draft;
+mod lookups;
+mod new_hosts;
+mod proof_draft;
+mod proofs;
 mod reads;
 mod refusal;
 mod resources;
@@ -66,10 +71,10 @@ pub(super) fn router() -> Router<Arc<AdminState>> {
     })
 }
 
-/// Sends the changes of callers to the leader, until the future is dropped.
+/// Sends the changes of callers and the proofs of domains to the leader, until the future is dropped.
 pub(super) async fn publish(state: &AdminState) {
     if let Some((publisher, history)) = state.tenant_publisher.as_ref().zip(state.history.as_ref()) {
-        publisher.batches.run(history).await;
+        tokio::join!(publisher.batches.run(history), Box::pin(proofs::watch(state, history)));
     }
 }
 
@@ -81,9 +86,10 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
     let read = |respond| reads::in_background(&state, history, call.clone(), respond);
     let action = match route {
         TenantRoute::ListTenants => return read(reads::tenants).await,
-        TenantRoute::ListDomains => {
-            return Ok(domains::list(Arc::clone(&state), Some(call.tenant()?.to_string()), false).await?);
-        }
+        TenantRoute::ListDomains => return domains::list(&state, history, &call).await,
+        TenantRoute::GetDomain => return domains::get(&state, history, &call).await,
+        TenantRoute::CheckDomain => return domains::check(&state, history, &call).await,
+        TenantRoute::PutDomain => Action::Put(Object::new()),
         TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey => {
             return read(reads::one).await;
         }
@@ -115,6 +121,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
             Action::Patch(call::body(&state, body, b"").await?)
         }
         TenantRoute::DeleteTenant
+        | TenantRoute::DeleteDomain
         | TenantRoute::DeleteConsumer
         | TenantRoute::DeleteKey
         | TenantRoute::EraseTexts => Action::Delete,

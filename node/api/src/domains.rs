@@ -28,7 +28,7 @@ pub struct Domain {
     pub host: String,
     /// The tenant's id.
     pub tenant: String,
-    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file` or `unmanaged`.
+    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file`, `unmanaged` or `unproven`.
     pub state: String,
     /// The serial number of its certificate, in hexadecimal digits.
     pub serial: Option<String>,
@@ -60,6 +60,48 @@ pub struct Domain {
     pub warning: Option<String>,
     /// When a failed order is repeated, at the earliest.
     pub next_attempt: Option<u64>,
+    /// How far the domain is: `unproven`, `lost`, `pending-dns`, `moved`, `pending-certificate` or `active`. Only the
+    /// tenant API has this and the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+    /// The proof of ownership: `pending`, `cname`, `txt` or `lost`. Missing if the host needs none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<String>,
+    /// Whether the tenant has the host from its plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_plan: bool,
+    /// What is missing or wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub errors: Option<Vec<DomainError>>,
+    /// The records that the customer sets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<Vec<DomainRecord>>,
+}
+
+/// Something that is missing or wrong about a domain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainError {
+    /// A code that never changes, such as `points-elsewhere`. Later releases may add others.
+    pub code: String,
+    /// What is wrong, and what to do. It names no other tenant.
+    pub detail: String,
+}
+
+/// A DNS record for a customer's domain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainRecord {
+    /// `CNAME`, `ALIAS`, `A`, `AAAA` or `TXT`.
+    pub r#type: String,
+    /// The full name.
+    pub name: String,
+    /// The value.
+    pub value: String,
+    /// `traffic`, `ownership` or `certificate`. An ALIAS and the A and AAAA records are alternatives.
+    pub purpose: String,
+    /// Whether the domain cannot become active without it, or without its alternative.
+    pub required: bool,
+    /// Whether the called node's resolver finds it; `null` if that is not known.
+    pub set: Option<bool>,
 }
 
 /// Why a host gets no certificate.

@@ -1,4 +1,4 @@
-//! The tenant API: creates, changes and removes tenants, their consumers and their keys.
+//! The tenant API: creates, changes and removes tenants, their domains, consumers and keys.
 
 mod calls;
 mod description;
@@ -9,6 +9,6 @@ pub use calls::TenantCall;
 pub(crate) use description::describe;
 pub use routes::{Parameter, TenantRoute};
 pub use types::{
-    ConsumerPage, ConsumerResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey, ResolvedTenant,
-    Rollout, RolloutState, TenantPage, TenantProblem, TenantResource,
+    ConsumerPage, ConsumerResource, DomainResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey,
+    ResolvedTenant, Rollout, RolloutState, TenantPage, TenantProblem, TenantResource,
 };

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use graticule_node_api::{DnsRecord, Domain, DomainQuery, Domains, RenewQuery, Zone, client};
+use graticule_node_api::{
+    DnsRecord, Domain, DomainActor, DomainCause, DomainQuery, Domains, RenewQuery, Zone, client,
+};
 use tokio::time::{sleep, timeout};
 
 use super::client::{block_on, call_as};
@@ -52,12 +54,13 @@ pub(super) fn run(DomainsOptions { tenant, admin, command }: DomainsOptions) -> 
     if domains.zone.is_none() || !domains.domains.is_empty() {
         print(states(&domains.domains));
     }
-    for Domain { host, error, warning, .. } in &domains.domains {
+    for Domain { host, error, warning, cause, .. } in &domains.domains {
         if let Some(warning) = warning.as_ref().filter(|warning| error.as_ref() != Some(warning)) {
             print(format!("{host}: {warning}").replace(char::is_control, " "));
         }
         if let Some(error) = error {
-            print(format!("{host}: {error}").replace(char::is_control, " "));
+            let duty = cause.as_ref().map(duty).unwrap_or_default();
+            print(format!("{host}: {error}{duty}").replace(char::is_control, " "));
         } else if host.starts_with("*.") {
             print(format_args!("{host}: its certificate covers one label, while the match covers several"));
         }
@@ -98,6 +101,15 @@ async fn renew(admin: &AdminOptions, query: RenewQuery) -> Result<Domain, Failur
     timeout(RENEWAL_TIMEOUT, waiting).await.map_err(|_| failed(late))?
 }
 
+fn duty(cause: &DomainCause) -> String {
+    let actor = match cause.actor {
+        DomainActor::Ca => "CA",
+        DomainActor::Fleet => "fleet",
+        DomainActor::Customer => "customer",
+    };
+    format!(" (the {actor} must act; {})", cause.code)
+}
+
 fn states(domains: &[Domain]) -> String {
     let row = |domain: &Domain| {
         vec![
@@ -107,10 +119,11 @@ fn states(domains: &[Domain]) -> String {
             Domain::shown_time(domain.expires),
             Domain::shown_time(domain.next_attempt.or(domain.renews)),
             domain.regions.join(" "),
+            domain.issuer.as_deref().unwrap_or("-").replace(char::is_control, " "),
         ]
     };
     table(
-        &["HOST", "TENANT", "STATE", "EXPIRES UTC", "NEXT ORDER", "KEY IN"],
+        &["HOST", "TENANT", "STATE", "EXPIRES UTC", "NEXT ORDER", "KEY IN", "ISSUER"],
         &domains.iter().map(row).collect::<Vec<_>>(),
     )
 }

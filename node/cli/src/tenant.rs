@@ -18,6 +18,7 @@ use super::{AdminOptions, Failure, display_path, source};
 mod change;
 mod consumers;
 mod disconnect;
+mod domains;
 mod settings;
 
 use change::{ChangeOptions, all_pages, find, get};
@@ -85,6 +86,9 @@ pub(super) enum TenantCommand {
         #[arg(long)]
         erase: bool,
     },
+    /// List, add, check and remove the domains of a tenant
+    #[command(subcommand)]
+    Domain(domains::DomainCommand),
     /// List, add, approve and remove the consumers of a tenant
     #[command(subcommand)]
     Consumer(ConsumerCommand),
@@ -139,6 +143,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         TenantCommand::Disconnect(options) => disconnect::run(options),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
+        TenantCommand::Domain(command) => domains::run(command),
         TenantCommand::Consumer(command) => consumers::run_consumer(command),
         TenantCommand::Key(command) => consumers::run_key(command),
     }
@@ -196,7 +201,8 @@ fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), F
     let existing: Option<TenantResource> = find(&change.admin, &call)?;
     let differs = |mut known: Object| {
         known.retain(|key, _| {
-            !matches!(key.as_str(), "consumers" | "suspended") || document.contains_key(key)
+            !matches!(key.as_str(), "consumers" | "domains" | "proofs" | "suspended")
+                || document.contains_key(key)
         });
         known != *document
     };

@@ -1,11 +1,13 @@
 //! Applies one call of the tenant API to the document of a tenant.
 
+use graticule_node_policy::policy::HostPattern;
 use serde_json::Value;
 
+use crate::domains::{self, DOMAINS, HOST, PROOFS};
 use crate::json::{InvalidValue, Object, merge, without_nulls};
 use crate::pointer::child;
 
-/// A change of a tenant, of one of its consumers, or of one of their keys.
+/// A change of a tenant, of one of its domains or consumers, or of one of their keys.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Edit {
     pub target: Target,
@@ -17,13 +19,21 @@ pub struct Edit {
 pub enum Target {
     Tenant,
     Consumer(String),
-    Key { consumer: String, name: String },
+    Key {
+        consumer: String,
+        name: String,
+    },
+    /// A host of the tenant `id`.
+    Domain {
+        id: String,
+        host: HostPattern,
+    },
 }
 
 /// What happens to a target.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
-    /// Creates or replaces it. A tenant keeps `consumers` and `suspended`, and a consumer `keys` and `pending`,
+    /// Creates or replaces it. A tenant keeps `consumers`, `domains` and `suspended`, and a consumer `keys` and `pending`,
     /// unless the object has them.
     Put(Object),
     /// Creates it, and fails if it exists with other contents.
@@ -61,6 +71,12 @@ impl Edit {
             (Action::Put(new) | Action::Create(new), _) => Some(self.target.completed(new, old.as_ref())),
         };
         let new = new.map(|new| self.target.identified(id, new)).transpose().map_err(EditError::Invalid)?;
+        let new = match new {
+            Some(new) if self.target == Target::Tenant => {
+                Some(with_proofs_of(current, new).map_err(EditError::Invalid)?)
+            }
+            other => other,
+        };
         if new == old {
             return Ok(current.cloned());
         }
@@ -70,10 +86,12 @@ impl Edit {
         self.target.replace(current, new)
     }
 
-    /// Returns whether the edit changes nothing but who may send requests, which needs no test in stages.
+    /// Returns whether the edit changes nothing but domains and who may send requests, which needs no test in stages.
     pub fn changes_only_access(old: &Object, new: &Object) -> bool {
         let mut keys = old.keys().chain(new.keys());
-        keys.all(|key| key == CONSUMERS || key == SUSPENDED || old.get(key) == new.get(key))
+        keys.all(|key| {
+            [CONSUMERS, SUSPENDED, DOMAINS, PROOFS].contains(&key.as_str()) || old.get(key) == new.get(key)
+        })
     }
 }
 
@@ -86,6 +104,7 @@ impl Target {
             Self::Key { consumer: owner, name } => {
                 keys(consumer(document, owner)?).find(|key| is_named(key, name))
             }
+            Self::Domain { id, host } => domains::claims(document, id, host).then(|| named_domain(host)),
         }
     }
 
@@ -98,6 +117,7 @@ impl Target {
                 let at = position(consumer(document, owner)?.get(KEYS)?.as_array()?, name)?;
                 format!("{}/{KEYS}/{at}", child("/consumers", owner))
             }
+            Self::Domain { .. } => return pointer.starts_with("/domains/").then_some(""),
         };
         pointer.strip_prefix(&prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
     }
@@ -108,15 +128,18 @@ impl Target {
         let block = match self {
             Self::Tenant => SUSPENDED,
             Self::Consumer(_) => PENDING,
-            Self::Key { .. } => return new,
+            Self::Key { .. } | Self::Domain { .. } => return new,
         };
+        if let Some(kept) = old.and_then(|old| old.get(DOMAINS)) {
+            new.entry(DOMAINS).or_insert_with(|| kept.clone());
+        }
         if let Some(kept) = old.and_then(|old| old.get(block)) {
             new.entry(block).or_insert_with(|| kept.clone());
         }
         let children = match self {
             Self::Tenant => CONSUMERS,
             Self::Consumer(_) if OTHER_CREDENTIALS.iter().all(|key| !new.contains_key(*key)) => KEYS,
-            Self::Consumer(_) | Self::Key { .. } => return new,
+            Self::Consumer(_) | Self::Key { .. } | Self::Domain { .. } => return new,
         };
         let none_yet = (children == KEYS).then(|| Value::Array(Vec::new()));
         if let Some(kept) = old.and_then(|old| old.get(children)).cloned().or(none_yet) {
@@ -134,6 +157,7 @@ impl Target {
             }
             Self::Tenant => ("id", id),
             Self::Consumer(_) => return Ok(new),
+            Self::Domain { host, .. } => return Ok(named_domain(host)),
             Self::Key { name, .. } => (NAME, name.as_str()),
         };
         if new.remove(key).is_some_and(|written| written != expected) {
@@ -150,6 +174,14 @@ impl Target {
     fn replace(&self, current: Option<&Object>, new: Option<Object>) -> Result<Option<Object>, EditError> {
         let (name, new) = match self {
             Self::Tenant => return Ok(new),
+            Self::Domain { id, host } => {
+                let mut document = current.ok_or(EditError::NotFound)?.clone();
+                match new {
+                    Some(_) => domains::add(&mut document, host),
+                    None => domains::remove(&mut document, id, host),
+                }
+                return Ok(Some(document));
+            }
             Self::Consumer(name) => (name, new),
             Self::Key { consumer: owner, name } => {
                 let old = current.and_then(|document| consumer(document, owner));
@@ -170,6 +202,24 @@ impl Target {
         }
         Ok(Some(document))
     }
+}
+
+/// Gives `new` the proofs of `old`. A caller may send back those that it has read, even if they have changed since.
+fn with_proofs_of(old: Option<&Object>, mut new: Object) -> Result<Object, InvalidValue> {
+    let kept = old.and_then(|old| old.get(PROOFS));
+    let is_known = |host: &String| kept.is_some_and(|kept| kept.get(host).is_some());
+    if new.remove(PROOFS).is_some_and(|sent| !sent.as_object().is_some_and(|sent| sent.keys().all(is_known)))
+    {
+        return Err(
+            InvalidValue::new("/proofs", "only nodes record proofs, from DNS").with_help("leave it out")
+        );
+    }
+    new.extend(kept.map(|kept| (PROOFS.to_owned(), kept.clone())));
+    Ok(new)
+}
+
+fn named_domain(host: &HostPattern) -> Object {
+    Object::from_iter([(HOST.to_owned(), host.to_string().into())])
 }
 
 /// Returns the consumers of a document by name.

@@ -1,13 +1,15 @@
 //! Edits the documents of tenants as JSON, for the tenant API.
 //!
-//! Apart from consumers and their keys, the crate knows no key of a document. The policy crate validates the result.
+//! Apart from consumers, their keys and domains, the crate knows no key of a document. The policy crate validates the result.
 
+mod domains;
 mod edit;
 mod json;
 mod pointer;
 mod precondition;
 mod text;
 
+pub use domains::{PROOFS, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;

@@ -12,7 +12,8 @@ use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
 use graticule_node_editing::{Object, Precondition, Target, parse_object};
-use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
+use graticule_node_ownership::parse_domain;
+use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId};
 use graticule_node_reader::source::Source;
 use tokio::time::timeout;
 
@@ -39,6 +40,8 @@ pub(super) struct Call {
     pub(super) nonce: Option<u64>,
     /// The life of the tenant if the call creates it with an id that was used before.
     pub(super) new_life: Life,
+    /// Random bytes for the TXT values of the hosts that it adds.
+    pub(super) seed: [u8; 16],
 }
 
 /// The parameters of a query.
@@ -49,6 +52,7 @@ pub(super) struct Options {
     pub(super) limit: Option<usize>,
     pub(super) plan: Option<String>,
     pub(super) consumer: Option<String>,
+    pub(super) check: Option<bool>,
     pub(super) dry_run: bool,
     pub(super) wait: bool,
     pub(super) adopt: bool,
@@ -78,7 +82,10 @@ impl Call {
         let target = match (valid("consumer")?, valid("key")?) {
             (Some(consumer), Some(name)) => Target::Key { consumer, name },
             (Some(consumer), None) => Target::Consumer(consumer),
-            (None, _) => Target::Tenant,
+            (None, _) => match tenant.as_ref().zip(names.get("host")) {
+                Some((id, typed)) => Target::Domain { id: id.to_string(), host: host(route, typed)? },
+                None => Target::Tenant,
+            },
         };
         let change = names.get("change").map(|change| change.parse()).transpose();
         let change = change.map_err(|_| Refusal::parameter("change", "expected the number of a change"))?;
@@ -94,7 +101,20 @@ impl Call {
         let nonce =
             (precondition != Precondition::default()).then(random).transpose()?.map(u64::from_le_bytes);
         let new_life = Life::from_number(u64::from_le_bytes(random()?));
-        Ok(Self { route, caller, tenant, target, change, budget, options, precondition, nonce, new_life })
+        let seed = random()?;
+        Ok(Self {
+            route,
+            caller,
+            tenant,
+            target,
+            change,
+            budget,
+            options,
+            precondition,
+            nonce,
+            new_life,
+            seed,
+        })
     }
 
     /// Returns the tenant in the path.
@@ -123,6 +143,7 @@ impl Options {
                 Parameter::Plan => options.plan = Some(name(key, value)?),
                 Parameter::Consumer => options.consumer = Some(name(key, value)?),
                 Parameter::Limit => options.limit = Some(limit(key, value)?),
+                Parameter::Check => options.check = Some(flag(key, value)?),
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
                 Parameter::Adopt => options.adopt = flag(key, value)?,
@@ -166,6 +187,14 @@ pub(super) fn is_name(text: &str) -> bool {
 
 fn name(parameter: &str, value: &str) -> Result<String, Refusal> {
     is_name(value).then(|| value.to_owned()).ok_or_else(|| Refusal::parameter(parameter, EXPECTED_NAME))
+}
+
+/// A match can have hosts that are no domains, such as addresses. They can be read and removed, but not added.
+fn host(route: TenantRoute, typed: &str) -> Result<HostPattern, Refusal> {
+    parse_domain(typed).or_else(|error| match typed.parse() {
+        Ok(host) if route != TenantRoute::PutDomain => Ok(host),
+        _ => Err(Refusal::parameter("host", error)),
+    })
 }
 
 fn limit(parameter: &str, value: &str) -> Result<usize, Refusal> {

@@ -18,6 +18,7 @@ use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 
 use super::call::Call;
+use super::new_hosts::NewHosts;
 use super::refusal::{Refusal, field_error};
 use super::resources::Latest;
 
@@ -37,6 +38,17 @@ pub(super) struct Proposal<'p> {
     pub(super) policy: &'p Policy,
     pub(super) call: &'p Call,
     pub(super) edit: &'p Edit,
+}
+
+/// What replaces the latest document of a tenant.
+pub(super) struct NextVersion<'n> {
+    pub(super) tenant: &'n TenantId,
+    pub(super) latest: &'n Latest,
+    /// `None` removes the tenant.
+    pub(super) document: Option<&'n Object>,
+    pub(super) life: Option<&'n Life>,
+    /// See [`Call::nonce`].
+    pub(super) nonce: Option<u64>,
 }
 
 /// The result of a call, if the leader accepts it.
@@ -60,6 +72,51 @@ impl Signer {
     pub(super) fn new(key: SigningKey, root: Vec<SignerKey>) -> Self {
         Self { key, root, claims: Mutex::default() }
     }
+
+    /// Signs the next version, and the one after it with the current text.
+    pub(super) fn revise(
+        &self,
+        catalogue: &Catalogue,
+        mesh: &MeshName,
+        next: &NextVersion<'_>,
+    ) -> Result<Revision, Refusal> {
+        let path = DocumentPath::tenant(next.tenant);
+        let version = catalogue.latest_version(&path).saturating_add(1);
+        let old = next.latest.contents.as_ref().map(|old| Source::new(path.as_str(), old.to_vec()));
+        let old = old.and_then(|old| with_version(&old, version.saturating_add(1)).ok());
+        let sign = |version, text: Option<String>| {
+            let contents = text.map(|text| Contents(text.into()));
+            let signed = self.key.sign(mesh, path.clone(), version, contents);
+            signed.map_err(|error| Refusal::new(500, "cannot-sign", "Internal error", error))
+        };
+        let mut text = next.document.map(|new| to_toml(next.tenant.as_str(), version, new));
+        if let Some((text, life)) = text.as_mut().zip(next.life) {
+            *text = with_life(text, life);
+        }
+        // The leader takes an identical document for a repetition, but only one of two calls meets a precondition.
+        let text = text.map(|text| match next.nonce {
+            Some(nonce) => text.replacen('\n', &format!(" Call {nonce:016x}.\n"), 1),
+            None => text,
+        });
+        Ok(Revision { document: sign(version, text)?, fallback: sign(version.saturating_add(1), old)? })
+    }
+
+    /// Makes the checks of the leader. If the change passes them only with stages, it gets those.
+    pub(super) fn examine(
+        &self,
+        catalogue: &Catalogue,
+        mesh: &MeshName,
+        change: &mut Change,
+    ) -> Result<(), ChangeRefusal> {
+        let root = RootSigners { mesh, keys: &self.root };
+        let mut claims = self.claims.lock().unwrap_or_else(PoisonError::into_inner);
+        let checked = check_change_with(&mut claims, catalogue, root, change);
+        if matches!(checked, Err(ChangeRefusal::Invalid(_))) && change.immediate {
+            change.immediate = false;
+            return check_change_with(&mut claims, catalogue, root, change);
+        }
+        checked
+    }
 }
 
 impl std::fmt::Debug for Signer {
@@ -81,7 +138,13 @@ impl Proposal<'_> {
             matches!(self.edit.action, Action::Create(_)) && self.call.precondition.if_match.is_some();
         self.check_access(tenant, &latest, if is_posted { old.is_some() } else { existed })?;
         let new = self.edit.apply(tenant.as_str(), old.as_ref());
-        let new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
+        let mut new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
+        if let Some(new) = &mut new {
+            let zone = self.policy.fleet.dns.as_ref();
+            let hosts = NewHosts { catalogue: &self.history.catalogue, zone, tenant, latest: &latest };
+            hosts.check_target(&self.edit.target)?;
+            hosts.require_proofs(old.as_ref(), new, &self.call.seed);
+        }
         let result = new.as_ref().and_then(|new| self.edit.target.find(new));
         let is_erasure =
             self.call.route == TenantRoute::EraseTexts && self.has_erasable_texts(tenant, &latest)?;
@@ -92,12 +155,15 @@ impl Proposal<'_> {
             return Ok(Draft { latest, life, existed, result, change: None, warnings: Vec::new() });
         }
         self.check_room(old.is_none() && new.is_some())?;
-        let revision = self.revision(tenant, new.as_ref(), life.as_ref(), &latest)?;
+        let nonce = self.call.nonce;
+        let next =
+            NextVersion { tenant, latest: &latest, document: new.as_ref(), life: life.as_ref(), nonce };
+        let revision = self.signer.revise(&self.history.catalogue, self.mesh(), &next)?;
         let validated = new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, new));
         let warnings = validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?;
         self.check_signer(&revision)?;
-        let immediate =
-            old.as_ref().zip(new.as_ref()).is_none_or(|(old, new)| Edit::changes_only_access(old, new));
+        let immediate = matches!(self.edit.target, Target::Domain { .. })
+            || old.as_ref().zip(new.as_ref()).is_none_or(|(old, new)| Edit::changes_only_access(old, new));
         let note = self.note(is_erasure);
         let mut change = Change { accepted_ms: 0, note, revisions: vec![revision], immediate, summary: None };
         if latest.rollout.is_none() && (is_thorough || !immediate) {
@@ -112,12 +178,7 @@ impl Proposal<'_> {
         if latest.contents.is_none() {
             return (latest.version > 0).then(|| self.call.new_life.clone());
         }
-        // An earlier release drops the comment when it changes the document.
-        latest.life().or_else(|| {
-            let in_force = self.policy.tenant(self.policy.tenant_by_id(tenant)?)?;
-            (in_force.version.0 == latest.version && in_force.life != Life::UNNAMED)
-                .then(|| in_force.life.clone())
-        })
+        latest.continued_life(tenant, self.policy)
     }
 
     fn check_access(&self, tenant: &TenantId, latest: &Latest, exists: bool) -> Result<(), Refusal> {
@@ -131,6 +192,7 @@ impl Proposal<'_> {
                     format!("the resource {state}; get it again, and repeat the call if it still applies")
                 }
                 Target::Tenant => format!("the tenant `{tenant}` exists already"),
+                Target::Domain { host, .. } => format!("the domain `{host}` exists already"),
                 Target::Consumer(name) => format!("the consumer `{name}` exists already"),
                 Target::Key { name, .. } => format!("the key `{name}` exists already"),
             };
@@ -181,35 +243,6 @@ impl Proposal<'_> {
                 }])
             }
         }
-    }
-
-    /// Signs the next version, and the one after it with the current text.
-    fn revision(
-        &self,
-        tenant: &TenantId,
-        new: Option<&Object>,
-        life: Option<&Life>,
-        latest: &Latest,
-    ) -> Result<Revision, Refusal> {
-        let path = DocumentPath::tenant(tenant);
-        let version = self.history.catalogue.latest_version(&path).saturating_add(1);
-        let old = latest.contents.as_ref().map(|old| Source::new(path.as_str(), old.to_vec()));
-        let old = old.and_then(|old| with_version(&old, version.saturating_add(1)).ok());
-        let sign = |version, text: Option<String>| {
-            let contents = text.map(|text| Contents(text.into()));
-            let signed = self.signer.key.sign(self.mesh(), path.clone(), version, contents);
-            signed.map_err(|error| Refusal::new(500, "cannot-sign", "Internal error", error))
-        };
-        let mut text = new.map(|new| to_toml(tenant.as_str(), version, new));
-        if let Some((text, life)) = text.as_mut().zip(life) {
-            *text = with_life(text, life);
-        }
-        // The leader takes an identical document for a repetition, but only one of two calls meets a precondition.
-        let text = text.map(|text| match self.call.nonce {
-            Some(nonce) => text.replacen('\n', &format!(" Call {nonce:016x}.\n"), 1),
-            None => text,
-        });
-        Ok(Revision { document: sign(version, text)?, fallback: sign(version.saturating_add(1), old)? })
     }
 
     /// Checks `signed`, the text of `document`, as `graticule check` does and against the limits of the signer.
@@ -269,16 +302,8 @@ impl Proposal<'_> {
         checked.map_err(|problem| signer_refusal(&problem.to_string()))
     }
 
-    /// Makes the checks of the leader. If the change passes them only with stages, it gets those.
     fn examine(&self, change: &mut Change) -> Result<(), Refusal> {
-        let catalogue = &self.history.catalogue;
-        let root = RootSigners { mesh: self.mesh(), keys: &self.signer.root };
-        let mut claims = self.signer.claims.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut checked = check_change_with(&mut claims, catalogue, root, change);
-        if matches!(checked, Err(ChangeRefusal::Invalid(_))) && change.immediate {
-            change.immediate = false;
-            checked = check_change_with(&mut claims, catalogue, root, change);
-        }
+        let checked = self.signer.examine(&self.history.catalogue, self.mesh(), change);
         checked.map_err(|refusal| match refusal {
             ChangeRefusal::Signature(problem) => signer_refusal(&problem),
             ChangeRefusal::Conflict(problem) => conflict(self.call, &problem),

@@ -109,10 +109,7 @@ pub(super) fn resolved(history: &HistoryState, call: &Call) -> Result<Response, 
     let contents = Latest::of(&history.catalogue, tenant).contents;
     let contents = contents.ok_or_else(|| Refusal::not_found(tenant, &Target::Tenant))?;
     let source = Source::new(DocumentPath::tenant(tenant).as_str(), contents.to_vec());
-    let keys = history.catalogue.plans().resolved(&source).map_err(|found| {
-        let detail = found.first().map(ToString::to_string).unwrap_or_default();
-        Refusal::new(409, "unreadable-document", "Unreadable document", detail)
-    })?;
+    let keys = history.catalogue.plans().resolved(&source).map_err(|found| Refusal::unreadable(&found))?;
     let keys = keys.into_iter().map(|key| ResolvedKey {
         key: key.key,
         value: key.value,

@@ -10,6 +10,7 @@ use graticule_node_api::tenants::{FieldError, TenantProblem};
 use graticule_node_consensus::history::SubmitError;
 use graticule_node_editing::{InvalidValue, Target};
 use graticule_node_policy::policy::TenantId;
+use graticule_node_reader::diagnostics::Diagnostic;
 
 use crate::problem;
 
@@ -40,6 +41,12 @@ impl Refusal {
             Target::Tenant => {
                 Self::new(404, "unknown-tenant", "Unknown tenant", format!("there is no tenant `{tenant}`"))
             }
+            Target::Domain { host, .. } => Self::new(
+                404,
+                "unknown-domain",
+                "Unknown domain",
+                format!("`{tenant}` has no domain `{host}`"),
+            ),
             Target::Consumer(name) => {
                 let detail = format!("the document of `{tenant}` has no consumer `{name}`");
                 Self::new(404, "unknown-consumer", "Unknown consumer", detail)
@@ -50,6 +57,12 @@ impl Refusal {
                 Self::new(404, "unknown-key", "Unknown key", detail)
             }
         }
+    }
+
+    /// Refuses a call about a tenant whose published document has these errors.
+    pub(super) fn unreadable(found: &[Diagnostic]) -> Self {
+        let detail = found.iter().find(|found| found.is_error()).map(ToString::to_string).unwrap_or_default();
+        Self::new(409, "unreadable-document", "Unreadable document", detail)
     }
 
     /// Refuses a call whose result is unknown.

@@ -1,13 +1,16 @@
 //! The latest document of a tenant in the catalogue, and its parts as the API shows them.
 
+use std::sync::Arc;
+
 use axum::Json;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource};
 use graticule_node_consensus::history::{Catalogue, Contents, DocumentPath, DocumentVersions};
 use graticule_node_editing::{Object, Target, entity_tag, from_toml, is_managed};
-use graticule_node_policy::document::written_life;
-use graticule_node_policy::policy::{Life, TenantId};
+use graticule_node_policy::document::{Plans, TenantDocument, written_life};
+use graticule_node_policy::policy::{Life, Policy, TenantId};
+use graticule_node_reader::source::Source;
 use serde_json::Value;
 
 use super::refusal::Refusal;
@@ -56,6 +59,24 @@ impl Latest {
         written_life(&String::from_utf8_lossy(self.contents.as_ref()?))
     }
 
+    /// Returns the life that the next version of the document names.
+    pub(super) fn continued_life(&self, tenant: &TenantId, policy: &Policy) -> Option<Life> {
+        // An earlier release drops the comment when it changes the document.
+        self.life().or_else(|| {
+            let in_force = policy.tenant(policy.tenant_by_id(tenant)?)?;
+            (in_force.version.0 == self.version && in_force.life != Life::UNNAMED)
+                .then(|| in_force.life.clone())
+        })
+    }
+
+    /// Reads the document together with its plan.
+    pub(super) fn checked(&self, tenant: &TenantId, plans: &Plans) -> Result<Arc<TenantDocument>, Refusal> {
+        let contents = self.contents.as_ref().ok_or_else(|| Refusal::not_found(tenant, &Target::Tenant))?;
+        let source = Source::new(DocumentPath::tenant(tenant).as_str(), contents.to_vec());
+        let (document, found) = plans.check_tenant(&source, None);
+        document.ok_or_else(|| Refusal::unreadable(&found))
+    }
+
     /// Returns the keys of the document, if the tenant exists.
     pub(super) fn document(&self) -> Result<Option<Object>, Refusal> {
         let parse = |contents: &Contents| {
@@ -91,6 +112,7 @@ impl Shown {
                     ConsumerResource { name: name.clone(), document: found, rollout: self.rollout };
                 (tag, Json(consumer)).into_response()
             }
+            Target::Domain { .. } => (tag, Json(found)).into_response(),
             Target::Key { .. } => {
                 (tag, Json(KeyResource { key: secret, rollout: self.rollout, ..key(&found) })).into_response()
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState};
+use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState, TenantRoute};
 use graticule_node_base::text::Hex;
 use graticule_node_consensus::history::{Change, SubmitError};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
@@ -20,7 +20,7 @@ use super::call::{Call, EXPECTED_NAME, is_name, random};
 use super::draft::{Draft, Proposal, conflict};
 use super::refusal::{IN_PROGRESS, Refusal};
 use super::resources::Shown;
-use super::{TenantPublisher, rollouts};
+use super::{TenantPublisher, domains, rollouts};
 use crate::problems::panicked;
 use crate::{AdminState, requirement};
 
@@ -112,9 +112,13 @@ impl<'w> Write<'w> {
         }
         let view = state.view.borrow();
         let mut live = view.live();
-        let earlier = live.find(|node| {
-            DocumentFormat::of_node(node.document_format, &node.software) < DocumentFormat::PLANS
-        });
+        let needed = if call.route == TenantRoute::PutDomain {
+            DocumentFormat::DOMAINS
+        } else {
+            DocumentFormat::PLANS
+        };
+        let earlier =
+            live.find(|node| DocumentFormat::of_node(node.document_format, &node.software) < needed);
         if let Some(earlier) = earlier {
             let detail = format!("`{}` runs an earlier release; upgrade all nodes first", earlier.node);
             return Err(Refusal::new(409, "earlier-release", "Earlier release", detail));
@@ -138,7 +142,7 @@ impl<'w> Write<'w> {
         rollouts::check_not_failed(&rollout)?;
         let unconfirmed =
             rollout.unconfirmed_nodes.clone().map(|nodes| requirement::with_left(nodes, &rollout.left_nodes));
-        let Draft { existed, result, life, .. } = outcome.draft;
+        let Draft { existed, result, life, change, .. } = outcome.draft;
         let status = match &result {
             _ if !rollout.has_ended() => StatusCode::ACCEPTED,
             Some(_) if !existed && !options.dry_run => StatusCode::CREATED,
@@ -149,6 +153,9 @@ impl<'w> Write<'w> {
             location.map(|change| [(header::LOCATION, format!("/v1/tenants/{tenant}/changes/{change}"))]);
         let body = match result {
             None => Json(Removal { existed, rollout }).into_response(),
+            Some(_) if matches!(self.edit.target, Target::Domain { .. }) => {
+                domains::added(self.state, self.history, &self.call, change.as_ref(), rollout).await?
+            }
             Some(found) => {
                 let version = rollout.version;
                 let shown = Shown {

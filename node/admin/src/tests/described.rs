@@ -70,7 +70,8 @@ fn every_response_matches_api_description() {
                 continue;
             }
             if operation["tags"][0] == "tenants" {
-                let path = path.replace("{change}", "1").replace(['{', '}'], "");
+                let path =
+                    path.replace("{change}", "1").replace("{host}", "shop.example").replace(['{', '}'], "");
                 let (status, problem) = server.ask(&method.to_uppercase(), &path).await;
                 assert_eq!((status, &problem["title"]), (409, &"No history".into()), "{path}");
                 continue;

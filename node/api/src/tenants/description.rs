@@ -50,6 +50,7 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
     let in_path = in_path.map(|name| {
         let schema = match name {
             "change" => json!({ "type": "integer", "minimum": 0, "maximum": i64::MAX }),
+            "host" => json!({ "type": "string", "minLength": 1, "examples": ["www.shop.example"] }),
             _ => json!({ "type": "string", "pattern": NAME_PATTERN }),
         };
         json!({ "name": name, "in": "path", "required": true, "schema": schema })
@@ -72,6 +73,9 @@ fn in_query(parameter: Parameter) -> Value {
         ),
         Parameter::Plan => ("Only tenants of this plan", name),
         Parameter::Consumer => ("Only the counts of this consumer", name),
+        Parameter::Check => {
+            ("With `false`, no record is looked up; with `true`, also the delegation of the zone", flag)
+        }
         Parameter::DryRun => ("Checks the change without publishing it", flag),
         Parameter::Wait => ("Waits up to a minute for the end of the rollout", flag),
         Parameter::Adopt => ("Takes over a tenant that `graticule apply` manages; for operators only", flag),
@@ -116,7 +120,7 @@ const ERRORS: [(&str, &str); 8] = [
     ("400", "A parameter or the body cannot be read"),
     ("401", "The token is missing or unknown"),
     ("403", "The token or the node's signer may not do this"),
-    ("404", "There is no such tenant, consumer, key, quota or change"),
+    ("404", "There is no such tenant, domain, consumer, key, quota or change"),
     ("409", "The state of the fleet does not permit this"),
     ("429", "Too many calls; repeat the call later"),
     ("503", "The history has no leader; repeat the call"),

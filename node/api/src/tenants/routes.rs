@@ -4,8 +4,8 @@ use http::Method;
 use schemars::{Schema, SchemaGenerator};
 
 use super::types::{
-    ConsumerDocument, ConsumerPage, ConsumerResource, KeyDocument, KeyPage, KeyResource, MergePatch, NewKey,
-    Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
+    ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
+    MergePatch, NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
 };
 use crate::budgets::QuotaUsage;
 use crate::domains::Domains;
@@ -74,7 +74,7 @@ routes! {
         &[Parameter::After, Parameter::Limit, Parameter::Plan], => TenantPage;
     GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
         &[], => TenantResource;
-    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers` and `suspended` unless the body has them",
+    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains` and `suspended` unless the body has them",
         CHANGE, TenantDocument => TenantResource;
     PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
         CHANGE, MergePatch => TenantResource;
@@ -93,7 +93,15 @@ routes! {
     ResetQuota: POST "/v1/tenants/{id}/quotas/{budget}/reset", "Sets what is used of a quota to 0",
         &[Parameter::Consumer, Parameter::RequireAll], => Vec<QuotaUsage>;
     ListDomains: GET "/v1/tenants/{id}/domains", "The hosts of a tenant, their DNS records and the state of their certificates",
-        &[], => Domains;
+        &[Parameter::Check], => Domains;
+    GetDomain: GET "/v1/tenants/{id}/domains/{host}", "A domain with its status, and the records that the customer sets",
+        &[Parameter::Check], => DomainResource;
+    PutDomain: PUT "/v1/tenants/{id}/domains/{host}", "Adds a domain, without stages",
+        CHANGE, => DomainResource;
+    CheckDomain: POST "/v1/tenants/{id}/domains/{host}/check", "Looks up the records of a domain now, and records its proof if they have one",
+        &[], => DomainResource;
+    DeleteDomain: DELETE "/v1/tenants/{id}/domains/{host}", "Removes a domain, also from `match`",
+        CHANGE, => Removal;
     ListConsumers: GET "/v1/tenants/{id}/consumers", "The consumers of a tenant, in pages",
         PAGE, => ConsumerPage;
     GetConsumer: GET "/v1/tenants/{id}/consumers/{consumer}", "A consumer",
@@ -129,6 +137,8 @@ pub enum Parameter {
     Plan,
     /// Only the counts of this consumer.
     Consumer,
+    /// Whether to look up DNS records.
+    Check,
     /// Checks a change without publishing it.
     DryRun,
     /// Waits for rollouts.
@@ -150,6 +160,7 @@ impl Parameter {
             Self::Limit => "limit",
             Self::Plan => "plan",
             Self::Consumer => "consumer",
+            Self::Check => "check",
             Self::DryRun => "dry_run",
             Self::Wait => "wait",
             Self::Adopt => "adopt",

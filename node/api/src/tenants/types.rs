@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::confirmation::UnconfirmedNode;
+use crate::domains::Domain;
 use crate::types::Problem;
 
 /// A tenant with its document.
@@ -59,6 +60,17 @@ pub struct KeyResource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// The result of this call, if it is a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
+}
+
+/// A domain of a tenant.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainResource {
+    /// Its state and records.
+    #[serde(flatten)]
+    pub domain: Domain,
+    /// The result of this call, if it adds the domain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
 }
@@ -239,6 +251,7 @@ schemas! {
                 "additionalProperties": true,
             },
             "match": { "type": "array", "items": { "type": "object", "additionalProperties": true } },
+            "domains": { "type": "array", "items": { "type": "string" } },
             "consumers": { "type": "object", "additionalProperties": schemas.subschema_for::<ConsumerDocument>() },
         },
         "additionalProperties": true,

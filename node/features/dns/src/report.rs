@@ -86,19 +86,25 @@ pub fn describe_zone(
     })
 }
 
-/// Looks up the delegation with this node's resolver, and the first records if they are those `of_one_tenant`.
-pub async fn check_zone(world: &World, zone: &mut Zone, of_one_tenant: bool) {
+/// Looks up the first records with this node's resolver.
+pub async fn check_records(world: &World, records: &mut [DnsRecord]) {
     let names = &*world.names;
-    let records = zone.records.iter_mut().take(if of_one_tenant { CHECKED_RECORDS_MAX } else { 0 });
-    let records = records.map(async |record| {
+    let checks = records.iter_mut().take(CHECKED_RECORDS_MAX).map(async |record| {
         let name = record.name.replace('*', "any-label");
         let following = follow_aliases(names, name, |target| (target == record.value).then_some(()));
         let found = timeout(CHECK_TIMEOUT, following).await;
         record.set = found.ok().and_then(Result::ok).map(|found| found.is_some());
     });
+    join_all(checks).await;
+}
+
+/// Looks up the delegation with this node's resolver, and the first records if they are those `of_one_tenant`.
+pub async fn check_zone(world: &World, zone: &mut Zone, of_one_tenant: bool) {
+    let names = &*world.names;
+    let records = if of_one_tenant { &mut zone.records[..] } else { &mut [] };
     let checks = zone.name_servers.iter().map(|server| check_server(world, server, &zone.name));
     let servers = timeout(CHECK_TIMEOUT, names.targets(&zone.name, NameRecord::Ns));
-    let (_, of_servers, servers) = tokio::join!(join_all(records), join_all(checks), servers);
+    let ((), of_servers, servers) = tokio::join!(check_records(world, records), join_all(checks), servers);
     let name = &zone.name;
     let problem = match servers {
         Ok(Ok(found)) if found == zone.name_servers => None,

@@ -296,11 +296,14 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     std::array::from_fn(|at| digest.as_ref()[at])
 }
 
-/// The types of DNS records whose values are names.
+/// The types of DNS records that [`Names::targets`] returns as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameRecord {
     Cname,
     Ns,
+    Txt,
+    A,
+    Aaaa,
 }
 
 /// Name resolution.
@@ -312,7 +315,8 @@ pub trait Names: Debug + Send + Sync {
     /// Returns the addresses of a name, and their time to live in DNS.
     async fn lookup(&self, name: &str) -> io::Result<Resolved>;
 
-    /// Returns the values of a full name's own records: sorted, in lower case, and without the trailing dot.
+    /// Returns the values of a full name's records: sorted, in lower case, and without the trailing dot. Aliases are
+    /// followed for addresses only.
     async fn targets(&self, _name: &str, _kind: NameRecord) -> io::Result<Vec<String>> {
         Ok(Vec::new())
     }

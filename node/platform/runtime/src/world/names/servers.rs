@@ -76,14 +76,21 @@ impl Servers {
 
     pub(super) async fn targets(&self, name: &str, kind: NameRecord) -> io::Result<Vec<String>> {
         let name = Name::from_ascii(format!("{name}.")).map_err(io::Error::other)?;
-        let records =
-            self.ask(&name, if kind == NameRecord::Ns { RecordType::NS } else { RecordType::CNAME }).await?;
-        let targets = records.iter().filter(|record| record.name == name).filter_map(|record| {
-            match (&record.data, kind) {
-                (RData::CNAME(target), NameRecord::Cname) => Some(target.to_ascii()),
-                (RData::NS(target), NameRecord::Ns) => Some(target.to_ascii()),
-                _ => None,
-            }
+        let record_type = match kind {
+            NameRecord::Cname => RecordType::CNAME,
+            NameRecord::Ns => RecordType::NS,
+            NameRecord::Txt => RecordType::TXT,
+            NameRecord::A => RecordType::A,
+            NameRecord::Aaaa => RecordType::AAAA,
+        };
+        let records = self.ask(&name, record_type).await?;
+        let targets = records.iter().filter_map(|record| match (&record.data, kind) {
+            (data, NameRecord::A | NameRecord::Aaaa) => data.ip_addr().map(|address| address.to_string()),
+            _ if record.name != name => None,
+            (RData::TXT(text), NameRecord::Txt) => Some(text.to_string()),
+            (RData::CNAME(target), NameRecord::Cname) => Some(target.to_ascii()),
+            (RData::NS(target), NameRecord::Ns) => Some(target.to_ascii()),
+            _ => None,
         });
         let mut targets: Vec<_> =
             targets.map(|target| target.trim_end_matches('.').to_ascii_lowercase()).collect();
