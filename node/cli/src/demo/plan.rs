@@ -90,6 +90,7 @@ pub(super) static PLANS: [(&str, &str); 2] = [
         "free",
         r#"version = 1
 pools = "app"
+prove_domains = true
 
 [[match]]
 host = "{id}.app.example"
@@ -107,6 +108,7 @@ burst = 20
         r#"version = 1
 pools = "app"
 weight = 4
+prove_domains = true
 
 [[match]]
 host = "{id}.app.example"

@@ -311,6 +311,7 @@ pub enum NameRecord {
     Txt,
     A,
     Aaaa,
+    Caa,
 }
 
 /// Name resolution.
@@ -323,7 +324,7 @@ pub trait Names: Debug + Send + Sync {
     async fn lookup(&self, name: &str) -> io::Result<Resolved>;
 
     /// Returns the values of a full name's records: sorted, in lower case, and without the trailing dot. Aliases are
-    /// followed for addresses only.
+    /// followed for addresses and CAA records only.
     async fn targets(&self, _name: &str, _kind: NameRecord) -> io::Result<Vec<String>> {
         Ok(Vec::new())
     }

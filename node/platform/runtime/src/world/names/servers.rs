@@ -82,10 +82,12 @@ impl Servers {
             NameRecord::Txt => RecordType::TXT,
             NameRecord::A => RecordType::A,
             NameRecord::Aaaa => RecordType::AAAA,
+            NameRecord::Caa => RecordType::CAA,
         };
         let records = self.ask(&name, record_type).await?;
         let targets = records.iter().filter_map(|record| match (&record.data, kind) {
             (data, NameRecord::A | NameRecord::Aaaa) => data.ip_addr().map(|address| address.to_string()),
+            (RData::CAA(caa), NameRecord::Caa) => Some(caa.to_string()),
             _ if record.name != name => None,
             (RData::TXT(text), NameRecord::Txt) => Some(text.to_string()),
             (RData::CNAME(target), NameRecord::Cname) => Some(target.to_ascii()),
