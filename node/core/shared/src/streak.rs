@@ -5,6 +5,7 @@ use crate::atomic::{AtomicU32, Ordering};
 /// The number of failures since the last success. While it is zero, a success only takes one read.
 #[derive(Debug, Default)]
 pub struct Streak {
+    /// The count, and the bit [`SUSPECTED`], so that a success clears both.
     failures: AtomicU32,
     /// The reason for the last failure, as a number defined by the caller.
     last: AtomicU32,
@@ -34,12 +35,32 @@ impl Streak {
         }
     }
 
+    /// Starts a new count, as after an ejection. A backend that was failing stays suspected until a request succeeds.
+    pub fn start_over(&self) {
+        if self.failures.load(Ordering::Relaxed) != 0 {
+            self.failures.store(SUSPECTED, Ordering::Relaxed);
+        }
+    }
+
+    /// Suspects a backend that was failing for the reason `why` before the node restarted.
+    pub fn suspect(&self, why: u32) {
+        if self.failures.load(Ordering::Relaxed) == 0 {
+            self.last.store(why, Ordering::Relaxed);
+        }
+        self.failures.store(self.failures() | SUSPECTED, Ordering::Relaxed);
+    }
+
+    /// Returns whether no request has succeeded since an earlier series of failures.
+    pub fn is_suspected(&self) -> bool {
+        self.failures.load(Ordering::Relaxed) & SUSPECTED != 0
+    }
+
     /// Records a request that failed for the reason `why`. Of `limit` consecutive failures, at whatever
     /// workers, exactly one returns [`StreakEvent::Full`]. If `limit` is greater than 1, exactly one
     /// returns [`StreakEvent::Begun`].
     pub fn failed(&self, limit: u32, why: u32) -> Option<StreakEvent> {
         self.last.store(why, Ordering::Relaxed);
-        let failures = self.failures.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+        let failures = self.failures.fetch_add(1, Ordering::Relaxed).wrapping_add(1) & !SUSPECTED;
         if failures.is_multiple_of(limit.max(1)) {
             Some(StreakEvent::Full)
         } else {
@@ -56,7 +77,7 @@ impl Streak {
 
     /// Returns the number of failures since the last success, for reports.
     pub fn failures(&self) -> u32 {
-        self.failures.load(Ordering::Relaxed)
+        self.failures.load(Ordering::Relaxed) & !SUSPECTED
     }
 
     /// Returns the reason for the last failure; 0 if there was none.
@@ -65,11 +86,27 @@ impl Streak {
     }
 }
 
+const SUSPECTED: u32 = 1 << 31;
+
 #[cfg(all(test, not(loom)))]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn suspicion_outlasts_a_new_count_and_ends_with_a_success() {
+        let streak = Streak::new();
+        streak.start_over();
+        assert!(!streak.is_suspected(), "it was not failing");
+        streak.failed(2, 1);
+        streak.start_over();
+        assert_eq!((streak.is_suspected(), streak.failures()), (true, 0));
+        let events = [streak.failed(3, 1), streak.failed(3, 1), streak.failed(3, 1)];
+        assert_eq!(events, [Some(StreakEvent::Begun), None, Some(StreakEvent::Full)]);
+        streak.succeeded();
+        assert!(!streak.is_suspected());
+    }
 
     #[test]
     fn failures_of_a_shared_backend_must_come_from_several_tenants() {

@@ -59,6 +59,11 @@ impl Fault {
         matches!(self, Self::Broken | Self::Late | Self::Status(_))
     }
 
+    /// Returns whether a connection alone shows that it is over.
+    pub fn is_of_connecting(self) -> bool {
+        matches!(self, Self::Refused | Self::ConnectTimedOut | Self::Unreachable)
+    }
+
     /// Returns whether there was a response.
     pub(crate) fn is_answer(self) -> bool {
         matches!(self, Self::Status(_))

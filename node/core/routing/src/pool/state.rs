@@ -10,6 +10,7 @@ use graticule_node_policy::policy::{Balance, Pool};
 use graticule_node_shared::{Breaker, Demand, Moment, Streak};
 use smallvec::SmallVec;
 
+use super::fault::Fault;
 use super::maglev::{self, Maglev, TableMember};
 use super::sources::{SourceState, SourceStatus};
 use super::weighted_selection::{WeightedMembers, derive_random};
@@ -138,6 +139,13 @@ impl Member {
     #[inline]
     pub fn refusal(&self) -> Option<DestinationRefusal> {
         if let Condition::Refused(refusal) = self.condition { Some(refusal) } else { None }
+    }
+
+    /// Returns the last fault if several requests in a row have failed, and none has succeeded since.
+    pub fn lasting_fault(&self) -> Option<Fault> {
+        let fault = Fault::from_number(self.streak.last())?;
+        let failures_min = if fault.may_be_provoked() { 5 } else { 3 };
+        (self.streak.is_suspected() || self.streak.failures() >= failures_min).then_some(fault)
     }
 
     /// Returns whether the backend is selected for requests. In a panic, ejections are ignored.

@@ -173,7 +173,7 @@ impl Entry {
         let Some(member) = self.members.get_mut(member) else { return false };
         let back = member.ejection.handle_timeout(now);
         if back {
-            member.streak.succeeded();
+            member.streak.start_over();
             member.since = Some(now);
         }
         back
