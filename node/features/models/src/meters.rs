@@ -34,6 +34,8 @@ pub struct ModelMeter {
     pub last_failure: ArcSwapOption<(Moment, String)>,
     /// The failures since the last answer.
     streak: AtomicU64,
+    /// When the rest ends that the last attempt has begun, in microseconds; 0 if it has begun none.
+    rest_end_us: AtomicU64,
 }
 
 impl ModelMeters {
@@ -77,6 +79,18 @@ impl ModelMeter {
 
     pub fn count_request(&self) {
         add(&self.requests, 1);
+        self.rest_end_us.store(0, Ordering::Relaxed);
+    }
+
+    pub fn count_rest(&self, until: Moment) {
+        self.rest_end_us.store(until.as_micros(), Ordering::Relaxed);
+    }
+
+    /// Returns the cause of the last failure, and the rest that is left of it.
+    pub fn resting(&self, now: Moment) -> Option<(String, Duration)> {
+        let left_us = self.rest_end_us.load(Ordering::Relaxed).checked_sub(now.as_micros())?;
+        let (_, cause) = &*self.last_failure.load_full()?;
+        (left_us > 0).then(|| (cause.clone(), Duration::from_micros(left_us)))
     }
 
     /// Returns whether to log it, which becomes rarer as failures add up.
@@ -93,9 +107,22 @@ impl ModelMeter {
 
     /// Returns the cause if the last attempts have all failed, and recently.
     pub fn failing(&self, now: Moment) -> Option<String> {
+        self.failing_within(FAILING_FOR, now)
+    }
+
+    /// Returns the cause if the last attempts have all failed, the last one at most `age_max` ago.
+    pub fn failing_within(&self, age_max: Duration, now: Moment) -> Option<String> {
         let (at, cause) = &*self.last_failure.load_full()?;
-        (self.streak.load(Ordering::Relaxed) >= FAILING_STREAK_MIN && now.since(*at) <= FAILING_FOR)
+        (self.streak.load(Ordering::Relaxed) >= FAILING_STREAK_MIN && now.since(*at) <= age_max)
             .then(|| cause.clone())
+    }
+
+    /// Takes over that it was failing before the node restarted, unless it has been tried since.
+    pub fn restore_failure(&self, cause: String, now: Moment) {
+        if self.requests.load(Ordering::Relaxed) == 0 {
+            self.streak.store(FAILING_STREAK_MIN, Ordering::Relaxed);
+            self.last_failure.store(Some(Arc::new((now, cause))));
+        }
     }
 
     pub fn count_tokens(&self, tokens: &Tokens, cost: Option<Cost>) {
@@ -138,6 +165,19 @@ mod tests {
         assert_eq!(meter.failing(now + 2 * FAILING_FOR), None);
         meter.count_answer();
         assert_eq!(meter.failing(now), None);
+    }
+
+    #[test]
+    fn one_failure_with_a_rest_shows_until_that_ends_or_the_target_is_tried_again() {
+        let meter = ModelMeter::default();
+        let [now, until] = [1_000, 61_000].map(Moment::from_millis);
+        meter.count_failure("status 429", now);
+        assert_eq!(meter.resting(now), None);
+        meter.count_rest(until);
+        assert_eq!(meter.resting(now), Some(("status 429".to_owned(), Duration::from_mins(1))));
+        assert_eq!(meter.resting(until), None);
+        meter.count_request();
+        assert_eq!(meter.resting(now), None);
     }
 
     #[test]

@@ -162,12 +162,9 @@ impl Targets<'_> {
             return Err(error.into());
         }
         if let Some((cause, duration)) = rest_after(&error, started.elapsed()) {
-            state.rests.begin(
-                rest_id,
-                &self.tenant.id,
-                Rest { until: clock.now() + duration, cause },
-                clock.now(),
-            );
+            let until = clock.now() + duration;
+            state.rests.begin(rest_id, &self.tenant.id, Rest { until, cause }, clock.now());
+            meter.count_rest(until);
         }
         match error {
             CallError::NoResponse(failure) if failure.is_unprocessed() => misses.is_unreachable = true,
