@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
+use graticule_node_admin::StartLog;
 use graticule_node_admin::telemetry::AccessLog;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::usage::UsageLog;
@@ -67,6 +68,7 @@ pub struct Node {
     usage: Option<UsageLog>,
     /// Written after the last request.
     bucket_file: BucketFile,
+    starts: Arc<StartLog>,
 }
 
 #[derive(Debug)]
@@ -205,7 +207,7 @@ impl Node {
         };
         // Each worker keeps a receiver until it has stopped.
         let workers_end = timeout(STOP_TIMEOUT, self.phase.closed());
-        if let ((), Err(_)) = tokio::join!(control_ends, workers_end) {
+        if let ((), Err(_), ()) = tokio::join!(control_ends, workers_end, self.starts.end()) {
             tracing::error!("worker did not stop in time; exiting without it");
             self.workers.clear();
         }

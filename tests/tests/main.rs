@@ -42,6 +42,7 @@ mod peers;
 mod plans;
 mod policy_examples;
 mod pools;
+mod problems;
 mod quotas;
 mod rehearsals;
 mod renewal;

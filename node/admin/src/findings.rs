@@ -11,7 +11,7 @@ use graticule_node_policy::policy::{MisplacedKey, Tenant, misplaced_keys};
 use graticule_node_tls::certificates::Certificates;
 use graticule_node_tls::identity::Identity;
 
-use super::{AdminState, current_rules, models, pools, responses};
+use super::{AdminState, current_rules, models, name_servers, pools, responses};
 
 /// The certificates that this node reads from files.
 #[derive(Debug, Default, Clone)]
@@ -37,14 +37,7 @@ impl OwnCertificates {
 pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     let snapshot = state.shared.snapshot();
     let now_s = seconds(state.clock.wall());
-    let mut pools = pools::list(&state.shared, state.clock.now());
-    // Providers are no backends of this region, which may never call them, and have findings of their own.
-    let providers = &snapshot.policy.fleet.providers;
-    pools.retain(|pool| {
-        pool.sharing
-            .as_ref()
-            .is_none_or(|sharing| providers.iter().all(|provider| provider.pool.as_str() != sharing.pool))
-    });
+    let pools = pools::troubled(&state.shared, state.clock.now());
     let tenants_down = snapshot
         .pools
         .exhausted()
@@ -56,8 +49,8 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(
         state
             .acme
-            .as_ref()
-            .and_then(|acme| local::domains(&graticule_node_acme::report(acme, |_| true).domains, now_s)),
+            .iter()
+            .flat_map(|acme| local::domains(&graticule_node_acme::report(acme, |_| true).domains, now_s)),
     );
     let misplaced = state.certificates.misplaced_keys(&snapshot.policy.tenants, snapshot.here.region);
     let keys = misplaced.into_iter().map(|key| KeyOutside {
@@ -73,7 +66,9 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(local::withheld_files(&state.shared.withheld_files.load()));
     findings.extend(current_rules::finding(state));
     findings.extend(local::budgets(budgets));
-    findings.extend(models::findings(&state.shared.models.meters, state.region.as_str(), state.clock.now()));
+    let meters = &state.shared.models.meters;
+    findings.extend(models::findings(meters, &snapshot.policy, state.region.as_str(), state.clock.now()));
+    findings.extend(name_servers::findings(state));
     findings.extend(firewall(state));
     findings.extend(clock(state));
     findings

@@ -1,6 +1,7 @@
 //! The handlers of the admin API's routes.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
@@ -119,6 +120,10 @@ pub(super) async fn openapi() -> Json<&'static serde_json::Value> {
 }
 
 pub(super) async fn metrics(State(state): State<Arc<AdminState>>) -> Response {
+    let is_joining = *state.shared.readiness.joining.borrow();
+    if !is_joining {
+        state.problem_metrics.read(FIRST_PROBLEMS_PATIENCE).await;
+    }
     let page = |state: &AdminState| state.metrics.at(state.clock.now());
     let kind = [(header::CONTENT_TYPE, Exposition::CONTENT_TYPE)];
     in_background(state, move |state| (kind, page(state)).into_response()).await
@@ -147,3 +152,6 @@ pub(super) async fn drain(State(state): State<Arc<AdminState>>, headers: HeaderM
         .await
         .map_or_else(problem, |drained| Json(drained).into_response())
 }
+
+/// How long the first scrape waits for the list of problems.
+const FIRST_PROBLEMS_PATIENCE: Duration = Duration::from_secs(1);

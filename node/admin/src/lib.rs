@@ -24,6 +24,7 @@ use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 mod access;
+mod backend_probes;
 mod budget_states;
 mod budgets;
 mod confirmation;
@@ -47,9 +48,11 @@ mod host;
 mod lists;
 mod metrics_page;
 mod models;
+mod name_servers;
 mod paced;
 mod peer_calls;
 mod pools;
+mod problem_metrics;
 mod problems;
 mod purge;
 mod quotas;
@@ -57,7 +60,9 @@ mod remote;
 mod requirement;
 mod responses;
 mod server;
+mod starts;
 mod survey;
+mod symptoms;
 pub mod telemetry;
 mod tenant_text;
 mod tenants;
@@ -71,9 +76,13 @@ pub use events::Subscribers;
 pub use findings::OwnCertificates;
 pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
+pub use name_servers::DelegationCheck;
+pub use problem_metrics::ProblemMetrics;
 pub use purge::PurgeRetries;
 use server::{LIMITS, Server};
+pub use starts::StartLog;
 pub use survey::SourceReader;
+pub use symptoms::SymptomFile;
 pub use tenant_text::DocumentDirectory;
 pub use tenants::TenantPublisher;
 
@@ -106,6 +115,11 @@ pub struct AdminState {
     pub documents: DocumentDirectory,
     /// Renders the metrics for Prometheus.
     pub metrics: MetricsPage,
+    pub problem_metrics: Arc<ProblemMetrics>,
+    pub starts: Arc<StartLog>,
+    pub symptom_file: SymptomFile,
+    /// Set on a name server that resolvers can reach, which checks all of them.
+    pub delegation: Option<DelegationCheck>,
     pub source_reader: SourceReader,
     /// Authorizes callers and limits their rate.
     pub access: Arc<Access>,
@@ -155,6 +169,10 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         tenants::publish(&state),
         Box::pin(current_rules::confirm(&state)),
         lists::sample_rates(&state),
+        Box::pin(lists::export_problems(&state)),
+        Box::pin(symptoms::keep(&state)),
+        Box::pin(backend_probes::notice_repairs(&state)),
+        Box::pin(name_servers::check_delegation(&state)),
         purge::retry(&state)
     );
 }

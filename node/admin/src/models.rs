@@ -6,8 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use graticule_node_api::{Finding, ModelTraffic};
 use graticule_node_base::cost::Cost;
 use graticule_node_diagnosis::local;
-use graticule_node_models::ModelMeters;
+use graticule_node_models::{ModelMeter, ModelMeters};
+use graticule_node_policy::policy::{ClientCountry, ModelAlias, ModelTarget, Policy, Tenant, TenantId};
+use graticule_node_routing::providers::ProviderRules;
 use graticule_node_shared::Moment;
+
+use super::pools::FAILURE_AGE_MAX;
 
 pub(super) fn list(meters: &ModelMeters) -> Vec<ModelTraffic> {
     let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -30,19 +34,71 @@ pub(super) fn list(meters: &ModelMeters) -> Vec<ModelTraffic> {
     list
 }
 
-/// Returns one finding for each provider with a model whose requests fail.
-pub(super) fn findings(meters: &ModelMeters, region: &str, now: Moment) -> Vec<Finding> {
+/// Returns one finding for each provider with a model that rests, or whose requests fail.
+pub(super) fn findings(meters: &ModelMeters, policy: &Policy, region: &str, now: Moment) -> Vec<Finding> {
     let mut by_provider = BTreeMap::new();
-    meters.for_each(|tenant, target, meter| {
-        if let Some(cause) = meter.failing(now) {
+    meters.for_each(|id, target, meter| {
+        let tenant = find(policy, id);
+        let rest = meter
+            .resting(now)
+            .map(|(cause, left)| format!("{cause}; it rests for {} s more", left.as_secs() + 1));
+        let lasting = || lasting_failure(meter, policy, tenant?, target, now);
+        let is_in_use = match tenant {
+            Some(tenant) => aliases(tenant).any(|alias| alias.targets.contains(target)),
+            // The meters beyond the limit have no id.
+            None => id.parse::<TenantId>().is_err(),
+        };
+        if is_in_use && let Some(cause) = rest.or_else(|| meter.failing(now)).or_else(lasting) {
             let (_, tenants) = by_provider
                 .entry(target.provider.clone())
                 .or_insert_with(|| (format!("{target}: {cause}"), Vec::new()));
-            tenants.push(tenant.to_owned());
+            tenants.push(id.to_owned());
         }
     });
     by_provider
         .into_iter()
         .map(|(provider, (cause, tenants))| local::provider(provider.as_str(), region, cause, tenants))
         .collect()
+}
+
+/// Calls `visit` with each target that counts as failing until it answers, and with the cause.
+pub(super) fn for_each_lasting(
+    meters: &ModelMeters,
+    policy: &Policy,
+    now: Moment,
+    mut visit: impl FnMut(&Tenant, &ModelTarget, String),
+) {
+    meters.for_each(|id, target, meter| {
+        if let Some(tenant) = find(policy, id)
+            && let Some(cause) = lasting_failure(meter, policy, tenant, target, now)
+        {
+            visit(tenant, target, cause);
+        }
+    });
+}
+
+/// Only the first choice of an alias is certain to be tried again, which shows its repair.
+fn lasting_failure(
+    meter: &ModelMeter,
+    policy: &Policy,
+    tenant: &Tenant,
+    target: &ModelTarget,
+    now: Moment,
+) -> Option<String> {
+    let cause = meter.failing_within(FAILURE_AGE_MAX, now)?;
+    let rules = ProviderRules::of(&policy.fleet, tenant, "/", ClientCountry::NotAsked);
+    let is_first = aliases(tenant).any(|alias| {
+        rules.targets(alias).first().map(|permitted| permitted.target).or(alias.targets.first())
+            == Some(target)
+    });
+    is_first.then_some(cause)
+}
+
+fn find<'p>(policy: &'p Policy, id: &str) -> Option<&'p Tenant> {
+    let tenant = policy.tenant(policy.tenant_by_id(&id.parse().ok()?)?)?;
+    Some(tenant)
+}
+
+fn aliases(tenant: &Tenant) -> impl Iterator<Item = &ModelAlias> {
+    tenant.models.iter().flat_map(|models| models.values())
 }

@@ -11,8 +11,8 @@ use super::problems::for_peer;
 use super::purge::Order;
 use super::remote::send;
 use super::{
-    AdminState, cordon, current_rules, demand, disconnect, drain, forget, history_position, history_use,
-    lists, problem, tenants, why,
+    AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
+    history_use, lists, problem, survey, tenants, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
@@ -37,7 +37,10 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         None => state.access.check(call.token.as_deref(), role),
     };
     // Membership in the mesh does not give a node the permissions of an operator.
-    if !is_about_history && let Err(problem) = checked {
+    if !is_about_history
+        && !lists::is_for_metrics(&call.path)
+        && let Err(problem) = checked
+    {
         return for_peer(&problem);
     }
     if let Some(node) = target.filter(|node| *node != state.node) {
@@ -72,6 +75,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if let Some(demand) = demand::answer_remote(state, &call.path) {
         return demand.map_or_else(|problem| for_peer(&problem), |demand| success(&demand));
+    }
+    if call.path == survey::POOLS_PATH {
+        return success(&backend_probes::survey(state).await);
     }
     if let Some(report) = lists::answer_remote(state, &call.path).await {
         return report;

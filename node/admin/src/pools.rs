@@ -1,33 +1,86 @@
 //! Describes the pools of this node's region.
 
+use std::time::Duration;
+
 use graticule_node_api as api;
 use graticule_node_policy::policy::{Pool, PoolIndex, PoolName, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair::{self, Capacity};
-use graticule_node_routing::pool::{Condition, Fault, Member, PoolId, PoolState, SourceStatus};
+use graticule_node_routing::pool::{Condition, Fault, Member, PoolId, PoolState, SourceState, SourceStatus};
 use graticule_node_shared::Moment;
 use graticule_node_state::NodeState;
 
-/// Returns the shared pools, each once, and then those of tenants.
+/// A pool of this region.
+#[derive(Clone, Copy)]
+pub(super) struct LocalPool<'s> {
+    /// The tenant's id, or [`PoolId::SHARED`].
+    pub(super) owner: &'s str,
+    pub(super) name: Option<&'s PoolName>,
+    pub(super) document: &'s Pool,
+    pub(super) state: &'s PoolState,
+}
+
 pub(super) fn list(node: &NodeState, now: Moment) -> Vec<api::Pool> {
-    let snapshot = &node.snapshot();
-    let shared =
-        snapshot.pools.shared(&snapshot.policy.fleet, snapshot.here.region).map(|(name, document, state)| {
-            api::Pool {
-                requests_max: fair::open_requests_max(document),
-                sharing: Some(sharing(node, name, document, now)),
-                ..describe(PoolId::SHARED, Some(name), document, state, now)
-            }
-        });
+    all(&node.snapshot()).map(|pool| pool.describe(node, now)).collect()
+}
+
+/// Returns the pools of backends that may have a problem, and one that has none if there is any. It stands for all such.
+pub(super) fn troubled(node: &NodeState, now: Moment) -> Vec<api::Pool> {
+    let mut has_healthy = false;
+    let is_listed = |pool: &LocalPool<'_>| !pool.is_healthy() || !std::mem::replace(&mut has_healthy, true);
+    of_backends(&node.snapshot()).filter(is_listed).map(|pool| pool.describe(node, now)).collect()
+}
+
+/// Returns all pools except those of providers, which this region may never call, and which have findings of their own.
+pub(super) fn of_backends(snapshot: &Snapshot) -> impl Iterator<Item = LocalPool<'_>> {
+    let providers = &snapshot.policy.fleet.providers;
+    all(snapshot).filter(|pool| {
+        pool.shared_name().is_none_or(|name| providers.iter().all(|provider| provider.pool != *name))
+    })
+}
+
+/// Returns the shared pools, each once, and then those of tenants.
+fn all(snapshot: &Snapshot) -> impl Iterator<Item = LocalPool<'_>> {
+    let shared = snapshot.pools.shared(&snapshot.policy.fleet, snapshot.here.region);
+    let shared = shared.map(|(name, document, state)| LocalPool {
+        owner: PoolId::SHARED,
+        name: Some(name),
+        document,
+        state,
+    });
     let tenants = (0..).map(TenantIndex).zip(&snapshot.policy.tenants);
-    let own = tenants.flat_map(|(at, tenant)| {
+    let own = tenants.flat_map(move |(at, tenant)| {
         tenant.pool_indexes().filter_map(move |index| {
             let state = snapshot.pools.of(at)?.own_pool(index)?;
             let document = tenant.pool_at(snapshot.here.region, index)?;
-            Some(describe(tenant.id.as_str(), tenant.pool_name(index), document, state, now))
+            Some(LocalPool { owner: tenant.id.as_str(), name: tenant.pool_name(index), document, state })
         })
     });
-    shared.chain(own).collect()
+    shared.chain(own)
+}
+
+impl<'s> LocalPool<'s> {
+    fn shared_name(self) -> Option<&'s PoolName> {
+        if self.owner == PoolId::SHARED { self.name } else { None }
+    }
+
+    /// Only the queue of a shared pool shows whether it holds tenants back.
+    fn is_healthy(self) -> bool {
+        let members = self.state.members();
+        self.shared_name().is_none()
+            && !members.is_empty()
+            && members
+                .iter()
+                .all(|member| member.condition == Condition::Usable && member.lasting_fault().is_none())
+            && self.state.sources().iter().all(|source| source.state == SourceState::Current)
+    }
+
+    fn describe(self, node: &NodeState, now: Moment) -> api::Pool {
+        let described = describe(self.owner, self.name, self.document, self.state, now);
+        let Some(name) = self.shared_name() else { return described };
+        let sharing = Some(sharing(node, name, self.document, now));
+        api::Pool { requests_max: fair::open_requests_max(self.document), sharing, ..described }
+    }
 }
 
 /// Describes the pool that a tenant shares with others, if this node's region has it.
@@ -116,6 +169,7 @@ fn backends(pool: &PoolState, now: Moment) -> Vec<api::PoolBackend> {
             | Condition::Refused(_) => None,
         },
         failures: member.streak.failures(),
+        failing: member.lasting_fault().is_some(),
         last_failure: match member.refusal() {
             Some(refusal) => Some(format!("refused: {refusal}")),
             None => Fault::from_number(member.streak.last()).map(|fault| fault.to_string()),
@@ -137,3 +191,5 @@ pub(super) fn backend_condition(member: &Member) -> &'static str {
 }
 
 const SOURCES_MAX: usize = 16;
+/// Failures at a backend or a model that has had no request for so long are no problem any more.
+pub(super) const FAILURE_AGE_MAX: Duration = Duration::from_hours(24);

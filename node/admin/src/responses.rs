@@ -202,7 +202,7 @@ pub(super) fn cost_ms(cost: Cost) -> f64 {
     f64::from(cost.0) / 1_000.0
 }
 
-fn condition(snapshot: &Snapshot, peer: PeerId) -> &'static str {
+pub(super) fn condition(snapshot: &Snapshot, peer: PeerId) -> &'static str {
     let peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
     let found = peers.into_iter().find(|known| known.id == peer).map(|known| known.condition);
     match found {

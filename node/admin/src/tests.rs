@@ -108,6 +108,10 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
         certificates: OwnCertificates::default(),
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),
+        problem_metrics: Arc::default(),
+        starts: Arc::new(StartLog::begin(&World::system(), "/nonexistent".as_ref(), Threads::Own)),
+        symptom_file: SymptomFile { data: "/nonexistent".into(), threads: Threads::Own },
+        delegation: None,
         source_reader: super::SourceReader(Box::new(|| {
             Ok(vec![("fleet.toml".into(), "version = 1".into())])
         })),

@@ -29,6 +29,9 @@ pub struct Finding {
     pub tenants: Vec<String>,
     /// The region that it concerns, if it is one.
     pub region: Option<String>,
+    /// All regions that it concerns, such as those of its nodes or both ends of a link; at most 100.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub regions: Vec<String>,
     /// The nodes that have it, at most 100.
     pub nodes: Vec<String>,
 }

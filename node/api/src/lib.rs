@@ -53,7 +53,7 @@ pub use purge::{NewPurge, Purged, UnconfirmedPurge};
 pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
 pub use routes::Route;
 pub use sharing::{HeldBackTenant, PoolSharing};
-pub use survey::{SourceFile, Survey};
+pub use survey::{DownPool, PoolSurvey, SourceFile, Survey};
 pub use tenant_text::{TenantText, TenantTextQuery};
 #[expect(deprecated, reason = "clients of earlier releases call it")]
 pub use tls::connection_advice;

@@ -76,14 +76,17 @@ pub struct Status {
     #[schemars(with = "BTreeMap<String, String>")]
     pub others: BTreeMap<NodeName, String>,
     /// When the node's process started, in milliseconds since 1970. None if its release does not report it.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_ms: Option<u64>,
     /// How often the node has been started again in the last 24 hours.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts: Option<u32>,
     /// How many of these restarts followed a crash or a kill.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crashes: Option<u32>,
+    /// The crashes and kills within an hour, if the node keeps crashing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash_loop: Option<u32>,
 }
 
 /// The requests of one tenant at one node, over about the last 5 s. Each node lists its busiest 200 tenants, and up to 100

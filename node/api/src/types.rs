@@ -228,6 +228,9 @@ pub struct PoolBackend {
     pub ejected_for_ms: Option<u64>,
     /// The number of failed requests since the last successful one.
     pub failures: u32,
+    /// Whether several requests in a row have failed, and nothing has shown since that it works; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failing: bool,
     /// The reason for the last failure, or for the refusal.
     pub last_failure: Option<String>,
 }

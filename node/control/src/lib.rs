@@ -9,5 +9,5 @@ pub mod members;
 pub mod peers;
 pub mod quotas;
 pub mod replication;
-mod state_file;
+pub mod state_file;
 pub mod usage;

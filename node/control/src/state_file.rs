@@ -9,7 +9,7 @@ use graticule_node_runtime::world::Disk;
 use tokio::sync::Mutex;
 
 #[derive(Debug)]
-pub(crate) struct StateFile {
+pub struct StateFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     name: &'static str,
@@ -26,7 +26,7 @@ struct Writer {
 
 impl StateFile {
     /// Returns the file `name` in the directory `data`. Nothing is written while the state has the text `saved`.
-    pub(crate) fn new(
+    pub fn new(
         disk: Arc<dyn Disk>,
         data: &Path,
         name: &'static str,
@@ -42,12 +42,12 @@ impl StateFile {
         }
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Returns when the state is durable. `text` is called after earlier writes have ended, so that it gives the newest.
-    pub(crate) async fn save(&self, text: impl FnOnce() -> String) -> io::Result<()> {
+    pub async fn save(&self, text: impl FnOnce() -> String) -> io::Result<()> {
         let mut writer = self.writer.lock().await;
         let text = text();
         if writer.saved == text {

@@ -7,7 +7,7 @@ use graticule_gossip::{Codec, Gossip};
 use graticule_gossip_core::{Announcement, View};
 use graticule_node_acme as acme;
 use graticule_node_admin::telemetry::LogCounts;
-use graticule_node_admin::{self as admin, AdminState, RemoteCall};
+use graticule_node_admin::{self as admin, AdminState, RemoteCall, StartLog};
 use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::usage::UsageLog;
@@ -43,6 +43,7 @@ pub(super) struct ControlSetup {
     pub(super) resources: Resources,
     pub(super) addresses: Addresses,
     pub(super) drain_control: Arc<DrainControl>,
+    pub(super) starts: Arc<StartLog>,
     /// Requests that documents be read again.
     pub(super) reload: mpsc::Sender<oneshot::Sender<()>>,
     pub(super) reloads: ReloadRequests,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use graticule_node_admin::StartLog;
 use graticule_node_admin::telemetry::AccessLog;
 use graticule_node_config::config::{NodeConfig, OtlpConfig};
 use graticule_node_control::history::HistoryHandle;
@@ -82,6 +83,7 @@ impl Started {
         let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
         // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
         bucket_file.clear();
+        let starts = Arc::new(StartLog::begin(&resources.world, &resources.config.data, resources.threads));
         let expects_peers = expects_peers(&resources);
         let (reload, reloads) = reload_channels();
         let endpoint_guard = Some(EndpointGuard::new(resources.sockets.endpoint.clone()));
@@ -89,6 +91,7 @@ impl Started {
             resources,
             addresses,
             drain_control: Arc::clone(&drain_control),
+            starts: Arc::clone(&starts),
             reload: reload[0].clone(),
             reloads,
             access_log: access_log.as_ref().map(AccessLog::counts),
@@ -111,6 +114,7 @@ impl Started {
             access_log,
             usage,
             bucket_file,
+            starts,
         };
         node.start_lifecycle(ending, history, expects_peers);
         Ok(node)

@@ -1,7 +1,7 @@
 //! Combines all findings into one list, worst first.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use graticule_node_api::history::History;
 use graticule_node_api::{Finding, Reported};
@@ -20,11 +20,23 @@ pub fn diagnose(reports: &Reports) -> Vec<Finding> {
     findings.extend(slow_regions::findings(&reports.traffic));
     findings.extend(tenants::findings(reports, &findings));
     findings.extend(reports.history.iter().flat_map(history));
+    findings.extend(silent_voters(reports));
     findings.extend(absent_voters(reports));
     findings.sort_by_cached_key(|finding| {
         (Severity::of(finding), Kind::position(finding), Reverse(finding.tenants.len()), finding.key())
     });
-    (1..=PROBLEMS_MAX).zip(findings).map(|(rank, finding)| Finding { rank, ..sanitised(finding) }).collect()
+    let regions: BTreeMap<_, _> =
+        reports.nodes.iter().map(|node| (node.name.as_str(), node.region.as_str())).collect();
+    let ranked = |(rank, finding)| Finding { rank, ..sanitised(with_regions(finding, &regions)) };
+    (1..=PROBLEMS_MAX).zip(findings).map(ranked).collect()
+}
+
+/// Completes `regions` from the finding's region and the regions of its nodes.
+fn with_regions(finding: Finding, by_node: &BTreeMap<&str, &str>) -> Finding {
+    let of_nodes = finding.nodes.iter().filter_map(|node| by_node.get(node.as_str()).copied());
+    let named = finding.regions.iter().chain(&finding.region).map(String::as_str);
+    let regions = named.chain(of_nodes).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect();
+    Finding { regions, ..finding }
 }
 
 /// Returns what several nodes have found only once, in its worst form.
@@ -67,26 +79,28 @@ fn unreported_backends(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
 
 fn history(history: &History) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut impaired = |subject, summary: &str, cause| {
-        findings.push(Kind::HistoryImpaired.finding(Severity::Warning, subject, summary.to_owned(), cause));
+    let mut impaired = |subject, summary: &str, cause, nodes: &[String]| {
+        let finding = Kind::HistoryImpaired.finding(Severity::Warning, subject, summary.to_owned(), cause);
+        findings.push(Finding { nodes: nodes.to_vec(), ..finding });
     };
     if let Some(leader) = &history.unreachable_leader {
         let cause =
             format!("it cannot reach the leader {leader}, which other nodes follow; call one of them");
-        impaired("leader", "documents cannot be changed through this node", cause);
+        impaired("leader", "documents cannot be changed through this node", cause, &[]);
     } else if history.leader.is_none() {
         let cause = format!("their history has no leader; its voters are {}", listed(&history.voters));
-        impaired("leader", "documents cannot be changed", cause);
+        impaired("leader", "documents cannot be changed", cause, &[]);
     }
     if !history.failing_disks.is_empty() {
         impaired(
             "disks",
             "the history is not saved",
             format!("writes fail at {}", listed(&history.failing_disks)),
+            &history.failing_disks,
         );
     }
     if let Some(conflict) = history.conflicts.first() {
-        impaired("conflict", "nodes have conflicting histories", conflict.detail.clone());
+        impaired("conflict", "nodes have conflicting histories", conflict.detail.clone(), &[]);
     }
     for change in history.changes.iter().filter(|change| change.state == "halted" && !change.nodes.is_empty())
     {
@@ -99,7 +113,21 @@ fn history(history: &History) -> Vec<Finding> {
     findings
 }
 
-/// Finds silent voters that no problem of a node or a region covers, because they are forgotten or have left long ago.
+/// Finds the members that do not vote. Their nodes may look healthy, or be down on purpose.
+fn silent_voters(reports: &Reports) -> impl Iterator<Item = Finding> {
+    let voters = reports.history.iter().flat_map(|history| &history.silent_voters);
+    voters.filter_map(|voter| {
+        let node = reports.nodes.iter().find(|node| node.name.as_str() == voter)?;
+        let state =
+            if node.alive { "it runs, but does not respond to the leader" } else { "it does not run" };
+        let cause = format!("{state}, so it takes fewer failures to lose the majority");
+        let finding =
+            Kind::VoterSilent.finding(Severity::Warning, voter, format!("voter {voter} is silent"), cause);
+        Some(Finding { region: Some(node.region.to_string()), nodes: vec![voter.clone()], ..finding })
+    })
+}
+
+/// Finds the silent voters that are no members, because they are forgotten or have left long ago.
 fn absent_voters(reports: &Reports) -> Option<Finding> {
     let is_absent = |voter: &&String| reports.nodes.iter().all(|node| node.name.as_str() != voter.as_str());
     let nodes: Vec<_> = reports.history.as_ref()?.silent_voters.iter().filter(is_absent).cloned().collect();
@@ -112,19 +140,35 @@ fn absent_voters(reports: &Reports) -> Option<Finding> {
 
 /// Limits the texts of a finding, which may come from a peer, to one short line each.
 fn sanitised(mut finding: Finding) -> Finding {
-    let Finding { rank: _, severity, kind, subject, summary, cause, action, runbook, tenants, region, nodes } =
-        &mut finding;
+    let Finding {
+        rank: _,
+        severity,
+        kind,
+        subject,
+        summary,
+        cause,
+        action,
+        runbook,
+        tenants,
+        region,
+        regions,
+        nodes,
+    } = &mut finding;
     tenants.truncate(NAMES_MAX);
+    regions.truncate(NAMES_MAX);
     nodes.truncate(NAMES_MAX);
-    for text in
-        [severity, kind, subject, summary, cause, action, runbook].into_iter().chain(tenants).chain(region)
+    for text in [severity, kind, subject, summary, cause, action, runbook]
+        .into_iter()
+        .chain(tenants)
+        .chain(region)
+        .chain(regions)
     {
         *text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].replace(char::is_control, " ");
     }
     finding
 }
 
-const PROBLEMS_MAX: u32 = 200;
+pub(crate) const PROBLEMS_MAX: u32 = 200;
 const TEXT_BYTES_MAX: usize = 600;
 
 #[cfg(test)]

@@ -59,6 +59,8 @@ kinds! {
         "Start the engine with the files of `graticule waf config`, and name it in `[waf]` of node.toml.";
     RulesUnconfirmed: "rules-unconfirmed", "rules-unconfirmed",
         "Restore the node's links and a majority of the voters; meanwhile, send its clients to other nodes.";
+    NameServerFailing: "name-server-failing", "name-server-fails",
+        "Run `graticule domains` for the delegation, and `graticule why` on the name server for its answers.";
     TenantFailing: "tenant-failing", "tenant-failing",
         "Look at the tenant's pools and at its requests with status 5xx.";
     TenantLockedOut: "tenant-locked-out", "tenant-locked-out",
@@ -69,6 +71,8 @@ kinds! {
         "Allow UDP in both directions, for the mesh port and one more for each worker.";
     LinkDetoured: "link-detoured", "link-detoured",
         "Measure the direct route with `mtr --udp` in both directions, and check the firewalls.";
+    NodeRestarting: "node-restarting", "node-keeps-restarting",
+        "Read the node's log from before each start, and look for kills by the kernel or the supervisor.";
     NodeDown: "node-down", "node-down",
         "Read the node's log, and start it again.";
     NodeNotReady: "node-not-ready", "node-not-ready",
@@ -101,10 +105,14 @@ kinds! {
         "Replace the certificate and its key; no restart is needed.";
     CertificateOrderFails: "certificate-order-fails", "certificate-expires",
         "Run `graticule domains` for the error of each host.";
+    DomainMisconfigured: "domain-misconfigured", "domain-misconfigured",
+        "Tell the owner of the domain; `graticule domains` shows the records to set.";
     FilesRefused: "files-refused", "invalid-document",
         "Run `graticule check`, and correct the file before the node restarts.";
     HistoryImpaired: "history-impaired", "documents-cannot-be-changed",
         "Run `graticule voter list`, and read the logs of these nodes.";
+    VoterSilent: "voter-silent", "voter-silent",
+        "Start the voter, or run `graticule voter remove` and add another one.";
     RolloutHalted: "rollout-halted", "rollout-halted",
         "Correct the change or roll it back.";
     TrafficDropped: "traffic-dropped", "unusual-traffic",

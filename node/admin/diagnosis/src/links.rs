@@ -45,8 +45,10 @@ pub(crate) fn findings(reports: &Reports) -> Vec<Finding> {
             findings.push(Finding { region: Some(name.to_owned()), ..finding });
         }
     }
-    findings
-        .extend(faults.into_iter().map(|((one, other), fault)| describe(&format!("{one} - {other}"), fault)));
+    findings.extend(faults.into_iter().map(|((one, other), fault)| Finding {
+        regions: vec![one.to_owned(), other.to_owned()],
+        ..describe(&format!("{one} - {other}"), fault)
+    }));
     findings
 }
 
@@ -81,10 +83,12 @@ fn blocked_tunnels(
     };
     let blocked = tunnels.iter().filter(|tunnel| is_blocked(tunnel));
     let pairs: Vec<_> =
-        blocked.map(|tunnel| format!("{} to {}", tunnel.reporter, tunnel.item.node)).collect();
+        blocked.clone().map(|tunnel| format!("{} to {}", tunnel.reporter, tunnel.item.node)).collect();
     (!pairs.is_empty()).then(|| {
         let summary = "tunnels between live nodes are missing".to_owned();
-        Kind::LinkDown.finding(Severity::Warning, "nodes", summary, format!("from {}", listed(&pairs)))
+        let cause = format!("from {}", listed(&pairs));
+        let nodes = distinct(blocked.flat_map(|tunnel| [&tunnel.reporter, &tunnel.item.node]));
+        Finding { nodes, ..Kind::LinkDown.finding(Severity::Warning, "nodes", summary, cause) }
     })
 }
 
@@ -92,6 +96,7 @@ fn blocked_tunnels(
 fn blocked_ports(tunnels: &[&Reported<Tunnel>]) -> Option<Finding> {
     let diverted = tunnels.iter().filter(|tunnel| tunnel.item.workers_without_tunnel == Some(0));
     let ports: Vec<_> = diverted
+        .clone()
         .flat_map(|Reported { reporter, item, .. }| {
             item.unreachable_ports
                 .iter()
@@ -102,7 +107,9 @@ fn blocked_ports(tunnels: &[&Reported<Tunnel>]) -> Option<Finding> {
         let summary = "ports of workers are blocked".to_owned();
         let cause =
             format!("from {}; requests are served through other ports, by fewer workers", listed(&ports));
-        Kind::LinkDown.finding(Severity::Warning, "ports", summary, cause)
+        let blocked = diverted.filter(|tunnel| !tunnel.item.unreachable_ports.is_empty());
+        let nodes = distinct(blocked.map(|tunnel| &tunnel.item.node));
+        Finding { nodes, ..Kind::LinkDown.finding(Severity::Warning, "ports", summary, cause) }
     })
 }
 

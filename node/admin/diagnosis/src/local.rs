@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use graticule_node_api::{Budget, Domain, Finding, Pool, PoolBackend, PoolSource, Reload};
+use graticule_node_api::{Budget, Domain, DomainActor, Finding, Pool, PoolBackend, PoolSource, Reload};
 
 use crate::kind::{Kind, NAMES_MAX, Severity};
 use crate::words::{format_duration, listed};
@@ -30,8 +30,13 @@ pub struct KeyOutside {
 
 /// Returns the problems of all pools of a region. `tenants_down` have no usable backend there.
 pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> Vec<Finding> {
-    let has_failed =
+    let is_out =
         |backend: &PoolBackend| !matches!(backend.condition.as_str(), "usable" | "standby" | "unchecked");
+    let has_failed = |backend: &PoolBackend| is_out(backend) || backend.failing;
+    // A backend that responds is not down: clients may have asked only for one path that is broken.
+    let responds =
+        |backend: &PoolBackend| backend.last_failure.as_ref().is_some_and(|why| why.starts_with("status "));
+    let is_down = |backend: &PoolBackend| is_out(backend) || backend.failing && !responds(backend);
     let failures = |pools: &[&Pool]| {
         let failed = pools.iter().flat_map(|pool| &pool.backends).filter(|backend| has_failed(backend));
         let failed: BTreeMap<_, _> = failed.map(|backend| (backend.address, backend)).collect();
@@ -44,10 +49,8 @@ pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> 
             first.ejected_for_ms.map_or_else(String::new, |ms| format!("; tried again in {} s", ms / 1_000));
         format!("{}: {address}{more}{ejection}", first.last_failure.as_ref().unwrap_or(&first.condition))
     };
-    let (down, mut partly): (Vec<_>, Vec<_>) = pools
-        .iter()
-        .filter(|pool| !pool.scaled_to_zero)
-        .partition(|pool| pool.backends.iter().all(has_failed));
+    let (down, mut partly): (Vec<_>, Vec<_>) =
+        pools.iter().filter(|pool| !pool.scaled_to_zero).partition(|pool| pool.backends.iter().all(is_down));
     partly.retain(|pool| pool.backends.iter().any(has_failed));
     let mut findings = failing_sources(region, pools);
     if !down.is_empty() {
@@ -64,7 +67,9 @@ pub fn backends(region: &str, pools: &[Pool], mut tenants_down: Vec<String>) -> 
         });
     }
     if !partly.is_empty() {
-        let summary = format!("some backends in {region} are down");
+        let is_any_down = partly.iter().flat_map(|pool| &pool.backends).any(is_down);
+        let summary =
+            format!("some backends in {region} {}", if is_any_down { "are down" } else { "fail requests" });
         let finding = Kind::BackendsFailing.finding(Severity::Warning, region, summary, failures(&partly));
         findings.push(Finding { tenants: owners(&partly), ..finding });
     }
@@ -170,18 +175,75 @@ pub fn keys_outside(region: &str, keys: &[KeyOutside]) -> Option<Finding> {
     })
 }
 
-/// Returns the automatic certificates that should have been issued or renewed.
-pub fn domains(domains: &[Domain], now_s: u64) -> Option<Finding> {
+/// Returns the automatic certificates that should have been issued or renewed. Those that only the owners of their domains
+/// can help are a notice.
+pub fn domains(domains: &[Domain], now_s: u64) -> Vec<Finding> {
     let mut failing: Vec<_> =
         domains.iter().filter(|domain| matches!(domain.state.as_str(), "failed" | "overdue")).collect();
     failing.sort_by_key(|domain| domain.expires.unwrap_or(u64::MAX));
+    let (of_customers, own): (Vec<_>, Vec<_>) = failing
+        .into_iter()
+        .partition(|domain| domain.cause.as_ref().is_some_and(|cause| cause.actor == DomainActor::Customer));
+    let is_urgent = own.first().and_then(|first| first.expires).is_some_and(|end| end <= now_s + 2 * 86_400);
+    let findings = [
+        failing_orders(Kind::CertificateOrderFails, Severity::critical_if(is_urgent), &own),
+        failing_orders(Kind::DomainMisconfigured, Severity::Notice, &of_customers),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+fn failing_orders(kind: Kind, severity: Severity, failing: &[&Domain]) -> Option<Finding> {
     let first = failing.first()?;
     let hosts: Vec<_> = failing.iter().map(|domain| &domain.host).collect();
     let summary = format!("no new certificate for {}", listed(&hosts));
     let cause = first.error.clone().unwrap_or_else(|| "its renewal is overdue".to_owned());
-    let severity = Severity::critical_if(first.expires.is_some_and(|expires| expires <= now_s + 2 * 86_400));
     let tenants = failing.iter().take(NAMES_MAX).map(|domain| domain.tenant.clone()).collect();
-    Some(Finding { tenants, ..Kind::CertificateOrderFails.finding(severity, "domains", summary, cause) })
+    Some(Finding { tenants, ..kind.finding(severity, "domains", summary, cause) })
+}
+
+/// Why a name server gives no useful answers.
+#[derive(Debug, Clone)]
+pub enum NameServerFault {
+    NotReady,
+    /// It reaches no node that has a public address.
+    NoNodes,
+    /// It knows no public address in the receiving regions of these tenants.
+    NoAddresses(Vec<String>),
+}
+
+/// Returns the problem of a node that is a name server.
+pub fn name_server(node: &str, region: &str, fault: NameServerFault) -> Finding {
+    let (severity, cause, mut tenants) = match fault {
+        NameServerFault::NotReady => {
+            (Severity::Warning, "it is not ready, and answers SERVFAIL".to_owned(), Vec::new())
+        }
+        NameServerFault::NoNodes => {
+            (Severity::Critical, "it reaches no node that has `ingress.public`".to_owned(), Vec::new())
+        }
+        NameServerFault::NoAddresses(tenants) => {
+            let cause = format!(
+                "SERVFAIL for {}: no node of their receiving regions has `ingress.public`",
+                listed(&tenants)
+            );
+            (Severity::Critical, cause, tenants)
+        }
+    };
+    tenants.truncate(NAMES_MAX);
+    let finding = Kind::NameServerFailing.finding(severity, node, format!("name server {node} fails"), cause);
+    Finding { tenants, region: Some(region.to_owned()), ..finding }
+}
+
+/// Returns the problem of a zone whose delegation or name servers have `faults`, as resolvers would find them.
+pub fn delegation(zone: &str, faults: &[String]) -> Option<Finding> {
+    (!faults.is_empty()).then(|| {
+        let summary = format!("resolvers cannot use all name servers of {zone}");
+        Kind::NameServerFailing.finding(
+            Severity::Warning,
+            &format!("zone {zone}"),
+            summary,
+            faults.join("; "),
+        )
+    })
 }
 
 /// Returns one finding for all tenants whose secret files a node does not use. Each comes with what to do.
@@ -280,6 +342,48 @@ mod tests {
         let findings = backends("eu", &[serde_json::from_value(pool).unwrap()], Vec::new());
         assert!(findings.iter().all(|finding| finding.cause.contains("no leader")), "{findings:?}");
         findings.iter().map(|finding| format!("{} {}", finding.severity, finding.key())).collect()
+    }
+
+    #[test]
+    fn backends_that_fail_requests_are_a_problem_although_they_stay_in_use() {
+        let problems = |faults: &[Option<&str>]| {
+            let backend = |fault: Option<&str>| {
+                json!({
+                    "address": "10.0.0.1:80", "weight": 1, "healthy": true, "condition": "usable", "failures": 0,
+                    "failing": fault.is_some(), "last_failure": fault,
+                })
+            };
+            let pool = json!({
+                "tenant": "shop", "panic": false, "requests": 0, "requests_max": 1, "connecting": 0, "connecting_max": 1,
+                "backends": faults.iter().copied().map(backend).collect::<Vec<_>>(),
+            });
+            let findings = backends("eu", &[serde_json::from_value(pool).unwrap()], Vec::new());
+            findings
+                .iter()
+                .map(|finding| format!("{} {}", finding.severity, finding.kind))
+                .collect::<Vec<_>>()
+        };
+        assert!(problems(&[None]).is_empty());
+        assert_eq!(problems(&[Some("connection refused")]), ["critical backends-down"]);
+        assert_eq!(problems(&[Some("connection refused"), None]), ["warning backends-failing"]);
+        assert_eq!(problems(&[Some("status 500")]), ["warning backends-failing"]);
+    }
+
+    #[test]
+    fn mistake_of_a_customer_is_a_notice_even_if_its_certificate_has_expired() {
+        let domain = |tenant: &str, actor: Option<&str>, expires: u64| Domain {
+            tenant: tenant.to_owned(),
+            state: "overdue".to_owned(),
+            expires: Some(expires),
+            cause: actor.map(|actor| serde_json::from_value(json!({"actor": actor, "code": ""})).unwrap()),
+            ..Domain::default()
+        };
+        let late = 9 * 86_400;
+        let all = [domain("a", Some("customer"), 0), domain("b", Some("ca"), late), domain("c", None, late)];
+        let shown =
+            |finding: &Finding| format!("{} {} {}", finding.severity, finding.kind, finding.tenants.concat());
+        let found: Vec<_> = domains(&all, 1).iter().map(shown).collect();
+        assert_eq!(found, ["warning certificate-order-fails bc", "notice domain-misconfigured a"]);
     }
 
     #[test]

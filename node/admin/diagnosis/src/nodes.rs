@@ -17,7 +17,8 @@ pub(crate) fn findings(reports: &Reports) -> Vec<Finding> {
             nodes: names(nodes),
             ..finding
         };
-        findings.extend(of_region(region, &nodes).map(|finding| located(finding, &nodes)));
+        findings.extend(of_region(reports, region, &nodes));
+        findings.extend(nodes.iter().filter_map(|node| Some(located(restarting(reports, node)?, &[node]))));
         if nodes.iter().any(|node| node.alive) {
             findings.extend(
                 nodes.iter().filter_map(|node| Some(located(of_node(reports, region, node)?, &[node]))),
@@ -27,9 +28,13 @@ pub(crate) fn findings(reports: &Reports) -> Vec<Finding> {
     findings
 }
 
-fn of_region(region: &Region, nodes: &[&Node]) -> Option<Finding> {
+fn of_region(reports: &Reports, region: &Region, nodes: &[&Node]) -> Option<Finding> {
     let name = region.name.as_str();
-    let (kind, severity, state, cause) = if nodes.is_empty() {
+    let mut names = names(nodes);
+    if nodes.is_empty() {
+        names.extend(reports.departed.iter().filter(|(_, of)| of == name).map(|(node, _)| node.clone()));
+    }
+    let (kind, severity, state, cause) = if names.is_empty() {
         (
             Kind::RegionDown,
             Severity::Notice,
@@ -37,22 +42,39 @@ fn of_region(region: &Region, nodes: &[&Node]) -> Option<Finding> {
             "it is in the fleet document, but no node of it is known".to_owned(),
         )
     } else if nodes.iter().all(|node| node.state == "left") {
-        (
-            Kind::RegionDown,
-            Severity::Warning,
-            "has no nodes",
-            format!("{} left after a drain", listed(&names(nodes))),
-        )
-    } else if nodes.iter().all(|node| !node.alive && node.cordoned) {
+        let is_intended = region.cordoned || reports.unused_regions.iter().any(|unused| unused == name);
+        let severity = if is_intended { Severity::Notice } else { Severity::Warning };
+        (Kind::RegionDown, severity, "has no nodes", format!("{} left after a drain", listed(&names)))
+    } else if nodes.iter().all(|node| !node.alive && (node.cordoned || node.state == "left")) {
         (Kind::RegionDown, Severity::Notice, "is cordoned and down", CORDONED.to_owned())
     } else if nodes.iter().all(|node| !node.alive) {
-        (Kind::RegionDown, Severity::Critical, "is down", format!("no answer from {}", listed(&names(nodes))))
+        (Kind::RegionDown, Severity::Critical, "is down", format!("no answer from {}", listed(&names)))
     } else if region.cordoned {
         (Kind::Cordoned, Severity::Notice, "is cordoned", CORDONED.to_owned())
     } else {
         return None;
     };
-    Some(kind.finding(severity, &format!("region {name}"), format!("region {name} {state}"), cause))
+    let finding = kind.finding(severity, &format!("region {name}"), format!("region {name} {state}"), cause);
+    Some(Finding { region: Some(name.to_owned()), nodes: names, ..finding })
+}
+
+/// Such a node cannot report for much of the time, in which its last word counts.
+fn restarting(reports: &Reports, node: &Node) -> Option<Finding> {
+    let name = node.name.as_str();
+    if node.state == "left" {
+        return None;
+    }
+    let Some(status) = reports.status_of(node).filter(|status| node.alive && status.error.is_none()) else {
+        let is_same = |finding: &&Finding| Kind::NodeRestarting.is_of(finding) && finding.subject == name;
+        return reports.earlier.iter().find(is_same).cloned();
+    };
+    let cause = format!("it has crashed or been killed {} times within an hour", status.crash_loop?);
+    Some(Kind::NodeRestarting.finding(
+        Severity::Warning,
+        name,
+        format!("node {name} keeps restarting"),
+        cause,
+    ))
 }
 
 /// Returns the worst problem of a node.

@@ -14,6 +14,12 @@ pub struct Reports {
     pub findings: Vec<Reported<Finding>>,
     /// The history of documents, if the fleet has begun one.
     pub history: Option<History>,
+    /// The nodes that have left after a drain and are not forgotten, each with its region. `nodes` has them only for a while.
+    pub departed: Vec<(String, String)>,
+    /// The regions in which no tenant has a pool.
+    pub unused_regions: Vec<String>,
+    /// The result of the last diagnosis.
+    pub earlier: Vec<Finding>,
 }
 
 impl Reports {

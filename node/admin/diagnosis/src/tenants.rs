@@ -63,7 +63,9 @@ fn describe(group: Vec<(&String, Symptom)>) -> Vec<Finding> {
     if let Some((id, first)) = group.first().filter(|_| group.len() > SEPARATE_MAX) {
         let Symptom { kind, severity, state, cause } = first;
         let summary = format!("{} tenants are {state}", group.len());
-        let finding = kind.finding(*severity, "", summary, format!("{id}, for example: {cause}"));
+        // One tenant may have changed its own DNS records, but not many at once.
+        let severity = if *kind == Kind::TrafficDropped { Severity::Warning } else { *severity };
+        let finding = kind.finding(severity, "", summary, format!("{id}, for example: {cause}"));
         let tenants = group.iter().map(|(id, _)| (*id).clone()).collect();
         return vec![Finding {
             subject: format!("many ({}, {state})", finding.severity),
@@ -176,7 +178,7 @@ impl TenantReports<'_> {
         let comparable = self.items().filter(|traffic| traffic.usual.received_per_s.is_some());
         let comparable: f64 = comparable.map(|traffic| traffic.received_per_s).sum();
         let (kind, severity, state, usual) = if has_dropped(rate + unlisted_per_s, low + unlisted_per_s) {
-            (Kind::TrafficDropped, Severity::Warning, "much quieter than usual", low)
+            (Kind::TrafficDropped, Severity::Notice, "much quieter than usual", low)
         } else if has_surged(comparable + unlisted_per_s, high * lost_factor + unlisted_per_s) {
             (Kind::TrafficSurged, Severity::Notice, "much busier than usual", high)
         } else {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use graticule_node_api::{Refusals, Traffic};
+use graticule_node_api::{Refusals, Traffic, UsualTraffic};
 use graticule_node_shared::Moment;
 
 use crate::departure::{is_slower, is_unusual_rate};
@@ -20,6 +20,10 @@ pub trait Cumulative {
     /// Returns a number that changes with every request, and is 0 before the first. Cheaper than the counts.
     fn requests(&self) -> u64;
     fn counts(&self) -> Counts;
+    /// Returns what distinguishes the tenant from earlier ones with its id.
+    fn life(&self) -> Option<&str>;
+    /// Returns the version of its document.
+    fn version(&self) -> u64;
 }
 
 /// Turns samples of counters into rates.
@@ -39,12 +43,14 @@ pub struct TrafficReport {
     pub refusals: Vec<Refusals>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct TenantTraffic {
+    life: Option<Box<str>>,
+    version: u64,
     sampled: Moment,
     requests: u64,
     cumulative: Counts,
-    /// `None` once it has had no request for as long as its past is kept.
+    /// `None` once it has had no request for as long as its past is kept, unless that would forget an incident.
     activity: Option<Box<Activity>>,
 }
 
@@ -74,29 +80,47 @@ impl TrafficMonitor {
         for (id, counters) in tenants {
             let requests = counters.requests();
             if requests > 0 && !self.tenants.contains_key(id) {
-                self.tenants.insert(
-                    id.into(),
-                    TenantTraffic {
-                        sampled: now,
-                        requests: 0,
-                        cumulative: Counts::default(),
-                        activity: None,
-                    },
-                );
+                self.tenants.insert(id.into(), TenantTraffic::default());
             }
             let Some(tenant) = self.tenants.get_mut(id) else { continue };
             tenant.sampled = now;
+            tenant.follow_document(counters.life(), counters.version());
             if tenant.requests != requests {
                 tenant.requests = requests;
                 tenant.add(counters.counts(), previous);
             }
-            tenant.activity.take_if(|activity| now.since(activity.last_request) > PAST_TIME);
+            tenant.activity.take_if(|activity| {
+                now.since(activity.last_request) > PAST_TIME && !activity.baseline.is_departing()
+            });
             if let Some((activity, previous)) = tenant.activity.as_mut().zip(previous) {
                 activity.trim(rates_start, now);
                 activity.end_period(&tenant.cumulative, now.since(previous), now);
             }
         }
         self.tenants.retain(|_, tenant| tenant.sampled == now);
+    }
+
+    /// Returns the id, life and usual errors and durations of at most `count_max` tenants: those with an incident, and then
+    /// the busiest.
+    pub fn baselines(&self, count_max: usize) -> Vec<(&str, Option<&str>, UsualTraffic)> {
+        let known = self.tenants.iter().filter_map(|(id, tenant)| {
+            let baseline = &tenant.activity.as_ref()?.baseline;
+            let usual = UsualTraffic { received_per_s: None, ..baseline.usual };
+            let rank = Reverse((baseline.is_departing(), tenant.requests));
+            (usual != UsualTraffic::default()).then_some((rank, (&**id, tenant.life.as_deref(), usual)))
+        });
+        let mut known: Vec<_> = known.collect();
+        if known.len() > count_max {
+            known.sort_by_key(|(rank, _)| *rank);
+        }
+        known.into_iter().take(count_max).map(|(_, baseline)| baseline).collect()
+    }
+
+    /// Continues with one of the [`baselines`](Self::baselines) of an earlier process.
+    pub fn restore(&mut self, id: &str, life: Option<&str>, usual: UsualTraffic, now: Moment) {
+        let tenant = self.tenants.entry(id.into()).or_default();
+        tenant.follow_document(life, tenant.version);
+        tenant.activity_from(now).baseline.restore(usual);
     }
 
     /// Returns the rates at the last sample.
@@ -147,20 +171,40 @@ impl TrafficMonitor {
 }
 
 impl TenantTraffic {
+    /// A new life has no past. A new version accepts what has departed for so long that it is known.
+    fn follow_document(&mut self, life: Option<&str>, version: u64) {
+        if self.life.as_deref() != life {
+            self.life = life.map(Into::into);
+            self.activity = None;
+        }
+        if std::mem::replace(&mut self.version, version) != version
+            && let Some(activity) = &mut self.activity
+        {
+            activity.baseline.accept(PAST_TIME);
+        }
+    }
+
+    /// Returns its activity, which begins at `start` if it has none.
+    fn activity_from(&mut self, start: Moment) -> &mut Activity {
+        self.activity.get_or_insert_with(|| {
+            Box::new(Activity {
+                last_request: start,
+                intervals: VecDeque::new(),
+                period_start: start,
+                before_period: self.cumulative.clone(),
+                baseline: Baseline::default(),
+            })
+        })
+    }
+
     /// Adds the requests since the `previous` sample. Those before the first one have no time, and are left out.
     fn add(&mut self, cumulative: Counts, previous: Option<Moment>) {
         if let Some(previous) = previous {
-            let activity = self.activity.get_or_insert_with(|| {
-                Box::new(Activity {
-                    last_request: previous,
-                    intervals: VecDeque::new(),
-                    period_start: previous,
-                    before_period: self.cumulative.clone(),
-                    baseline: Baseline::default(),
-                })
-            });
-            activity.last_request = self.sampled;
-            activity.intervals.push_back((previous, cumulative.since(&self.cumulative)));
+            let counts = cumulative.since(&self.cumulative);
+            let now = self.sampled;
+            let activity = self.activity_from(previous);
+            activity.last_request = now;
+            activity.intervals.push_back((previous, counts));
         }
         self.cumulative = cumulative;
     }

@@ -13,8 +13,8 @@ use graticule_node_telemetry::change_log::LogPosition;
 use tokio::time::{sleep, timeout};
 
 use super::super::{AdminState, remote, responses};
-use super::fleet::{FleetKey, FleetList};
-use super::part::{Part, Progress, Reporter, is_own, is_record, retain_nodes};
+use super::fleet::{FleetKey, FleetList, Reader};
+use super::part::{OLD_RELEASE, Part, Progress, Reporter, is_own, is_record, retain_nodes};
 use super::report;
 
 /// The collection of one list.
@@ -45,7 +45,9 @@ pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, list: Arc<FleetLi
         }
         let reporters = reporters(&collector.state, collector.key.list.list);
         positions = collector.collect(&reporters, &positions).await;
-        sleep(pause(collector.key.list.list, reporters.len(), round)).await;
+        let pause_min =
+            if collector.key.reader == Reader::Metrics { METRICS_INTERVAL } else { Duration::ZERO };
+        sleep(pause(collector.key.list.list, reporters.len(), round).max(pause_min)).await;
     }
 }
 
@@ -100,11 +102,16 @@ impl Collector {
             self.merge(reporter, Err(reason)).await;
             return None;
         }
-        let token = self.key.token.as_ref().map(|token| &*token.0);
         // A node that always has more changes is queried again in the next round.
         for _ in 0..REPORTS_MAX {
-            let call = report::call(&self.key.list, position.as_deref(), token);
-            let answer = remote::ask(&self.state, &reporter.node, call).await;
+            let call = report::call(&self.key, position.as_deref());
+            let answer = match remote::ask(&self.state, &reporter.node, call).await {
+                // Earlier releases require a token for every report.
+                Ok(AdminAnswer { status: 401, .. }) if self.key.reader == Reader::Metrics => {
+                    Err(OLD_RELEASE.to_owned())
+                }
+                answer => answer,
+            };
             let progress = self.merge(reporter, answer).await?;
             position = Some(progress.position);
             if !progress.has_more {
@@ -187,13 +194,17 @@ fn one_of_each_region(view: &View, own: Reporter) -> Vec<Reporter> {
 
 /// Returns the reason if a node is known to be unreachable, so that no client waits for its response.
 fn unreachable_reason(state: &AdminState, node: &NodeName) -> Option<String> {
-    let tunnel = responses::tunnels(state).into_iter().find(|tunnel| tunnel.node == *node)?;
-    let is_silent = matches!(tunnel.condition.as_str(), "suspect" | "unreachable");
-    is_silent.then(|| tunnel.reason.unwrap_or_else(|| "it does not answer".to_owned()))
+    let tunnels = Arc::clone(&state.tunnels.borrow());
+    let tunnel = tunnels.iter().find(|tunnel| tunnel.node == *node)?;
+    let is_silent =
+        matches!(responses::condition(&state.shared.snapshot(), tunnel.id), "suspect" | "unreachable");
+    is_silent.then(|| tunnel.reason.clone().unwrap_or_else(|| "it does not answer".to_owned()))
 }
 
 /// The minimum time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The same for the metric of problems, which is collected all the time.
+const METRICS_INTERVAL: Duration = Duration::from_secs(3);
 /// The time between two samples of this node's own lists.
 const OWN_INTERVAL: Duration = Duration::from_millis(250);
 /// How long responses wait for those of other nodes before they are published.

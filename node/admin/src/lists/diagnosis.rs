@@ -4,20 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use graticule_node_api::{Finding, List};
+use graticule_node_api::Finding;
+use graticule_node_base::RegionSet;
 use graticule_node_diagnosis::{Reports, diagnose};
 use tokio::time::{sleep, timeout};
 
 use super::super::{AdminState, history, responses};
 use super::ListKey;
-use super::fleet::{FleetKey, FleetList};
+use super::fleet::{FleetKey, FleetList, Reader};
 use super::own::by_key;
+use super::report::SOURCES_OF_PROBLEMS;
 
 /// Updates `problems` until it has no other reference.
 pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, problems: Arc<FleetList>) {
-    let token = key.token.as_ref().map(|token| &*token.0);
-    let sources = [List::Status, List::Tunnels, List::Traffic, List::Findings]
-        .map(|list| state.fleet_lists.open(&state, ListKey::whole(list), token));
+    let sources = SOURCES_OF_PROBLEMS.map(|list| {
+        state
+            .fleet_lists
+            .open_key(&state, FleetKey { list: ListKey::whole(list), reader: key.reader.clone() })
+    });
+    let interval_min = if key.reader == Reader::Metrics { METRICS_INTERVAL_MIN } else { INTERVAL_MIN };
     // Nodes that have not responded by then are listed as such.
     let rounds = sources.iter().map(|list| async { list.rounds().changed().await });
     let _ = timeout(FIRST_ROUND_TIMEOUT, join_all(rounds)).await;
@@ -36,6 +41,9 @@ pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, problems: Arc<Fle
                 traffic: traffic.items(),
                 findings: findings.items(),
                 history: history.filter(|history| history.index > 0),
+                departed: departed(&own),
+                unused_regions: unused_regions(&own),
+                earlier: list.items(),
             };
             list.update(|log| log.replace("", &by_key(diagnose(&reports), Finding::key)));
             (reports.traffic.len() + reports.tunnels.len()) as u32
@@ -44,11 +52,26 @@ pub(super) async fn run(state: Arc<AdminState>, key: FleetKey, problems: Arc<Fle
         if items.is_some() {
             problems.finish_round();
         }
-        sleep(INTERVAL_MIN.max(INTERVAL_PER_ITEM * items.unwrap_or(0))).await;
+        sleep(interval_min.max(INTERVAL_PER_ITEM * items.unwrap_or(0))).await;
     }
+}
+
+fn departed(state: &AdminState) -> Vec<(String, String)> {
+    state.members.roster().departed().map(|node| (node.node.to_string(), node.region.to_string())).collect()
+}
+
+fn unused_regions(state: &AdminState) -> Vec<String> {
+    let policy = &state.shared.snapshot().policy;
+    let used =
+        policy.tenants.iter().map(|tenant| tenant.pool_regions).fold(RegionSet::EMPTY, RegionSet::union);
+    let names = policy.fleet.regions.iter().map(|region| &region.name);
+    let unused =
+        names.filter(|name| policy.fleet.region_by_name(name).is_some_and(|region| !used.contains(region)));
+    unused.map(ToString::to_string).collect()
 }
 
 const FIRST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
+const METRICS_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// Limits the cost in large fleets.
 const INTERVAL_PER_ITEM: Duration = Duration::from_micros(100);

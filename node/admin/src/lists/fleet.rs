@@ -10,12 +10,20 @@ use tokio::sync::watch;
 use super::super::AdminState;
 use super::ListKey;
 
-/// Identifies a list. The token is part of it, because other nodes check it themselves, so that their
-/// reports are only for clients that have it.
+/// Identifies a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FleetKey {
     pub(super) list: ListKey,
-    pub(super) token: Option<Token>,
+    pub(super) reader: Reader,
+}
+
+/// For whom a list is collected.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reader {
+    /// Other nodes check the token themselves, so that their reports are only for clients that have it.
+    Client(Option<Token>),
+    /// The metric of problems, whose scraper may have no token. No client sees these lists.
+    Metrics,
 }
 
 /// A token, which debug output does not contain.

@@ -8,12 +8,14 @@ use graticule_gossip_core::MemberState;
 use graticule_node_api as api;
 use graticule_node_api::List;
 use graticule_node_base::Reason;
+use graticule_node_diagnosis::traffic::TrafficMonitor;
 use graticule_node_policy::policy::TenantIndex;
 use graticule_node_shared::Moment;
 use graticule_node_state::TailReader;
 use graticule_node_telemetry::access_log::EntryFilter;
 use graticule_node_telemetry::change_log::{ChangeLog, Delta, LogPosition};
 use serde::Serialize;
+use tokio::sync::watch;
 
 use super::super::events::ObservedState;
 use super::super::{AdminState, budget_states, findings, history, responses};
@@ -24,6 +26,7 @@ use super::rates::Rates;
 pub struct OwnLists {
     lists: Mutex<Lists>,
     pub(super) rates: Rates,
+    are_findings_read: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +83,17 @@ enum Source {
 }
 
 impl OwnLists {
+    /// Returns when anybody has asked for this node's findings. Until then, nothing is probed for them.
+    pub(crate) async fn until_findings_are_read(&self) {
+        // Cannot fail, because `self` holds the sender.
+        let _ = self.are_findings_read.subscribe().wait_for(|are_read| *are_read).await;
+    }
+
+    /// Gives access to what is known about the requests of tenants. Call this on the background thread.
+    pub(crate) fn with_monitor<T>(&self, access: impl FnOnce(&mut TrafficMonitor) -> T) -> T {
+        self.rates.with_monitor(access)
+    }
+
     /// Returns the changes in a list since `after`. Long lists take a while: call this on the background
     /// thread.
     pub(super) fn read(
@@ -92,6 +106,9 @@ impl OwnLists {
         // A panic leaves lists that the next sample corrects.
         let mut lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let now = state.clock.now();
+        if key.list == List::Findings {
+            self.are_findings_read.send_replace(true);
+        }
         lists.evict_for(key, now);
         let list = lists.lists.entry(key.clone()).or_insert_with(|| OwnList::new(state, key, now));
         list.requested_at = now;
@@ -294,7 +311,7 @@ fn status(state: &AdminState, total: Option<&api::Traffic>) -> api::Status {
             .take(OTHERS_MAX)
             .map(|(name, member)| (name.clone(), member.state().label().to_owned()))
             .collect(),
-        ..api::Status::default()
+        ..state.starts.status(&*state.clock)
     }
 }
 

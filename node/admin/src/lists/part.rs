@@ -147,7 +147,7 @@ pub(super) fn is_record(list: List) -> bool {
 }
 
 /// The error of a node whose release does not have the list. Such a node is healthy.
-const OLD_RELEASE: &str = "its release does not report this";
+pub(super) const OLD_RELEASE: &str = "its release does not report this";
 /// Longer keys are ignored. A tenant, a pool and an address have fewer bytes.
 const KEY_BYTES_MAX: usize = 512;
 

@@ -7,7 +7,7 @@ use graticule_node_api::Traffic;
 use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_diagnosis::traffic::{Counter, Counts, Cumulative, TrafficMonitor, TrafficReport};
-use graticule_node_policy::policy::TenantIndex;
+use graticule_node_policy::policy::{Tenant, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::request_counters::TenantCounters;
 use graticule_node_shared::Moment;
@@ -43,13 +43,17 @@ impl Rates {
         Arc::clone(report.get_or_insert_with(|| Arc::new(monitor.report())))
     }
 
+    pub(super) fn with_monitor<T>(&self, access: impl FnOnce(&mut TrafficMonitor) -> T) -> T {
+        access(&mut self.lock().monitor)
+    }
+
     fn sample(&self, snapshot: &Snapshot, now: Moment) {
         let tenants = (0..)
             .zip(&snapshot.policy.tenants)
-            .map(|(at, tenant)| (tenant.id.as_str(), Some(TenantIndex(at))));
-        let counters = tenants
-            .chain([(Traffic::NO_TENANT, None)])
-            .filter_map(|(id, index)| Some((id, Reader(snapshot.request_counters.of(index)?))));
+            .map(|(at, tenant)| (tenant.id.as_str(), Some(TenantIndex(at)), Some(&**tenant)));
+        let counters = tenants.chain([(Traffic::NO_TENANT, None, None)]).filter_map(|(id, index, tenant)| {
+            Some((id, Reader(snapshot.request_counters.of(index)?, tenant)))
+        });
         let mut sampled = self.lock();
         sampled.monitor.sample(counters, now);
         sampled.report = None;
@@ -61,11 +65,19 @@ impl Rates {
     }
 }
 
-struct Reader<'c>(&'c TenantCounters);
+struct Reader<'c>(&'c TenantCounters, Option<&'c Tenant>);
 
 impl Cumulative for Reader<'_> {
     fn requests(&self) -> u64 {
         self.0.requests()
+    }
+
+    fn life(&self) -> Option<&str> {
+        self.1?.life.name()
+    }
+
+    fn version(&self) -> u64 {
+        self.1.map_or(0, |tenant| tenant.version.0)
     }
 
     fn counts(&self) -> Counts {

@@ -7,7 +7,7 @@ use graticule_node_api::List;
 use graticule_node_runtime::task;
 
 use super::super::AdminState;
-use super::fleet::{FleetKey, FleetList, Token};
+use super::fleet::{FleetKey, FleetList, Reader, Token};
 use super::{ListKey, collector, diagnosis};
 
 /// All lists that are watched, or were until recently.
@@ -17,7 +17,13 @@ pub struct FleetLists(Mutex<BTreeMap<FleetKey, Weak<FleetList>>>);
 impl FleetLists {
     /// Returns a list for clients with `token`, and starts to collect it.
     pub(crate) fn open(&self, state: &Arc<AdminState>, list: ListKey, token: Option<&str>) -> Arc<FleetList> {
-        let key = FleetKey { list, token: token.map(|token| Token(token.into())) };
+        self.open_key(
+            state,
+            FleetKey { list, reader: Reader::Client(token.map(|token| Token(token.into()))) },
+        )
+    }
+
+    pub(super) fn open_key(&self, state: &Arc<AdminState>, key: FleetKey) -> Arc<FleetList> {
         // The lock guards pointers, which are valid even if its holder has panicked.
         let mut lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         lists.retain(|_, list| list.strong_count() > 0);

@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 
 use super::super::problems::{bad_query, for_peer, parameters};
 use super::super::{AdminState, problem};
+use super::fleet::{FleetKey, Reader};
 use super::{Audience, ListKey};
 
 /// Another node's part of a list.
@@ -50,16 +51,27 @@ pub(super) fn read_query(query: &WatchQuery) -> Result<(Vec<List>, EntryFilter),
 }
 
 /// Returns the call that reads another node's part of a list.
-pub(super) fn call(key: &ListKey, after: Option<&str>, token: Option<&str>) -> AdminCall {
+pub(super) fn call(FleetKey { list: key, reader }: &FleetKey, after: Option<&str>) -> AdminCall {
     let EntryFilter { tenant, region, outcome } = key.filter.clone();
     let lists = key.list.name().to_owned();
     let query = WatchQuery { lists, after: after.map(str::to_owned), tenant, region, outcome };
     let path = client::watch_path(&query).replacen("/v1/watch", REPORT_PATH, 1);
-    AdminCall { path, token: token.map(str::to_owned) }
+    match reader {
+        Reader::Client(token) => AdminCall { path, token: token.as_ref().map(|token| token.0.to_string()) },
+        Reader::Metrics => AdminCall { path: path + FOR_METRICS, token: None },
+    }
+}
+
+/// Returns whether a call reads only a list from which problems are derived, for their metric.
+pub(super) fn is_for_metrics(path: &str) -> bool {
+    let uri =
+        path.parse::<http::Uri>().ok().filter(|uri| uri.path() == REPORT_PATH && path.ends_with(FOR_METRICS));
+    let query = uri.and_then(|uri| Query::<WatchQuery>::try_from_uri(&uri).ok());
+    query.and_then(|query| List::find(&query.lists)).is_some_and(|list| SOURCES_OF_PROBLEMS.contains(&list))
 }
 
 /// Responds to a call from another node. Returns `None` if the call is not for a list.
-pub(crate) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
+pub(super) async fn answer_remote(state: &Arc<AdminState>, path: &str) -> Option<AdminAnswer> {
     let uri = path.parse::<http::Uri>().ok().filter(|uri| uri.path() == REPORT_PATH)?;
     Some(match read_own(state, &uri).await {
         Ok(report) => AdminAnswer { status: 200, body: Bytes::from(report) },
@@ -119,6 +131,11 @@ fn quoted(text: &str) -> String {
 
 /// The path of calls between nodes. It is not for other clients.
 const REPORT_PATH: &str = "/v1/report";
+/// Earlier releases ignore this parameter.
+const FOR_METRICS: &str = "&for=metrics";
+/// None of them has anything of a single request.
+pub(super) const SOURCES_OF_PROBLEMS: [List; 4] =
+    [List::Status, List::Tunnels, List::Traffic, List::Findings];
 /// The maximum size of a report. The rest is read with further calls.
 const REPORT_BYTES_MAX: usize = 512 * 1024;
 
@@ -142,6 +159,16 @@ mod tests {
         );
         assert_eq!(detail(query(" ,", None)), "`lists` names no list");
         assert!(detail(query("requests", Some("500"))).contains("outcome `500`"));
+    }
+
+    #[test]
+    fn only_the_sources_of_problems_are_read_for_metrics() {
+        let path = |list, reader| call(&FleetKey { list: ListKey::whole(list), reader }, Some("1-1")).path;
+        assert!(is_for_metrics(&path(List::Findings, Reader::Metrics)));
+        assert!(!is_for_metrics(&path(List::Findings, Reader::Client(None))));
+        assert!(!is_for_metrics(&path(List::Requests, Reader::Metrics)));
+        assert!(!is_for_metrics("/v1/report?lists=requests,status&for=metrics"));
+        assert!(!is_for_metrics("/v1/drain?lists=status&for=metrics"));
     }
 
     #[test]

@@ -21,6 +21,7 @@ use graticule_node_tls::identity::Identity;
 use tokio::sync::watch;
 
 use super::LogCounts;
+use crate::problem_metrics::ProblemMetrics;
 
 mod accounting;
 mod activity;
@@ -66,6 +67,7 @@ pub struct MetricsSources {
 #[derive(Debug)]
 pub struct Metrics {
     sources: MetricsSources,
+    pub problems: Arc<ProblemMetrics>,
     /// Only the collection of metrics takes the lock, and no request.
     series: Mutex<Series>,
 }
@@ -81,7 +83,11 @@ impl Metrics {
     /// Creates the metrics of a node.
     pub fn new(sources: MetricsSources) -> Self {
         let tenants = TenantSeries::new(sources.tenants_max);
-        Self { sources, series: Mutex::new(Series { tenants, pools: PoolCounters::default() }) }
+        Self {
+            sources,
+            problems: Arc::default(),
+            series: Mutex::new(Series { tenants, pools: PoolCounters::default() }),
+        }
     }
 
     /// Returns the current values of all metrics. The time this takes grows with the number of tenants,
@@ -92,6 +98,7 @@ impl Metrics {
         self.node(&snapshot, &mut page);
         self.process(&mut page);
         self.records(&mut page);
+        self.problems.write(self.sources.tenants_max > 0, &mut page);
         self.tenants(&snapshot, &mut page);
         activity::write_events(&self.sources.shared, &mut page);
         let queues = &self.sources.shared.capacity.fair_queues;

@@ -107,6 +107,7 @@ mod tests {
             condition: if *healthy { "usable" } else { "failed" }.to_owned(),
             ejected_for_ms: None,
             failures: 0,
+            failing: false,
             last_failure: (!healthy).then(|| "connection refused".to_owned()),
         };
         Pool {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use graticule_node_admin::telemetry::{self, Export, Metrics, MetricsSources};
 use graticule_node_admin::{
-    self as admin, Access, AdminState, MetricsPage, OwnCertificates, TenantPublisher,
+    self as admin, Access, AdminState, MetricsPage, OwnCertificates, SymptomFile, TenantPublisher,
 };
 use graticule_node_runtime::task::{self, Background, Polls, Task, Threads};
 use graticule_node_runtime::world::World;
@@ -91,6 +91,15 @@ pub(super) fn admin_state(
             ingress: setup.resources.certificates.clone(),
             admin: setup.resources.admin_certificates.clone(),
         },
+        problem_metrics: Arc::clone(&metrics.problems),
+        starts: Arc::clone(&setup.starts),
+        symptom_file: SymptomFile { data: config.data.clone(), threads: setup.resources.threads },
+        delegation: config
+            .ingress
+            .dns
+            .iter()
+            .any(|address| address.port() == DNS_PORT)
+            .then(Default::default),
         metrics: MetricsPage::new(move || metrics.now().text()),
         source_reader: admin::SourceReader(Box::new(move || {
             directory.export(node_state.snapshot().policy.digest)
@@ -109,3 +118,5 @@ pub(super) fn admin_state(
         name_server: Arc::clone(&setup.resources.name_server),
     })
 }
+
+const DNS_PORT: u16 = 53;

@@ -6,6 +6,7 @@ use graticule_node_shared::Moment;
 use serde_json::{from_value, json};
 
 use super::*;
+use crate::ProblemSeries;
 use crate::local::{self, Certificate};
 use crate::traffic::{Counter, Counts, Cumulative, TrafficMonitor};
 
@@ -41,19 +42,36 @@ fn with(mut load: Load, counter: Counter) -> Load {
 
 type Counters = BTreeMap<Counter, u64>;
 
-impl Cumulative for &Counters {
+struct Sample<'s> {
+    counters: &'s Counters,
+    life: Option<&'s str>,
+    version: u64,
+}
+
+impl Cumulative for Sample<'_> {
     fn requests(&self) -> u64 {
-        self[&Counter::Received]
+        self.counters[&Counter::Received]
     }
 
     fn counts(&self) -> Counts {
-        (*self).clone().into_iter().collect()
+        self.counters.clone().into_iter().collect()
+    }
+
+    fn life(&self) -> Option<&str> {
+        self.life
+    }
+
+    fn version(&self) -> u64 {
+        self.version
     }
 }
 
 #[derive(Default)]
 struct Fleet {
     seconds: u64,
+    /// Those of all tenants.
+    life: Option<&'static str>,
+    version: u64,
     nodes: BTreeMap<&'static str, (TrafficMonitor, BTreeMap<String, Counters>)>,
 }
 
@@ -70,7 +88,9 @@ impl Fleet {
                 }
             }
             for (monitor, tenants) in self.nodes.values_mut() {
-                let tenants = tenants.iter().map(|(id, counters)| (id.as_str(), counters));
+                let tenants = tenants.iter().map(|(id, counters)| {
+                    (id.as_str(), Sample { counters, life: self.life, version: self.version })
+                });
                 monitor.sample(tenants, Moment::from_millis(self.seconds * 1_000));
             }
         }
@@ -79,6 +99,15 @@ impl Fleet {
             .iter()
             .flat_map(|(node, (monitor, _))| monitor.report().tenants.into_iter().map(|item| by(node, item)));
         diagnose(&Reports { traffic: traffic.collect(), ..healthy() })
+    }
+
+    fn restart(&mut self) {
+        for node in self.nodes.values_mut() {
+            let (before, _) = std::mem::take(node);
+            for (id, life, usual) in before.baselines(10) {
+                node.0.restore(id, life, usual, Moment::from_millis(self.seconds * 1_000));
+            }
+        }
     }
 }
 
@@ -182,7 +211,7 @@ fn many_tenants_with_one_problem_take_one_entry() {
 }
 
 #[test]
-fn slowness_is_flagged_each_time_until_it_has_lasted_15_minutes() {
+fn slowness_is_flagged_each_time_until_it_is_accepted() {
     let mut fleet = Fleet::default();
     let loads = |ms| [served("eu-1", "acme", 10, ms), served("eu-1", "reports", 10, 900)];
     for _ in 0..2 {
@@ -190,7 +219,90 @@ fn slowness_is_flagged_each_time_until_it_has_lasted_15_minutes() {
         assert_eq!(keys(&fleet.run(5, &loads(200))), ["tenant-slow/acme"]);
         assert_eq!(keys(&fleet.run(600, &loads(200))), ["tenant-slow/acme"]);
     }
-    assert_eq!(fleet.run(330, &loads(200)), []);
+    fleet.version += 1;
+    assert_eq!(keys(&fleet.run(3_600, &loads(200))), ["tenant-slow/acme"], "a change early in an incident");
+    fleet.version += 1;
+    assert_eq!(fleet.run(1, &loads(200)), []);
+}
+
+#[test]
+fn slowness_and_errors_outlast_pauses_and_restarts_but_not_the_tenant() {
+    let healthy = [served("eu-1", "acme", 100, 20)];
+    let impaired = [served("eu-1", "acme", 98, 200), with(served("eu-1", "acme", 2, 200), Counter::Errors)];
+    let warnings = |fleet: &mut Fleet, seconds, loads: &[Load]| {
+        let mut problems = fleet.run(seconds, loads);
+        problems.retain(|problem| problem.severity != "notice");
+        keys(&problems)
+    };
+    let both = ["tenant-failing/acme", "tenant-slow/acme"];
+    let mut fleet = Fleet::default();
+    fleet.run(60, &healthy);
+    assert_eq!(warnings(&mut fleet, 2_000, &impaired), both);
+    fleet.run(2_000, &[]);
+    assert_eq!(warnings(&mut fleet, 60, &impaired), both);
+    fleet.restart();
+    assert_eq!(warnings(&mut fleet, 60, &impaired), both);
+    assert!(warnings(&mut fleet, 6, &healthy).is_empty());
+    fleet.life = Some("next");
+    assert!(warnings(&mut fleet, 60, &impaired).is_empty());
+}
+
+#[test]
+fn loss_of_traffic_is_a_warning_only_for_many_tenants_at_once() {
+    for (tenants, severity) in [(1, "notice"), (6, "warning")] {
+        let loads: Vec<_> = (0..tenants).map(|number| served("eu-1", &format!("t{number}"), 50, 5)).collect();
+        let mut fleet = Fleet::default();
+        fleet.run(60, &loads);
+        assert_eq!(fleet.run(30, &[])[0].severity, severity);
+    }
+}
+
+#[test]
+fn region_whose_nodes_have_left_is_a_warning_while_tenants_have_pools_there() {
+    let mut reports = healthy();
+    reports.nodes.retain(|node| node.region.as_str() != "us");
+    let severity = |reports: &Reports| diagnose(reports).remove(0).severity;
+    assert_eq!(severity(&reports), "notice");
+    reports.departed = vec![("us-1".to_owned(), "us".to_owned())];
+    assert_eq!(severity(&reports), "warning");
+    reports.unused_regions = vec!["us".to_owned()];
+    assert_eq!(severity(&reports), "notice");
+}
+
+#[test]
+fn node_keeps_restarting_also_while_it_is_down() {
+    let mut crashing = healthy();
+    crashing.status[1].item.crash_loop = Some(3);
+    let earlier = diagnose(&crashing);
+    assert_eq!(keys(&earlier), ["node-restarting/eu-1"]);
+    let mut reports = Reports { earlier, ..healthy() };
+    assert_eq!(diagnose(&reports), [], "it says that it has recovered");
+    lose(&mut reports, "eu-1");
+    assert_eq!(keys(&diagnose(&reports)), ["node-restarting/eu-1", "node-down/eu-1"]);
+}
+
+#[test]
+fn series_name_what_is_affected_but_not_who_has_noticed() {
+    let mut reports = healthy();
+    lose(&mut reports, "us-1");
+    reports.findings = vec![by("eu-2", local::provider("p", "eu", String::new(), vec!["acme".to_owned()]))];
+    let mut problems = diagnose(&reports);
+    problems.extend(with_tunnels(&[["ap-1", "us-1"]], |tunnel| tunnel.loss = Some(0.2)));
+    let failing = ["a", "b"].map(|tenant| refused("eu-1", tenant, 9, Reason::BackendFailed));
+    problems.extend(Fleet::default().run(8, &failing));
+    let shown = |series: &ProblemSeries| {
+        series.counts().map(|(labels, count)| format!("{} {count}", labels.join("|"))).collect::<Vec<_>>()
+    };
+    let series = ProblemSeries::of(&problems);
+    let expected = [
+        "link-lossy|warning|ap,us|||link-lossy-or-slow 1",
+        "provider-failing|warning|eu|||provider-fails 1",
+        "region-down|critical|us|us-1||region-lost 1",
+        "tenant-failing|critical|||a|tenant-failing 1",
+        "tenant-failing|critical|||b|tenant-failing 1",
+    ];
+    assert_eq!(shown(&series), expected);
+    assert_eq!(shown(&series.without_tenants())[3..], ["tenant-failing|critical||||tenant-failing 2"]);
 }
 
 #[test]
@@ -368,13 +480,13 @@ fn certificate_on_several_nodes_is_listed_once_by_urgency() {
 }
 
 #[test]
-fn silent_voter_is_a_problem_of_the_history_once_it_is_no_member() {
+fn silent_voter_is_a_problem_whether_or_not_it_is_a_member() {
     let problems = |silent: &str| {
         let leader = Some("eu-1".to_owned());
         let history = History { leader, silent_voters: vec![silent.to_owned()], ..History::default() };
         diagnose(&Reports { history: Some(history), ..healthy() })
     };
-    assert_eq!(problems("us-1"), []);
+    assert_eq!(keys(&problems("us-1")), ["voter-silent/us-1"]);
     let forgotten = problems("ap-9");
     assert_eq!(keys(&forgotten), ["history-impaired/voters"]);
     assert!(forgotten[0].action.contains("`graticule voter remove ap-9`"), "{forgotten:?}");
