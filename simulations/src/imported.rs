@@ -5,10 +5,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use graticule_node_api::DownPool;
 use graticule_node_base::RegionSet;
 use graticule_node_control::documents::Documents;
 use graticule_node_policy::document::LoadedDocuments;
-use graticule_node_policy::policy::{Policy, Tenant, TenantIndex};
+use graticule_node_policy::policy::{Policy, PoolIndex, Tenant, TenantIndex};
 use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::{Disk, World};
@@ -37,6 +38,32 @@ pub(crate) struct Directory {
     fleet: Table,
     /// The real time in seconds since 1970, which decides which keys have expired and which routes are retired.
     now_s: u64,
+    pub(crate) outages: Outages,
+}
+
+/// Where the backends of the real fleet are down now.
+#[derive(Debug, Default)]
+pub(crate) struct Outages {
+    pub(crate) pools: BTreeMap<DownPool, RegionSet>,
+    /// The regions where some are down, and nothing says which.
+    pub(crate) regions: RegionSet,
+}
+
+impl Outages {
+    /// Returns the regions in which a pool of a tenant cannot be relied on.
+    fn of(&self, tenant: &Tenant, index: PoolIndex) -> RegionSet {
+        let pool = match &tenant.shared_pool {
+            Some(shared) if index == PoolIndex::UNNAMED => {
+                DownPool { tenant: None, name: Some(shared.to_string()) }
+            }
+            _ if index == PoolIndex::MODELS => return RegionSet::EMPTY,
+            _ => DownPool {
+                tenant: Some(tenant.id.to_string()),
+                name: tenant.pool_name(index).map(ToString::to_string),
+            },
+        };
+        self.pools.get(&pool).map_or(self.regions, |down| down.union(self.regions))
+    }
 }
 
 impl Directory {
@@ -46,7 +73,7 @@ impl Directory {
         let loaded = documents.load()?;
         // If the file has just vanished, the validation of the stand-ins reports that.
         let fleet = read_table(&*disk, &documents.fleet()).unwrap_or_default();
-        Ok(Self { loaded, disk, fleet, now_s: World::system().clock.wall_s() })
+        Ok(Self { loaded, disk, fleet, now_s: World::system().clock.wall_s(), outages: Outages::default() })
     }
 
     pub(crate) fn policy(&self) -> &Policy {

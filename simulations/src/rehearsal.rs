@@ -44,8 +44,8 @@ pub(crate) fn rehearse(
     let incidents = setting.incidents();
     let stage = Arc::new(Stage::new(directory, setting, &representatives)?);
     let trials = trial::run_all(&stage, &incidents)?;
-    let journeys: Vec<_> =
-        trials.iter().map(|trial| Journeys::new(setting, &representatives, &trials[0], trial)).collect();
+    let journeys = |(incident, trial)| Journeys::new(setting, &representatives, &trials[0], trial, incident);
+    let journeys: Vec<_> = incidents.iter().copied().zip(&trials).map(journeys).collect();
     let usual = &journeys[0];
 
     let mut findings = Findings::new(directory, setting);

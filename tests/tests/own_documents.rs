@@ -97,6 +97,28 @@ fn fleet_with_files_gives_its_documents_and_traffic() {
 }
 
 #[test]
+fn rehearsal_fails_while_the_standby_is_down_with_or_without_a_check() {
+    run_test(LIMIT, async {
+        let rules = |id| format!("match = [{{ host = '{id}.example' }}]\nresidency.allow = ['any']");
+        let plan = Plan::new([EU_CENTRAL, US_EAST]).tenant("checked", &rules("checked"));
+        let mut fleet = graticule_tests::Fleet::prepare(plan.tenant("plain", &rules("plain"))).await;
+        let plain = fleet.documents().join("tenants/plain.toml");
+        fs::write(&plain, fs::read_to_string(&plain).unwrap().replace("check = ", "# check = ")).unwrap();
+        fleet.nodes.iter_mut().for_each(graticule_tests::Node::start);
+        fleet.until_connected().await;
+        fleet.until_able("us-east", "checked", true).await;
+        fleet.backends_in("us-east").for_each(graticule_tests::Backend::stop);
+        fleet.until_able("us-east", "checked", false).await;
+
+        let admin = fleet.nodes[0].admin.to_string();
+        let found: Value = sim(&["rehearse", "--admin", &admin, "--json"]).await.ended_with(1).json();
+        assert_eq!(tenants(&found, "eu-central lost", "refused"), BTreeSet::from(["checked", "plain"]));
+        assert_eq!(found["incidents"][0]["effects"][0]["cause"], "its backends in us-east are down now");
+        assert!(tenants(&found, "us-east lost", "refused").is_empty());
+    });
+}
+
+#[test]
 #[ignore = "too slow without optimisation; .ci/heavy runs it"]
 fn every_kind_of_tenant_is_exercised_and_fails_over() {
     run_test(LIMIT, async {

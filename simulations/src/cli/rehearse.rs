@@ -93,7 +93,7 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
             ));
         }
     };
-    let directory = match directory {
+    let mut directory = match directory {
         Ok(directory) => directory,
         Err(found) => {
             found.iter().for_each(print_error);
@@ -106,7 +106,7 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
         }
     };
     let mut setting = match admin {
-        Some(admin) => survey::setting(&options.access, admin, &directory)?,
+        Some(admin) => survey::setting(&options.access, admin, &mut directory)?,
         None => options.assumed(&directory)?,
     };
     options.add_capacity(&mut setting)?;

@@ -41,7 +41,7 @@ pub(crate) struct FlowClass {
     mode: Discriminant<Mode>,
     is_prompt: bool,
     /// The permitted regions with a pool, in order of preference.
-    tiers: Vec<RegionSet>,
+    pub(crate) tiers: Vec<RegionSet>,
     /// The regions that may receive it, unless all may.
     pub(crate) receiving: Option<RegionSet>,
     pub(crate) outlook: Outlook,

@@ -37,6 +37,8 @@ pub(crate) struct Outlook {
     pub(crate) is_fixed: bool,
     /// The regions with a pool for it.
     pub(crate) pools: RegionSet,
+    /// Those of them where its backends or its authorizer are down in the real fleet.
+    pub(crate) down: RegionSet,
     /// The regions with its authorizer, if it has one.
     pub(crate) authorizers: Option<RegionSet>,
     pub(crate) has_strict_budget: bool,
@@ -121,13 +123,17 @@ impl TenantRequest {
             Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
         // A tenant that has only models has nothing at other paths.
         let has_only_models = tenant.models.is_some() && tenant.all_pools().next().is_none();
-        let outlook = is_own.then(|| self.outlook_of(tenant, &content));
+        let outlook = is_own.then(|| self.outlook_of(directory, tenant, &content));
         outlook.filter(|outlook| !has_only_models || outlook.is_fixed || !outlook.pools.is_empty())
     }
 
-    fn outlook_of(&self, tenant: &Tenant, content: &Content<'_>) -> Outlook {
+    fn outlook_of(&self, directory: &Directory, tenant: &Tenant, content: &Content<'_>) -> Outlook {
         let split = tenant.split_for(content);
         let pools = split.shares().iter().map(|share| tenant.regions_of(share.pool));
+        let pools = pools.fold(RegionSet::EMPTY, RegionSet::union);
+        let down = |pool| directory.outages.of(tenant, pool);
+        let working =
+            split.shares().iter().map(|share| tenant.regions_of(share.pool).difference(down(share.pool)));
         let budgets = || {
             tenant.budgets.iter().filter(|budget| {
                 !budget.shadow
@@ -137,7 +143,8 @@ impl TenantRequest {
         };
         let mut outlook = Outlook {
             is_fixed: false,
-            pools: pools.fold(RegionSet::EMPTY, RegionSet::union),
+            pools,
+            down: working.fold(pools, RegionSet::difference),
             authorizers: None,
             has_strict_budget: budgets()
                 .any(|budget| matches!(budget.limit, BudgetLimit::Fleet { strict: true, .. })),
@@ -150,6 +157,9 @@ impl TenantRequest {
             outlook.is_fixed = gate.redirect_host.as_deref().is_some_and(|host| host != self.host)
                 || route.respond.as_ref().is_some_and(|respond| respond.table.except.is_empty());
             outlook.authorizers = gate.ask(&routes).map(|ask| tenant.regions_of(ask.pool));
+            if let Some(ask) = gate.ask(&routes) {
+                outlook.down = outlook.down.union(down(ask.pool).intersection(pools));
+            }
             outlook.deadline =
                 route.limits.as_ref().map_or(outlook.deadline, |limits| limits.table.request_timeout);
         }

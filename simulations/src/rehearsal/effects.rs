@@ -8,7 +8,7 @@ use graticule_node_policy::policy::{ClientCountry, Tenant};
 
 use super::acceptance::Acceptance;
 use super::findings::{Effect, Group, Latency, Outcome};
-use super::journeys::Journeys;
+use super::journeys::{BACKENDS_DOWN, Journeys};
 use super::setting::{Incident, Setting};
 use crate::imported::Flow;
 
@@ -145,6 +145,8 @@ impl Comparison<'_> {
             && self.setting.sites[region].nodes == 1
         {
             format!("the leader is the only node of {}", self.setting.name(region))
+        } else if reason == BACKENDS_DOWN && !with_pool.intersection(flow.class.outlook.down).is_empty() {
+            format!("its backends in {} are down now", names(with_pool.intersection(flow.class.outlook.down)))
         } else if others.is_empty() {
             "its rules allow no other region".to_owned()
         } else if with_pool.is_empty() {

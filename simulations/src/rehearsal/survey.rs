@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use graticule_node_api::history::History;
-use graticule_node_api::{Node, Reported, Survey, Traffic, client};
+use graticule_node_api::{Node, PoolSurvey, Region, Reported, Survey, Traffic, client};
+use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_cli::output::Failure;
 use graticule_node_cli::remote::RemoteAccess;
 use graticule_node_runtime::world::Disk;
 
 use super::setting::Setting;
 use crate::MemoryDisk;
-use crate::imported::Directory;
+use crate::imported::{Directory, Outages};
 use crate::words::counted;
 
 /// Returns a disk that has the documents of the called node in [`DOCUMENTS`].
@@ -30,8 +31,12 @@ pub(crate) fn documents(access: &RemoteAccess, admin: &str) -> Result<MemoryDisk
     Ok(disk)
 }
 
-/// Measures the fleet that is to run the documents of `directory`.
-pub(crate) fn setting(access: &RemoteAccess, admin: &str, directory: &Directory) -> Result<Setting, Failure> {
+/// Measures the fleet that is to run the documents of `directory`, and adds its outages to that.
+pub(crate) fn setting(
+    access: &RemoteAccess,
+    admin: &str,
+    directory: &mut Directory,
+) -> Result<Setting, Failure> {
     let nodes = access.call(admin, &client::nodes())?;
     let history = access.call(admin, &client::history())?;
     let mesh = directory.policy().fleet.mesh.as_str();
@@ -52,14 +57,49 @@ pub(crate) fn setting(access: &RemoteAccess, admin: &str, directory: &Directory)
     add_round_trips(&mut setting, &survey);
     add_traffic(&mut setting, directory, &survey);
     add_loads(&mut setting, &nodes, &survey);
-    for region in access.call(admin, &client::regions())?.iter().filter(|region| region.tenants_down > 0) {
-        let tenants = counted(region.tenants_down as u64, "tenant");
-        setting.notes.push(format!(
-            "The backends of {tenants} in {} are down now. They are rehearsed as healthy.",
-            region.name
-        ));
-    }
+    directory.outages = outages(&mut setting, &access.call(admin, &client::regions())?, &survey);
     Ok(setting)
+}
+
+fn outages(setting: &mut Setting, regions: &[Region], survey: &Survey) -> Outages {
+    let mut outages = Outages::default();
+    for Region { name, tenants_down, .. } in regions {
+        let Some(region) = setting.find(name.as_str()).and_then(RegionIndex::new) else { continue };
+        let here = RegionSet::from_iter([region]);
+        match survey.pools.iter().find(|pools| pools.reporter_region == *name) {
+            Some(Reported { item: PoolSurvey { down, untested }, .. }) => {
+                for pool in down {
+                    let regions = outages.pools.entry(pool.clone()).or_insert(RegionSet::EMPTY);
+                    *regions = regions.union(here);
+                }
+                if !down.is_empty() {
+                    let pools = counted(down.len() as u64, "pool");
+                    setting.notes.push(format!(
+                        "The backends of {pools} in {name} are down now, and are rehearsed so."
+                    ));
+                }
+                if *untested > 0 {
+                    let pools = counted((*untested).into(), "pool");
+                    setting.notes.push(format!(
+                        "Not tested, and rehearsed as healthy: {pools} without `check` in {name}."
+                    ));
+                }
+            }
+            None if *tenants_down > 0 => {
+                outages.regions = outages.regions.union(here);
+                setting.notes.push(format!(
+                    "Backends in {name} are down now. It does not say which, so all are rehearsed as down."
+                ));
+            }
+            None if setting.sites[region.position()].nodes > 0 => {
+                setting.notes.push(format!(
+                    "Not tested, and rehearsed as healthy: the pools without `check` in {name}."
+                ));
+            }
+            None => {}
+        }
+    }
+    outages
 }
 
 fn too_old() -> Failure {
