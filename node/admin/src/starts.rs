@@ -10,12 +10,14 @@ use graticule_node_control::state_file::StateFile;
 use graticule_node_diagnosis::Starts;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Clock, World};
+use graticule_node_shared::Moment;
 use tokio::time::timeout;
 
 /// The starts up to that of this process.
 #[derive(Debug)]
 pub struct StartLog {
     starts: Starts,
+    started: Moment,
     file: StateFile,
 }
 
@@ -37,7 +39,11 @@ impl StartLog {
         if let Err(error) = world.disk.replace(&path, text.as_bytes()) {
             tracing::warn!(path = %path.display(), %error, "cannot record this start; restarts are not counted");
         }
-        Self { starts, file: StateFile::new(Arc::clone(&world.disk), data, FILE, text, threads) }
+        Self {
+            starts,
+            started: world.clock.now(),
+            file: StateFile::new(Arc::clone(&world.disk), data, FILE, text, threads),
+        }
     }
 
     /// Records that the node stops in order.
@@ -56,6 +62,8 @@ impl StartLog {
         let now_ms = now_ms(clock);
         Status {
             started_ms: self.starts.started_ms(),
+            // More digits would change with every sample.
+            uptime_s: Some(clock.now().since(self.started).as_secs() / 10 * 10),
             restarts: Some(self.starts.restarts(now_ms).count() as u32),
             crashes: Some(self.starts.crashes(now_ms).count() as u32),
             crash_loop: self.starts.crash_loop(now_ms),

@@ -78,6 +78,9 @@ pub struct Status {
     /// When the node's process started, in milliseconds since 1970. None if its release does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_ms: Option<u64>,
+    /// The seconds since then, rounded down to a multiple of 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uptime_s: Option<u64>,
     /// How often the node has been started again in the last 24 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarts: Option<u32>,
