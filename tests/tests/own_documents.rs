@@ -102,8 +102,9 @@ fn rehearsal_fails_while_the_standby_is_down_with_or_without_a_check() {
         let rules = |id| format!("match = [{{ host = '{id}.example' }}]\nresidency.allow = ['any']");
         let plan = Plan::new([EU_CENTRAL, US_EAST]).tenant("checked", &rules("checked"));
         let mut fleet = graticule_tests::Fleet::prepare(plan.tenant("plain", &rules("plain"))).await;
-        let plain = fleet.documents().join("tenants/plain.toml");
-        fs::write(&plain, fs::read_to_string(&plain).unwrap().replace("check = ", "# check = ")).unwrap();
+        let document = fleet.documents().join("tenants/plain.toml");
+        fs::write(&document, fs::read_to_string(&document).unwrap().replace("check = ", "# check = "))
+            .unwrap();
         fleet.nodes.iter_mut().for_each(graticule_tests::Node::start);
         fleet.until_connected().await;
         fleet.until_able("us-east", "checked", true).await;

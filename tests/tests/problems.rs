@@ -1,7 +1,5 @@
 //! Problems reach Prometheus by scraping alone, outlast restarts, and end with their repair.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::time::Duration;
 
