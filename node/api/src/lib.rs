@@ -40,7 +40,9 @@ pub use confirmation::{NO_WAIT, REQUIRE_ALL, UnconfirmedNode, UnconfirmedProblem
 pub use disconnect::{DisconnectQuery, Disconnected, UnconfirmedDisconnect};
 pub use discovery::{Demand, DemandQuery, PoolSource};
 pub use dns::{DnsCandidate, DnsRecord, WhyDns, Zone};
-pub use domains::{Domain, DomainActor, DomainCause, DomainQuery, Domains, RenewQuery};
+pub use domains::{
+    Domain, DomainActor, DomainCause, DomainError, DomainQuery, DomainRecord, Domains, RenewQuery,
+};
 pub use drain::{DrainQuery, Drained};
 pub use findings::{Finding, RecentTraffic, Refusals, UsualTraffic};
 pub use fleet::{List, ListUpdate, Session, Update, WatchEnd, WatchQuery};
@@ -53,7 +55,7 @@ pub use purge::{NewPurge, Purged, UnconfirmedPurge};
 pub use reports::{Event, LoggedRequest, Reported, Status, Traffic};
 pub use routes::Route;
 pub use sharing::{HeldBackTenant, PoolSharing};
-pub use survey::{SourceFile, Survey};
+pub use survey::{DownPool, PoolSurvey, SourceFile, Survey};
 pub use tenant_text::{TenantText, TenantTextQuery};
 #[expect(deprecated, reason = "clients of earlier releases call it")]
 pub use tls::connection_advice;

@@ -19,6 +19,7 @@ mod certificate;
 mod change;
 mod consumers;
 mod disconnect;
+mod domains;
 mod settings;
 
 use change::{ChangeOptions, all_pages, find, get};
@@ -89,6 +90,9 @@ pub(super) enum TenantCommand {
     /// Upload, show and remove the certificate for a tenant's own hosts
     #[command(subcommand)]
     Certificate(certificate::CertificateCommand),
+    /// List, add, check and remove the domains of a tenant
+    #[command(subcommand)]
+    Domain(domains::DomainCommand),
     /// List, add, approve and remove the consumers of a tenant
     #[command(subcommand)]
     Consumer(ConsumerCommand),
@@ -144,6 +148,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
         TenantCommand::Certificate(command) => certificate::run(command),
+        TenantCommand::Domain(command) => domains::run(command),
         TenantCommand::Consumer(command) => consumers::run_consumer(command),
         TenantCommand::Key(command) => consumers::run_key(command),
     }
@@ -201,7 +206,8 @@ fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), F
     let existing: Option<TenantResource> = find(&change.admin, &call)?;
     let differs = |mut known: Object| {
         known.retain(|key, _| {
-            !matches!(key.as_str(), "consumers" | "suspended") || document.contains_key(key)
+            !matches!(key.as_str(), "consumers" | "domains" | "proofs" | "suspended")
+                || document.contains_key(key)
         });
         known != *document
     };

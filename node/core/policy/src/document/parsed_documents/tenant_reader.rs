@@ -169,6 +169,7 @@ fn from_template(
         is_managed: document.is_managed,
         version: document.version(),
         claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
+        proofs: Arc::clone(&document.proofs),
         ..Tenant::clone(like)
     });
     finished(TenantParseResult { files: template.files.clone(), ..reading }, tenant, diagnostics)
