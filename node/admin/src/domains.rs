@@ -33,7 +33,7 @@ pub(super) async fn get(
 /// Responds with the domains of one tenant, or of all.
 async fn list(state: Arc<AdminState>, id: Option<String>, checks: bool) -> Result<Response, Problem> {
     let snapshot = state.shared.snapshot();
-    if snapshot.policy.fleet.dns.is_none() {
+    if snapshot.policy.fleet.dns.is_none() && state.uploads.is_empty() {
         enabled(&state)?;
     }
     if let Some(id) = &id {
@@ -52,6 +52,7 @@ async fn list(state: Arc<AdminState>, id: Option<String>, checks: bool) -> Resul
 pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Domains, Problem> {
     let snapshot = state.shared.snapshot();
     let acme = state.acme.clone();
+    let uploads = Arc::clone(&state.uploads);
     let served = state.name_server.authority.load().served.clone();
     let certificates = state.certificates.clone();
     let node = state.node.clone();
@@ -61,7 +62,11 @@ pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Do
             acme.is_some() && why_unmanaged(&snapshot.policy.fleet, tenant, host).is_none()
         };
         let zone = describe_zone(&snapshot.policy, is_managed, is_selected);
-        let mut domains = Domains { zone, ..acme.map(|acme| report(&acme, is_selected)).unwrap_or_default() };
+        let known = match acme {
+            Some(acme) => report(&acme, is_selected),
+            None => Domains { domains: uploads.domains(id.as_deref()), ..Domains::default() },
+        };
+        let mut domains = Domains { zone, ..known };
         let tenants: Vec<_> =
             snapshot.policy.tenants.iter().filter(|tenant| is_selected(tenant)).cloned().collect();
         add_warnings(

@@ -203,8 +203,10 @@ fn items(state: &AdminState, key: &ListKey) -> BTreeMap<String, String> {
             by_key(changes.unwrap_or_default(), |change| change.index.to_string())
         }
         List::Domains => {
-            let domains =
-                state.acme.iter().flat_map(|acme| graticule_node_acme::report(acme, |_| true).domains);
+            let domains = match &state.acme {
+                Some(acme) => graticule_node_acme::report(acme, |_| true).domains,
+                None => state.uploads.domains(None),
+            };
             by_key(domains, |domain| format!("{}/{}", domain.tenant, domain.host))
         }
         List::Status => {

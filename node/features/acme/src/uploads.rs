@@ -139,9 +139,18 @@ impl Uploads {
         is_used && self.with(move |state, _| state.has(&tenant, counter)).await == Some(true)
     }
 
-    /// Describes a host that an upload covers. Without another certificate, one that has expired is `failed`.
-    pub fn domain(&self, host: &str) -> Option<Domain> {
-        self.served.borrow().domain(host)
+    pub fn is_empty(&self) -> bool {
+        self.served.borrow().by_tenant.is_empty()
+    }
+
+    /// Describes the hosts that the upload of one tenant covers, or those of all, for a node without `[acme]`.
+    pub fn domains(&self, tenant: Option<&str>) -> Vec<Domain> {
+        let served = self.served();
+        let selected = served.by_tenant.iter().filter(|(id, _)| tenant.is_none_or(|tenant| tenant == *id));
+        selected
+            .flat_map(|(_, upload)| &upload.resource.hosts)
+            .filter_map(|host| served.domain(host))
+            .collect()
     }
 
     /// Returns the tenants whose hosts have nothing but their upload, each with its expiry.

@@ -8,8 +8,8 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Locat
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, BudgetLimit, Digest, DocumentVersion, HostPattern, HostProof, Life, Mode, PlanName, Pool, PoolName,
-    TenantId, TenantMatch,
+    AddressMask, BudgetLimit, Digest, DocumentVersion, HostPattern, HostProof, Life, Mode, PlanName, Pool,
+    PoolName, TenantId, TenantMatch,
 };
 
 mod authority_file;
