@@ -111,7 +111,8 @@ impl Incidents {
     /// Returns the requests per second that a tenant's clients send to each region.
     pub(super) fn rate_of(&self, tenant: &str) -> u32 {
         match tenant {
-            "hobby" if self.has(Incident::ThrottledTenant) => 6,
+            // With much more, the repair would look like a loss of traffic.
+            "hobby" if self.has(Incident::ThrottledTenant) => 3,
             "hobby" => 1,
             "globe" => 8,
             _ => 2,
