@@ -48,7 +48,7 @@ impl Files {
             let contents = self.disk.read(&path, FILE_BYTES_MAX).unwrap_or_default();
             match serde_json::from_slice(&contents) {
                 Ok(UploadFile { format: FORMAT, upload }) if self.path(&upload.tenant) == path => {
-                    uploads.push(upload)
+                    uploads.push(upload);
                 }
                 _ => tracing::warn!(file = %path.display(), "ignoring an unreadable or damaged upload"),
             }

@@ -89,13 +89,13 @@ impl Description {
     pub(super) fn of(store: &UploadStore, upload: &Upload, now: u64) -> Option<Self> {
         let certificate = upload.certificate.as_ref()?;
         let [renews, handover] = upload.deadlines()?;
-        let stages =
+        let beginnings =
             [(certificate.expires, Stage::Expired), (handover, Stage::Ending), (renews, Stage::Expiring)];
         let stage =
-            stages.into_iter().find(|(since, _)| now >= *since).map_or(Stage::Active, |(_, stage)| stage);
+            beginnings.into_iter().find(|(since, _)| now >= *since).map_or(Stage::Active, |(_, stage)| stage);
         let is_lost = upload.regions.is_empty();
         let hosts = if is_lost { Vec::new() } else { Vec::from_iter(store.hosts(upload)) };
-        let state = match stage {
+        let label = match stage {
             Stage::Expired => "expired",
             _ if is_lost => "key-lost",
             _ if hosts.is_empty() => "unused",
@@ -104,7 +104,7 @@ impl Description {
         };
         let resource = CertificateResource {
             tenant: upload.tenant.clone(),
-            state: state.to_owned(),
+            state: label.to_owned(),
             serial: certificate.serial.clone(),
             issuer: certificate.issuer.clone(),
             names: certificate.names.clone(),
