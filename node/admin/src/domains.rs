@@ -128,7 +128,7 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
     Ok(domain)
 }
 
-fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {
+pub(super) fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {
     let detail = "this node has no automatic certificates; add `[acme]` with `email` to its node.toml";
     state.acme.clone().ok_or_else(|| problem(409, "no-acme", "No ACME", detail.to_owned()))
 }

@@ -24,6 +24,7 @@ use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 mod access;
+mod acme_accounts;
 mod budget_states;
 mod budgets;
 mod confirmation;
@@ -204,6 +205,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::QuotaReset => post(quotas::post_reset),
         Route::Domains => get(domains::get),
         Route::DomainRenew => post(domains::post_renew),
+        Route::AcmeAccounts => get(acme_accounts::get),
+        Route::AcmeAccountRenew => post(acme_accounts::post_renew),
         Route::Purge => post(purge::post),
         Route::Disconnect => post(disconnect::post),
         Route::Usage => get(usage::totals),

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::acme_accounts::{AcmeAccountQuery, AcmeAccounts};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 use crate::confirmation::NO_WAIT;
 use crate::disconnect::{DisconnectQuery, Disconnected};
@@ -181,6 +182,16 @@ pub fn domains(query: &DomainQuery) -> Call<Domains> {
 /// Begins to replace the certificate of a host.
 pub fn renew_domain(query: &RenewQuery) -> Call<Domain> {
     Call::new(format!("/v1/domains/renew?{}", encode(query))).posting()
+}
+
+/// Lists the accounts at CAs.
+pub fn acme_accounts() -> Call<AcmeAccounts> {
+    Call::new("/v1/domains/accounts".to_owned())
+}
+
+/// Replaces accounts at CAs with new ones.
+pub fn renew_acme_accounts(query: &AcmeAccountQuery) -> Call<AcmeAccounts> {
+    Call::new(format!("/v1/domains/accounts/renew?{}", encode(query))).posting()
 }
 
 /// Gets what a tenant has used of its quotas.

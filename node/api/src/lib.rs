@@ -5,6 +5,7 @@
 
 #![warn(missing_docs)]
 
+mod acme_accounts;
 mod budgets;
 pub mod client;
 mod confirmation;
@@ -34,6 +35,7 @@ mod types;
 mod usage;
 mod why;
 
+pub use acme_accounts::{AcmeAccount, AcmeAccountQuery, AcmeAccounts};
 pub use budgets::{Budget, BudgetQuery, QuotaCost, QuotaQuery, QuotaResetQuery, QuotaUsage};
 pub use client::{Call, ClientError, Method};
 pub use confirmation::{NO_WAIT, REQUIRE_ALL, UnconfirmedNode, UnconfirmedProblem};

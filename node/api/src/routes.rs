@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use schemars::generate::SchemaGenerator;
 use schemars::{JsonSchema, Schema};
 
+use crate::acme_accounts::{AcmeAccountQuery, AcmeAccounts};
 use crate::budgets::{Budget, BudgetQuery, QuotaQuery, QuotaResetQuery, QuotaUsage};
 use crate::disconnect::{DisconnectQuery, Disconnected};
 use crate::discovery::{Demand, DemandQuery};
@@ -120,6 +121,10 @@ routes! {
         query: DomainQuery, response: Json<Domains>;
     DomainRenew: "/v1/domains/renew", "Begins to replace the certificate of a host, and returns its state before",
         query: RenewQuery, response: Json<Domain>;
+    AcmeAccounts: "/v1/domains/accounts", "The accounts of each region at each CA",
+        response: Json<AcmeAccounts>;
+    AcmeAccountRenew: "/v1/domains/accounts/renew", "Replaces accounts at CAs with new ones, and returns all accounts",
+        query: AcmeAccountQuery, response: Json<AcmeAccounts>;
     Purge: "/v1/purge", "Removes responses of a tenant from the caches of all nodes",
         body: NewPurge, response: Json<Purged>;
     Disconnect: "/v1/disconnect", "Ends the requests in flight and open connections of a tenant at all nodes",
@@ -199,7 +204,7 @@ impl Route {
     /// Returns `None` if the route only reads.
     const fn effect(self) -> Option<Effect> {
         match self {
-            Self::DomainRenew | Self::UsageAcknowledge => Some(Effect::OneNode),
+            Self::DomainRenew | Self::AcmeAccountRenew | Self::UsageAcknowledge => Some(Effect::OneNode),
             Self::Drain
             | Self::Undrain
             | Self::Cordon

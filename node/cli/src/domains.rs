@@ -5,6 +5,7 @@ use std::time::Duration;
 use graticule_node_api::{DnsRecord, Domain, DomainQuery, Domains, RenewQuery, Zone, client};
 use tokio::time::{sleep, timeout};
 
+use super::acme_accounts::{self, AccountsOptions};
 use super::client::{block_on, call_as};
 use super::output::{print, print_error, print_json, table};
 use super::{AdminOptions, Failure};
@@ -33,9 +34,13 @@ enum DomainsCommand {
         #[command(flatten)]
         admin: AdminOptions,
     },
+    Accounts(AccountsOptions),
 }
 
 pub(super) fn run(DomainsOptions { tenant, admin, command }: DomainsOptions) -> Result<(), Failure> {
+    if let Some(DomainsCommand::Accounts(options)) = command {
+        return acme_accounts::run(options);
+    }
     if let Some(DomainsCommand::Renew { host, revoke, admin }) = command {
         let domain = block_on(renew(&admin, RenewQuery { host, revoke }))??;
         if admin.json {
@@ -83,6 +88,10 @@ async fn renew(admin: &AdminOptions, query: RenewQuery) -> Result<Domain, Failur
                 .find(|domain| domain.host == before.host)
                 .ok_or_else(|| failed("it was removed"))?;
             match &domain.error {
+                // The error is about an earlier revocation.
+                Some(_) if !domain.busy && !query.revoke && domain.serial != before.serial => {
+                    return Ok(domain);
+                }
                 Some(error) if !domain.busy => return Err(failed(error)),
                 None if !domain.busy && domain.serial != before.serial => {
                     if let Some(serial) = before.serial.as_ref().filter(|_| query.revoke) {

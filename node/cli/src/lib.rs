@@ -14,6 +14,7 @@ use graticule_node_reader::diagnostics::Diagnostic;
 use graticule_node_reader::source::Source;
 use graticule_node_runtime::world::World;
 
+mod acme_accounts;
 mod apply;
 mod budget;
 mod ca;

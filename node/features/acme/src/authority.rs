@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use graticule_gossip_core::RegionName;
+use graticule_node_acme_core::stable_hash;
+use graticule_node_base::text::Hex;
 use graticule_node_config::config::AcmeAuthority;
 use graticule_node_reader::source::Source;
-use graticule_node_runtime::world::World;
+use graticule_node_runtime::world::{World, sha256};
 use graticule_node_tls::http_client::tls_config;
 use graticule_node_tls::identity::parse_listed;
 use instant_acme::ExternalAccountKey;
@@ -17,7 +20,16 @@ pub struct Authority {
     pub(super) directory: String,
     pub(super) profile: Option<String>,
     pub(super) tls: Arc<ClientConfig>,
-    pub(super) external_account: Option<ExternalAccountKey>,
+    pub(super) binding: Option<Binding>,
+    /// The digest of its settings, and of the contents of its files.
+    pub(super) digest: u64,
+}
+
+/// The credentials of an external account.
+pub(super) struct Binding {
+    pub(super) id: String,
+    pub(super) key: ExternalAccountKey,
+    key_digest: [u8; 32],
 }
 
 impl Authority {
@@ -28,15 +40,36 @@ impl Authority {
             .as_ref()
             .map(|path| read(world, path, |contents| parse_listed(&contents)))
             .transpose()?;
-        let external_account = config.eab.as_ref().map(|eab| {
-            read(world, &eab.key_file, hmac_key).map(|key| ExternalAccountKey::new(eab.id.clone(), &key))
+        let binding = config.eab.as_ref().map(|eab| {
+            read(world, &eab.key_file, hmac_key).map(|key| Binding {
+                id: eab.id.clone(),
+                key: ExternalAccountKey::new(eab.id.clone(), &key),
+                // Longer HMAC keys are replaced by their plain hash, so that must not be used here.
+                key_digest: sha256(&[b"graticule binding ", &key[..]].concat()),
+            })
         });
+        let binding = binding.transpose()?;
+        let roots = roots.unwrap_or_default();
+        let credentials = binding.as_ref().map(|binding| (&binding.id, binding.key_digest));
         Ok(Self {
             directory: config.directory.clone(),
             profile: config.profile.clone(),
-            tls: tls_config(world, &roots.unwrap_or_default()).map_err(|error| error.to_string())?,
-            external_account: external_account.transpose()?,
+            tls: tls_config(world, &roots).map_err(|error| error.to_string())?,
+            digest: stable_hash(format!("{:?}", (&config.directory, &config.profile, &roots, credentials))),
+            binding,
         })
+    }
+}
+
+impl Binding {
+    /// Returns what shows a peer that a node of `region` has the key. It is of no use to other regions.
+    pub(super) fn proof(&self, region: &RegionName) -> String {
+        Hex(&sha256(&[region.as_str().as_bytes(), b" ", &self.key_digest].concat())).to_string()
+    }
+
+    /// It compares hashes, so that its duration tells nothing about the proof.
+    pub(super) fn is_proven_by(&self, proof: &str, region: &RegionName) -> bool {
+        sha256(proof.as_bytes()) == sha256(self.proof(region).as_bytes())
     }
 }
 

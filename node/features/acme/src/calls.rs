@@ -1,14 +1,15 @@
 //! Makes calls about certificates, and answers them by this node's own documents and the region in the caller's certificate.
 
 use std::ops::BitXor;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use graticule_gossip_core::{NodeName, RegionName};
+use graticule_gossip_core::RegionName;
 use graticule_node_acme_core::{Account, Answer, Call};
 use graticule_node_base::BodyError;
-use graticule_node_control::peers::{CallHandler, Link};
+use graticule_node_control::peers::{CallHandler, Link, Mesh};
 use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
 use graticule_node_tls::identity::{PeerIdentity, protocol_version};
 
@@ -44,6 +45,13 @@ impl CallHandler for Responder {
     }
 }
 
+/// Returns the preferred tunnel to each peer.
+pub(super) fn peers(mesh: &Mesh) -> Vec<Rc<Link>> {
+    let mut links = mesh.links().all();
+    links.dedup_by(|one, other| one.peer.node == other.peer.node);
+    links.iter().filter_map(|link| mesh.links().to(&link.peer.node)).collect()
+}
+
 /// Returns `None` if there is no valid answer within 5 s.
 pub(super) async fn call_peer(link: &Link, call: &Call) -> Option<Answer> {
     if protocol_version(&link.connection) < ProtocolVersion::V4 {
@@ -63,11 +71,11 @@ pub(super) async fn answer(acme: &Arc<Acme>, from: RegionName, call: Call) -> Op
     if *acme.shared.readiness.outdated.borrow() {
         return Some(Answer::Refused);
     }
-    let node = acme.node.clone();
-    acme.with(move |state, _| decide(state, &node, &from, call)).await
+    let shared = Arc::clone(acme);
+    acme.with(move |state, _| decide(state, &shared, &from, call)).await
 }
 
-fn decide(state: &mut State, node: &NodeName, from: &RegionName, call: Call) -> Answer {
+fn decide(state: &mut State, acme: &Acme, from: &RegionName, call: Call) -> Answer {
     let here = state.inventory.region().clone();
     match call {
         Call::Describe => {
@@ -76,10 +84,16 @@ fn decide(state: &mut State, node: &NodeName, from: &RegionName, call: Call) -> 
                 ..account.clone()
             };
             Answer::Description {
-                addresses: state.addresses.get(node).cloned().unwrap_or_default(),
+                addresses: state.addresses.get(&acme.node).cloned().unwrap_or_default(),
                 accounts: state.own_accounts().iter().map(for_caller).collect(),
+                offer: Some(Box::new(state.offer(acme))),
             }
         }
+        Call::ListFiles => Answer::Files(state.file_names()),
+        Call::BorrowAccount { directory, proof } => {
+            state.lend_account(acme, from, &directory, &proof).map_or(Answer::Refused, Answer::Account)
+        }
+        Call::RenewAccount { directory, generation } => state.renew_account(acme, directory, generation),
         Call::Compare { digest } => {
             let digests = state.inventory.digests(&here, from);
             if digests.iter().fold(0, u64::bitxor) == digest {
@@ -106,13 +120,11 @@ fn decide(state: &mut State, node: &NodeName, from: &RegionName, call: Call) -> 
                 .map_or(Answer::Refused, |()| Answer::Done)
         }
         Call::Renew { host, request } if state.inventory.hosts().is_received_in(&host, &here) => {
-            state.inventory.update(&host, |record| {
-                let progress = &mut record.progress;
-                progress.request = progress.request.max(Some(request));
-                progress.error = None;
-                progress.failures = 0;
-                progress.next_attempt = 0;
-            });
+            state.inventory.update(&host, |record| record.handle_request(request));
+            for registration in state.registrations.values_mut() {
+                registration.next_attempt = 0;
+            }
+            state.save();
             Answer::Done
         }
         Call::Challenge { .. } | Call::Renew { .. } => Answer::Refused,

@@ -108,7 +108,8 @@ impl Copier {
     }
 
     async fn copy_description(&self, link: &Link) -> Option<()> {
-        let Answer::Description { mut addresses, accounts } = calls::call_peer(link, &Call::Describe).await?
+        let Answer::Description { mut addresses, accounts, .. } =
+            calls::call_peer(link, &Call::Describe).await?
         else {
             return Some(());
         };

@@ -39,6 +39,8 @@ pub struct Acme {
     /// Whether the node has seeds other than itself.
     pub(super) has_seeds: bool,
     pub(super) renewals: tokio::sync::Mutex<mpsc::Receiver<Renewal>>,
+    pub(super) account_requests: tokio::sync::Mutex<mpsc::Receiver<AccountRequest>>,
+    pub(super) account_request_sender: mpsc::Sender<AccountRequest>,
     pub(crate) counts: Counts,
     renewal_sender: mpsc::Sender<Renewal>,
     /// Only background threads take the lock.
@@ -54,6 +56,8 @@ pub(crate) struct Counts {
     /// In the order of `DomainState::MANAGED`.
     pub(crate) domains: [AtomicU64; 6],
     pub(crate) is_disk_failing: AtomicBool,
+    /// Also if it leaves the orders to a region that has the fleet's only account.
+    pub(crate) can_order: AtomicBool,
 }
 
 /// An operator's request on its way to the orderer.
@@ -61,6 +65,13 @@ pub(super) struct Renewal {
     pub(super) host: String,
     pub(super) request: Request,
     pub(super) accepted: oneshot::Sender<()>,
+}
+
+/// An operator's request to replace accounts, each given by its region and directory.
+pub(super) struct AccountRequest {
+    pub(super) accounts: Vec<(RegionName, String)>,
+    /// Receives the errors.
+    pub(super) done: oneshot::Sender<Vec<String>>,
 }
 
 impl Acme {
@@ -81,6 +92,7 @@ impl Acme {
         state.addresses.insert(config.name.clone(), config.ingress.public.clone());
         shared.readiness.lacks_certificates.send_replace(true);
         let (renewal_sender, renewals) = mpsc::channel(RENEWALS_MAX);
+        let (account_request_sender, account_requests) = mpsc::channel(1);
         Ok(Arc::new(Self {
             world: world.clone(),
             shared: Arc::clone(shared),
@@ -94,6 +106,8 @@ impl Acme {
                 .iter()
                 .any(|seed| seed.to_string().parse() != Ok(config.mesh.advertise)),
             renewals: renewals.into(),
+            account_requests: account_requests.into(),
+            account_request_sender,
             counts: Counts::default(),
             renewal_sender,
             state: Mutex::new(state),

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use graticule_gossip_core::{NodeName, View};
-use graticule_node_acme_core::{Job, Leaders, Surroundings, regional_leaders};
+use graticule_gossip_core::{NodeName, RegionName, View};
+use graticule_node_acme_core::{Agreement, Host, Job, Leaders, Surroundings, regional_leaders, stable_hash};
 use graticule_node_runtime::task::{self, Task};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::copying::{Copier, Sources};
 use super::handle::Acme;
-use super::order::Orderer;
+use super::session::Orderer;
 use super::state::State;
 use super::{jobs, report};
 
@@ -26,6 +26,18 @@ struct Fleet {
     may_order: bool,
 }
 
+/// The result of a step.
+#[derive(Default)]
+struct Step {
+    jobs: Vec<(String, Job)>,
+    agreement: Agreement,
+    /// Whether this node lists none of the fleet's CAs.
+    dissents: bool,
+    lacks_accounts: bool,
+    /// Whether it lacks accounts while another node has one.
+    stands_aside: bool,
+}
+
 pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
     let Orderer { acme, mesh, .. } = &**orderer;
     let readiness = &acme.shared.readiness;
@@ -35,6 +47,7 @@ pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
     let mut known = Leaders::default();
     let mut known_since = started;
     let mut last_caught_up = started;
+    let mut last = Step::default();
     loop {
         let view = mesh.view();
         let is_in =
@@ -56,11 +69,18 @@ pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
         let has_started = !*readiness.lacks_certificates.borrow()
             && !*readiness.joining.borrow()
             && !*readiness.outdated.borrow();
-        let can_order = has_started && orderer.reaches_authority.get();
+        let is_able = has_started && orderer.reaches_authority.get() && !last.dissents;
+        acme.counts
+            .can_order
+            .store(is_able && (!last.lacks_accounts || last.stands_aside), Ordering::Relaxed);
+        let can_order = is_able && !last.stands_aside;
         if acme.shared.orders_certificates.swap(can_order, Ordering::Relaxed) != can_order {
             acme.shared.republish();
         }
-        let may_order = leaders.of(&acme.region) == Some(&acme.node)
+        let leader = leaders.of(&acme.region);
+        orderer.needs_whole_survey.set(leader.is_none_or(|leader| *leader == acme.node) || last.dissents);
+        let may_order = leader == Some(&acme.node)
+            && orderer.has_whole_survey.get()
             && known_since.elapsed() >= HANDOVER_TIME
             && (is_caught_up || last_caught_up.elapsed() >= ISOLATION_TIMEOUT);
         orderer.leads.set(may_order);
@@ -69,9 +89,11 @@ pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
 
         let began = Instant::now();
         let shared = Arc::clone(acme);
-        let due = acme.with(move |state, now| step(&shared, state, fleet, now)).await.unwrap_or_default();
+        last = acme.with(move |state, now| step(&shared, state, fleet, now)).await.unwrap_or_default();
+        orderer.agreement.replace(std::mem::take(&mut last.agreement));
+        orderer.stands_aside.set(last.stands_aside);
         running.retain(|task| !task.has_ended());
-        running.extend(due.into_iter().map(|(host, job)| {
+        running.extend(last.jobs.drain(..).map(|(host, job)| {
             task::spawn("certificate job", Box::pin(jobs::run(Rc::clone(orderer), host, job)))
         }));
         // Each step looks at all hosts, so its pause grows with their number.
@@ -80,56 +102,104 @@ pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
     }
 }
 
-fn step(acme: &Acme, state: &mut State, fleet: Fleet, now: u64) -> Vec<(String, Job)> {
+fn step(acme: &Acme, state: &mut State, fleet: Fleet, now: u64) -> Step {
     let Fleet { view, connected, leaders, may_order } = fleet;
     state.leaders = leaders;
     state.addresses.retain(|node, _| *node == acme.node || connected.contains(node));
     state.inventory.remove_obsolete(now);
     state.save();
     report::count(acme, state, now);
-    if !may_order {
-        return Vec::new();
+    state.survey.update(&acme.node, &acme.directories(), &view, &connected, &state.inventory, now);
+    let dissent = state.dissent(acme);
+    if let Some(trouble) = &dissent
+        && state.obstacle != dissent
+    {
+        tracing::error!(
+            error = trouble.message,
+            "node disagrees with the fleet about its CAs; ordering nothing"
+        );
     }
-    let digest = state.inventory.hosts().policy.digest.to_string();
-    let public = state.addresses.values().flatten().copied();
+    let lack = state.lack_of_accounts(acme);
+    let mut step = Step {
+        jobs: Vec::new(),
+        agreement: state.survey.agreement.clone(),
+        dissents: dissent.is_some(),
+        lacks_accounts: lack.is_some(),
+        stands_aside: lack.is_some() && state.survey.peers.values().any(|peer| peer.offer.has_account),
+    };
+    state.obstacle = dissent.or_else(|| state.problem.clone()).or(lack);
+    if may_order && !step.dissents && !step.stands_aside {
+        step.jobs = due_jobs(acme, state, &view, &connected, now);
+    }
+    step
+}
+
+fn due_jobs(
+    acme: &Acme,
+    state: &mut State,
+    view: &View,
+    connected: &BTreeSet<NodeName>,
+    now: u64,
+) -> Vec<(String, Job)> {
+    let policy = &state.inventory.hosts().policy;
+    let digest = policy.digest.to_string();
+    let peers = &state.survey.peers;
+    let public =
+        state.addresses.values().chain(peers.values().map(|peer| &peer.addresses)).flatten().copied();
+    let agreement = &state.survey.agreement;
+    let cas: Vec<_> =
+        acme.authorities.iter().filter(|ca| agreement.uses(&ca.directory)).map(|ca| ca.digest).collect();
+    let zone = policy.fleet.dns.as_ref().map(|zone| (&zone.name, &zone.name_servers));
+    let other_files: Vec<_> =
+        peers.values().filter_map(|peer| Some((&peer.region, peer.files.as_ref()?))).collect();
     let surroundings = Surroundings {
         node: &acme.node,
         leaders: &state.leaders,
-        connected: &connected,
+        connected,
         addresses: &public.chain(view.live().map(|node| node.mesh.base.ip())).collect(),
-        directories: &acme
-            .authorities
-            .iter()
-            .map(|authority| authority.directory.clone())
-            .collect::<Vec<_>>(),
+        agreement,
+        accounts: &accounts_of_leaders(acme, state),
+        settings: stable_hash(format!("{:?}", (cas, &acme.email, zone))),
+        fleet_changed: state.survey.changed,
         documents_agree: view.live().all(|node| node.policy_digest == digest),
-        has_file: &|host| state.certificates.has_file_for(host),
+        has_file: &|name, host: &Host| {
+            state.certificates.has_file_for(name)
+                && other_files
+                    .iter()
+                    .all(|(region, files)| !host.regions.contains(*region) || files.covers(name))
+        },
         now,
     };
     state.queue.poll(&mut state.inventory, &surroundings)
 }
 
-/// Finds out whether a CA is reachable. A leader also registers its region's accounts before it needs them, so that
-/// CAA records can name them.
+/// Leaves out the leaders of earlier releases, which work only for the hosts that they order for.
+fn accounts_of_leaders(acme: &Acme, state: &State) -> Vec<(String, RegionName)> {
+    let is_current = |node: &NodeName| {
+        *node == acme.node || state.survey.peers.get(node).is_some_and(|peer| peer.has_offered)
+    };
+    let led = state.accounts.iter().filter(|(region, _)| state.leaders.of(region).is_some_and(is_current));
+    led.flat_map(|(region, accounts)| {
+        accounts.all().iter().map(|account| (account.url.clone(), region.clone()))
+    })
+    .collect()
+}
+
+/// Finds out whether a CA is reachable.
 pub(super) async fn offer(orderer: &Orderer) {
     let mut pause = STEP_INTERVAL;
-    let mut next_registration = Instant::now();
     loop {
         if orderer.needs_probe.take() || !orderer.reaches_authority.get() {
             let problem = Box::pin(orderer.probe()).await.err();
             orderer.reaches_authority.set(problem.is_none());
             pause = if problem.is_some() { (pause * 2).min(PROBE_INTERVAL_MAX) } else { STEP_INTERVAL };
             let noting = orderer.acme.with(move |state, _| {
-                if let Some(error) = problem.as_ref().filter(|_| state.problem.is_none()) {
-                    tracing::warn!(error, "cannot reach a certificate authority; retrying");
+                if let (Some(trouble), None) = (&problem, &state.problem) {
+                    tracing::warn!(error = trouble.message, "cannot reach a certificate authority; retrying");
                 }
                 state.problem = problem;
             });
             noting.await;
-        }
-        if orderer.leads.get() && Instant::now() >= next_registration {
-            Box::pin(orderer.register()).await;
-            next_registration = Instant::now() + REGISTRATION_INTERVAL;
         }
         sleep(pause).await;
     }
@@ -142,4 +212,3 @@ const HANDOVER_TIME: Duration = Duration::from_secs(3);
 /// How long a node waits for the certificates of its peers before it orders without them.
 const ISOLATION_TIMEOUT: Duration = Duration::from_mins(5);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
-const REGISTRATION_INTERVAL: Duration = Duration::from_hours(1);

@@ -11,19 +11,29 @@ use graticule_node_acme_core::regional_leaders;
 use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::Mesh;
 
+mod accounts;
 mod authority;
+mod ca_error;
 mod calls;
 mod copying;
 mod dns01;
 mod files;
 mod handle;
+mod issued;
 mod jobs;
 mod leadership;
+mod lookup;
 pub mod metrics;
 mod order;
+mod registration;
 mod report;
+mod session;
+mod standing;
 mod state;
+mod survey;
 mod transport;
+mod turn;
+mod validation;
 
 pub use authority::Authority;
 pub use calls::Responder;
@@ -39,11 +49,14 @@ pub fn run(
     zone: Box<dyn ChallengeZone>,
 ) -> impl Future<Output = ()> {
     let copier = Rc::new(copying::Copier::new(Arc::clone(&acme), Rc::clone(&mesh)));
-    let orderer = Rc::new(order::Orderer::new(acme, mesh, dialer, zone));
+    let orderer = Rc::new(session::Orderer::new(acme, mesh, dialer, zone));
     async move {
         tokio::join!(
             leadership::run(&orderer, &copier),
             leadership::offer(&orderer),
+            Box::pin(survey::run(&orderer)),
+            Box::pin(registration::maintain(&orderer)),
+            Box::pin(accounts::pass_on_renewals(&orderer)),
             copier.pass_on_renewals()
         );
     }

@@ -30,7 +30,7 @@ pub fn write(acme: Option<&Acme>, page: &mut Exposition) {
         (
             "graticule_acme_can_order",
             "Whether the node reaches a CA and has the certificates of its peers.",
-            acme.map(|acme| &acme.shared.orders_certificates),
+            counts.map(|counts| &counts.can_order),
         ),
         (
             "graticule_acme_store_failing",

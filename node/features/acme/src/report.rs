@@ -93,7 +93,12 @@ pub fn report(acme: &Acme, is_selected: impl Fn(&Tenant) -> bool) -> Domains {
         let addresses: BTreeSet<_> = state.addresses.values().flatten().copied().collect();
         Domains {
             addresses: addresses.into_iter().collect(),
-            caa: accounts.filter(is_configured).filter_map(caa_record).collect(),
+            caa: accounts
+                .filter(is_configured)
+                .filter_map(caa_record)
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .collect(),
             domains,
             zone: None,
         }
@@ -126,15 +131,14 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
             None => "the name does not resolve; point its A or AAAA record at the fleet".to_owned(),
         })
     } else if orderer.is_none() && domain_state != DomainState::Valid {
-        let cause = state.problem.as_deref().unwrap_or("they are starting, unreachable, or reach no CA");
-        Some(format!("no node of its regions can order: {cause}"))
+        Some(state.why_no_orderer(host).message)
     } else {
         progress.error.clone()
     };
     let cause = if domain_state == DomainState::Unresolved {
         Some(ErrorCode::NameUnresolved.into())
     } else if orderer.is_none() && domain_state != DomainState::Valid {
-        Some(ErrorCode::NoOrderer.into())
+        Some(state.why_no_orderer(host).cause)
     } else {
         progress.error.as_ref().and(progress.cause)
     };
@@ -142,7 +146,8 @@ fn managed(state: &State, name: &str, host: &Host, now: u64) -> Domain {
     Domain {
         state: domain_state.label().to_owned(),
         serial: certificate.map(|certificate| certificate.serial.clone()),
-        issuer: certificate.map(|certificate| certificate.directory.clone()),
+        issuer: certificate
+            .map(|certificate| certificate.issuer.as_ref().unwrap_or(&certificate.directory).clone()),
         directory: certificate.map(|certificate| certificate.directory.clone()),
         expires: certificate.map(|certificate| certificate.expires),
         renews: certificate.map(|_| progress.renews),

@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_acme_core::{Account, Accounts, Hosts, Inventory, Leaders, Queue, Record};
+use graticule_node_acme_core::{
+    Account, Accounts, Hosts, Inventory, Leaders, Queue, Record, Registration, Survey, Trouble,
+};
 use graticule_node_policy::policy::Policy;
 use graticule_node_tls::certificates::Certificates;
 
@@ -21,8 +23,13 @@ pub(super) struct State {
     pub(super) addresses: BTreeMap<NodeName, Vec<IpAddr>>,
     /// Only those of this node's region have keys.
     pub(super) accounts: BTreeMap<RegionName, Accounts>,
+    /// By directory.
+    pub(super) registrations: BTreeMap<String, Registration>,
+    pub(super) survey: Survey,
     /// Why this node reaches no CA.
-    pub(super) problem: Option<String>,
+    pub(super) problem: Option<Trouble>,
+    /// Why it does not order, for this or another reason.
+    pub(super) obstacle: Option<Trouble>,
     /// Whether the last write has failed.
     pub(super) is_disk_failing: bool,
     files: Files,
@@ -44,7 +51,10 @@ impl State {
             certificates,
             addresses: BTreeMap::new(),
             accounts: [(region, files.accounts())].into(),
+            registrations: BTreeMap::new(),
+            survey: Survey::default(),
             problem: None,
+            obstacle: None,
             is_disk_failing: false,
             files,
             unsaved: BTreeSet::new(),
@@ -75,6 +85,9 @@ impl State {
 
     /// Checks and merges the record of a peer.
     pub(super) fn merge(&mut self, from: &RegionName, record: Record) {
+        if self.inventory.get(&record.host).is_some_and(|own| self.survey.rejects(own, &record)) {
+            return;
+        }
         match certified(&record) {
             Ok(_) => self.inventory.merge(from, record),
             Err(problem) => tracing::debug!(region = %from, problem, "ignoring a certificate of a peer"),
@@ -112,7 +125,10 @@ impl State {
                 .save_accounts(self.accounts.get(self.inventory.region()).cloned().unwrap_or_default())?;
             self.are_accounts_unsaved = false;
         }
-        let has_key = |host: &&String| self.inventory.get(host).is_some_and(|record| record.key.is_some());
+        let has_key = |host: &&String| {
+            let record = self.inventory.get(host);
+            record.is_some_and(|record| record.key.is_some() || !record.progress.attempts.orders.is_empty())
+        };
         let others = self.unsaved.iter().filter(|host| !has_key(host));
         let batch: Vec<_> =
             self.unsaved.iter().filter(has_key).chain(others).take(BATCH_FILES_MAX).cloned().collect();

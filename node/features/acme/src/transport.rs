@@ -33,11 +33,22 @@ pub(super) struct Transport {
 }
 
 /// What the errors of the library lose.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(super) struct LastResponse {
     /// `None` if there was no response.
     pub(super) status: Option<StatusCode>,
     pub(super) retry_after_s: Option<u64>,
+    pub(super) body: Bytes,
+    pub(super) fault: Option<Fault>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Timeout,
+    /// The certificate of the CA's server is not trusted.
+    Untrusted,
+    /// The URL of the directory has something else.
+    NoDirectory,
 }
 
 #[derive(Deserialize)]
@@ -61,7 +72,7 @@ impl Transport {
     }
 
     pub(super) fn last_response(&self) -> LastResponse {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(super) async fn directory(&self) -> Result<Directory, Error> {
@@ -76,21 +87,29 @@ impl Transport {
         let is_directory =
             method == Method::GET && url.trim_end_matches('/') == self.directory.trim_end_matches('/');
         let exchanging = timeout(REQUEST_TIMEOUT, Box::pin(self.exchange(method, url, body)));
-        let mut result = exchanging.await.unwrap_or_else(|_| Err("no response in time".into()));
-        let last = result.as_mut().map(|response| LastResponse {
-            status: Some(response.status()),
-            retry_after_s: self.take_retry_after(response),
-        });
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last.unwrap_or_default();
-        let response = result.map_err(Error::Other)?;
-        // The library panics if the URL for nonces is invalid.
-        let is_valid = |directory: Directory| IssuerUrl::parse(&directory.new_nonce).is_some();
-        if is_directory && !serde_json::from_slice(response.body()).is_ok_and(is_valid) {
-            return Err(Error::Other(
-                format!("the response with status {} is no ACME directory", response.status()).into(),
-            ));
-        }
-        Ok(response)
+        let failed = |fault| LastResponse { fault, ..LastResponse::default() };
+        let (result, last) = match exchanging.await {
+            Err(_) => (Err("no response in time".into()), failed(Some(Fault::Timeout))),
+            Ok(Err(error)) if matches!(error.downcast_ref(), Some(HttpError::Certificate(_))) => (
+                Err(format!("{error}; name the roots of a private CA in `ca`").into()),
+                failed(Some(Fault::Untrusted)),
+            ),
+            Ok(Err(error)) => (Err(error), failed(None)),
+            Ok(Ok(mut response)) => {
+                // The library panics if the URL for nonces is invalid.
+                let is_valid = |directory: Directory| IssuerUrl::parse(&directory.new_nonce).is_some();
+                let is_wrong = is_directory && !serde_json::from_slice(response.body()).is_ok_and(is_valid);
+                let last = LastResponse {
+                    status: Some(response.status()),
+                    retry_after_s: self.take_retry_after(&mut response),
+                    body: response.body().clone(),
+                    fault: is_wrong.then_some(Fault::NoDirectory),
+                };
+                (if is_wrong { Err("the response is no ACME directory".into()) } else { Ok(response) }, last)
+            }
+        };
+        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last;
+        result.map_err(Error::Other)
     }
 
     async fn exchange(&self, method: Method, url: &str, body: Bytes) -> Result<Response<Bytes>, BodyError> {
@@ -99,12 +118,7 @@ impl Transport {
         let url = url.ok_or("the CA names a URL without `https`")?;
         let mut stream = self.dialer.connect(&url, None).await?;
         if !url.is_cleartext {
-            stream = http_client::secure(stream, Arc::clone(&self.tls), url.server_name()).await.map_err(
-                |error| match error {
-                    HttpError::Certificate(_) => format!("{error}; name the roots of a private CA in `ca`"),
-                    _ => error.to_string(),
-                },
-            )?;
+            stream = http_client::secure(stream, Arc::clone(&self.tls), url.server_name()).await?;
         }
         let mut head = Request::builder()
             .method(method)

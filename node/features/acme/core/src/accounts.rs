@@ -1,9 +1,11 @@
-//! The accounts of one region, one for each CA. Their keys can obtain and revoke certificates, so they stay there.
+//! The accounts of one region, one for each CA. Their keys can obtain and revoke certificates, so they stay there,
+//! unless a CA admits only one account for the fleet.
 
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cause::Trouble;
 use crate::record::Secret;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +19,9 @@ pub struct Account {
     pub created: u64,
     /// PKCS #8 in Base64; `None` in what other regions are told.
     pub key: Option<Secret>,
+    /// The id of the external account that it is bound to. Earlier releases have not noted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binding: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,3 +50,55 @@ impl Accounts {
         wins
     }
 }
+
+/// The attempts of one node to have an account at one CA.
+#[derive(Debug, Default)]
+pub struct Registration {
+    /// The URL of an account that the CA no longer accepts.
+    pub rejected: Option<String>,
+    /// Why the CA has refused the last registration.
+    pub refusal: Option<Trouble>,
+    pub next_attempt: u64,
+    pub renewal: Option<AccountRenewal>,
+    refusals: u32,
+    /// When the CA has rejected accounts within the last hour.
+    rejections: Vec<u64>,
+}
+
+/// An operator's request to replace an account.
+#[derive(Debug)]
+pub enum AccountRenewal {
+    Requested,
+    Failed(String),
+}
+
+impl Registration {
+    pub fn handle_refusal(&mut self, trouble: Trouble, now: u64) {
+        self.refusal = Some(trouble);
+        self.next_attempt = now + (PAUSE_MIN_S << self.refusals.min(10)).min(HOUR_S);
+        self.refusals += 1;
+    }
+
+    /// Notes that the CA has deactivated or lost an account. One that does so to all gets only a few new ones.
+    pub fn handle_rejection(&mut self, url: String, trouble: Trouble, now: u64) {
+        if self.rejected.as_ref() != Some(&url) {
+            self.rejected = Some(url);
+            self.rejections.retain(|time| now.abs_diff(*time) < HOUR_S);
+            self.rejections.push(now);
+            if self.rejections.len() > REPLACEMENTS_PER_HOUR_MAX {
+                self.refusal = Some(trouble);
+                self.next_attempt = now + HOUR_S;
+            }
+        }
+    }
+
+    pub fn handle_account(&mut self) {
+        self.refusal = None;
+        self.refusals = 0;
+        self.next_attempt = 0;
+    }
+}
+
+const PAUSE_MIN_S: u64 = 30;
+const HOUR_S: u64 = 3_600;
+const REPLACEMENTS_PER_HOUR_MAX: usize = 3;

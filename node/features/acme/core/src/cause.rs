@@ -9,6 +9,13 @@ pub struct Cause {
     pub status: Option<u16>,
 }
 
+/// An error for people, with its cause for programs.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Trouble {
+    pub message: String,
+    pub cause: Cause,
+}
+
 /// Who must act. Of the failures at several CAs, that of the greatest one is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Actor {
@@ -24,6 +31,8 @@ pub enum ErrorCode {
     CaRateLimited,
     CaSlow,
     CaUntrusted,
+    WrongDirectory,
+    CaNotAgreed,
     AccountRefused,
     OrderRefused,
     FleetUnreachable,
@@ -58,6 +67,8 @@ impl ErrorCode {
             Self::CaSlow => ("ca-slow", Actor::Ca),
             Self::CaError => ("ca-error", Actor::Ca),
             Self::CaUntrusted => ("ca-untrusted", Actor::Fleet),
+            Self::WrongDirectory => ("wrong-directory", Actor::Fleet),
+            Self::CaNotAgreed => ("ca-not-agreed", Actor::Fleet),
             Self::AccountRefused => ("account-refused", Actor::Fleet),
             Self::OrderRefused => ("order-refused", Actor::Fleet),
             Self::FleetUnreachable => ("fleet-unreachable", Actor::Fleet),

@@ -142,7 +142,10 @@ impl Inventory {
         };
         self.in_bucket(bucket).filter(is_missing).map(|entry| {
             let mut record = entry.record.clone();
-            record.key.take_if(|_| !self.hosts.is_received_in(&record.host, to));
+            if !self.hosts.is_received_in(&record.host, to) {
+                record.key = None;
+                record.confine_orders(None);
+            }
             record
         })
     }
@@ -176,6 +179,9 @@ impl Inventory {
             }
         }
         record.key.take_if(|_| self.hosts.forbids_key(&record.host, &self.region));
+        record.confine_orders(
+            self.hosts.wanted.get(&record.host).filter(|host| host.regions.contains(&self.region)),
+        );
         if record.key.is_some()
             && let Some((certificate, host)) =
                 record.certificate.as_mut().zip(self.hosts.wanted.get(&record.host))

@@ -3,6 +3,8 @@
 //! Times are seconds since 1970, because they are stored, and shared between nodes.
 
 mod accounts;
+mod agreement;
+mod attempts;
 mod cause;
 mod hosts;
 mod inventory;
@@ -10,17 +12,24 @@ mod leaders;
 mod messages;
 mod queue;
 mod record;
+mod revocations;
+mod survey;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
-pub use accounts::{Account, Accounts};
-pub use cause::{Actor, Cause, ErrorCode};
+pub use accounts::{Account, AccountRenewal, Accounts, Registration};
+pub use agreement::Agreement;
+pub use attempts::{Failure, Setback};
+pub use cause::{Actor, Cause, ErrorCode, Trouble};
 pub use hosts::{Host, Hosts, why_unmanaged};
 pub use inventory::{BUCKETS, Inventory};
 pub use leaders::{Leaders, regional_leaders};
 pub use messages::{Answer, Call};
-pub use queue::{Job, Queue, Surroundings};
-pub use record::{Certificate, ChallengeKind, Failure, Progress, Record, Regions, Request, Secret};
+pub use queue::{Job, Lookup, Queue, Surroundings};
+pub use record::{Certificate, ChallengeKind, KeptOrder, Progress, Record, Regions, Request, Secret};
+pub use survey::{FileNames, Offer, Peer, Survey};
+pub use throttle::Throttle;
 
 /// Returns a hash that is the same on every node and in every release.
 pub fn stable_hash(bytes: impl AsRef<[u8]>) -> u64 {

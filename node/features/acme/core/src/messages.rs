@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::Account;
 use crate::record::{Record, Request};
+use crate::survey::{FileNames, Offer};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -32,6 +33,18 @@ pub enum Call {
         host: String,
         request: Request,
     },
+    /// Asks for the names in the node's certificate files.
+    ListFiles,
+    /// Asks for the account that has used up an external account binding, for which `proof` shows the key.
+    BorrowAccount {
+        directory: String,
+        proof: String,
+    },
+    /// Has the node register a new account, unless its own is newer than `generation`. It is repeated until it is done.
+    RenewAccount {
+        directory: String,
+        generation: Option<u64>,
+    },
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -45,7 +58,15 @@ pub enum Answer {
     Description {
         addresses: Vec<IpAddr>,
         accounts: Vec<Account>,
+        /// Earlier releases make none.
+        #[serde(default)]
+        offer: Option<Box<Offer>>,
     },
+    Files(FileNames),
+    Account(Account),
+    /// The node is working on the call.
+    Pending,
+    Failed(String),
     Digests(Vec<u64>),
     Records {
         records: Vec<Record>,

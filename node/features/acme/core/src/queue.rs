@@ -4,14 +4,18 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use graticule_gossip_core::NodeName;
+use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::shares::{Lane, ShareLimits, Shares};
 use graticule_node_policy::policy::TenantId;
 
+use crate::agreement::Agreement;
+use crate::attempts::Failure;
+use crate::cause::{Actor, ErrorCode};
 use crate::hosts::Host;
 use crate::inventory::Inventory;
 use crate::leaders::Leaders;
-use crate::record::{Failure, Record};
+use crate::record::{KeptOrder, Record};
+use crate::stable_hash;
 
 /// The next step for one host, which has one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,12 +35,31 @@ pub struct Surroundings<'a> {
     pub connected: &'a BTreeSet<NodeName>,
     /// The addresses that are known to lead to the fleet.
     pub addresses: &'a BTreeSet<IpAddr>,
-    /// The directories of the configured CAs.
-    pub directories: &'a [String],
+    pub agreement: &'a Agreement,
+    /// The URLs of accounts, with the regions whose leaders can continue their orders and revoke their certificates.
+    pub accounts: &'a [(String, RegionName)],
+    /// The digest of the settings that orders depend on.
+    pub settings: u64,
+    /// When a fault of the fleet may last have been mended.
+    pub fleet_changed: u64,
     /// Whether all live nodes have the same documents.
     pub documents_agree: bool,
-    pub has_file: &'a dyn Fn(&str) -> bool,
+    /// Whether all nodes that receive a host have a certificate file for it.
+    pub has_file: &'a dyn Fn(&str, &Host) -> bool,
     pub now: u64,
+}
+
+/// What DNS says about a host.
+#[derive(Debug, Default)]
+pub struct Lookup {
+    /// Empty if the name does not resolve.
+    pub addresses: Vec<IpAddr>,
+    /// Whether its challenge name leads into the fleet's zone, so that it needs no addresses.
+    pub is_delegated: bool,
+    /// The digest of its CAA records, if they were looked up.
+    pub caa: Option<u64>,
+    /// The error if its records name another tenant.
+    pub other_tenant: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +70,8 @@ pub struct Queue {
     /// The number of each tenant's last order.
     turns: BTreeMap<TenantId, u64>,
     orders: u64,
+    /// The fleet's addresses at the last poll.
+    addresses: BTreeSet<IpAddr>,
     /// The addresses of names that have passed a challenge, such as those of a load balancer.
     proven: BTreeSet<IpAddr>,
     /// When the allowance for doubtful orders is full again.
@@ -72,16 +97,30 @@ struct Running {
 #[derive(Debug, Default)]
 struct Waiting {
     since: u64,
-    addresses: Vec<IpAddr>,
-    /// Whether its challenge name leads into the fleet's zone, so that it needs no addresses.
-    is_delegated: bool,
+    tenant: Option<TenantId>,
+    lookup: Lookup,
     next_lookup: u64,
+    /// Whether its records have changed since the last order, in a way that may or may not help.
+    has_moved: bool,
+    /// Since when no leader has had the account of its finalized order.
+    stranded_since: Option<u64>,
+}
+
+/// Why the back-off of a host ends early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Correction {
+    /// The cause is probably gone, so that the back-off starts anew.
+    Likely,
+    /// It is worth one more attempt.
+    Possible,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
     Renewal,
     LeadsToFleet,
+    /// The CA has accepted an order, so that no rate limit applies.
+    Kept,
     /// The name leads elsewhere, or has failed before.
     Doubtful,
 }
@@ -108,17 +147,29 @@ impl Queue {
             self.doubtful_taken.clear();
         }
         self.doubtful_taken.retain(|tenant, _| hosts.policy.tenant_by_id(tenant).is_some());
+        self.addresses.clone_from(around.addresses);
         let blank = Record::default();
         let mut candidates = Vec::new();
         for (name, host) in &hosts.wanted {
             let record = inventory.get(name).unwrap_or(&blank);
             // An operator can order ahead, so that a file can be removed without a gap.
-            let is_covered = (around.has_file)(name) && !record.has_request();
-            if around.leaders.orderer(host) != Some(around.node) || is_covered {
+            let is_covered = (around.has_file)(name, host) && !record.has_request();
+            let orders = !is_covered && around.orderer(host, record) == Some(around.node);
+            if !orders {
                 self.waiting.remove(name);
-            } else if !self.running.contains_key(name)
-                && let Some((job, priority)) = self.next_job(name, host, record, around)
+            }
+            let next = if self.running.contains_key(name) {
+                None
+            } else if record.is_revocation_due(around.now)
+                && around.revoker(host, record) == Some(around.node)
             {
+                Some((Job::Revoke, Priority::Renewal))
+            } else if orders && record.progress.revoking.is_none() {
+                self.next_job(name, host, record, around)
+            } else {
+                None
+            };
+            if let Some((job, priority)) = next {
                 let since = Reverse(self.waiting.get(name).map_or(0, |waiting| waiting.since));
                 let turn = self.turns.get(&host.tenant).copied().unwrap_or(0);
                 candidates.push(Candidate {
@@ -134,15 +185,7 @@ impl Queue {
         }
         let started = self.start(candidates, around.now);
         for (name, _) in started.iter().filter(|(_, job)| *job == Job::Order) {
-            inventory.update(name, |record| {
-                let progress = &mut record.progress;
-                if self.leads_to_fleet(name, around) && !progress.led_to_fleet {
-                    progress.failures = 0;
-                }
-                progress.led_to_fleet = self.leads_to_fleet(name, around);
-                progress.ordering = Some(around.node.clone());
-                progress.next_attempt = around.now + CLAIM_S;
-            });
+            self.claim(inventory, name, around);
         }
         started
     }
@@ -152,30 +195,48 @@ impl Queue {
         self.end(name);
     }
 
-    /// Notes whether DNS-01 is possible. Call this before [`handle_lookup`](Self::handle_lookup).
-    pub fn handle_delegation(&mut self, name: &str, is_delegated: bool) {
-        if let Some(waiting) = self.waiting.get_mut(name) {
-            waiting.is_delegated = is_delegated;
+    /// Ends a lookup, or an order that has found the records of another tenant.
+    pub fn handle_lookup(&mut self, inventory: &mut Inventory, name: &str, mut lookup: Lookup, now: u64) {
+        if self.running.get(name).is_some_and(|running| running.job == Job::Order) {
+            self.handle_order(name, Err(Failure::Held), now);
         }
-    }
-
-    /// `addresses` is empty if the name does not resolve.
-    pub fn handle_lookup(&mut self, inventory: &mut Inventory, name: &str, addresses: Vec<IpAddr>, now: u64) {
         self.end(name);
         let Some(waiting) = self.waiting.get_mut(name) else { return };
+        let interval_s =
+            (now.saturating_sub(waiting.since) / 10).clamp(LOOKUP_INTERVAL_MIN_S, LOOKUP_INTERVAL_MAX_S);
         inventory.update(name, |record| {
-            record.progress.is_unresolved = addresses.is_empty() && !waiting.is_delegated;
+            let was_blocked = record.names_other_tenant();
+            let progress = &mut record.progress;
+            progress.is_unresolved =
+                lookup.addresses.is_empty() && !lookup.is_delegated && lookup.other_tenant.is_none();
+            if was_blocked != lookup.other_tenant.is_some() {
+                progress.error = lookup.other_tenant.take();
+                progress.cause = (!was_blocked).then(|| ErrorCode::NamesOtherTenant.into());
+                progress.ordering = None;
+                // This tells an operator who waits for a renewal that none is about to begin.
+                progress.next_attempt = if was_blocked { 0 } else { now + LOOKUP_INTERVAL_MAX_S };
+                record.end_backoff();
+            }
         });
-        waiting.addresses = addresses;
-        waiting.next_lookup = now
-            + (now.saturating_sub(waiting.since) / 10).clamp(LOOKUP_INTERVAL_MIN_S, LOOKUP_INTERVAL_MAX_S);
+        let before = &waiting.lookup;
+        let is_elsewhere = !before.addresses.iter().any(|address| lookup.addresses.contains(address));
+        waiting.has_moved |= is_elsewhere && !before.addresses.is_empty() && !lookup.addresses.is_empty();
+        lookup.caa = lookup.caa.or(before.caa);
+        waiting.lookup = lookup;
+        waiting.next_lookup = now + interval_s;
+    }
+
+    /// Returns whether an address is known to lead to the fleet.
+    pub fn is_own(&self, address: &IpAddr) -> bool {
+        self.addresses.contains(address) || self.proven.contains(address)
     }
 
     pub fn handle_order(&mut self, name: &str, result: Result<(), Failure>, now: u64) {
         let Some(lane) = self.end(name) else { return };
         match result {
             Ok(()) => {
-                let addresses = self.waiting.remove(name).into_iter().flat_map(|waiting| waiting.addresses);
+                let addresses =
+                    self.waiting.remove(name).into_iter().flat_map(|waiting| waiting.lookup.addresses);
                 self.proven.extend(addresses.take(PROVEN_MAX - self.proven.len()));
             }
             Err(Failure::RateLimited { retry_after_s }) => {
@@ -187,7 +248,8 @@ impl Queue {
                 }
             }
             Err(Failure::Unavailable) => self.paused_until = self.paused_until.max(now + UNAVAILABLE_PAUSE_S),
-            Err(Failure::Challenge | Failure::Other) => return,
+            Err(Failure::Held | Failure::NoAccount) => {}
+            Err(Failure::Challenge | Failure::Other | Failure::Pending { .. }) => return,
         }
         // Only orders that were wasted count.
         if lane.is_failing {
@@ -212,46 +274,117 @@ impl Queue {
     ) -> Option<(Job, Priority)> {
         let now = around.now;
         let progress = &record.progress;
-        if progress.revoking.is_some() {
-            let obtained = record.certificate.as_ref().map_or(0, |certificate| certificate.obtained);
-            return (now.abs_diff(obtained) >= SPREAD_S).then_some((Job::Revoke, Priority::Renewal));
-        }
         let Some(patience) = patience_s(host, record, around) else {
             self.waiting.remove(name);
             return (now >= progress.next_check).then_some((Job::Check, Priority::Renewal));
         };
-        let leads_to_fleet = self.leads_to_fleet(name, around);
-        let waiting = self
-            .waiting
-            .entry(name.to_owned())
-            .or_insert_with(|| Waiting { since: now, ..Waiting::default() });
-        let is_corrected = leads_to_fleet && !progress.led_to_fleet && progress.failures > 0;
+        if self.waiting.get(name).is_none_or(|waiting| waiting.tenant.as_ref() != Some(&host.tenant)) {
+            let waiting = Waiting { since: now, tenant: Some(host.tenant.clone()), ..Waiting::default() };
+            self.waiting.insert(name.to_owned(), waiting);
+        }
+        let leads_to_fleet = self.leads_to_fleet(name);
+        let correction = self.correction(name, host, record, around);
+        let waiting = self.waiting.get_mut(name)?;
+        let orders = &progress.attempts.orders;
+        let is_continued = |order: &&KeptOrder| around.holder(host, &order.account).is_some();
+        // A region that restarts comes back for the certificate that it has been issued.
+        let is_stranded = orders.iter().any(|order| order.is_finalized && !is_continued(&order));
+        waiting.stranded_since = is_stranded.then(|| waiting.stranded_since.unwrap_or(now));
+        let return_s = record.valid(now).map_or(CLAIM_S, |valid| CLAIM_S.min((valid.expires - now) / 8));
         let is_abandoned = progress.ordering.as_ref().is_some_and(|node| !around.connected.contains(node));
-        let is_due =
-            now >= waiting.since + patience && (now >= progress.next_attempt || is_abandoned || is_corrected);
+        let is_due = now >= waiting.since + patience
+            && (now >= progress.next_attempt || is_abandoned || correction.is_some())
+            && waiting.stranded_since.is_none_or(|since| now >= since + return_s)
+            && !record.names_other_tenant();
         let is_valid = record.valid(now).is_some();
-        // A renewal does not depend on this node's resolver.
-        if is_due && (is_valid || progress.request.is_some()) && (progress.failures < 2 || leads_to_fleet) {
+        if is_due
+            && let Some(order) = orders.iter().filter(is_continued).max_by_key(|order| order.is_finalized)
+        {
+            Some((Job::Order, if order.is_finalized { Priority::Renewal } else { Priority::Kept }))
+        } else if is_due
+            && (is_valid || progress.request.is_some())
+            && (progress.failures < 2 || leads_to_fleet)
+        {
+            // A renewal does not depend on this node's resolver.
             Some((Job::Order, Priority::Renewal))
         } else if now >= waiting.next_lookup {
             Some((
                 Job::Resolve,
                 if waiting.next_lookup == 0 { Priority::LeadsToFleet } else { Priority::Doubtful },
             ))
-        } else if !is_due || waiting.addresses.is_empty() && !waiting.is_delegated && !is_valid {
+        } else if !is_due || waiting.lookup.addresses.is_empty() && !waiting.lookup.is_delegated && !is_valid
+        {
             None
-        } else if is_corrected || leads_to_fleet && progress.failures < 2 {
+        } else if leads_to_fleet && (correction == Some(Correction::Likely) || progress.failures < 2) {
             Some((Job::Order, Priority::LeadsToFleet))
         } else {
             Some((Job::Order, Priority::Doubtful))
         }
     }
 
-    fn leads_to_fleet(&self, name: &str, around: &Surroundings<'_>) -> bool {
-        let is_own = |address| around.addresses.contains(address) || self.proven.contains(address);
-        self.waiting
-            .get(name)
-            .is_some_and(|waiting| waiting.is_delegated || waiting.addresses.iter().any(is_own))
+    /// Returns whether anything that the last attempt has depended on is different now.
+    fn correction(
+        &self,
+        name: &str,
+        host: &Host,
+        record: &Record,
+        around: &Surroundings<'_>,
+    ) -> Option<Correction> {
+        let progress = &record.progress;
+        let attempts = &progress.attempts;
+        if progress.ordering.is_some() || progress.failures == 0 && progress.error.is_none() {
+            return None;
+        }
+        let waiting = self.waiting.get(name)?;
+        let has_new_records = !progress.led_to_fleet
+            || attempts.records.is_some_and(|records| records != self.records_digest(&waiting.lookup));
+        let has_new_settings = attempts.settings.is_some_and(|settings| settings != around.settings_of(host));
+        let may_be_mended = (attempts.started..around.now).contains(&around.fleet_changed)
+            && attempts.holds.values().any(|hold| hold.cause.code.actor() == Actor::Fleet);
+        if has_new_settings || has_new_records && self.leads_to_fleet(name) {
+            Some(Correction::Likely)
+        } else {
+            // The addresses of some providers change all the time.
+            (may_be_mended || waiting.has_moved && progress.failures < MOVES_MAX)
+                .then_some(Correction::Possible)
+        }
+    }
+
+    /// Tells other nodes that this one orders, and notes what the attempt depends on.
+    fn claim(&mut self, inventory: &mut Inventory, name: &str, around: &Surroundings<'_>) {
+        let Some(host) = inventory.hosts().wanted.get(name).cloned() else { return };
+        inventory.update(name, |record| {
+            let correction = self.correction(name, &host, record, around);
+            if correction.is_some() {
+                record.end_backoff();
+            }
+            let progress = &mut record.progress;
+            if correction == Some(Correction::Likely) {
+                progress.failures = 0;
+            }
+            progress.led_to_fleet = self.leads_to_fleet(name);
+            progress.ordering = Some(around.node.clone());
+            progress.next_attempt = around.now + CLAIM_S;
+            progress.attempts.started = around.now;
+            progress.attempts.settings = Some(around.settings_of(&host));
+            progress.attempts.records =
+                self.waiting.get(name).map(|waiting| self.records_digest(&waiting.lookup));
+        });
+        if let Some(waiting) = self.waiting.get_mut(name) {
+            waiting.has_moved = false;
+        }
+    }
+
+    fn leads_to_fleet(&self, name: &str) -> bool {
+        self.waiting.get(name).is_some_and(|Waiting { lookup, .. }| {
+            lookup.is_delegated || lookup.addresses.iter().any(|address| self.is_own(address))
+        })
+    }
+
+    /// It ignores which of the fleet's addresses a name has, because name servers vary them.
+    fn records_digest(&self, lookup: &Lookup) -> u64 {
+        let has = |is_own| lookup.addresses.iter().any(|address| self.is_own(address) == is_own);
+        stable_hash([lookup.is_delegated, has(true), has(false)].map(u8::from)) ^ lookup.caa.unwrap_or(0)
     }
 
     /// Starts as many candidates as the limits allow. Within a priority, tenants take turns.
@@ -307,7 +440,7 @@ impl Queue {
         let is_paused =
             now < self.paused_until || self.rate_limited.get(tenant).is_some_and(|until| now < *until);
         match priority {
-            Priority::Renewal => true,
+            Priority::Renewal | Priority::Kept => true,
             Priority::LeadsToFleet => !is_paused,
             Priority::Doubtful => {
                 // As with permits, a tenant leaves as much of the allowance as it has taken.
@@ -321,14 +454,44 @@ impl Queue {
     }
 }
 
+impl Surroundings<'_> {
+    /// An order stays with the region that has begun it.
+    fn orderer(&self, host: &Host, record: &Record) -> Option<&NodeName> {
+        let orders = &record.progress.attempts.orders;
+        orders
+            .iter()
+            .find_map(|order| self.holder(host, &order.account))
+            .or_else(|| self.leaders.orderer(host))
+    }
+
+    /// Some CAs let only the account that has ordered a certificate revoke it.
+    fn revoker(&self, host: &Host, record: &Record) -> Option<&NodeName> {
+        self.holder(host, &record.unrevoked().next()?.account).or_else(|| self.leaders.orderer(host))
+    }
+
+    /// Returns the leader of a receiving region that has an account, if possible the host's usual orderer.
+    fn holder(&self, host: &Host, account: &str) -> Option<&NodeName> {
+        let regions =
+            self.accounts.iter().filter(|(url, region)| url == account && host.regions.contains(region));
+        let usual = self.leaders.orderer(host);
+        regions.filter_map(|(_, region)| self.leaders.of(region)).max_by_key(|leader| Some(*leader) == usual)
+    }
+
+    fn settings_of(&self, host: &Host) -> u64 {
+        self.settings ^ stable_hash(host.tenant.as_str())
+    }
+}
+
 /// Returns for how long a host must have needed another certificate before it is ordered; `None` if it needs none.
 fn patience_s(host: &Host, record: &Record, around: &Surroundings<'_>) -> Option<u64> {
     let Some(certificate) = record.valid(around.now) else { return Some(0) };
     let is_due = around.now >= record.progress.renews || record.progress.request.is_some();
-    if is_due
-        || !around.directories.contains(&certificate.directory)
-        || certificate.regions.is_disjoint(&host.regions)
-    {
+    let is_dropped = around.agreement.has_dropped(&certificate.directory);
+    // The nodes that list its CA may only be absent.
+    let is_disputed = !is_dropped && !around.agreement.uses(&certificate.directory);
+    if is_disputed && record.progress.request.is_none() && !certificate.is_about_to_expire(around.now) {
+        None
+    } else if is_due || is_dropped || certificate.regions.is_disjoint(&host.regions) {
         Some(0)
     } else if record.key.is_none() {
         Some(KEY_WAIT_S)
@@ -359,6 +522,8 @@ const DOUBTFUL_BURST: u64 = 100;
 const DOUBTFUL_INTERVAL_S: u64 = 108;
 const PAUSE_MAX_S: u64 = 60;
 const UNAVAILABLE_PAUSE_S: u64 = 5;
+/// The failures up to which other addresses outside of the fleet count as a correction.
+const MOVES_MAX: u32 = 5;
 const PROVEN_MAX: usize = 1_024;
 /// How long a new orderer waits for an order that the previous one has begun.
 const CLAIM_S: u64 = 120;

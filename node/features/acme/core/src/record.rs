@@ -1,18 +1,18 @@
 //! What nodes store and share about one host: its certificate, and the attempts to get the next one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use serde::{Deserialize, Serialize};
 
-use crate::cause::Cause;
+use crate::cause::{Cause, Trouble};
 use crate::stable_hash;
 
 pub type Regions = BTreeSet<RegionName>;
 
 /// A private key as text, which `Debug` does not show.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Secret(pub String);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +47,9 @@ pub struct Certificate {
     /// Whether no tenant has claimed the host at some time since its owner did.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_orphaned: bool,
+    /// The name of the CA in the certificate. Earlier releases drop it, so it is not in the digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
 }
 
 /// What has happened since the certificate was obtained. Of two copies, the greater one wins.
@@ -73,6 +76,66 @@ pub struct Progress {
     /// What `error` means. Earlier releases drop it, so it is not in the digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<Cause>,
+    /// Not in the digest either. Every change raises `revision`, which is.
+    #[serde(skip_serializing_if = "Attempts::is_empty")]
+    pub attempts: Attempts,
+}
+
+/// What the attempts so far have left for the next one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Attempts {
+    /// When the last one has begun.
+    pub started: u64,
+    /// The digest of its orderer's settings, and of the host's tenant.
+    pub settings: Option<u64>,
+    /// The digest of what the host's DNS records have meant.
+    pub records: Option<u64>,
+    /// By directory.
+    pub holds: BTreeMap<String, Hold>,
+    /// At most one for each CA, and only in receiving regions.
+    pub orders: Vec<KeptOrder>,
+    pub revocations: Revocations,
+}
+
+/// The time in which one CA is not asked for this host.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Hold {
+    pub until: u64,
+    /// Whether the CA needs the pause, so that no correction ends it.
+    pub is_binding: bool,
+    pub cause: Cause,
+    /// Empty if nothing is wrong.
+    pub message: String,
+}
+
+/// An order that the CA has accepted, until its certificate is stored or it has failed for good.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KeptOrder {
+    pub directory: String,
+    /// The URL of the only account that can continue it.
+    pub account: String,
+    pub url: String,
+    pub created: u64,
+    /// Whether the CA may have received the request, and so may issue the certificate.
+    pub is_finalized: bool,
+    /// In PEM.
+    pub key: Secret,
+    /// The certificate signing request, in Base64.
+    pub request: String,
+    /// As in [`Certificate`]. The inventory maintains both.
+    pub regions: Regions,
+    pub owner: Option<String>,
+}
+
+/// The revocations that have failed, and are repeated. They outlast renewals.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Revocations {
+    pub failed: Vec<Certificate>,
+    pub trouble: Option<Trouble>,
+    pub failures: u32,
+    pub next_attempt: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -90,19 +153,6 @@ pub enum ChallengeKind {
 pub enum Request {
     Renew,
     RenewAndRevoke,
-}
-
-/// Why an order has failed. Of the failures at several CAs, the greatest one counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Failure {
-    /// No order was created, and the name is not to blame.
-    Unavailable,
-    Other,
-    RateLimited {
-        retry_after_s: u64,
-    },
-    /// The CA did not get the answer to its challenge.
-    Challenge,
 }
 
 impl Record {
@@ -132,39 +182,19 @@ impl Record {
             previous.as_ref().map_or(0, |previous| previous.counter.saturating_add(1)).max(now);
         let lifetime = certificate.lifetime_s();
         let revoking = previous.filter(|_| self.progress.request == Some(Request::RenewAndRevoke));
+        let revocations = std::mem::take(&mut self.progress.attempts.revocations);
         self.progress = Progress {
             renews: now + if lifetime < 10 * DAY_S { lifetime / 2 } else { lifetime / 3 * 2 },
             challenge: self.progress.challenge,
             led_to_fleet: true,
             revoking: revoking.map(Box::new),
+            error: revocations.trouble.as_ref().map(|trouble| trouble.message.clone()),
+            cause: revocations.trouble.as_ref().map(|trouble| trouble.cause),
+            attempts: Attempts { revocations, ..Attempts::default() },
             ..Progress::default()
         };
         self.certificate = Some(certificate);
         self.key = Some(key);
-    }
-
-    pub fn handle_failure(&mut self, failure: Failure, error: String, now: u64) {
-        // A certificate gets further attempts before it expires, however short its life is.
-        let pause_max =
-            self.valid(now).map_or(DAY_S, |certificate| ((certificate.expires - now) / 4).clamp(2, DAY_S));
-        let progress = &mut self.progress;
-        let pause = match failure {
-            Failure::Unavailable => UNAVAILABLE_PAUSE_S.min(pause_max),
-            Failure::RateLimited { retry_after_s } => retry_after_s,
-            Failure::Challenge | Failure::Other => {
-                progress.failures = progress.failures.saturating_add(1);
-                progress.challenge = progress.challenge.other();
-                // Often only one of the two ports is open.
-                if progress.failures == 1 {
-                    0
-                } else {
-                    (BACKOFF_MIN_S << (progress.failures - 2).min(10)).min(pause_max)
-                }
-            }
-        };
-        progress.next_attempt = now.saturating_add(pause);
-        progress.ordering = None;
-        progress.error = Some(error);
     }
 
     /// Moves the renewal to a random point of the CA's window. A wrong window can cause neither a stream of orders nor
@@ -188,6 +218,7 @@ impl Record {
         if order.is_eq() {
             if let Some((own, others)) = self.certificate.as_mut().zip(other.certificate) {
                 own.regions.extend(others.regions);
+                own.issuer = own.issuer.take().or(others.issuer);
             }
             self.key = self.key.take().or(other.key);
             self.progress = other.progress.max(std::mem::take(&mut self.progress));
@@ -196,21 +227,34 @@ impl Record {
         }
     }
 
-    /// Returns a hash of everything but the key and the owner.
+    /// Returns a hash of what all nodes and releases have in common.
     pub(crate) fn digest(&self) -> u64 {
         let common = |certificate: &Certificate| Certificate {
             owner: None,
             is_orphaned: false,
+            issuer: None,
             ..certificate.clone()
         };
         let certificate = self.certificate.as_ref().map(common);
         let revoking = self.progress.revoking.as_deref().map(common).map(Box::new);
-        let progress = Progress { revoking, cause: None, ..self.progress.clone() };
+        let progress =
+            Progress { revoking, cause: None, attempts: Attempts::default(), ..self.progress.clone() };
         stable_hash(serde_json::to_vec(&(&self.host, certificate, progress)).unwrap_or_default())
     }
 }
 
+impl Attempts {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 impl Certificate {
+    /// Returns whether less than a tenth of its life is left, so that one of any CA is better than none.
+    pub(crate) fn is_about_to_expire(&self, now: u64) -> bool {
+        now >= self.expires - self.lifetime_s() / 10
+    }
+
     fn rank(&self) -> (u64, &str) {
         (self.counter, &self.chain)
     }
@@ -236,5 +280,3 @@ impl fmt::Debug for Secret {
 }
 
 const DAY_S: u64 = 86_400;
-const BACKOFF_MIN_S: u64 = 120;
-const UNAVAILABLE_PAUSE_S: u64 = 30;

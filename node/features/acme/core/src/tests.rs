@@ -10,7 +10,10 @@ use graticule_node_policy::document::{Lives, Publishing};
 
 use super::*;
 
+mod attempts;
+
 const HOST: &str = "shop.example";
+const ACCOUNT: &str = "https://ca.example/accounts/1";
 const ANY: &str = "allow = ['any']";
 const EU: &str = "allow = ['set:EU']\nreceive = 'allowed'";
 const FLEET: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
@@ -66,9 +69,12 @@ fn orders(
         leaders: &regional_leaders([&own].into_iter()),
         connected: &BTreeSet::new(),
         addresses: &[FLEET].into(),
-        directories: &[String::new()],
+        agreement: &Agreement::of(&[&[String::new()]], 0, |_| 0),
+        accounts: &[(ACCOUNT.to_owned(), inventory.region().clone())],
+        settings: 0,
+        fleet_changed: 0,
         documents_agree: true,
-        has_file: &|_| false,
+        has_file: &|_, _| false,
         now,
     };
     let mut ordered = Vec::new();
@@ -78,7 +84,9 @@ fn orders(
         for (name, job) in jobs {
             match job {
                 Job::Resolve => {
-                    queue.handle_lookup(inventory, &name, resolve(&name).into_iter().collect(), now);
+                    let lookup =
+                        Lookup { addresses: resolve(&name).into_iter().collect(), ..Lookup::default() };
+                    queue.handle_lookup(inventory, &name, lookup, now);
                 }
                 Job::Order => ordered.push(name),
                 Job::Check | Job::Revoke => queue.handle_end(&name),
@@ -92,7 +100,16 @@ fn orders(
 
 fn fail(queue: &mut Queue, inventory: &mut Inventory, name: &str, failure: Failure, now: u64) {
     queue.handle_order(name, Err(failure), now);
-    inventory.update(name, |record| record.handle_failure(failure, String::new(), now));
+    inventory.update(name, |record| record.handle_setbacks(&[setback("", failure)], now));
+}
+
+fn setback(directory: &str, failure: Failure) -> Setback {
+    Setback {
+        directory: directory.to_owned(),
+        failure,
+        cause: ErrorCode::CaError.into(),
+        message: "no".to_owned(),
+    }
 }
 
 #[test]

@@ -29,6 +29,8 @@ pub struct IssuedChain {
     pub not_after: u64,
     pub serial: Vec<u8>,
     pub authority_key_id: Option<Vec<u8>>,
+    /// The organization and the common name of the CA, as one short line.
+    pub issuer: String,
 }
 
 /// Returns a new key in PEM, and a certificate signing request for `host` in DER.
@@ -71,7 +73,17 @@ impl IssuedChain {
         let validity = leaf.validity();
         let [not_before, not_after] =
             [validity.not_before, validity.not_after].map(|time| time.timestamp().try_into().unwrap_or(0));
-        Ok(Self { chain, not_before, not_after, serial: leaf.raw_serial().to_vec(), authority_key_id })
+        let names = leaf.issuer().iter_organization().chain(leaf.issuer().iter_common_name());
+        let issuer = names.filter_map(|name| name.as_str().ok()).collect::<Vec<_>>().join(" ");
+        let issuer = issuer.chars().filter(|c| !c.is_control()).take(ISSUER_CHARS_MAX).collect();
+        Ok(Self {
+            chain,
+            not_before,
+            not_after,
+            serial: leaf.raw_serial().to_vec(),
+            authority_key_id,
+            issuer,
+        })
     }
 
     /// Joins the chain with its key in PEM. The error is like that of [`parse`](Self::parse).
@@ -120,6 +132,7 @@ impl IssuedCertificates {
     }
 }
 
+const ISSUER_CHARS_MAX: usize = 128;
 const SHARDS: usize = 256;
 const CHAIN_BYTES_MAX: usize = 24 * 1024;
 
