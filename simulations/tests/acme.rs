@@ -162,6 +162,23 @@ fn certificate_arrives_if_the_ordering_node_dies_at_any_step() {
 }
 
 #[test]
+fn order_outlasts_a_ca_that_takes_minutes_and_the_loss_of_its_node() {
+    with_fleet(EU_ONLY, async |fleet, ca| {
+        ca.set_fault(Some(CaFault::Slow));
+        let request = timeout(2 * ORDER_TIME_MAX, ca.next_request(AcmeStep::Finalize)).await.unwrap();
+        sleep(10 * SECOND).await;
+        fleet.machines().find(|machine| machine.host().addresses() == [request.by]).unwrap().crash();
+        sleep(330 * SECOND).await;
+        let answer = fleet.admin("us-east-1", "/v1/domains").await.unwrap();
+        assert!(answer.text().contains("ca-slow"), "{}", answer.text());
+        ca.set_fault(None);
+        fleet.wait_for_certificate(HOST, 60 * SECOND).await.unwrap();
+        assert_eq!((ca.orders(HOST), responses(ca, AcmeStep::Finalize, 200)), (1, 1));
+        assert!(!key_holders(fleet).contains(&"us-east-1"));
+    });
+}
+
+#[test]
 fn each_challenge_passes_at_a_node_outside_the_receiving_regions() {
     for (blocked, orders) in [(ChallengeKind::Http, 1), (ChallengeKind::TlsAlpn, 2)] {
         with_fleet(EU_ONLY, async move |fleet, ca| {

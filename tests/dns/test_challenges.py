@@ -1,6 +1,7 @@
 """Pebble validates DNS-01 challenges through Unbound, the customer's CNAME and the fleet's name servers."""
 
 from clients import curl, serial
+from faulty_case import until_cause
 from fleet import ANYWHERE, RESTRICTED, backend
 from harness import Case, eventually, run
 from pebble import Pebble, acme_settings, domain
@@ -57,6 +58,20 @@ class Challenges(Case):
     def test_wildcard_cname_that_covers_the_challenge_name_does_not_block_a_host(self):
         self.root.add(f"*.covered.test. CNAME covered.{ZONE}.")
         self.obtain("covered", ["www.covered.test"])
+
+    def test_nothing_is_ordered_while_the_records_name_another_tenant(self):
+        orders = self.pebble.orders()
+        self.fleet.add_tenant("owner", f"{ANYWHERE}\nacme = false")
+        self.root.add(f"www.taken.test. CNAME owner.{ZONE}.")
+        self.root.add(f"taken.test. A {self.nodes[0].address}", challenge_record("taken.test", "owner"))
+        self.fleet.add_tenant("stranger", match='hosts = ["www.taken.test", "taken.test"]')
+        for host in "www.taken.test", "taken.test":
+            self.assertEqual(until_cause(self.nodes[0], host, "names-other-tenant"), ("customer", None))
+        self.assertEqual(self.pebble.orders(), orders)
+        (self.fleet.documents / "tenants/stranger.toml").unlink()
+        self.fleet.add_tenant("owner", match='hosts = ["www.taken.test", "taken.test"]', version=2)
+        for host in "www.taken.test", "taken.test":
+            self.pebble.until_served(self.nodes, host)
 
     def obtain(self, tenant, hosts, rules=ANYWHERE):
         """Adds a tenant, and waits for its certificates. Each must take one order, because CAs limit failed ones."""

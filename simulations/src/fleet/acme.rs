@@ -55,6 +55,8 @@ pub enum CaFault {
     Down,
     /// It cannot reach the port of this challenge.
     Blocked(ChallengeKind),
+    /// It shows finalized orders as `processing`.
+    Slow,
     /// It issues certificates for another name.
     WrongName,
     /// It issues certificates for another key.

@@ -50,21 +50,29 @@ pub(super) async fn pass_on_renewals(orderer: &Orderer) {
 async fn renew(orderer: &Orderer, region: &RegionName, directory: &str) -> Result<(), String> {
     let Orderer { acme, mesh, .. } = orderer;
     let silent = || "none of its nodes has answered; they may be down, or have an earlier release".to_owned();
-    let (of_region, at_ca) = (region.clone(), directory.to_owned());
+    let of_region = region.clone();
     let finding = acme.with(move |state, _| {
         let mut peers =
             state.survey.peers.iter().filter(|(_, peer)| peer.region == of_region && peer.has_offered);
         let any =
             if of_region == *state.inventory.region() { None } else { peers.next().map(|(node, _)| node) };
-        let known = state.accounts.get(&of_region).and_then(|accounts| accounts.get(&at_ca));
-        (state.leaders.of(&of_region).or(any).cloned(), known.map(|account| account.generation))
+        state.leaders.of(&of_region).or(any).cloned()
     });
-    let (node, generation) = finding.await.ok_or_else(silent)?;
+    let node = finding.await.ok_or_else(silent)?;
     let link = match node {
         Some(node) if node != acme.node => Some(mesh.links().to(&node).ok_or_else(silent)?),
         _ if *region == acme.region => None,
         _ => return Err(silent()),
     };
+    // An account that this node has not heard of yet would look like the new one.
+    if let Some(link) = &link
+        && !survey::ask(orderer, link).await
+    {
+        return Err(silent());
+    }
+    let (of_region, at_ca) = (region.clone(), directory.to_owned());
+    let generation = acme.with(move |state, _| Some(state.accounts.get(&of_region)?.get(&at_ca)?.generation));
+    let generation = generation.await.ok_or_else(silent)?;
     let call = Call::RenewAccount { directory: directory.to_owned(), generation };
     loop {
         let answer = match &link {

@@ -89,7 +89,7 @@ fn decide(state: &mut State, acme: &Acme, from: &RegionName, call: Call) -> Answ
                 offer: Some(Box::new(state.offer(acme))),
             }
         }
-        Call::ListFiles => Answer::Files(state.file_names()),
+        Call::ListFiles => Answer::Files(state.file_names.clone()),
         Call::BorrowAccount { directory, proof } => {
             state.lend_account(acme, from, &directory, &proof).map_or(Answer::Refused, Answer::Account)
         }

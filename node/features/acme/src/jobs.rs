@@ -59,8 +59,8 @@ async fn order(orderer: &Orderer, record: Record, tenant: TenantId) {
         Ok(other_tenant @ Some(_)) => {
             return note_lookup(orderer, record.host, Lookup { other_tenant, ..Lookup::default() }).await;
         }
-        // A renewal does not depend on this node's resolver.
-        Err(NoAnswer) if record.certificate.is_none() => Err(vec![Setback {
+        // A renewal does not depend on this node's resolver, and a first order not for long.
+        Err(NoAnswer) if record.certificate.is_none() && record.progress.failures < 2 => Err(vec![Setback {
             directory: String::new(),
             failure: Failure::Other,
             cause: ErrorCode::DnsBroken.into(),

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::copying::{Copier, Sources};
 use super::handle::Acme;
 use super::session::Orderer;
-use super::state::State;
+use super::state::{State, file_names};
 use super::{jobs, report};
 
 /// The fleet at one moment.
@@ -104,7 +104,11 @@ pub(super) async fn run(orderer: &Rc<Orderer>, copier: &Rc<Copier>) {
 
 fn step(acme: &Acme, state: &mut State, fleet: Fleet, now: u64) -> Step {
     let Fleet { view, connected, leaders, may_order } = fleet;
+    if state.leaders != leaders {
+        state.survey.handle_change(now);
+    }
     state.leaders = leaders;
+    state.file_names = file_names(&state.certificates);
     state.addresses.retain(|node, _| *node == acme.node || connected.contains(node));
     state.inventory.remove_obsolete(now);
     state.save();

@@ -44,19 +44,19 @@ pub(super) async fn other_tenant(acme: &Acme, host: &str, id: &TenantId) -> Resu
     if zone.is_none() && tenant.plan.is_none() {
         return Ok(None);
     }
-    let names = &*acme.world.names;
-    let following = follow_aliases(names, host.to_owned(), |target| tenant_named(&policy, target));
-    let named = timeout(LOOKUP_TIMEOUT, following).await.map_err(|_| NoAnswer)?.map_err(|_| NoAnswer)?;
-    let (record, is_permitted) = if let Some(named) = named {
-        let is_permitted = find(&policy, &named).is_some_and(|named| shares(named, tenant, &pattern));
+    let resolver = &*acme.world.names;
+    let following = follow_aliases(resolver, host.to_owned(), |target| tenant_named(&policy, target));
+    let owner = timeout(LOOKUP_TIMEOUT, following).await.map_err(|_| NoAnswer)?.map_err(|_| NoAnswer)?;
+    let (record, is_permitted) = if let Some(owner) = owner {
+        let is_permitted = find(&policy, &owner).is_some_and(|owner| shares(owner, tenant, &pattern));
         (host.to_owned(), is_permitted)
     } else {
         let name = DnsZone::challenge_name(host);
-        let following = follow_aliases(names, name.clone(), |target| zone?.tenant_of_challenge(target));
-        let Ok(Ok(Some(named))) = timeout(LOOKUP_TIMEOUT, following).await else { return Ok(None) };
+        let following = follow_aliases(resolver, name.clone(), |target| zone?.tenant_of_challenge(target));
+        let Ok(Ok(Some(owner))) = timeout(LOOKUP_TIMEOUT, following).await else { return Ok(None) };
         // A wildcard and its apex have one challenge name.
         let is_permitted =
-            find(&policy, &named).is_some_and(|named| hosts(named).any(|own| own.name() == pattern.name()));
+            find(&policy, &owner).is_some_and(|owner| hosts(owner).any(|own| own.name() == pattern.name()));
         (name, is_permitted)
     };
     let target = zone.and_then(|zone| zone.name_of(id)).map(|name| {
@@ -88,20 +88,20 @@ fn tenant_named(policy: &Policy, name: &str) -> Option<TenantId> {
     (is_in_zone || find(policy, &id).is_some_and(is_claimed)).then_some(id)
 }
 
-/// Returns whether `tenant` may have a host whose records name `named`: that one matches it too, or it is the tenant's
+/// Returns whether `tenant` may have a host whose records name `owner`: that one matches it too, or it is the tenant's
 /// own name on a platform whose DNS wildcard leads to a tenant of the operator.
-fn shares(named: &Tenant, tenant: &Tenant, host: &HostPattern) -> bool {
+fn shares(owner: &Tenant, tenant: &Tenant, host: &HostPattern) -> bool {
     let name = host.name();
     let covers = |claimed: &HostPattern| {
         let is_below = name.strip_suffix(claimed.name()).is_some_and(|rest| rest.ends_with('.'));
         claimed == host || is_below && matches!(claimed, HostPattern::Wildcard(_))
     };
     let is_own_name = tenant.plan.is_some() && name.split('.').next() == Some(tenant.id.as_str());
-    hosts(named).any(covers) || is_own_name && named.plan.is_none()
+    hosts(owner).any(covers) || is_own_name && owner.plan.is_none()
 }
 
 fn find<'p>(policy: &'p Policy, id: &TenantId) -> Option<&'p Tenant> {
-    Some(policy.tenant(policy.tenant_by_id(id)?)?)
+    Some(policy.tenant(policy.tenant_by_id(id)?)?.as_ref())
 }
 
 fn hosts(tenant: &Tenant) -> impl Iterator<Item = &HostPattern> {

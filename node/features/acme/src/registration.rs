@@ -112,7 +112,7 @@ impl Session<'_> {
         if trouble.cause.code == ErrorCode::AccountRefused {
             error.failure = Failure::NoAccount;
             acme.with(|state, now| {
-                state.registrations.entry(directory).or_default().handle_refusal(trouble, now)
+                state.registrations.entry(directory).or_default().handle_refusal(trouble, now);
             })
             .await;
         }

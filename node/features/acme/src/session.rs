@@ -191,7 +191,7 @@ impl Session<'_> {
         let mut throttle = self.ca.throttle.borrow_mut();
         match error.failure {
             Failure::RateLimited { retry_after_s } => {
-                throttle.handle_pause(retry_after_s, error.cause, self.now())
+                throttle.handle_pause(retry_after_s, error.cause, self.now());
             }
             Failure::Unavailable => throttle.handle_outage(self.now()),
             _ => {}

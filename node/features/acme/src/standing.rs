@@ -1,7 +1,7 @@
 //! Whether this node can order: its accounts, and how its CAs compare with those of the fleet.
 
 use graticule_gossip_core::RegionName;
-use graticule_node_acme_core::{Account, AccountRenewal, Answer, ErrorCode, FileNames, Host, Offer, Trouble};
+use graticule_node_acme_core::{Account, AccountRenewal, Answer, ErrorCode, Host, Offer, Trouble};
 
 use super::handle::Acme;
 use super::state::State;
@@ -74,13 +74,9 @@ impl State {
                 .any(|ca| self.survey.agreement.uses(ca) && self.usable_account(ca).is_some()),
             refusals: refusals.collect(),
             problem: self.obstacle.clone(),
-            files: self.file_names().digest(),
+            files: self.file_names.digest(),
             directories,
         }
-    }
-
-    pub(super) fn file_names(&self) -> FileNames {
-        FileNames::of(self.certificates.shown().iter().flat_map(|file| &file.names).map(String::as_str))
     }
 
     /// Returns an error if this node lists none of the CAs that the fleet uses.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_acme_core::{
-    Account, Accounts, Hosts, Inventory, Leaders, Queue, Record, Registration, Survey, Trouble,
+    Account, Accounts, FileNames, Hosts, Inventory, Leaders, Queue, Record, Registration, Survey, Trouble,
 };
 use graticule_node_policy::policy::Policy;
 use graticule_node_tls::certificates::Certificates;
@@ -26,6 +26,7 @@ pub(super) struct State {
     /// By directory.
     pub(super) registrations: BTreeMap<String, Registration>,
     pub(super) survey: Survey,
+    pub(super) file_names: FileNames,
     /// Why this node reaches no CA.
     pub(super) problem: Option<Trouble>,
     /// Why it does not order, for this or another reason.
@@ -44,6 +45,7 @@ impl State {
         policy: Arc<Policy>,
         certificates: Certificates,
     ) -> Result<Self, String> {
+        let file_names = file_names(&certificates);
         let mut state = Self {
             inventory: Inventory::new(region.clone(), Hosts::of(policy), files.records()?.into_iter()),
             queue: Queue::default(),
@@ -53,6 +55,7 @@ impl State {
             accounts: [(region, files.accounts())].into(),
             registrations: BTreeMap::new(),
             survey: Survey::default(),
+            file_names,
             problem: None,
             obstacle: None,
             is_disk_failing: false,
@@ -146,6 +149,10 @@ impl State {
         let record = self.inventory.get(host).filter(|_| self.inventory.hosts().wanted.contains_key(host));
         self.certificates.issued().set(host, record.and_then(|record| certified(record).ok()?));
     }
+}
+
+pub(super) fn file_names(certificates: &Certificates) -> FileNames {
+    FileNames::of(certificates.shown().iter().flat_map(|file| &file.names).map(String::as_str))
 }
 
 /// Calls of peers wait while files are written.

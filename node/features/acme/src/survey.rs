@@ -63,7 +63,7 @@ pub(super) async fn ask(orderer: &Orderer, link: &Link) -> bool {
     let (node, digest) = (link.peer.node.clone(), offer.files);
     let comparing = acme.with(move |state, _| {
         let known = state.survey.peers.get(&node).filter(|peer| peer.offer.files == digest);
-        (has_offered && digest != state.file_names().digest())
+        (has_offered && digest != state.file_names.digest())
             .then(|| known.and_then(|peer| peer.files.clone()))
     });
     let files = match comparing.await.flatten() {
@@ -75,6 +75,13 @@ pub(super) async fn ask(orderer: &Orderer, link: &Link) -> bool {
     };
     let (node, region) = (link.peer.node.clone(), link.peer.region.clone());
     let noting = acme.with(move |state, heard| {
+        // A region that has lost its disks begins again with the first generation.
+        if region != *state.inventory.region()
+            && state.leaders.of(&region) == Some(&node)
+            && !accounts.is_empty()
+        {
+            state.accounts.remove(&region);
+        }
         for account in accounts {
             state.add_account(&region, account);
         }

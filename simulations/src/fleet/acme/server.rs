@@ -106,7 +106,7 @@ impl CaState {
                 }
                 Resource::Existing(order.challenge_json(kind))
             }
-            AcmeStep::Order => Resource::Existing(orders.get(account, number)?.json()),
+            AcmeStep::Order => self.shown(orders.get(account, number)?),
             AcmeStep::Finalize => self.finalize(orders.get(account, number)?, &payload)?,
             AcmeStep::Certificate => {
                 let chain = orders.get(account, number)?.chain.clone();
@@ -140,7 +140,16 @@ impl CaState {
         let now = self.world.clock.wall();
         let chain = self.signer.issue(order, &csr, now..now + self.lifetime.get(), self.fault.get());
         order.chain = Some(chain.map_err(|error| Problem::new("badCSR", error))?);
-        Ok(Resource::Existing(order.json()))
+        Ok(self.shown(order))
+    }
+
+    fn shown(&self, order: &Order) -> Resource {
+        let mut body = order.json();
+        if order.chain.is_some() && self.fault.get() == Some(CaFault::Slow) {
+            body["status"] = json!("processing");
+            body["certificate"] = Json::Null;
+        }
+        Resource::Existing(body)
     }
 }
 

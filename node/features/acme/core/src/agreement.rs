@@ -19,18 +19,19 @@ impl Agreement {
         for directory in lists.iter().flat_map(|list| list.iter().collect::<BTreeSet<_>>()) {
             *votes.entry(directory.clone()).or_default() += 1;
         }
-        let voters = lists.iter().filter(|list| !list.is_empty()).count();
+        let electorate = lists.iter().filter(|list| !list.is_empty()).count();
         let most = votes.values().copied().max().unwrap_or(0);
-        let winner =
-            votes.iter().filter(|(_, count)| **count == most).map(|(directory, _)| directory).max_by_key(
-                |directory| {
-                    (!directory.contains("staging"), if most < voters { certificates(directory) } else { 0 })
-                },
-            );
-        let winners: Vec<_> =
+        let winner = votes
+            .iter()
+            .filter(|(_, count)| **count == most)
+            .map(|(directory, _)| directory)
+            .max_by_key(|directory| {
+                (!directory.contains("staging"), if most < electorate { certificates(directory) } else { 0 })
+            });
+        let supporters: Vec<_> =
             lists.iter().filter(|list| winner.is_some_and(|winner| list.contains(winner))).collect();
         let is_agreed = |(directory, count): &(&String, &usize)| {
-            **count * 2 > voters || winners.iter().all(|list| list.contains(directory))
+            **count * 2 > electorate || supporters.iter().all(|list| list.contains(directory))
         };
         let directories = votes.iter().filter(is_agreed).map(|(directory, _)| directory.clone()).collect();
         Self { directories, votes, unheard }

@@ -49,7 +49,7 @@ pub struct Peer {
 pub struct Survey {
     pub peers: BTreeMap<NodeName, Peer>,
     pub agreement: Agreement,
-    /// When a node or an account has last appeared, which may have mended a fault of the fleet.
+    /// When a node, a leader or an account has last appeared, which may have mended a fault of the fleet.
     pub changed: u64,
     generations: BTreeMap<NodeName, Generation>,
     updated: u64,
@@ -72,7 +72,7 @@ impl Survey {
         self.generations.retain(|name, _| view.members.contains_key(name));
         for live in view.live().filter(|live| live.node == *node || connected.contains(&live.node)) {
             if self.generations.insert(live.node.clone(), live.generation) != Some(live.generation) {
-                self.changed = now + START_S;
+                self.handle_change(now);
             }
         }
         let unheard =
@@ -85,6 +85,11 @@ impl Survey {
                 .filter(|valid| valid.directory == directory)
                 .count()
         });
+    }
+
+    /// Notes that a node has started, or that other nodes lead.
+    pub fn handle_change(&mut self, now: u64) {
+        self.changed = now + START_S;
     }
 
     /// Returns whether a peer's record would replace a certificate of the fleet's CAs with one of another CA. Nodes of
