@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use graticule_node_access::unless_silent;
 use graticule_node_api::{
     Call, ClientError, ConnectionFault, DrainQuery, Method, Session, TenantTextQuery, client, client_tls,
 };
@@ -69,15 +70,17 @@ pub async fn run(access: Access, mut channels: ConnectionChannels) -> Result<(),
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
     let client = Client::builder(TokioExecutor::new()).build(connector);
     let mut pause = PAUSE_MIN;
-    for address in access.addresses.iter().cycle() {
+    for (at, address) in access.addresses.iter().enumerate().cycle() {
         let node = Node { client: client.clone(), address, token: access.token.as_deref() };
         let Err(error) = node.follow(&mut channels, &mut pause).await else { return Ok(()) };
         let lost = Link::Lost(address.clone(), with_advice(address, &*error));
         if channels.events.send(Event::Link(lost)).await.is_err() {
             return Ok(());
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        if at + 1 == access.addresses.len() {
+            sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
     }
     Ok(())
 }
@@ -115,7 +118,7 @@ impl Node<'_> {
     /// Sends requests until the node fails or the receiver of events is dropped. Resets `pause` if the
     /// node answers.
     async fn follow(&self, channels: &mut ConnectionChannels, pause: &mut Duration) -> Result<(), BoxError> {
-        let (session, first) = self.first_events().await?;
+        let (session, first) = unless_silent(self.first_events(), async || self.answers().await).await??;
         *pause = PAUSE_MIN;
         for event in first {
             if channels.events.send(event).await.is_err() {
@@ -145,8 +148,9 @@ impl Node<'_> {
         ConnectionChannels { subscriptions, commands, events }: &mut ConnectionChannels,
     ) -> Result<(), BoxError> {
         let orders = DrainRequests::default();
+        let watcher = ListWatcher::new(self, session, subscriptions.clone(), events);
         let ended = tokio::select! {
-            ended = ListWatcher::new(self, session, subscriptions.clone(), events).run() => ended,
+            ended = unless_silent(watcher.run(), async || self.answers().await) => ended.unwrap_or_else(|silent| Err(silent.into())),
             () = self.explain(subscriptions.clone(), events) => Ok(()),
             () = self.run_commands(commands, &orders, events) => Ok(()),
         };
@@ -225,6 +229,11 @@ impl Node<'_> {
         orders.take()
     }
 
+    /// Returns whether the node answers a call that needs no work.
+    async fn answers(&self) -> bool {
+        self.call(&client::health()).await.err().is_none_or(|error| error.is::<ClientError>())
+    }
+
     /// Performs a call. Errors are messages for the operator.
     async fn call_api<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, String> {
         self.call(call).await.map_err(|error| root_cause(&*error))
@@ -273,9 +282,10 @@ fn is_unauthorized(error: &(dyn Error + Send + Sync + 'static)) -> bool {
     matches!(error.downcast_ref(), Some(ClientError::Problem(problem)) if problem.status == 401)
 }
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The limit for one call to a node that answers others meanwhile.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const WHY_INTERVAL: Duration = Duration::from_secs(2);
-/// The initial backoff before the next address is tried.
+/// The initial backoff after the last address has failed.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;

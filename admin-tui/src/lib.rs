@@ -4,7 +4,6 @@
 
 pub mod connection;
 pub mod console;
-pub mod contexts;
 pub mod description;
 pub mod filter;
 pub mod fleet;
@@ -18,5 +17,6 @@ pub mod subscriptions;
 pub mod theme;
 pub mod view;
 
+pub use graticule_node_access::contexts;
 #[doc(hidden)]
 pub use subscriptions as wanted;

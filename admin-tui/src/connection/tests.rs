@@ -102,6 +102,55 @@ async fn next_address_is_asked_if_one_fails_and_streams_are_resumed() {
     for update in [nodes, again] {
         assert!(matches!(answer(update), Answer::List(_)), "{update:?}");
     }
-    let paths = paths.lock().unwrap().clone();
-    assert_eq!(paths[2..4], ["/v1/watch?lists=nodes", "/v1/watch?after=nodes%3A1-7&lists=nodes"]);
+    let mut paths = paths.lock().unwrap().split_off(2);
+    paths.retain(|path| path != "/v1/health");
+    assert_eq!(paths[..2], ["/v1/watch?lists=nodes", "/v1/watch?after=nodes%3A1-7&lists=nodes"]);
+}
+
+#[tokio::test]
+async fn node_that_falls_silent_is_left_for_the_next_one() {
+    let [first, second] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let addresses: Vec<_> =
+        [&first, &second].map(|listener| listener.local_addr().unwrap().to_string()).into();
+    let access = Access { addresses: addresses.clone(), token: Some("secret".into()), authorities: None };
+    std::thread::spawn(move || {
+        // The first node answers the two calls that begin a session, and then nothing.
+        let mut open = Vec::new();
+        let mut bodies = [HEALTH, r#"{"name":"olga","role":"operator"}"#].into_iter();
+        for mut stream in first.incoming().flatten() {
+            if let Some(body) = bodies.next() {
+                assert!(stream.read(&mut [0; 4_096]).unwrap() > 0);
+                write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                    body.len()
+                )
+                .unwrap();
+            }
+            open.push(stream);
+        }
+    });
+    std::thread::spawn(move || {
+        for stream in second.incoming().flatten() {
+            std::thread::spawn(move || answer(stream, &Mutex::default()));
+        }
+    });
+    let (events, mut receiver) = mpsc::channel(8);
+    let (_subscriptions, subscriptions) = watch::channel(Subscriptions::default());
+    let (_commands, commands) = mpsc::channel(1);
+    let collect = async {
+        let mut links = Vec::new();
+        while links.len() < 3 {
+            match receiver.recv().await.unwrap() {
+                Event::Link(Link::Connected(address)) => links.push(address),
+                Event::Link(Link::Lost(_, error)) => links.push(error),
+                _ => {}
+            }
+        }
+        links
+    };
+    let channels = ConnectionChannels { subscriptions, commands, events };
+    let links =
+        tokio::select! { links = collect => links, ended = run(access, channels) => panic!("{ended:?}") };
+    assert_eq!(links, [&*addresses[0], "the admin API did not answer in time", &*addresses[1]]);
 }

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use graticule_node_access::Silent;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -17,11 +18,12 @@ use crate::view;
 pub(super) async fn load(state: &mut State, access: Access) -> Result<(), String> {
     let (mut channels, ends) = channels(state);
     let addresses = access.addresses.len();
+    let time = SNAPSHOT_TIMEOUT + Silent::AFTER * addresses.saturating_sub(1) as u32;
     let mut loader = Loader { state, events: &mut channels.events };
     let complete = async {
         tokio::select! { () = loader.run(addresses) => Ok(()), ended = connection::run(access, ends) => ended }
     };
-    let is_late = timeout(SNAPSHOT_TIMEOUT, complete).await.ok().transpose()?.is_none();
+    let is_late = timeout(time, complete).await.ok().transpose()?.is_none();
     match &state.link {
         Link::Lost(address, error) => Err(format!("no connection to {address}: {error}")),
         _ if is_late => Err("the admin API did not answer in time".to_owned()),

@@ -65,6 +65,7 @@ mod usage;
 mod why;
 mod why_gate;
 mod why_model;
+mod why_url;
 
 pub use access::Access;
 pub use events::Subscribers;

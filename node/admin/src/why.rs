@@ -13,7 +13,7 @@ use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot
 
 use super::why_gate::{self, Request};
 use super::why_model::{self, ModelQuestion};
-use super::{AdminState, budget_states, current_rules, pools, problem, problems, remote, responses};
+use super::{AdminState, budget_states, current_rules, pools, problem, problems, remote, responses, why_url};
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
 /// client has sent it.
@@ -62,6 +62,7 @@ async fn ask(state: &AdminState, edge: &NodeName, call: AdminCall) -> Result<Why
 
 fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let snapshot = state.shared.snapshot();
+    let query = &why_url::resolve(&snapshot.policy, query)?;
     let tenant = responses::find_tenant(&snapshot, &query.tenant)?;
     let document = snapshot.policy.tenant(tenant).ok_or_else(problems::panicked)?;
     let query = &why_model::complete(query, document).map_err(problems::bad_query)?;

@@ -12,7 +12,7 @@ use crate::dns::WhyDns;
 /// The query of `GET /v1/why`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct WhyQuery {
-    /// The tenant's id.
+    /// The tenant's id, or the request's URL or host, by which the edge finds the tenant.
     pub tenant: String,
     /// The client's address. By default it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -21,7 +21,7 @@ pub struct WhyQuery {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub edge: Option<NodeName>,
-    /// The path. By default it is `/`.
+    /// The path. By default it is that of the URL, or `/`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// The method. By default it is `GET`.

@@ -26,7 +26,7 @@ pub(super) struct CordonOptions {
 /// Select a node or a region.
 #[derive(Debug, clap::Args)]
 pub(super) struct UncordonOptions {
-    /// A node, or a region with its present and future nodes [default: the node at --admin]
+    /// A node, or a region with its present and future nodes [default: the node at the first address of --admin]
     #[arg(value_name = "NODE|REGION")]
     target: Option<String>,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub(super) struct UncordonOptions {
 
 pub(super) fn cordon(options: &CordonOptions) -> Result<(), Failure> {
     let UncordonOptions { target, confirmation, admin } = &options.nodes;
-    let caller = admin.at();
+    let caller = admin.about(target.as_deref())?;
     block_on(async {
         let query = query(caller, target.as_deref()).await?;
         let forecast = forecast(caller, &query).await;
@@ -67,7 +67,7 @@ pub(super) fn cordon(options: &CordonOptions) -> Result<(), Failure> {
 pub(super) fn uncordon(
     UncordonOptions { target, confirmation, admin }: &UncordonOptions,
 ) -> Result<(), Failure> {
-    let caller = admin.at();
+    let caller = admin.about(target.as_deref())?;
     let results = block_on(async {
         match query(caller, target.as_deref()).await {
             Ok(query) => call_as(caller, &client::uncordon(&query)).await,

@@ -1,11 +1,10 @@
 //! `graticule drain` and `graticule undrain`: shut down nodes gracefully, or cancel that.
 
-use graticule_gossip_core::NodeName;
-use graticule_node_api::{Call, DrainQuery, Drained, Forecast, ForecastQuery, Tenant, client};
+use graticule_node_api::{DrainQuery, Drained, Forecast, ForecastQuery, Tenant, client};
 
 use super::client::{Caller, block_on, call_as};
 use super::confirmation::Confirmation;
-use super::output::{print, print_error, print_json, table};
+use super::output::{is_confirmed, is_interactive, listed, print, print_error, print_json, table};
 use super::{AdminOptions, Failure};
 
 mod wait;
@@ -21,12 +20,15 @@ pub(super) struct DrainOptions {
     /// Only print what would happen
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
+    /// At a terminal, do not ask before the last node of a tenant ends
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// Select nodes to shut down or to keep running.
 #[derive(Debug, clap::Args)]
 pub(super) struct UndrainOptions {
-    /// A node, or a region for all its live nodes [default: the node at --admin]
+    /// A node, or a region for all its live nodes [default: the node at the first address of --admin]
     #[arg(value_name = "NODE|REGION")]
     target: Option<String>,
     #[command(flatten)]
@@ -40,21 +42,54 @@ pub(super) fn drain(options: &DrainOptions) -> Result<(), Failure> {
     if options.dry_run {
         return predict(&options.nodes);
     }
-    let results = run(&options.nodes, client::drain, true)?;
+    let UndrainOptions { target, confirmation, admin } = &options.nodes;
+    let caller = admin.about(target.as_deref())?;
+    let query = block_on(query(caller, target.as_deref()))??;
+    // The nodes are drained even if the consequences are unknown.
+    let Consequences { texts, refused } = block_on(consequences(caller, &query))?;
+    if let Some(tenants) = refused
+        && !options.yes
+        && is_interactive()
+    {
+        ask(&tenants)?;
+    }
+    let results = block_on(call_as(caller, &client::drain(&query)))??;
+    texts.iter().for_each(print_error);
+    report(&results, *confirmation, admin.json)?;
     if options.wait {
-        block_on(wait::until_left(options.nodes.admin.at(), results))??;
+        let confirmed = results.into_iter().filter(|result| result.unconfirmed().is_none());
+        block_on(wait::until_left(admin.at(), confirmed.map(|result| result.node).collect()))??;
     }
     Ok(())
 }
 
 /// Cancels the drain of the selected nodes.
-pub(super) fn undrain(options: &UndrainOptions) -> Result<(), Failure> {
-    run(options, client::undrain, false).map(drop)
+pub(super) fn undrain(
+    UndrainOptions { target, confirmation, admin }: &UndrainOptions,
+) -> Result<(), Failure> {
+    let caller = admin.about(target.as_deref())?;
+    let query = block_on(query(caller, target.as_deref()))??;
+    report(&block_on(call_as(caller, &client::undrain(&query)))??, *confirmation, admin.json)
+}
+
+/// Fails unless the operator agrees that requests of `tenants` will be refused.
+fn ask(tenants: &str) -> Result<(), Failure> {
+    let question = format!(
+        "this ends the last node that may and can serve {tenants}: their requests will be refused, and no command can \
+         start a node again; type `yes` to go on, or use --yes:"
+    );
+    if is_confirmed(&question)? {
+        return Ok(());
+    }
+    Err(Failure::with_cause(
+        "nothing was drained",
+        "`graticule cordon` moves traffic away and keeps such tenants served",
+    ))
 }
 
 /// Prints the consequences of a drain.
 fn predict(options: &UndrainOptions) -> Result<(), Failure> {
-    let admin = options.admin.at();
+    let admin = options.admin.about(options.target.as_deref())?;
     let forecast = block_on(async {
         let query = query(admin, options.target.as_deref()).await?;
         call_as(admin, &client::forecast(&forecast_query(&query))).await
@@ -74,30 +109,6 @@ fn forecast_query(query: &DrainQuery) -> ForecastQuery {
     }
 }
 
-/// Drains or undrains nodes with the call `command`, and returns their names.
-fn run(
-    options: &UndrainOptions,
-    command: fn(&DrainQuery) -> Call<Vec<Drained>>,
-    has_consequences: bool,
-) -> Result<Vec<NodeName>, Failure> {
-    let admin = options.admin.at();
-    let json = options.admin.json;
-    let (results, consequences) = block_on(async {
-        let query = query(admin, options.target.as_deref()).await?;
-        // The nodes are drained even if the consequences are unknown.
-        let consequences = if has_consequences { consequences(admin, &query).await } else { Vec::new() };
-        let results = call_as(admin, &command(&query)).await?;
-        Ok::<_, Failure>((results, consequences))
-    })??;
-    consequences.iter().for_each(print_error);
-    report(&results, options.confirmation, json)?;
-    Ok(results
-        .into_iter()
-        .filter(|result| result.unconfirmed().is_none())
-        .map(|result| result.node)
-        .collect())
-}
-
 /// Prints the results with their warnings. Fails if one of them is an error, or lacks a required confirmation.
 pub(super) fn report(results: &[Drained], confirmation: Confirmation, json: bool) -> Result<(), Failure> {
     for warning in results.iter().filter_map(|result| result.warning.as_ref()) {
@@ -112,12 +123,24 @@ pub(super) fn report(results: &[Drained], confirmation: Confirmation, json: bool
     if results.iter().any(|result| result.error.is_some()) { Err(Failure::Found) } else { Ok(()) }
 }
 
-/// Returns the consequences of a drain, with a text for each kind.
-async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Vec<String> {
+/// What a drain would cause.
+struct Consequences {
+    /// A text for each kind.
+    texts: Vec<String>,
+    /// The first tenants that would lose their last node, if there are any.
+    refused: Option<String>,
+}
+
+async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Consequences {
     let tenants = if query.region.is_some() { call_as(admin, &client::tenants()).await.ok() } else { None };
-    let warning = tenants.and_then(|tenants| stranded(query, &tenants));
+    let tenants = tenants.unwrap_or_default();
+    let warning = stranded(query, &tenants);
     // Nodes of older versions do not support this call.
     let forecast = call_as(admin, &client::forecast(&forecast_query(query))).await.ok();
+    let refused = match &forecast {
+        Some(forecast) if forecast.refused_count > 0 => Some(forecast.refused_tenants()),
+        _ => only_served_by(query, &tenants),
+    };
     let forecast = forecast.map(|forecast| Forecast {
         // Warnings cover the rest.
         refused_count: if warning.is_some() { 0 } else { forecast.refused_count },
@@ -125,7 +148,10 @@ async fn consequences(admin: Caller<'_>, query: &DrainQuery) -> Vec<String> {
         ..forecast
     });
     let forecast = forecast.map(|forecast| forecast.to_string().trim_end().to_owned());
-    forecast.into_iter().filter(|text| !text.is_empty()).chain(warning).collect()
+    Consequences {
+        texts: forecast.into_iter().filter(|text| !text.is_empty()).chain(warning).collect(),
+        refused,
+    }
 }
 
 /// Finds out whether the target is a node or a region, which the admin API must be given.
@@ -140,8 +166,7 @@ pub(super) async fn query(caller: Caller<'_>, target: Option<&str>) -> Result<Dr
             "`{target}` is both a node and a region; rename one of them, or use the admin API, which takes `node=` or `region=`"
         ))),
         (None, None) => Err(Failure::Failed(format!(
-            "{} knows no node or region `{target}`; run `graticule status` to list the known ones",
-            caller.admin
+            "{caller} knows no node or region `{target}`; run `graticule status` to list the known ones",
         ))),
         (node, region) => Ok(DrainQuery { node, region }),
     }
@@ -150,23 +175,23 @@ pub(super) async fn query(caller: Caller<'_>, target: Option<&str>) -> Result<Dr
 /// Returns a warning if draining a region leaves tenants without a region that may and can serve them.
 fn stranded(query: &DrainQuery, tenants: &[Tenant]) -> Option<String> {
     let region = query.region.as_ref()?;
+    let named = only_served_by(query, tenants)?;
+    Some(format!(
+        "warning: only `{region}` may and can serve {named}: their requests are refused from now on\n  help: \
+         run `graticule undrain {region}` to cancel this while its nodes are still running"
+    ))
+}
+
+/// Lists the first tenants that only the region of `query` may and can serve.
+fn only_served_by(query: &DrainQuery, tenants: &[Tenant]) -> Option<String> {
+    let region = query.region.as_ref()?;
     let serves = |tenant: &Tenant| {
         let mut able = tenant.tiers.iter().flatten().filter(|able| tenant.pools.contains(able)).peekable();
         able.peek().is_some() && able.all(|able| able == region)
     };
     let stranded: Vec<&str> =
         tenants.iter().filter(|tenant| serves(tenant)).map(|tenant| tenant.id.as_str()).collect();
-    let named = stranded.iter().take(TENANTS_NAMED_MAX).copied().collect::<Vec<_>>().join(", ");
-    let more = match stranded.len().saturating_sub(TENANTS_NAMED_MAX) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
-    (!stranded.is_empty()).then(|| {
-        format!(
-            "warning: only `{region}` may and can serve {named}{more}: their requests are refused from now on\n  help: \
-             run `graticule undrain {region}` to cancel this while its nodes are still running"
-        )
-    })
+    (!stranded.is_empty()).then(|| listed(&stranded))
 }
 
 fn results_table(results: &[Drained]) -> String {
@@ -177,9 +202,6 @@ fn results_table(results: &[Drained]) -> String {
     let rows: Vec<_> = results.iter().map(row).collect();
     table(&["NODE", "STAGE", "ERROR"], &rows)
 }
-
-/// The maximum number of tenants that a warning lists.
-const TENANTS_NAMED_MAX: usize = 10;
 
 #[cfg(test)]
 mod tests {

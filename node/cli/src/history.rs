@@ -149,9 +149,10 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
 fn found(directory: &Path, publish: &PublishOptions, admin: &AdminOptions) -> Result<(), Failure> {
     let mut local = LocalDocuments::read(directory)?;
     let key = publish.key()?;
-    local.name_lives(&block_on(call_as(admin.at(), &client::tenants()))??);
+    local.name_lives(&block_on(call_as(admin.access.at_first(), &client::tenants()))??);
     let history = NewHistory { documents: local.signed(&key)? };
-    let committed = block_on(confirmation::commit(admin.at(), client::found_history(&history)))??;
+    let committed =
+        block_on(confirmation::commit(admin.access.at_first(), client::found_history(&history)))??;
     if admin.json {
         print_json(&committed)?;
     } else {
@@ -162,14 +163,15 @@ fn found(directory: &Path, publish: &PublishOptions, admin: &AdminOptions) -> Re
 }
 
 async fn recover(key: &KeyOption, admin: &AdminOptions) -> Result<Committed, Failure> {
+    let node = admin.access.at_named_node("give the address of the node that is to continue with --admin")?;
     let key = key.read()?;
-    let history = call_as(admin.at(), &client::history()).await?;
+    let history = call_as(node, &client::history()).await?;
     let mesh = history.mesh.parse().map_err(|error| Failure::with_cause("unexpected response", error))?;
     let signer = DocumentSigner { key: &key, mesh: &mesh };
     let sign = |text| signer.sign(&DocumentPath::recovery(), history.recoveries.saturating_add(1), text);
     let order = recovery_order(&history, &World::system()).map(|order| sign(Some(order.text())));
     let recovery = NewRecovery { proof: sign(None)?, order: order.transpose()? };
-    let committed = confirmation::commit(admin.at(), client::order_recovery(&recovery)).await?;
+    let committed = confirmation::commit(node, client::order_recovery(&recovery)).await?;
     let last = history
         .changes
         .first()

@@ -3,11 +3,11 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_reader::diagnostics::Diagnostic;
@@ -29,6 +29,7 @@ mod drift;
 mod environment;
 mod export_base;
 mod forget;
+mod help;
 mod history;
 mod init;
 mod invitation;
@@ -51,6 +52,7 @@ mod signer;
 mod signing;
 mod status;
 mod tenant;
+mod tenant_flag;
 mod texts;
 mod token;
 mod usage;
@@ -59,7 +61,7 @@ mod voter;
 mod waf;
 mod why;
 
-use client::Caller;
+use client::{AdminAccess, Caller};
 use output::Failure;
 
 /// An edge-distributed, geo-aware gateway mesh.
@@ -143,13 +145,9 @@ enum Command {
     DemoBackend(demo::BackendOptions),
 }
 
-/// The address of a node's admin API, and how to use it.
+/// The admin APIs that a command calls, and the form of its output.
 #[derive(Debug, clap::Args)]
 struct AdminOptions {
-    /// Address of a node's admin API; `https://HOST:PORT` if it has TLS
-    #[arg(long, env = "GRATICULE_ADMIN", default_value = ADMIN_DEFAULT, value_name = "HOST:PORT")]
-    #[arg(value_parser = environment::text())]
-    admin: String,
     #[command(flatten)]
     access: AdminAccess,
     /// Print JSON
@@ -157,31 +155,20 @@ struct AdminOptions {
     json: bool,
 }
 
-/// The credentials for admin APIs, and the authorities of their certificates.
-#[derive(Debug, clap::Args)]
-struct AdminAccess {
-    /// Token for the admin API
-    #[arg(long, env = "GRATICULE_TOKEN", hide_env_values = true, value_name = "TOKEN")]
-    token: Option<String>,
-    /// CA certificates to trust for an `https://` address, instead of those that browsers trust
-    #[arg(long, env = "GRATICULE_ADMIN_CA", value_name = "FILE", value_parser = environment::path())]
-    admin_ca: Option<PathBuf>,
-}
-
 impl AdminOptions {
-    /// Returns the address and credentials for calls.
+    /// Returns a caller for commands about the fleet, which any node can serve.
     fn at(&self) -> Caller<'_> {
-        self.access.at(&self.admin)
+        self.access.at()
+    }
+
+    /// Returns a caller for a command about `target`, or without one, about the node that it calls.
+    fn about(&self, target: Option<&str>) -> Result<Caller<'_>, Failure> {
+        match target {
+            Some(_) => Ok(self.at()),
+            None => self.access.at_named_node("name the node or a region, or give its address with --admin"),
+        }
     }
 }
-
-impl AdminAccess {
-    fn at<'a>(&'a self, admin: &'a str) -> Caller<'a> {
-        Caller { admin, token: self.token.as_deref(), authorities: self.admin_ca.as_deref() }
-    }
-}
-
-const ADMIN_DEFAULT: &str = "127.0.0.1:9901";
 
 /// What commands need of the wiring of a node. The program supplies it, because it depends on this crate.
 #[derive(Debug, Clone, Copy)]
@@ -209,7 +196,19 @@ pub fn execute(
     arguments: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     wiring: Wiring,
 ) -> Result<(), Failure> {
-    dispatch(Arguments::parse_from(arguments).command, wiring)
+    dispatch(parse(arguments).unwrap_or_else(|error| error.exit()), wiring)
+}
+
+fn parse(arguments: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Command, clap::Error> {
+    let mut program = program();
+    let arguments = tenant_flag::as_positional(&program, arguments.into_iter().map(Into::into).collect());
+    let matches = program.try_get_matches_from_mut(arguments)?;
+    Ok(Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut program))?.command)
+}
+
+/// Returns the description of all commands and flags.
+fn program() -> clap::Command {
+    help::grouped(tenant_flag::added(Arguments::command()))
 }
 
 fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
@@ -255,7 +254,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
 fn completions(shell: Shell) -> String {
     // Generated in memory, because the generator panics if standard output is closed.
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Arguments::command(), "graticule", &mut script);
+    clap_complete::generate(shell, &mut program(), "graticule", &mut script);
     String::from_utf8_lossy(&script).trim_end().to_owned()
 }
 

@@ -1,7 +1,7 @@
 //! The output and exit status of commands, of this program and of the simulator.
 
 use std::fmt;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
@@ -53,6 +53,21 @@ static LOST: OnceLock<io::Error> = OnceLock::new();
 /// Prints a finding to standard error.
 pub fn print_error(text: impl fmt::Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// Returns whether an operator at a terminal can answer questions.
+pub(super) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks a question, and returns whether the answer is yes.
+pub(super) fn is_confirmed(question: &str) -> Result<bool, Failure> {
+    print_error(question);
+    let mut answer = String::new();
+    io::stdin()
+        .read_line(&mut answer)
+        .map_err(|error| Failure::with_cause("cannot read the answer", error))?;
+    Ok(["yes", "y"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes)))
 }
 
 /// Prints one value as JSON.

@@ -1,13 +1,15 @@
 //! The options and calls with which the simulator reaches an admin API like the commands of this program.
 
+use std::fmt;
+
+use graticule_node_access::Origin;
 use graticule_node_api::{Call, ClientError, Problem};
 use serde::de::DeserializeOwned;
 
-use super::AdminAccess;
-use super::client::{block_on, call_as, try_call_as};
+use super::client::{AdminAccess, block_on, call_as, try_call_as};
 use super::output::Failure;
 
-/// The token for an admin API, and the authorities of its certificate.
+/// The admin APIs of a fleet. It is displayed as the address in use.
 #[derive(Debug, clap::Args)]
 pub struct RemoteAccess {
     #[command(flatten)]
@@ -15,21 +17,33 @@ pub struct RemoteAccess {
 }
 
 impl RemoteAccess {
-    /// Calls the admin API at `admin`, and blocks until it has responded.
-    pub fn call<T: DeserializeOwned>(&self, admin: &str, call: &Call<T>) -> Result<T, Failure> {
-        block_on(call_as(self.access.at(admin), call))?
+    /// Returns whether `--admin` or `--context` selects a fleet.
+    pub fn is_named(&self) -> bool {
+        self.access.is_named()
+    }
+
+    /// Returns whether a flag, a variable or the current context selects a fleet.
+    pub fn is_selected(&self) -> Result<bool, Failure> {
+        Ok(self.access.target()?.origin != Origin::Default)
+    }
+
+    /// Calls the admin API, and blocks until it has responded.
+    pub fn call<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<T, Failure> {
+        block_on(call_as(self.access.at(), call))?
     }
 
     /// Like [`call`](Self::call), but returns `None` if the node's release does not have the call.
-    pub fn call_if_known<T: DeserializeOwned>(
-        &self,
-        admin: &str,
-        call: &Call<T>,
-    ) -> Result<Option<T>, Failure> {
-        match block_on(try_call_as(self.access.at(admin), call))?? {
+    pub fn call_if_known<T: DeserializeOwned>(&self, call: &Call<T>) -> Result<Option<T>, Failure> {
+        match block_on(try_call_as(self.access.at(), call))?? {
             Ok(response) => Ok(Some(response)),
             Err(ClientError::Problem(problem)) if problem.r#type == Problem::UNKNOWN_PATH => Ok(None),
             Err(error) => Err(Failure::Failed(error.to_string())),
         }
+    }
+}
+
+impl fmt::Display for RemoteAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.access.at().fmt(f)
     }
 }

@@ -7,10 +7,7 @@ use super::*;
 /// Runs a command line.
 fn graticule(arguments: &[&str]) -> Result<(), Failure> {
     let arguments = std::iter::once("graticule").chain(arguments.iter().copied());
-    dispatch(
-        Arguments::try_parse_from(arguments).unwrap_or_else(|error| panic!("{error}")).command,
-        Wiring::UNUSED,
-    )
+    dispatch(parse(arguments).unwrap_or_else(|error| panic!("{error}")), Wiring::UNUSED)
 }
 
 fn failed(result: Result<(), Failure>) -> String {
@@ -22,11 +19,51 @@ fn failed(result: Result<(), Failure>) -> String {
 
 #[test]
 fn command_line_is_consistent_and_version_has_attribution() {
-    Arguments::command().debug_assert();
+    program().debug_assert();
     assert!(Arguments::command().render_version().contains(graticule_geo::ATTRIBUTION));
     assert!(Arguments::try_parse_from(["graticule"]).is_err());
     assert!(Arguments::try_parse_from(["graticule", "why"]).is_err(), "a tenant is needed");
     assert!(Arguments::try_parse_from(["graticule", "why", "--tenant", "a", "--ip", "x"]).is_err());
+}
+
+#[test]
+fn help_has_every_command_once_below_a_heading() {
+    let help = program().render_long_help().to_string();
+    let listing =
+        help.split_once("\nCommands:\n Get started\n").unwrap().1.split_once("\n\nOptions:\n").unwrap().0;
+    let mut listed: Vec<_> =
+        listing.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+    let mut program = program();
+    program.build();
+    let visible = program.get_subcommands().filter(|command| !command.is_hide_set());
+    let mut existing: Vec<_> = visible.map(clap::Command::get_name).collect();
+    listed.sort_unstable();
+    existing.sort_unstable();
+    assert_eq!(listed, existing);
+}
+
+#[test]
+fn tenant_is_the_first_argument_or_a_flag() {
+    let parsed =
+        |line: &str| parse(format!("graticule {line}").split(' ')).map(|command| format!("{command:?}"));
+    for (command, rest) in [
+        ("budget", " --reset monthly"),
+        ("usage", " --csv"),
+        ("domains", ""),
+        ("purge", " --all"),
+        ("history show", " --diff"),
+        ("history rollback", " --key k"),
+        ("tenant set", " weight=2"),
+        ("tenant key revoke", " app first"),
+    ] {
+        let positional = parsed(&format!("{command} acme{rest}")).unwrap();
+        for line in [format!("{command} --tenant acme{rest}"), format!("{command}{rest} --tenant=acme")] {
+            assert_eq!(parsed(&line).unwrap(), positional, "{line}");
+        }
+    }
+    for wrong in ["purge a --all --tenant b", "purge --all --tenant a --tenant b", "purge --all --tenant"] {
+        assert!(parsed(wrong).is_err(), "{wrong}");
+    }
 }
 
 #[test]

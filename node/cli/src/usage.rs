@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use graticule_node_api::{Usage, UsageQuery, UsageTotals, client};
 use serde::Serialize;
 
-use super::client::{Caller, block_on, call_as};
+use super::Failure;
+use super::client::{AdminAccess, Caller, block_on, call_as};
 use super::output::{print, print_error, print_json, table};
-use super::{ADMIN_DEFAULT, AdminAccess, Failure};
 
 mod billed;
 mod csv;
@@ -23,7 +24,6 @@ pub(super) struct UsageOptions {
     #[command(subcommand)]
     command: Option<UsageCommand>,
     /// Show only this tenant
-    #[arg(long, value_name = "ID")]
     tenant: Option<String>,
     /// The month in UTC; by default the current one
     #[arg(long, value_name = "YYYY-MM")]
@@ -46,18 +46,17 @@ enum UsageCommand {
 
 /// The admin APIs of several nodes.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("admin", |admin| admin.help(ADMIN_HELP)))]
 struct NodesOptions {
-    /// Admin APIs of the nodes, repeated or separated by commas; `https://HOST:PORT` with TLS
-    /// [default: 127.0.0.1:9901]
-    #[arg(long, env = "GRATICULE_ADMIN", value_delimiter = ',', value_name = "HOST:PORT")]
-    #[arg(value_parser = super::environment::text())]
-    admin: Vec<String>,
     #[command(flatten)]
     access: AdminAccess,
     /// Print JSON
     #[arg(long)]
     json: bool,
 }
+
+const ADMIN_HELP: &str = "Admin addresses of all nodes, repeated or separated by commas; `https://HOST:PORT` with TLS \
+                          [env: GRATICULE_ADMIN] [default: the current context, or 127.0.0.1:9901]";
 
 /// The totals of several nodes.
 #[derive(Debug, Serialize)]
@@ -164,16 +163,23 @@ impl NodesOptions {
     /// Finds the node of each address, so that a node with two addresses counts once. Returns the nodes,
     /// and the failures of the other addresses.
     async fn connect(&self) -> (Nodes<'_>, Vec<Failure>) {
-        let default = self.admin.is_empty().then_some(ADMIN_DEFAULT);
+        let callers = match self.access.at_each() {
+            Ok(callers) => callers,
+            Err(failure) => return (Nodes::new(), vec![failure]),
+        };
+        let call = client::nodes();
+        let responses = join_all(callers.iter().map(|caller| call_as(*caller, &call))).await;
         let mut nodes = Nodes::new();
         let mut failures = Vec::new();
         let mut known = BTreeSet::new();
-        for admin in self.admin.iter().map(|admin| admin.trim()).chain(default) {
-            let caller = self.access.at(admin);
-            match call_as(caller, &client::nodes()).await {
+        for (caller, response) in callers.into_iter().zip(responses) {
+            match response {
                 Ok(members) => {
                     let this = members.iter().find(|member| member.this);
-                    nodes.insert(this.map_or_else(|| admin.to_owned(), |this| this.name.to_string()), caller);
+                    nodes.insert(
+                        this.map_or_else(|| caller.to_string(), |this| this.name.to_string()),
+                        caller,
+                    );
                     known.extend(members.iter().map(|member| member.name.to_string()));
                 }
                 Err(failure) => failures.push(failure),
@@ -308,7 +314,8 @@ mod tests {
 
     #[test]
     fn warning_names_the_nodes_that_are_not_called() {
-        let called = Nodes::from([("eu-1".to_owned(), Caller { admin: "", token: None, authorities: None })]);
+        let access = AdminAccess::default();
+        let called = Nodes::from([("eu-1".to_owned(), access.at())]);
         let warning =
             |known: &[&str]| missing_warning(&known.iter().map(ToString::to_string).collect(), &called);
         assert_eq!(warning(&["eu-1"]), None);

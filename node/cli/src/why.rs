@@ -14,16 +14,19 @@ use super::{AdminOptions, Failure, budget};
 /// Explain where a request would go, without sending one.
 #[derive(Debug, clap::Args)]
 pub(super) struct WhyOptions {
-    /// The tenant's id
-    #[arg(long, value_name = "ID")]
-    tenant: String,
+    /// The request's URL or host, or the id of its tenant
+    #[arg(value_name = "URL|HOST|TENANT", required_unless_present = "tenant")]
+    request: Option<String>,
+    /// The tenant, instead of the first argument
+    #[arg(long, value_name = "ID", conflicts_with = "request")]
+    tenant: Option<String>,
     /// The client's address
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<IpAddr>,
     /// The node that would hold the client's connection
     #[arg(long, value_name = "NODE")]
     edge: Option<NodeName>,
-    /// The request's path
+    /// The request's path [default: that of the URL, or /]
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
     /// The request's method [default: GET]
@@ -46,7 +49,9 @@ pub(super) struct WhyOptions {
 }
 
 pub(super) fn run(options: WhyOptions) -> Result<(), Failure> {
-    let WhyOptions { tenant, ip, edge, path, method, consumer, scope, claim, model, admin } = options;
+    let WhyOptions { request, tenant, ip, edge, path, method, consumer, scope, claim, model, admin } =
+        options;
+    let tenant = tenant.or(request).unwrap_or_default();
     let scope = (!scope.is_empty()).then(|| scope.join(" "));
     let claims = (!claim.is_empty()).then(|| Value::from_iter(claim).to_string());
     let query = WhyQuery { tenant, ip, edge, path, method, consumer, scope, claims, model };

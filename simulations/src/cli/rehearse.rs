@@ -20,16 +20,13 @@ use crate::{entropy, report};
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Exit status: 0 passed; 1 a tenant is refused or a region over capacity; 2 could not run; \
-                        3 invalid documents; 4 a tenant was not exercised"
+                        3 invalid documents; 4 a tenant was not exercised",
+    mut_arg("admin", |admin| admin.help(ADMIN_HELP))
 )]
 pub(super) struct RehearseOptions {
     /// A directory of documents (fleet.toml, plans/, tenants/); by default those of the fleet at --admin
     #[arg(value_name = "DIR")]
     documents: Option<PathBuf>,
-    /// Take nodes, voters, round trips and traffic from this admin API; `https://HOST:PORT` if it has TLS. Without DIR,
-    /// the default is `GRATICULE_ADMIN`
-    #[arg(long, value_name = "HOST:PORT")]
-    admin: Option<String>,
     #[command(flatten)]
     access: RemoteAccess,
     /// Do not fail for these tenants: TENANT or plan:PLAN, with @REGION if only that region's failure may refuse them
@@ -45,19 +42,19 @@ pub(super) struct RehearseOptions {
     #[arg(long, value_name = "RATE", value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Nodes in each region [default: 2]
-    #[arg(long, value_name = "N", conflicts_with = "admin", requires = "documents", value_parser = value_parser!(u8).range(1..=200))]
+    #[arg(long, value_name = "N", conflicts_with_all = ["admin", "context"], requires = "documents", value_parser = value_parser!(u8).range(1..=200))]
     nodes_per_region: Option<u8>,
     /// The region of each voter, the leader first [default: three, in the regions in turn]
     #[arg(
         long,
         value_name = "REGION,..",
         value_delimiter = ',',
-        conflicts_with = "admin",
+        conflicts_with_all = ["admin", "context"],
         requires = "documents"
     )]
     voters: Vec<String>,
     /// The nodes read their documents from files, and have no leader
-    #[arg(long, conflicts_with_all = ["admin", "voters"], requires = "documents")]
+    #[arg(long, conflicts_with_all = ["admin", "context", "voters"], requires = "documents")]
     no_history: bool,
     /// Write index.html and report.json to this directory
     #[arg(long, value_name = "DIR")]
@@ -67,15 +64,17 @@ pub(super) struct RehearseOptions {
     json: bool,
 }
 
+const ADMIN_HELP: &str = "Take nodes, voters, round trips and traffic from the first of these admin addresses that answers; \
+                          `https://HOST:PORT` with TLS. Without DIR, the default is GRATICULE_ADMIN or the current context";
+
 /// Runs the command, and returns its exit status.
 pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
     let acceptances = options.acceptances()?;
     // Calls of the admin API build runtimes.
     entropy::reserve().map_err(|error| Failure::with_cause("cannot start a thread", error))?;
-    // The result for a directory does not depend on a variable that is set for other commands.
-    let inherited = std::env::var("GRATICULE_ADMIN").ok().filter(|_| options.documents.is_none());
-    let admin = options.admin.as_deref().or(inherited.as_deref()).map(str::trim);
-    let directory = match (&options.documents, admin) {
+    // The result for a directory does not depend on a variable or a context that is set for other commands.
+    let is_live = options.access.is_named() || options.documents.is_none() && options.access.is_selected()?;
+    let directory = match (&options.documents, is_live) {
         (Some(path), _) if !path.is_dir() => {
             return Err(Failure::Failed(format!(
                 "{} is no directory; name the one that contains fleet.toml",
@@ -83,11 +82,10 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
             )));
         }
         (Some(path), _) => Directory::read(path, World::system().disk),
-        (None, Some(admin)) => Directory::read(
-            Path::new(survey::DOCUMENTS),
-            Arc::new(survey::documents(&options.access, admin)?),
-        ),
-        (None, None) => {
+        (None, true) => {
+            Directory::read(Path::new(survey::DOCUMENTS), Arc::new(survey::documents(&options.access)?))
+        }
+        (None, false) => {
             return Err(Failure::Failed(
                 "name a directory of documents, a fleet with --admin HOST:PORT, or both".to_owned(),
             ));
@@ -105,10 +103,8 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
             return Ok(INVALID);
         }
     };
-    let mut setting = match admin {
-        Some(admin) => survey::setting(&options.access, admin, &directory)?,
-        None => options.assumed(&directory)?,
-    };
+    let mut setting =
+        if is_live { survey::setting(&options.access, &directory)? } else { options.assumed(&directory)? };
     options.add_capacity(&mut setting)?;
     if !options.json {
         print_error("Simulating the incidents...");

@@ -17,12 +17,12 @@ use crate::imported::Directory;
 use crate::words::counted;
 
 /// Returns a disk that has the documents of the called node in [`DOCUMENTS`].
-pub(crate) fn documents(access: &RemoteAccess, admin: &str) -> Result<MemoryDisk, Failure> {
+pub(crate) fn documents(access: &RemoteAccess) -> Result<MemoryDisk, Failure> {
     let disk = MemoryDisk::default();
     let failed = "cannot copy the documents of the fleet";
     disk.create_directory(&Path::new(DOCUMENTS).join("tenants"))
         .map_err(|error| Failure::with_cause(failed, error))?;
-    for file in access.call_if_known(admin, &client::sources())?.ok_or_else(too_old)? {
+    for file in access.call_if_known(&client::sources())?.ok_or_else(too_old)? {
         let contents =
             BASE64_STANDARD.decode(file.base64).map_err(|error| Failure::with_cause(failed, error))?;
         disk.put(format!("{DOCUMENTS}/{}", file.path), contents);
@@ -31,28 +31,28 @@ pub(crate) fn documents(access: &RemoteAccess, admin: &str) -> Result<MemoryDisk
 }
 
 /// Measures the fleet that is to run the documents of `directory`.
-pub(crate) fn setting(access: &RemoteAccess, admin: &str, directory: &Directory) -> Result<Setting, Failure> {
-    let nodes = access.call(admin, &client::nodes())?;
-    let history = access.call(admin, &client::history())?;
+pub(crate) fn setting(access: &RemoteAccess, directory: &Directory) -> Result<Setting, Failure> {
+    let nodes = access.call(&client::nodes())?;
+    let history = access.call(&client::history())?;
     let mesh = directory.policy().fleet.mesh.as_str();
     if !history.mesh.is_empty() && history.mesh != mesh {
         let other = history.mesh.escape_debug();
         return Err(Failure::Failed(format!(
-            "the documents are for the mesh `{mesh}`, and {admin} is in `{other}`; check --admin"
+            "the documents are for the mesh `{mesh}`, and {access} is in `{other}`; check --admin"
         )));
     }
-    let survey = access.call_if_known(admin, &client::survey())?.ok_or_else(too_old)?;
+    let survey = access.call_if_known(&client::survey())?.ok_or_else(too_old)?;
     let mut setting = Setting::assumed(directory, 0);
     add_nodes(&mut setting, &nodes, &history);
     if setting.sites.iter().all(|site| site.nodes == 0) {
         return Err(Failure::Failed(format!(
-            "{admin} knows no serving node in the regions of the documents; run `graticule status`"
+            "{access} knows no serving node in the regions of the documents; run `graticule status`"
         )));
     }
     add_round_trips(&mut setting, &survey);
     add_traffic(&mut setting, directory, &survey);
     add_loads(&mut setting, &nodes, &survey);
-    for region in access.call(admin, &client::regions())?.iter().filter(|region| region.tenants_down > 0) {
+    for region in access.call(&client::regions())?.iter().filter(|region| region.tenants_down > 0) {
         let tenants = counted(region.tenants_down as u64, "tenant");
         setting.notes.push(format!(
             "The backends of {tenants} in {} are down now. They are rehearsed as healthy.",

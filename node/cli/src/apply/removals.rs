@@ -1,24 +1,15 @@
 //! Guards against removing tenants by mistake, as with a directory that a pipeline has rendered only in part.
 
-use std::io::{self, IsTerminal};
-
 use graticule_node_policy::policy::{Policy, TenantId};
 
 use crate::Failure;
-use crate::output::{listed, print_error};
+use crate::output::{is_confirmed, is_interactive, listed, print_error};
 
 /// Fails if more than `removals_max` tenants are removed, or if the operator at a terminal does not agree.
 pub(super) fn check(removed: &[TenantId], removals_max: Option<u32>) -> Result<(), Failure> {
     check_limit(removed, removals_max)?;
-    if removed.is_empty() || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(());
-    }
-    print_error(format_args!("this removes {}; type `yes` to go on, or use --prune:", described(removed)));
-    let mut answer = String::new();
-    io::stdin()
-        .read_line(&mut answer)
-        .map_err(|error| Failure::with_cause("cannot read the answer", error))?;
-    if ["yes", "y"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes)) {
+    let question = format!("this removes {}; type `yes` to go on, or use --prune:", described(removed));
+    if removed.is_empty() || !is_interactive() || is_confirmed(&question)? {
         return Ok(());
     }
     Err(Failure::Failed(format!("nothing was published; {SINGLE_FILES}")))

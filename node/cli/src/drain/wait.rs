@@ -8,7 +8,7 @@ use graticule_node_api::{Node, client};
 use tokio::time::sleep;
 
 use super::super::Failure;
-use super::super::client::{Caller, call_as, is_gone};
+use super::super::client::{Caller, call_as};
 use super::super::output::print_error;
 
 /// Returns when none of `nodes` is alive.
@@ -25,9 +25,10 @@ pub(super) async fn until_left(admin: Caller<'_>, nodes: Vec<NodeName>) -> Resul
                 }
                 watch.news(&there).iter().for_each(print_error);
             }
+            Err(error) if admin.is_silent() => return Err(error),
             // The node that responds may be one of them. It has left when nothing listens at its
             // address.
-            Err(_) if is_leaving && is_gone(admin).await => return alone(admin, &nodes),
+            Err(_) if is_leaving && admin.is_gone().await => return alone(admin, &nodes),
             Err(error) => watch.note_failure(error)?,
         }
         sleep(INTERVAL).await;
@@ -40,7 +41,7 @@ fn alone(admin: Caller<'_>, nodes: &[NodeName]) -> Result<(), Failure> {
         return Ok(());
     }
     let message = "has left, so it is unknown whether the others have; use a node that stays (--admin)";
-    Err(Failure::Failed(format!("{} {message}", admin.admin)))
+    Err(Failure::Failed(format!("{admin} {message}")))
 }
 
 /// The observations so far.

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use graticule_node_access::Origin;
 use graticule_node_api::{UsageAcknowledgeQuery, UsagePage, UsagePageQuery, UsageRecord, client};
 use graticule_node_runtime::world::{Disk, World};
 use graticule_node_storage::usage::UsageStore;
@@ -67,7 +68,8 @@ pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
     if let Some(data) = &options.data {
         sources.push((display_path(data), open_stopped(&*disk, data)?));
     }
-    if options.data.is_none() || !options.nodes.admin.is_empty() {
+    let is_in_variable = options.nodes.access.target().is_ok_and(|target| target.origin == Origin::Variable);
+    if options.data.is_none() || options.nodes.access.is_named() || is_in_variable {
         let (nodes, failures) = options.nodes.connect().await;
         sources.extend(nodes.into_iter().map(|(name, caller)| (name, Source::Node(caller))));
         export.failures = failures;
@@ -260,7 +262,7 @@ mod tests {
         let page = UsagePage { records: ids.iter().map(record).collect(), ..UsagePage::default() };
         Fetched {
             name: "eu-1".to_owned(),
-            source: Source::Node(Caller { admin: "", token: None, authorities: None }),
+            source: Source::Node(Box::leak(Box::<crate::client::AdminAccess>::default()).at()),
             page,
         }
     }

@@ -27,7 +27,7 @@ pub struct Context {
     pub token_file: Option<PathBuf>,
     /// The file with the certificate authorities to trust.
     pub ca: Option<PathBuf>,
-    /// Whether draining and undraining are disabled.
+    /// Whether the console and the commands refuse to change anything.
     #[serde(default)]
     pub read_only: bool,
 }

@@ -1,0 +1,63 @@
+//! Finds the tenant of a request that `why` is given as a URL or host.
+
+use graticule_node_api::{Problem, WhyQuery};
+use graticule_node_http::headers::{Headers, RecentHosts, request_host};
+use graticule_node_http::path;
+use graticule_node_policy::policy::{Policy, TenantId};
+use graticule_node_reader::diagnostics::shortened;
+use http::{Method, Uri, Version};
+
+use super::{problem, problems};
+
+/// Replaces a URL or host in `query` by the id of its tenant and its path. A word such as `localhost` is a host only
+/// if a tenant claims it by name, and none has it as its id.
+pub(super) fn resolve(policy: &Policy, query: &WhyQuery) -> Result<WhyQuery, Problem> {
+    let written = query.tenant.as_str();
+    let is_id = written.parse::<TenantId>().is_ok_and(|id| policy.tenant_by_id(&id).is_some());
+    let is_host = written.contains(['.', ':', '/']) || policy.claims.owner_of_host(written).is_some();
+    if is_id || !is_host {
+        return Ok(query.clone());
+    }
+    let invalid = || {
+        let found = shortened(written);
+        problems::bad_query(format!(
+            "expected a tenant, a host, or a URL such as `https://shop.example/cart`, found `{found}`"
+        ))
+    };
+    let url = url(written).ok_or_else(invalid)?;
+    let target = query.path.clone().or_else(|| target(&url));
+    let headers = Headers::new();
+    let host =
+        request_host(&Method::GET, &url.into_parts(), Version::HTTP_2, &headers, &RecentHosts::default());
+    let host = host.map_err(|_| invalid())?;
+    let raw_path = target.as_deref().and_then(|target| target.split('?').next()).unwrap_or("/");
+    let path = path::read(raw_path)
+        .map_err(|_| problems::bad_query(format!("invalid path `{}`", shortened(raw_path))))?;
+    let of_port = host.authority().port_u16().and_then(|port| policy.claims.owner_of_port(port));
+    let owner = of_port.or_else(|| policy.claims.recognise(host.name(), &path.path, &headers));
+    let Some(tenant) = owner.and_then(|index| policy.tenant(index)) else {
+        let detail = format!(
+            "no tenant matches the host `{}` with the path `{}`; if a header or a credential selects the tenant, give its id",
+            host.name(),
+            shortened(&path.path)
+        );
+        return Err(problem(404, "unknown-tenant", "Unknown tenant", detail));
+    };
+    Ok(WhyQuery { tenant: tenant.id.to_string(), path: target.clone(), ..query.clone() })
+}
+
+/// Parses a URL whose scheme may be missing. The scheme does not select the tenant.
+fn url(written: &str) -> Option<Uri> {
+    let is_scheme = |scheme: &str| scheme.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let rest =
+        written.split_once("://").filter(|(scheme, _)| is_scheme(scheme)).map_or(written, |(_, rest)| rest);
+    format!("https://{rest}").parse().ok()
+}
+
+/// Returns the path and query of a URL, unless it has none.
+fn target(url: &Uri) -> Option<String> {
+    match url.query() {
+        Some(query) => Some(format!("{}?{query}", url.path())),
+        None => (url.path() != "/").then(|| url.path().to_owned()),
+    }
+}
