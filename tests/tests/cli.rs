@@ -367,6 +367,9 @@ fn status_and_why_show_the_view_of_a_node() {
             "{}",
             ran.stdout
         );
+        let ran = run(["why", "https://eu-only.example/cart", "--json", "--admin", &admin]).await;
+        let why: Why = ran.succeeded().json();
+        assert_eq!((why.tenant.as_str(), why.path.as_str()), ("eu-only", "/cart"));
         // The request to another edge is forwarded through the mesh.
         let ran =
             run(["why", "--json", "--admin", &admin, "--tenant", "eu-only", "--edge", "eu-central-1"]).await;

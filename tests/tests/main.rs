@@ -1,5 +1,6 @@
 //! The program `system`: tests that start processes, and the rules of the repository.
 
+mod admin_access;
 mod backend_certificates;
 mod browser_policies;
 mod budgets;

@@ -1,9 +1,11 @@
 //! Every node of the mesh.
 
+use std::time::Duration;
+
 use graticule_node_api::{DrainQuery, List, Node, Status};
 
 use super::{Cell, Row, Screen, events, figures, is_within, regions, summary, titles};
-use crate::description::{Description, joined};
+use crate::description::{Description, format_duration, joined};
 use crate::fleet::Fleet;
 use crate::history::Sample;
 use crate::subscriptions::RequestFilter;
@@ -23,9 +25,11 @@ pub(super) const SCREEN: Screen = Screen {
             "SERVED/S",
             "MEDIAN MS",
             "P99 MS",
+            "AGE",
+            "RESTARTS",
         ])
     },
-    optional: &["SERVED/S", "MEDIAN MS", "LOAD"],
+    optional: &["SERVED/S", "MEDIAN MS", "LOAD", "P99 MS"],
     scope_keys: &["region"],
     lists: &[List::Nodes],
     total: Some(super::total_of_nodes),
@@ -55,6 +59,8 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .field("Region", &node.region)
             .optional("Requests", Sample::of_nodes(status.into_iter()).map(summary))
             .optional("Load", status.map(load))
+            .optional("Age", status.and_then(|status| status.uptime_s).map(|seconds| age(seconds).text))
+            .optional("Restarts", status.and_then(restarts))
             .field("Release", &node.software)
             .field("Workers", node.workers)
             .field("Generation", node.generation)
@@ -86,7 +92,20 @@ fn row(fleet: &Fleet, node: &Node) -> Row {
         Cell::optional(status, |status| regions::load(status.load)),
     ];
     cells.extend(figures(Sample::of_nodes(status.into_iter())));
+    cells.push(Cell::optional(status.and_then(|status| status.uptime_s), age));
+    let has_crashed = status.is_some_and(|status| status.crashes.unwrap_or_default() > 0);
+    let count = |restarts: u32| Cell::number(restarts.into(), 0).at_if(Level::Warning, has_crashed);
+    cells.push(Cell::optional(status.and_then(|status| status.restarts), count));
     Row::new(name, cells).in_region(node.region.as_str())
+}
+
+/// Returns the time since a node's process started.
+fn age(seconds: u64) -> Cell {
+    Cell { text: format_duration(Duration::from_secs(seconds)), ..Cell::number(seconds as f64, 0) }
+}
+
+fn restarts(status: &Status) -> Option<String> {
+    Some(format!("{} in the last 24 h, {} of them after a crash", status.restarts?, status.crashes?))
 }
 
 /// Returns the state of a node according to gossip, or `silent` if the node does not respond.
@@ -123,6 +142,22 @@ mod tests {
         assert_eq!(state(&fleet, &node), ("silent".to_owned(), Level::Error));
         node.state = "dead".to_owned();
         assert_eq!(state(&fleet, &node), ("dead".to_owned(), Level::Error));
+    }
+
+    #[test]
+    fn age_and_restarts_are_shown_if_the_node_reports_them() {
+        let mut fleet = testing::fleet();
+        let node = fleet.nodes.items["us-east-1"].clone();
+        let mut shown = |uptime_s, restarts, crashes| {
+            let status = &mut fleet.status.items.get_mut("us-east-1/status").unwrap().item;
+            (status.uptime_s, status.restarts, status.crashes) = (uptime_s, restarts, crashes);
+            let cells = row(&fleet, &node).cells;
+            let [.., age, restarts] = &cells[..] else { panic!() };
+            (format!("{}, {}", age.text, restarts.text), restarts.level)
+        };
+        assert_eq!(shown(Some(300), Some(2), Some(0)), ("5 min, 2".to_owned(), Level::Normal));
+        assert_eq!(shown(Some(40), Some(3), Some(1)), ("40 s, 3".to_owned(), Level::Warning));
+        assert_eq!(shown(None, None, None).0, "-, -");
     }
 
     #[test]

@@ -266,7 +266,7 @@ fn status(load: f32, received: f64, dead: &[&str]) -> Value {
     json!({
         "stage": "serving", "unready": [], "load": load, "in_flight": 12, "connections": 40, "received_per_s": received,
         "served_per_s": received / 2.0, "errors_per_s": received / 1_000.0, "p50_ms": 3.2, "p99_ms": 41.0,
-        "alive": 4 - dead.len(), "others": others,
+        "alive": 4 - dead.len(), "others": others, "uptime_s": 270_000, "restarts": 0, "crashes": 0,
     })
 }
 

@@ -12,18 +12,18 @@ locals {
   # Other files and outputs depend on these values, so they follow `settings`.
   advertise    = try(coalesce(local.settings_object.mesh.advertise), "${local.host}:${var.mesh_port}")
   admin_listen = try(coalesce(local.settings_object.admin.listen), "127.0.0.1:${var.admin_port}")
-  admin        = replace(replace(local.admin_listen, "/^0[.]0[.]0[.]0:/", "127.0.0.1:"), "[::]:", "[::1]:")
+  admin        = replace(replace(local.admin_listen, "/^(0[.]0[.]0[.]0)?:/", "127.0.0.1:"), "[::]:", "[::1]:")
 
   ingress_host = replace(try(coalesce(local.settings_object.ingress.http), var.ingress.http), "/:[0-9]+$/", "")
   given_https  = try(coalesce(var.ingress.https, try(local.settings_object.ingress.https, null)), null)
 
   dns_listeners = [for address in flatten(var.dns[*].listen) : format(strcontains(address, ":") ? "[%s]:53" : "%s:53", address)]
 
-  unit_seconds = { ms = 0.001, s = 1, m = 60, h = 3600 }
+  unit_ms = { ms = 1, s = 1000, m = 60000, h = 3600000, d = 86400000 }
   drain_seconds = {
-    for key in ["delay", "deadline"] : key => try(one([
-      for parts in [regex("^([0-9]+)(ms|s|m|h)$", local.settings_object.drain[key])] : ceil(parts[0] * local.unit_seconds[parts[1]])
-    ]), null)
+    for key in ["delay", "deadline"] : key => try(ceil(sum([
+      for parts in regexall("([0-9]+)(ms|s|m|h|d)", local.settings_object.drain[key]) : parts[0] * local.unit_ms[parts[1]]
+    ]) / 1000), null)
   }
 
   # Resolvers keep an address for 30 s after the name servers have noticed the drain.

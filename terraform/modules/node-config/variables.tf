@@ -80,9 +80,9 @@ variable "ingress" {
 
   validation {
     condition = alltrue([
-      for address in compact([var.ingress.http, var.ingress.https]) : can(regex("^([0-9.]+|\\[[0-9a-f:]+\\]):[0-9]{1,5}$", address))
+      for address in compact([var.ingress.http, var.ingress.https]) : can(regex("^([0-9.]*|\\[[0-9a-f:]+\\]):[0-9]{1,5}$", address))
     ])
-    error_message = "http and https are ADDRESS:PORT, such as 0.0.0.0:80."
+    error_message = "http and https are ADDRESS:PORT, such as 0.0.0.0:80 or :80."
   }
 
   validation {
@@ -289,7 +289,7 @@ variable "settings" {
 
   validation {
     condition = alltrue([
-      for key in ["delay", "deadline"] : try(var.settings.drain[key], null) == null || can(regex("^[0-9]+(ms|s|m|h)$", var.settings.drain[key]))
+      for key in ["delay", "deadline"] : try(var.settings.drain[key], null) == null || can(regex("^([0-9]+(ms|s|m|h|d))+$", var.settings.drain[key]))
     ])
     error_message = "drain.delay and drain.deadline are durations, such as \"30s\"."
   }
@@ -323,7 +323,7 @@ variable "metrics_listen" {
   default     = null
 
   validation {
-    condition     = var.metrics_listen == null || try(regex("^(?:[0-9.]+|\\[[0-9a-f:]+\\]):([1-9][0-9]*)$", var.metrics_listen)[0] <= 65535, false)
+    condition     = var.metrics_listen == null || try(regex("^(?:[0-9.]*|\\[[0-9a-f:]+\\]):([1-9][0-9]*)$", var.metrics_listen)[0] <= 65535, false)
     error_message = "This must be ADDRESS:PORT, such as 0.0.0.0:9902."
   }
 }

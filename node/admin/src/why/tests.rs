@@ -52,6 +52,34 @@ fn why_with(policy: Policy, query: &str) -> Result<Why, Problem> {
     answer_remote(&state, &format!("/v1/why?tenant=shop&{query}"))
 }
 
+#[test]
+fn url_or_host_selects_the_tenant_and_the_path() {
+    let other = |id: &str, claim: &str| {
+        format!("version = 1\nid = '{id}'\nmatch = [{{ {claim} }}]\nresidency.allow = ['any']\npools.us.backends = ['127.0.0.1:1']")
+    };
+    let policy = policy(&[
+        DOCUMENT.to_owned(),
+        other("blog", "host = 'shop.example', path_prefix = '/blog'"),
+        other("apps", "hosts = ['*.app.example', 'localhost']"),
+    ]);
+    let resolve = |written: &str| {
+        let query = why_url::resolve(&policy, &WhyQuery { tenant: written.to_owned(), ..WhyQuery::default() });
+        query.map(|query| format!("{} {}", query.tenant, query.path.unwrap_or_default())).map_err(|problem| problem.status)
+    };
+    for (written, expected) in [
+        ("blog", "blog "),
+        ("Shop.Example.", "shop "),
+        ("https://shop.example:8443/cart?next=http://a#top", "shop /cart?next=http://a"),
+        ("shop.example/blog/1", "blog /blog/1"),
+        ("http://shop.example/blog/../cart", "shop /blog/../cart"),
+        ("a.app.example", "apps "),
+        ("localhost", "apps "),
+    ] {
+        assert_eq!(resolve(written).as_deref(), Ok(expected), "{written}");
+    }
+    assert_eq!(["other.example", "http://", "/cart", "a b.example"].map(resolve), [404, 400, 400, 400].map(Err));
+}
+
 /// Returns the problem if another edge responds with this status and body.
 async fn problem_of_edge(status: u16, body: &'static str) -> Problem {
     let (state, mut calls) = state();

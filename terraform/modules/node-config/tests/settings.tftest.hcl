@@ -63,6 +63,35 @@ run "objects_are_merged" {
   }
 }
 
+run "short_spellings_are_accepted" {
+  variables {
+    ingress        = { http = ":80", https = ":443" }
+    metrics_listen = ":9902"
+    settings = {
+      admin = { listen = ":9911" }
+      cache = { bytes_max = "256MiB" }
+      dns   = { servers = ["192.0.2.53"] }
+      drain = { delay = "1m30s" }
+    }
+  }
+
+  assert {
+    condition     = output.admin == "127.0.0.1:9911" && strcontains(output.files["/etc/graticule/node.toml"], "deadline = \"110s\"")
+    error_message = "The admin address and the deadline must follow these settings."
+  }
+}
+
+run "short_spellings_pass_graticule_check" {
+  module {
+    source = "../../testing/check-node"
+  }
+
+  variables {
+    node_toml = run.short_spellings_are_accepted.files["/etc/graticule/node.toml"]
+    uri       = run.short_spellings_are_accepted.certificate_uri
+  }
+}
+
 run "merged_objects_pass_graticule_check" {
   module {
     source = "../../testing/check-node"

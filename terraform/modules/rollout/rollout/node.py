@@ -161,7 +161,7 @@ class Node:
 
 def through_loopback(listen: str) -> str:
     """Returns an address at which a machine reaches its own listener."""
-    return re.sub(r"^0\.0\.0\.0:", "127.0.0.1:", listen).replace("[::]:", "[::1]:")
+    return re.sub(r"^(0\.0\.0\.0)?:", "127.0.0.1:", listen).replace("[::]:", "[::1]:")
 
 
 STATE = "/var/lib/graticule-rollout"

@@ -261,6 +261,16 @@ fn key_that_a_node_cannot_read_is_refused_with_the_node() {
 }
 
 #[test]
+fn spelling_that_a_node_cannot_read_is_refused_with_the_earlier_one() {
+    let text = format!("cache.ttl_max = '7d'\n{}", tenant("acme", 2, BOTH));
+    let document = Author::new(1).sign("tenants/acme.toml", 2, Some(text));
+    let check = |format| check_readable([&document], &"old-1".parse().unwrap(), format);
+    let refusal = check(DocumentFormat(5)).unwrap_err();
+    assert!(refusal.contains("`cache.ttl_max`") && refusal.ends_with("write \"168h\""), "{refusal}");
+    assert_eq!(check(DocumentFormat::CURRENT), Ok(()));
+}
+
+#[test]
 fn signer_of_a_removal_keeps_its_rights_until_the_removal_is_signed_again() {
     let root = Author::new(1);
     let alice = Author::new(2);
