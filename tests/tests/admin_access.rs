@@ -23,7 +23,8 @@ fn silent_node_is_left_but_its_drain_goes_to_no_other() {
     run_test(LIMIT, async {
         let fleet = start().await;
         let both = format!("{},{}", fleet.node(EU).admin, fleet.node(US).admin);
-        let edge = async || run(["why", "bank", "--json", "--admin", &both]).await.succeeded().json::<Why>().edge;
+        let edge =
+            async || run(["why", "bank", "--json", "--admin", &both]).await.succeeded().json::<Why>().edge;
         assert_eq!(edge().await.as_str(), EU);
         fleet.node(EU).signal("STOP");
         assert_eq!(edge().await.as_str(), US);
@@ -52,7 +53,10 @@ fn context_selects_a_fleet_but_no_node() {
             ("cordon us-east-1 --context b", 2, "read_only"),
         ] {
             let mut command = Command::new(graticule());
-            command.args(arguments.split(' ')).env("GRATICULE_CONTEXTS", &contexts).env_remove("GRATICULE_ADMIN");
+            command
+                .args(arguments.split(' '))
+                .env("GRATICULE_CONTEXTS", &contexts)
+                .env_remove("GRATICULE_ADMIN");
             let output = command.output().await.unwrap();
             let text = String::from_utf8(if code == 0 { output.stdout } else { output.stderr }).unwrap();
             assert!(output.status.code() == Some(code) && text.contains(expected), "{arguments}: {text}");
@@ -67,7 +71,9 @@ fn slow_change_is_waited_for_and_an_unanswered_one_is_not_sent_again() {
         for (answers, code) in [(true, 0), (false, 2)] {
             let [first, second] = [StandIn::start(answers).await, StandIn::start(true).await];
             let both = format!("{},{}", first.address, second.address);
-            let ran = run(["budget", "bank", "--reset", "monthly", "--json", "--admin", &both]).await.ended_with(code);
+            let ran = run(["budget", "bank", "--reset", "monthly", "--json", "--admin", &both])
+                .await
+                .ended_with(code);
             assert_eq!(ran.stderr.contains("may have been made"), !answers, "{ran:?}");
             assert_eq!([first, second].map(|node| node.changes.load(Ordering::SeqCst)), [1, 0]);
         }

@@ -3,6 +3,7 @@
 //! The parser cannot leave out the first of several arguments, so the value is moved there before it sees them.
 
 use std::ffi::OsString;
+use std::ops::Range;
 
 use clap::{Arg, Command};
 
@@ -30,21 +31,34 @@ pub(super) fn as_positional(program: &Command, mut words: Vec<OsString>) -> Vec<
         return words;
     }
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    for at in first..end {
-        if let Some(tenant) = words[at].to_str().and_then(|word| word.strip_prefix("--tenant=")) {
-            words[at] = tenant.into();
-            words[first..=at].rotate_right(1);
-            break;
+    let Some(tenant) = take_flag(&mut words, first..end) else { return words };
+    if command.has_subcommands() {
+        // A tenant may have the name of a subcommand. These commands have no other argument.
+        words.retain(|word| word != "--");
+        words.extend(["--".into(), tenant]);
+    } else {
+        words.insert(first, tenant);
+    }
+    words
+}
+
+/// Removes the first flag among these words, and returns its value.
+fn take_flag(words: &mut Vec<OsString>, range: Range<usize>) -> Option<OsString> {
+    for at in range {
+        if let Some(tenant) =
+            words[at].to_str().and_then(|word| word.strip_prefix("--tenant=")).map(OsString::from)
+        {
+            words.remove(at);
+            return Some(tenant);
         }
         if words[at] == "--tenant"
             && words.get(at + 1).is_some_and(|next| !next.as_encoded_bytes().starts_with(b"-"))
         {
             words.remove(at);
-            words[first..=at].rotate_right(1);
-            break;
+            return Some(words.remove(at));
         }
     }
-    words
+    None
 }
 
 fn begins_with_tenant(command: &Command) -> bool {

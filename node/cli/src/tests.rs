@@ -61,6 +61,7 @@ fn tenant_is_the_first_argument_or_a_flag() {
             assert_eq!(parsed(&line).unwrap(), positional, "{line}");
         }
     }
+    assert!(parsed("usage --tenant export").unwrap().contains("tenant: Some(\"export\")"));
     for wrong in ["purge a --all --tenant b", "purge --all --tenant a --tenant b", "purge --all --tenant"] {
         assert!(parsed(wrong).is_err(), "{wrong}");
     }

@@ -91,7 +91,7 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
             ));
         }
     };
-    let directory = match directory {
+    let mut directory = match directory {
         Ok(directory) => directory,
         Err(found) => {
             found.iter().for_each(print_error);
@@ -103,8 +103,11 @@ pub(super) fn run(options: &RehearseOptions) -> Result<u8, Failure> {
             return Ok(INVALID);
         }
     };
-    let mut setting =
-        if is_live { survey::setting(&options.access, &directory)? } else { options.assumed(&directory)? };
+    let mut setting = if is_live {
+        survey::setting(&options.access, &mut directory)?
+    } else {
+        options.assumed(&directory)?
+    };
     options.add_capacity(&mut setting)?;
     if !options.json {
         print_error("Simulating the incidents...");

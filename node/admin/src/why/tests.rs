@@ -55,7 +55,9 @@ fn why_with(policy: Policy, query: &str) -> Result<Why, Problem> {
 #[test]
 fn url_or_host_selects_the_tenant_and_the_path() {
     let other = |id: &str, claim: &str| {
-        format!("version = 1\nid = '{id}'\nmatch = [{{ {claim} }}]\nresidency.allow = ['any']\npools.us.backends = ['127.0.0.1:1']")
+        format!(
+            "version = 1\nid = '{id}'\nmatch = [{{ {claim} }}]\nresidency.allow = ['any']\npools.us.backends = ['127.0.0.1:1']"
+        )
     };
     let policy = policy(&[
         DOCUMENT.to_owned(),
@@ -63,8 +65,11 @@ fn url_or_host_selects_the_tenant_and_the_path() {
         other("apps", "hosts = ['*.app.example', 'localhost']"),
     ]);
     let resolve = |written: &str| {
-        let query = why_url::resolve(&policy, &WhyQuery { tenant: written.to_owned(), ..WhyQuery::default() });
-        query.map(|query| format!("{} {}", query.tenant, query.path.unwrap_or_default())).map_err(|problem| problem.status)
+        let query =
+            why_url::resolve(&policy, &WhyQuery { tenant: written.to_owned(), ..WhyQuery::default() });
+        query
+            .map(|query| format!("{} {}", query.tenant, query.path.unwrap_or_default()))
+            .map_err(|problem| problem.status)
     };
     for (written, expected) in [
         ("blog", "blog "),
@@ -77,7 +82,10 @@ fn url_or_host_selects_the_tenant_and_the_path() {
     ] {
         assert_eq!(resolve(written).as_deref(), Ok(expected), "{written}");
     }
-    assert_eq!(["other.example", "http://", "/cart", "a b.example"].map(resolve), [404, 400, 400, 400].map(Err));
+    assert_eq!(
+        ["other.example", "http://", "/cart", "a b.example"].map(resolve),
+        [404, 400, 400, 400].map(Err)
+    );
 }
 
 /// Returns the problem if another edge responds with this status and body.
