@@ -132,7 +132,7 @@ impl StandIn {
                 let changes = Arc::clone(&counted);
                 connections.spawn(async move {
                     let mut head = [0; 4_096];
-                    if stream.read(&mut head).await.is_ok() && head.starts_with(b"POST") {
+                    if stream.read(&mut head).await.is_ok_and(|read| read > 0) && head.starts_with(b"POST") {
                         changes.fetch_add(1, Ordering::SeqCst);
                         sleep(Duration::from_secs(7)).await;
                     }

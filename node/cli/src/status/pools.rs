@@ -60,7 +60,7 @@ fn row(usable: usize, pool: &Pool) -> Vec<String> {
         _ if usable < pool.backends.len() => "partly down",
         _ => "up",
     };
-    let mut failing = pool.backends.iter().filter(|backend| !backend.healthy);
+    let mut failing = pool.backends.iter().filter(|backend| !backend.healthy || backend.failing);
     let failure = match pool.backends[..] {
         [] if pool.scaled_to_zero => None,
         [] if pool.sources.iter().any(|source| source.is_failing() && !source.source.starts_with("dns:")) => {
@@ -87,7 +87,7 @@ fn row(usable: usize, pool: &Pool) -> Vec<String> {
 }
 
 fn usable(pool: &Pool) -> usize {
-    pool.backends.iter().filter(|backend| backend.healthy).count()
+    pool.backends.iter().filter(|backend| backend.healthy && !backend.failing).count()
 }
 
 /// Maximum number of rows. A region can have tens of thousands of pools.
