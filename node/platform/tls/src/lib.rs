@@ -3,3 +3,4 @@
 pub mod certificates;
 pub mod http_client;
 pub mod identity;
+pub mod server_name;

@@ -8,7 +8,8 @@ use graticule_node_policy::policy::AuthorityNames;
 use graticule_node_runtime::world::Stream;
 use graticule_node_shared::Rejection;
 use graticule_node_tls::certificates::{ACME_TLS_ALPN, ServerConfigs};
-use rustls::server::{Accepted, Acceptor};
+use graticule_node_tls::server_name::{Progress, ServerNameReader};
+use rustls::server::{Accepted, AcceptedAlert, Acceptor};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::StartHandshake;
 
@@ -25,17 +26,36 @@ pub(super) struct TlsConnection {
 
 /// The first message of a client.
 pub(super) struct ClientHello {
-    accepted: Accepted,
+    /// An error if only a backend could complete the handshake, such as one of TLS 1.0.
+    accepted: Result<Accepted, Refusal>,
     /// In lower case and without a trailing dot.
     pub(super) server_name: Option<String>,
     /// Everything that was read from the client.
     bytes: Bytes,
 }
 
+/// Why the TLS library rejects a `ClientHello`.
+struct Refusal {
+    error: io::Error,
+    alert: AcceptedAlert,
+}
+
+impl Refusal {
+    /// Tells the client.
+    async fn send(mut self, stream: &mut Stream) -> io::Error {
+        let mut record = Vec::new();
+        if self.alert.write_all(&mut record).is_ok() {
+            // The client may have disconnected.
+            let _ = stream.write_all(&record).await;
+        }
+        self.error
+    }
+}
+
 impl ClientHello {
     /// Returns the name that a CA wants to validate with TLS-ALPN-01, if the client is one.
     pub(super) fn challenged_name(&self) -> Option<&str> {
-        let is_challenge = self.accepted.client_hello().alpn()?.eq([ACME_TLS_ALPN]);
+        let is_challenge = self.accepted.as_ref().ok()?.client_hello().alpn()?.eq([ACME_TLS_ALPN]);
         self.server_name.as_deref().filter(|_| is_challenge)
     }
 
@@ -45,7 +65,7 @@ impl ClientHello {
         stream: Stream,
         config: Arc<rustls::ServerConfig>,
     ) -> io::Result<()> {
-        StartHandshake::from_parts(self.accepted, stream).into_stream(config).await?.shutdown().await
+        start(self.accepted, stream).await?.into_stream(config).await?.shutdown().await
     }
 
     /// Frees the state of a handshake that is completed elsewhere.
@@ -55,36 +75,53 @@ impl ClientHello {
 }
 
 /// Reads a `ClientHello`, and neither selects a certificate nor resumes a session. The caller must set a deadline.
+///
+/// The TLS library reads it first, so a connection that a node decrypts is always routed by the name that the library sees.
 pub(super) async fn read_hello(stream: &mut Stream) -> io::Result<ClientHello> {
     let mut acceptor = Acceptor::default();
     let mut bytes = BytesMut::new();
-    while bytes.len() < HELLO_BYTES_MAX {
+    let refusal = loop {
         let from = bytes.len();
-        bytes.reserve(READ_BYTES_MAX);
-        if stream.read_buf(&mut (&mut bytes).limit(READ_BYTES_MAX.min(HELLO_BYTES_MAX - from))).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+        read_more(stream, &mut bytes).await?;
         let mut unread = &bytes[from..];
         while !unread.is_empty() && acceptor.read_tls(&mut unread)? > 0 {}
         match acceptor.accept() {
             Ok(None) => {}
             Ok(Some(accepted)) => {
-                let server_name = accepted
-                    .client_hello()
-                    .server_name()
-                    .map(|name| name.trim_end_matches('.').to_ascii_lowercase());
-                return Ok(ClientHello { accepted, server_name, bytes: bytes.freeze() });
+                let server_name = accepted.client_hello().server_name().map(normalized);
+                return Ok(ClientHello { accepted: Ok(accepted), server_name, bytes: bytes.freeze() });
             }
-            Err((error, mut alert)) => {
-                let mut record = Vec::new();
-                alert.write_all(&mut record)?;
-                // The client may have disconnected.
-                let _ = stream.write_all(&record).await;
-                return Err(io::Error::other(error));
+            Err((error, alert)) => break Refusal { error: io::Error::other(error), alert },
+        }
+    };
+    let mut reader = ServerNameReader::default();
+    loop {
+        match reader.read(&bytes) {
+            Progress::Incomplete => read_more(stream, &mut bytes).await?,
+            Progress::Named(name) => {
+                let server_name = Some(normalized(&name));
+                return Ok(ClientHello { accepted: Err(refusal), server_name, bytes: bytes.freeze() });
             }
+            Progress::Nameless => return Err(refusal.send(stream).await),
         }
     }
-    Err(io::Error::other(rustls::Error::from(rustls::InvalidMessage::HandshakePayloadTooLarge)))
+}
+
+/// Appends at least one byte.
+async fn read_more(stream: &mut Stream, bytes: &mut BytesMut) -> io::Result<()> {
+    let room = READ_BYTES_MAX.min(HELLO_BYTES_MAX.saturating_sub(bytes.len()));
+    if room == 0 {
+        return Err(io::Error::other(rustls::Error::from(rustls::InvalidMessage::HandshakePayloadTooLarge)));
+    }
+    bytes.reserve(READ_BYTES_MAX);
+    if stream.read_buf(&mut bytes.limit(room)).await? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(())
+}
+
+fn normalized(server_name: &str) -> String {
+    server_name.trim_end_matches('.').to_ascii_lowercase()
 }
 
 /// Completes a handshake. The caller must set a deadline.
@@ -102,11 +139,21 @@ pub(super) async fn make(
         Some(authorities) => tls.naming(&authorities).map_err(io::Error::other)?,
         None => Arc::clone(&tls.anonymous),
     };
-    let stream = StartHandshake::from_parts(accepted, stream).into_stream(config).await?;
+    let stream = start(accepted, stream).await?.into_stream(config).await?;
     let (_, connection) = stream.get_ref();
     let certificate = connection.peer_certificates().map(|chain| Box::new(ClientCertificate::new(chain)));
     let is_http2 = connection.alpn_protocol() == Some(b"h2");
     Ok(TlsConnection { secured: TlsInfo { server_name, certificate }, is_http2, stream: Box::new(stream) })
+}
+
+async fn start(
+    accepted: Result<Accepted, Refusal>,
+    mut stream: Stream,
+) -> io::Result<StartHandshake<Stream>> {
+    match accepted {
+        Ok(accepted) => Ok(StartHandshake::from_parts(accepted, stream)),
+        Err(refusal) => Err(refusal.send(&mut stream).await),
+    }
 }
 
 /// Returns the reason that is counted for a failed handshake; `None` if the client has disconnected.
