@@ -26,6 +26,9 @@ class Steering(Case):
         cls.fleet.add_tenant("atlantic", 'residency = { allow = ["set:EU", "country:US"], receive = "allowed" }')
         cls.fleet.add_tenant("spread", f'{ANYWHERE}\npools.us-east.backends = ["127.0.0.1:3000"]')
         root.add(*(f"{tenant}.test. 3600 CNAME {tenant}.{ZONE}." for tenant in ("shop", "sealed", "atlantic", "spread")))
+        cls.nodes["ap-northeast"].command += ("--set", f"ingress.tcp={cls.nodes['ap-northeast'].address}:5432")
+        cls.fleet.add_tenant("database", f'mode = "tcp"\n{ANYWHERE}', "port = 5432")
+        root.add(f"database.test. 3600 CNAME database.{ZONE}.")
         cls.fleet.start()
 
     def setUp(self):
@@ -38,6 +41,9 @@ class Steering(Case):
     def test_clients_get_only_receiving_regions(self):
         self.assertEqual({self.regions("sealed", country) for country in NETWORKS}, {"eu-central"})
         self.assertEqual([self.regions("atlantic", country) for country in ("KR", "BR")], ["eu-central", "us-east"])
+
+    def test_clients_of_a_service_get_only_nodes_with_its_port(self):
+        self.assertEqual({self.regions("database", country) for country in NETWORKS}, {"ap-northeast"})
 
     def test_answer_for_an_unknown_location_is_not_cached_for_others(self):
         for subnet in "192.0.2.0/24", "10.0.0.0/24", "0.0.0.0/0":

@@ -248,11 +248,16 @@ async fn run_firewall(shared: Arc<NodeState>, world: World, background: Arc<Back
 
 fn dns_responder(Resources { world, config, shared, name_server, .. }: &Resources) -> Rc<dns::Responder> {
     let public = config.ingress.public.clone();
+    let ports = dns::Ports {
+        has_https: config.ingress.https.is_some(),
+        tcp: config.ingress.tcp.iter().map(std::net::SocketAddr::port).collect(),
+    };
     Rc::new(dns::Responder::new(
         Arc::clone(shared),
         Arc::clone(name_server),
         Arc::clone(&world.clock),
         public,
+        ports,
     ))
 }
 

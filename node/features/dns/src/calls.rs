@@ -11,7 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_base::BodyError;
 use graticule_node_control::peers::{CallHandler, Link};
-use graticule_node_dns_core::{Answer, Authority, Call, Description, RegionKey};
+use graticule_node_dns_core::{Answer, Authority, Call, Description, Ports, RegionKey};
 use graticule_node_mesh::framing::{ProtocolVersion, StreamKind};
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::NodeState;
@@ -27,6 +27,7 @@ pub struct Responder {
     pub(crate) clock: Arc<dyn Clock>,
     /// The addresses that name servers give to clients for this node.
     public: Vec<IpAddr>,
+    ports: Ports,
     /// The regions that this node cannot reach.
     pub(crate) unreached: RefCell<Vec<RegionKey>>,
     /// The longest `unconfirmed_max` that has passed at this node.
@@ -41,12 +42,14 @@ impl Responder {
         name_server: Arc<NameServer>,
         clock: Arc<dyn Clock>,
         public: Vec<IpAddr>,
+        ports: Ports,
     ) -> Self {
         Self {
             shared,
             name_server,
             clock,
             public,
+            ports,
             unreached: RefCell::default(),
             expired_limit_ms: Cell::default(),
             outdated: RefCell::default(),
@@ -59,6 +62,7 @@ impl Responder {
             has_joined: !*self.shared.readiness.joining.borrow(),
             unreached: self.unreached.borrow().clone(),
             expired_limit_ms: self.expired_limit_ms.get(),
+            ports: Some(self.ports.clone()),
         }
     }
 

@@ -11,6 +11,7 @@ use graticule_node_policy::policy::Fleet;
 use graticule_node_shared::Moment;
 
 use crate::messages::Description;
+use crate::ports::Ports;
 use crate::reach::RegionKey;
 
 /// How fit a node is for new clients, the best first. A node is named only if no allowed one is better.
@@ -52,6 +53,8 @@ pub struct Edge {
     pub unreached: BTreeSet<RegionKey>,
     /// It says that it refuses the tenants whose `unconfirmed_max` is at most this long.
     pub expired_limit: Option<Duration>,
+    /// Its listeners for services; `None` if its release does not say.
+    pub ports: Option<Ports>,
 }
 
 /// What probes show of a node.
@@ -97,6 +100,7 @@ impl Directory {
             standing: before.as_ref().map_or(Standing::Starting, |before| before.edge.standing),
             unreached: description.unreached.into_iter().take(RegionSet::REGIONS_MAX).collect(),
             expired_limit: description.expired_limit_ms.map(Duration::from_millis),
+            ports: description.ports,
         };
         let last_responsive = before.as_ref().map_or(now, |before| before.last_responsive);
         let last_relaxed =

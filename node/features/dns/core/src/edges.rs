@@ -1,6 +1,7 @@
 //! Selects the addresses for a client: those of the nearest region among the allowed ones with the best standing.
 //!
 //! Nodes that reach none of the regions that serve the tenant, or whose rules are too old for it, come after all others.
+//! Nodes without a port of a service are never named for it.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -12,6 +13,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_policy::policy::Fleet;
 
 use crate::directory::{Edge, Standing};
+use crate::ports::{Coverage, Ports};
 use crate::reach::RegionKey;
 use crate::zone::{Profile, Receivers, all_regions};
 
@@ -29,6 +31,8 @@ pub(crate) struct Edges {
     reached_by_all: RegionSet,
     /// The longest `unconfirmed_max` that has passed at any responding node.
     expired_limit: Option<Duration>,
+    /// The listeners that every node is known to have.
+    ports_of_all: Ports,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +40,15 @@ struct EdgeReach {
     region: RegionIndex,
     reached: RegionSet,
     expired_limit: Option<Duration>,
+}
+
+/// How fit a node is for the clients of a service. The least value is the best, and earlier fields count more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Fitness {
+    is_cut_off: bool,
+    is_out_of_service: bool,
+    coverage: Coverage,
+    standing: Standing,
 }
 
 /// The addresses of one family.
@@ -80,6 +93,7 @@ impl Edges {
             reached_by_all: sets.fold(all_regions(fleet), RegionSet::intersection),
             expired_limit: reaches.iter().flatten().filter_map(|reach| reach.expired_limit).max(),
             reaches,
+            ports_of_all: Ports::common(all.iter().map(|edge| edge.ports.as_ref())),
             places: fleet
                 .regions
                 .iter()
@@ -103,6 +117,9 @@ impl Edges {
             return Some(Cow::default());
         }
         let allowed = profile.receivers.for_client(client);
+        if profile.coverage(Some(&self.ports_of_all)) != Some(Coverage::Complete) {
+            return self.select_listening(profile, allowed, family, client).map(Cow::Owned);
+        }
         if (!profile.is_served_within(self.reached_by_all) || profile.has_expired(self.expired_limit))
             && let Some(addresses) = self.select_connected(profile, allowed, family, client)
         {
@@ -123,7 +140,6 @@ impl Edges {
         family: Family,
         client: Location,
     ) -> Option<Vec<IpAddr>> {
-        let is_of = |family, address: &IpAddr| address.is_ipv4() == (family == Family::Ipv4);
         let connected = |family| {
             self.with_reach().filter(move |(edge, reach)| {
                 allowed.contains(reach.region)
@@ -139,17 +155,68 @@ impl Edges {
             return Some(Vec::new());
         }
         let standing = best(family)?;
-        let fittest = || connected(family).filter(|(edge, _)| edge.standing == standing);
-        let region = self.nearest(fittest().map(|(_, reach)| reach.region).collect(), client)?;
-        let chosen =
-            fittest().filter(|(_, reach)| reach.region == region).flat_map(|(edge, _)| &edge.addresses);
+        self.nearest_addresses(
+            connected(family).filter(|(edge, _)| edge.standing == standing),
+            family,
+            client,
+        )
+    }
+
+    /// Selects among the nodes that may have a port of a service. Returns `None` if there is no such node.
+    fn select_listening(
+        &self,
+        profile: &Profile,
+        allowed: RegionSet,
+        family: Family,
+        client: Location,
+    ) -> Option<Vec<IpAddr>> {
+        let fitness = |family, (edge, reach): (&Edge, &EdgeReach)| {
+            if !allowed.contains(reach.region) || !edge.addresses.iter().any(|address| is_of(family, address))
+            {
+                return None;
+            }
+            Some(Fitness {
+                is_cut_off: !profile.is_served_within(reach.reached)
+                    || profile.has_expired(reach.expired_limit),
+                is_out_of_service: edge.standing > Standing::Cordoned,
+                coverage: profile.coverage(edge.ports.as_ref())?,
+                standing: edge.standing,
+            })
+        };
+        let best = |family| self.with_reach().filter_map(|node| fitness(family, node)).min();
+        let Some(fittest) = best(family) else {
+            return best(Family::Ipv4).or(best(Family::Ipv6)).map(|_| Vec::new());
+        };
+        // Clients prefer IPv6, and would not try the nodes that can serve them. Load alone hides no family.
+        let ignoring_load = |of: Fitness| Fitness { standing: of.standing.max(Standing::Overloaded), ..of };
+        if family == Family::Ipv6
+            && best(Family::Ipv4).is_some_and(|ipv4| ignoring_load(ipv4) < ignoring_load(fittest))
+        {
+            return Some(Vec::new());
+        }
+        self.nearest_addresses(
+            self.with_reach().filter(|node| fitness(family, *node) == Some(fittest)),
+            family,
+            client,
+        )
+    }
+
+    /// Returns the addresses of those `nodes` that are in the nearest of their regions.
+    fn nearest_addresses<'e>(
+        &self,
+        nodes: impl Iterator<Item = (&'e Edge, &'e EdgeReach)> + Clone,
+        family: Family,
+        client: Location,
+    ) -> Option<Vec<IpAddr>> {
+        let region = self.nearest(nodes.clone().map(|(_, reach)| reach.region).collect(), client)?;
+        let chosen = nodes.filter(|(_, reach)| reach.region == region).flat_map(|(edge, _)| &edge.addresses);
         let mut addresses: Vec<_> = chosen.copied().filter(|address| is_of(family, address)).collect();
         addresses.sort_unstable();
         addresses.dedup();
         Some(addresses)
     }
 
-    fn with_reach(&self) -> impl Iterator<Item = (&Edge, &EdgeReach)> {
+    fn with_reach(&self) -> impl Iterator<Item = (&Edge, &EdgeReach)> + Clone {
         self.all.iter().zip(&self.reaches).filter_map(|(edge, reach)| Some((edge, reach.as_ref()?)))
     }
 
@@ -209,16 +276,24 @@ impl Edges {
                     Location::Known { coordinates: Some(point), .. } => point,
                     _ => fleet.region(self.here)?.coordinates,
                 };
+                let coverage = profile.coverage(edge.ports.as_ref());
+                let is_chosen = edge.addresses.iter().any(|address| addresses.contains(address));
                 let verdict = if !allowed.contains(region) {
                     "not-receiving"
+                } else if coverage.is_none() {
+                    "no-port"
                 } else if edge.standing != Standing::Healthy {
                     edge.standing.label()
                 } else if !profile.is_served_within(reached) {
                     "cut-off"
                 } else if profile.has_expired(expired_limit) {
                     "rules-unconfirmed"
-                } else if edge.addresses.iter().any(|address| addresses.contains(address)) {
+                } else if is_chosen {
                     "chosen"
+                } else if coverage == Some(Coverage::Unknown) {
+                    "ports-unknown"
+                } else if coverage != Some(Coverage::Complete) {
+                    "no-port"
                 } else {
                     "farther"
                 };
@@ -232,6 +307,10 @@ impl Edges {
         edges.sort_by(|one, other| one.distance_km.total_cmp(&other.distance_km));
         Explanation { location, addresses, edges }
     }
+}
+
+fn is_of(family: Family, address: &IpAddr) -> bool {
+    address.is_ipv4() == (family == Family::Ipv4)
 }
 
 impl EdgeReach {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::challenges::Challenge;
+use crate::ports::Ports;
 use crate::reach::RegionKey;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -41,6 +42,9 @@ pub struct Description {
     /// The longest `unconfirmed_max` that has passed there, in milliseconds. Earlier releases name none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expired_limit_ms: Option<u64>,
+    /// Its listeners for services. Earlier releases do not say which they have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<Ports>,
 }
 
 impl Call {

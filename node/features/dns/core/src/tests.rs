@@ -46,8 +46,16 @@ fn policy() -> Arc<Policy> {
         secure,
         bank,
         tenant("berlin", "allow = ['country:DE']"),
+        service("own", "mode = 'tls'\nmatch = [{ host = 'own.example' }]"),
+        service("database", "mode = 'tcp'\nmatch = [{ port = 5432 }]"),
+        service("mail", "mode = 'tcp'\nmatch = [{ port = 25 }, { port = 587 }]"),
     ];
     Arc::new(load(&Source::new("fleet.toml", fleet), &tenants).unwrap().policy)
+}
+
+fn service(id: &str, keys: &str) -> Source {
+    let rest = "residency.allow = ['any']\npools.de.backends = ['10.0.0.1:1']";
+    Source::new(format!("{id}.toml"), format!("version = 1\nid = '{id}'\n{keys}\n{rest}"))
 }
 
 /// Returns a name server in the region `here`. Each node is its region, its addresses and its standing.
@@ -64,6 +72,7 @@ fn server_with_cuts(here: &str, nodes: &[(&str, &str, Standing)], cuts: &[(usize
         standing: *standing,
         unreached: cuts.iter().filter(|cut| cut.0 == at).flat_map(|cut| cut.1.split(' ')).map(key).collect(),
         expired_limit: None,
+        ports: None,
     });
     server_with_edges(here, edges.collect())
 }
@@ -485,6 +494,93 @@ fn rate_is_limited_for_each_network_and_second() {
     ] {
         assert_eq!(limiter.admit(source.parse().unwrap(), Moment::from_millis(millis)), verdict, "{source}");
     }
+}
+
+/// Returns the server in `us` for nodes in `us`, `fr` and `de`, each with its addresses, its standing and its ports.
+/// 443 stands for `ingress.https`, and `?` for an earlier release.
+fn server_with_ports(nodes: [(&str, Standing, &str); 3]) -> Authority {
+    let edges =
+        ["us", "fr", "de"].into_iter().zip(nodes).map(|(region, (addresses, standing, ports))| Edge {
+            node: region.parse().unwrap(),
+            region: region.parse().unwrap(),
+            addresses: addresses.split(' ').map(|address| address.parse().unwrap()).collect(),
+            standing,
+            unreached: BTreeSet::new(),
+            expired_limit: None,
+            ports: (ports != "?").then(|| Ports {
+                has_https: ports.contains("443"),
+                tcp: ports.split_whitespace().map(|port| port.parse().unwrap()).collect(),
+            }),
+        });
+    server_with_edges("us", edges.collect())
+}
+
+#[test]
+fn service_gets_only_nodes_with_its_ports() {
+    for (name, [us, fr, de], expected) in [
+        ("database", ["5432", "5432", "5432"], "1.0.0.1"),
+        ("database", ["443", "25", "5432"], "1.0.0.49"),
+        ("own", ["5432", "443", ""], "1.0.0.33"),
+        ("globe", ["", "443", "443"], "1.0.0.1"),
+        ("mail", ["25", "587", "25 587"], "1.0.0.49"),
+        ("mail", ["", "25", "25"], "1.0.0.33"),
+        ("database", ["?", "?", "5432"], "1.0.0.49"),
+        ("database", ["", "?", "25"], "1.0.0.33"),
+    ] {
+        let server = server_with_ports([
+            ("1.0.0.1", Healthy, us),
+            ("1.0.0.33", Healthy, fr),
+            ("1.0.0.49", Healthy, de),
+        ]);
+        assert_eq!(values(&ask(&server, name, A, USA)), [expected], "{name}: {us}, {fr}, {de}");
+    }
+}
+
+#[test]
+fn node_without_the_port_is_no_last_resort() {
+    let answer = |fr: &str, standing, de: &str| {
+        let server = server_with_ports([
+            ("1.0.0.1", Healthy, ""),
+            ("1.0.0.33", Healthy, fr),
+            ("1.0.0.49", standing, de),
+        ]);
+        ask(&server, "database", A, USA)
+    };
+    assert_eq!(values(&answer("", Unreachable, "5432")), ["1.0.0.49"]);
+    assert_eq!(values(&answer("?", Cordoned, "5432")), ["1.0.0.49"]);
+    assert_eq!(values(&answer("?", Unreachable, "5432")), ["1.0.0.33"]);
+    assert_eq!(answer("", Healthy, "").metadata.response_code, ServFail);
+}
+
+#[test]
+fn service_has_ipv6_only_from_nodes_with_its_port() {
+    for (standing, ports, expected) in [
+        (Healthy, "", &[][..]),
+        (Healthy, "?", &[]),
+        (Draining, "5432", &[]),
+        (Overloaded, "5432", &["2001:db8::1"]),
+    ] {
+        let server = server_with_ports([
+            ("1.0.0.1 2001:db8::1", standing, ports),
+            ("1.0.0.33", Healthy, ""),
+            ("1.0.0.49", Healthy, "5432"),
+        ]);
+        let response = ask(&server, "database", AAAA, USA);
+        assert_eq!(response.metadata.response_code, NoError);
+        assert_eq!(values(&response), expected, "{standing:?} with {ports}");
+    }
+}
+
+#[test]
+fn explanation_names_missing_and_unknown_ports() {
+    let server = server_with_ports([
+        ("1.0.0.1", Healthy, "443"),
+        ("1.0.0.33", Healthy, "?"),
+        ("1.0.0.49", Healthy, "5432"),
+    ]);
+    let explanation = server.served.as_ref().unwrap().explain(&"database".parse().unwrap(), None).unwrap();
+    let verdicts: Vec<_> = explanation.edges.iter().map(|edge| edge.verdict).collect();
+    assert_eq!(verdicts, ["no-port", "ports-unknown", "chosen"]);
 }
 
 #[test]

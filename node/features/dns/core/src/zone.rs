@@ -9,6 +9,7 @@ use graticule_node_policy::policy::{ClientCountry, DnsZone, Fleet, Mode, Policy,
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
+use crate::ports::{Coverage, Ports};
 use crate::query::LABEL_BYTES_MAX;
 
 /// Everything in the zone that depends only on the documents. Names and record data are in wire format.
@@ -33,6 +34,8 @@ pub(crate) struct Profile {
     pub(crate) unconfirmed_max: Option<Duration>,
     /// Browsers that see an HTTPS record stop using HTTP.
     pub(crate) has_https_record: bool,
+    /// The listeners that a TCP or TLS service needs.
+    pub(crate) ports: Option<Ports>,
 }
 
 /// The regions whose nodes may be named for a tenant.
@@ -65,7 +68,13 @@ impl Zone {
             let next = zone.profiles.len();
             let at = match profile.receivers {
                 Receivers::Fixed(regions) => {
-                    let key = (regions, profile.served_in, profile.unconfirmed_max, profile.has_https_record);
+                    let key = (
+                        regions,
+                        profile.served_in,
+                        profile.unconfirmed_max,
+                        profile.has_https_record,
+                        profile.ports.clone(),
+                    );
                     *shared.entry(key).or_insert(next)
                 }
                 Receivers::ByCountry(_) => next,
@@ -135,12 +144,18 @@ impl Profile {
             served_in: tenant.served_in(),
             unconfirmed_max: tenant.unconfirmed_max,
             has_https_record: tenant.redirect_http && tenant.mode == Mode::Http,
+            ports: Ports::needed_by(tenant),
         }
     }
 
     /// Returns whether a node that reaches these regions can get requests served. A tenant without pools needs none.
     pub(crate) fn is_served_within(&self, reached: RegionSet) -> bool {
         self.served_in.is_empty() || !self.served_in.intersection(reached).is_empty()
+    }
+
+    /// Returns how many of the tenant's ports a node with these listeners has; `None` if it has none.
+    pub(crate) fn coverage(&self, listeners: Option<&Ports>) -> Option<Coverage> {
+        self.ports.as_ref().map_or(Some(Coverage::Complete), |needed| needed.coverage_by(listeners))
     }
 
     /// Returns whether a node refuses the tenant if this is the longest limit that has passed there.
