@@ -82,7 +82,7 @@ impl Stages<'_> {
         // Check the server name and redirects before rules refuse the request, but after `record_here`
         // is known.
         tenant::check_server_name(&snapshot.policy, tenant, request.host, request.arrival)?;
-        if document.mode != request.arrival.mode() {
+        if document.mode != request.arrival.mode() && !tenant::is_cleartext_for_service(document, request) {
             return Err(Reason::Misdirected);
         }
         if tenant::redirects_to_https(document, request) {
@@ -90,7 +90,7 @@ impl Stages<'_> {
         }
         let permission = permission?;
         // A node that passes TLS through reads nothing.
-        if document.mode != Mode::Tls {
+        if !matches!(request.arrival, ClientTransport::PassedThrough) {
             residency::may_receive(rules, &permission, snapshot.here.region)?;
         }
         if document.suspended {
@@ -136,7 +136,10 @@ impl Stages<'_> {
     fn route(&self, permission: &Permission, rationale: &mut Rationale) -> Result<Decision, Reason> {
         let Self { snapshot, request, tenant, document, .. } = *self;
         let tenant_lookup = TenantLookup::new(&document.id);
-        let split = document.split_for(&request.content());
+        let split = match &document.forward_http {
+            Some(split) if request.arrival == ClientTransport::Cleartext => split,
+            _ => document.split_for(&request.content()),
+        };
         let input =
             routing::RoutingInput { snapshot, tenant, document, tenant_lookup, split, permission, request };
         let region = routing::choose(&input);
@@ -220,12 +223,12 @@ pub fn awaited_until(
 pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(TenantIndex, PoolIndex), Reason> {
     let permitted = permitted_here(snapshot, relayed.tenant, relayed.content.path, relayed.client);
     let consistent = permitted.filter(|(_, document)| {
-        document.mode == Mode::Http
+        document.serves_requests()
             && !document.suspended
             && document.rules_agree(&relayed.content, relayed.alternatives)
     });
     let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
-    let split = document.split_for(&relayed.content);
+    let split = document.forward_http.as_ref().unwrap_or_else(|| document.split_for(&relayed.content));
     let pool = snapshot.pools.draw(tenant, split, relayed.random);
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
 }

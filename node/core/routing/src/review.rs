@@ -23,6 +23,8 @@ pub struct OpenRequest<'a> {
     pub policy: &'a Policy,
     /// Its tenant in `policy`.
     pub tenant: &'a Tenant,
+    /// Whether it is a whole connection. A TLS service may also have requests in cleartext.
+    pub is_connection: bool,
     pub path: &'a NormalizedPath<'a>,
     /// The client's country, as far as `policy` has asked for it.
     pub country: ClientCountry,
@@ -76,7 +78,7 @@ impl OpenRequest<'_> {
         if !self.providers.iter().all(|provider| self.keeps_provider(rules, provider)) {
             return Err(Revocation::Provider);
         }
-        if self.tenant.mode != Mode::Http && !self.keeps_service(snapshot, index, tenant) {
+        if self.is_connection && !self.keeps_service(snapshot, index, tenant) {
             return Err(Revocation::Service);
         }
         Ok(tenant)
@@ -93,8 +95,8 @@ impl OpenRequest<'_> {
             return Err(Revocation::Residency);
         }
         // A node that passes TLS through reads nothing.
-        let is_restricted =
-            tenant.residency_for(path).receive == Receive::Allowed && self.tenant.mode != Mode::Tls;
+        let is_encrypted = self.is_connection && self.tenant.mode == Mode::Tls;
+        let is_restricted = tenant.residency_for(path).receive == Receive::Allowed && !is_encrypted;
         let is_inside = match self.edge {
             Edge::Here { .. } => permitted.contains(snapshot.here.region),
             Edge::Peer(region) => is_permitted(region),

@@ -14,6 +14,7 @@ use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::review::{Edge, OpenRequest};
 use graticule_node_shared::Moment;
 use graticule_node_state::{Disconnection, RuleConfirmations};
+use http::Method;
 use http::uri::PathAndQuery;
 
 use super::snapshots::ActivePolicy;
@@ -186,6 +187,8 @@ impl Terms {
         let request = OpenRequest {
             policy: &self.placement.active.policy,
             tenant: before,
+            // A client's own `CONNECT` is refused, or has become an upgrade.
+            is_connection: matches!(&self.origin.head, HeldHead::Whole(head) if head.method == Method::CONNECT),
             // The path has been read before. If it could not be, no rule would permit it.
             path: &path::read(self.raw_path()).map_err(|_| Revocation::Residency)?,
             country: self.placement.country,

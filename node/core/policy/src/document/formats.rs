@@ -70,6 +70,10 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 6 has permitted this key for TLS services.
+            Value::Table(_) if self.0 < 6 && table == "tenant" && is_redirecting_service(node) => {
+                Some("redirect_http".to_owned())
+            }
             Value::Table(entries) => {
                 entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
@@ -102,6 +106,10 @@ impl DocumentFormat {
 fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
     url.as_text()?.starts_with("http://").then_some(key)
+}
+
+fn is_redirecting_service(tenant: &Node) -> bool {
+    tenant.get("redirect_http").is_some() && tenant.get("mode").and_then(Node::as_text) == Some("tls")
 }
 
 /// Returns the key of a budget whose value format 4 has added: a period other than these, or `subject`.
@@ -205,6 +213,7 @@ const KEYS: &[FormatRow] = &[
     (5, "pool", "proxy_protocol wait_for_backends host secret_headers:free"),
     (5, "signer", "backends"),
     (6, "tenant", "idempotency_keys"),
+    (6, "tenant", "forward_http"),
     (6, "fleet", "detours:detours"),
     (6, "detours", "enabled exclude_regions mbit_max"),
     (6, "signer", "files may_claim"),
@@ -243,6 +252,8 @@ mod tests {
             (3, "budgets.a.rate = '60/60s'", "budgets.a.rate"),
             (3, "budgets.a.per = 'subject'", "budgets.a.per"),
             (5, "residency.binding = true", "residency.binding"),
+            (5, "mode = 'tls'\nredirect_http = true", "redirect_http"),
+            (5, "mode = 'tls'\nforward_http = 'web'", "forward_http"),
             (5, "mesh = 'atlas'\nsigners.a.may_claim = []", "signers.a.may_claim"),
             (5, "mesh = 'atlas'\nsigners.a.files = []", "signers.a.files"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),

@@ -93,6 +93,11 @@ impl Resolver<'_> {
             shared_pool: document.shared_pool().cloned(),
             weight: document.weight,
             content: document.content.iter().map(|rule| content_rule(rule, &named)).collect(),
+            forward_http: document
+                .forward_http
+                .as_ref()
+                .and_then(|name| named_index(&named, name))
+                .map(TrafficSplit::all_to),
             named,
             expose_region: document.expose_region,
             redirect_http: document.redirect_http,
@@ -299,13 +304,17 @@ fn confined(gate: &Arc<Gate>, networks: Option<&NetworkSet>) -> Arc<Gate> {
 fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {
     let index = |name: &Option<PoolName>| match name {
         None => Some(PoolIndex::UNNAMED),
-        // The number of names is limited, so the index fits.
-        Some(name) => named.iter().position(|known| known.name == *name).map(|at| PoolIndex(at as u8 + 1)),
+        Some(name) => named_index(named, name),
     };
     let share =
         |(name, weight): &(Option<PoolName>, u32)| Some(PoolShare { pool: index(name)?, weight: *weight });
     let split = TrafficSplit::new(rule.shares.iter().filter_map(share));
     ContentRule { condition: rule.condition.clone(), split }
+}
+
+fn named_index(named: &[NamedPools], name: &PoolName) -> Option<PoolIndex> {
+    // The number of names is limited, so the index fits.
+    named.iter().position(|known| known.name == *name).map(|at| PoolIndex(at as u8 + 1))
 }
 
 fn check_permitted_regions(rules: &Rules, residency: &Residency, diagnostics: &Diagnostics) {

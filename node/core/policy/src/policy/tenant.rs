@@ -57,6 +57,8 @@ pub struct Tenant {
     pub expose_region: bool,
     /// Whether HTTP requests are redirected to HTTPS.
     pub redirect_http: bool,
+    /// The named pool for the cleartext requests of a TLS service, whose unnamed pools get its connections.
+    pub forward_http: Option<TrafficSplit>,
     /// Whether informational responses (1xx) of backends are forwarded.
     pub informational: bool,
     /// Whether its backends recognise repeated requests by their `Idempotency-Key`, so that those are safe to repeat.
@@ -117,6 +119,7 @@ impl Tenant {
             content: Arc::default(),
             expose_region: false,
             redirect_http: false,
+            forward_http: None,
             informational: false,
             idempotency_keys: false,
             limits: RequestLimits::default(),
@@ -160,6 +163,12 @@ impl Tenant {
     /// Returns the pools that it does not share with other tenants, with their regions.
     pub fn own_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
         self.all_pools().skip(if self.shared_pool.is_some() { self.pools.len() } else { 0 })
+    }
+
+    /// Returns whether it has backends for HTTP requests, and not only for whole connections.
+    #[inline]
+    pub fn serves_requests(&self) -> bool {
+        self.mode == Mode::Http || self.forward_http.is_some()
     }
 
     /// Returns whether a pool preserves the spelling of header names.

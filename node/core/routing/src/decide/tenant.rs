@@ -1,7 +1,7 @@
 //! Identifies the tenant of a request.
 
 use graticule_node_base::Reason;
-use graticule_node_policy::policy::{Policy, Recognition, Tenant, TenantIndex};
+use graticule_node_policy::policy::{Mode, Policy, Recognition, Tenant, TenantIndex};
 
 use super::{ClientTransport, Rationale, Request};
 
@@ -54,12 +54,21 @@ pub(super) fn check_server_name(
     }
 }
 
+/// Returns whether the request is in cleartext, and for a TLS service that redirects or forwards such requests.
+pub(super) fn is_cleartext_for_service(document: &Tenant, request: &Request<'_>) -> bool {
+    document.mode == Mode::Tls
+        && request.arrival == ClientTransport::Cleartext
+        && (document.redirect_http || document.forward_http.is_some())
+}
+
 /// Returns whether the request is redirected to HTTPS.
 ///
 /// ACME challenges are served over HTTP, because certificate authorities fetch them before a certificate
-/// exists (RFC 8555, section 8.3).
+/// exists (RFC 8555, section 8.3). They are redirected only if no backend could get them otherwise.
 pub(super) fn redirects_to_https(document: &Tenant, request: &Request<'_>) -> bool {
-    document.redirect_http && request.arrival == ClientTransport::Cleartext && !is_acme_challenge(request)
+    document.redirect_http
+        && request.arrival == ClientTransport::Cleartext
+        && !(document.serves_requests() && is_acme_challenge(request))
 }
 
 /// Returns whether a certificate authority may have sent the request, to verify control of its host.

@@ -35,6 +35,7 @@ fn request(before: &Snapshot) -> OpenRequest<'_> {
     OpenRequest {
         policy: &before.policy,
         tenant: &before.policy.tenants[0],
+        is_connection: before.policy.tenants[0].mode != Mode::Http,
         path: &PATH,
         country: ClientCountry::NotAsked,
         address: None,
@@ -76,6 +77,16 @@ fn serving_node_checks_the_region_of_the_edge() {
     let after = in_us(PROVIDERS, "residency = { allow = ['set:EU'], receive = 'allowed' }");
     for (edge, expected) in [(name("fr"), Ok(())), (name("gb"), Err(Revocation::Receive))] {
         assert_eq!(review(OpenRequest { edge: Edge::Peer(&edge), ..request(&before) }, &after), expected);
+    }
+}
+
+#[test]
+fn cleartext_of_a_tls_service_ends_outside_its_receiving_regions() {
+    let as_service = |keys: &str| changed(&in_us(PROVIDERS, keys), |tenant| tenant.mode = Mode::Tls);
+    let before = as_service(ANYWHERE);
+    let after = as_service("residency = { allow = ['set:EU'], receive = 'allowed' }");
+    for (is_connection, expected) in [(true, Ok(())), (false, Err(Revocation::Receive))] {
+        assert_eq!(review(OpenRequest { is_connection, ..request(&before) }, &after), expected);
     }
 }
 

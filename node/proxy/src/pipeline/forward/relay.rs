@@ -227,7 +227,10 @@ impl RelayAttempt<'_> {
     fn handle_failure(&mut self, failure: Failure, peer: PeerId, tenant: &Tenant) -> Failure {
         // The refusal concerns one pool. If the tenant has several, the node may be able to serve the
         // others.
-        if failure == Failure::unprocessed(Reason::NoCompliantRegion) && tenant.content.is_empty() {
+        if failure == Failure::unprocessed(Reason::NoCompliantRegion)
+            && tenant.content.is_empty()
+            && tenant.forward_http.is_none()
+        {
             self.gateway.shared.peers.refused(peer, &tenant.id);
         }
         // Only the tunnel has failed. The node has a new one, and may get the request again.

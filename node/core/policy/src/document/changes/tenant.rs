@@ -60,6 +60,16 @@ fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Difference
             &format!("{} instead of {}", new.mode.value.name(), old.mode.value.name()),
         );
     }
+    match (&old.forward_http, &new.forward_http) {
+        (None, Some(pool)) => {
+            found.add(Effect::Widens, "cleartext requests", &format!("forwarded to pool {pool}"));
+        }
+        (Some(_), None) => found.add(Effect::Narrows, "cleartext requests", "no longer forwarded"),
+        (Some(before), Some(pool)) if before != pool => {
+            found.add(Effect::Neutral, "forward_http", &format!("{pool} instead of {before}"));
+        }
+        _ => {}
+    }
     if old.addresses != new.addresses {
         let effect = if records_more(old, new) { Effect::Widens } else { Effect::Narrows };
         let predicate = format!("{} instead of {}", recorded(new.addresses), recorded(old.addresses));

@@ -36,6 +36,8 @@ pub struct TenantBody {
     pub(in crate::document) content: Vec<RawContentRule>,
     pub(in crate::document) expose_region: bool,
     pub(in crate::document) redirect_http: bool,
+    /// The named pool that gets the cleartext requests of a TLS service.
+    pub(in crate::document) forward_http: Option<PoolName>,
     pub(in crate::document) informational: bool,
     pub(in crate::document) idempotency_keys: bool,
     pub(in crate::document) limits: RequestLimits,
@@ -135,6 +137,9 @@ impl TenantBody {
         }
         if self.mode.value != Mode::Http {
             canonical = canonical.text("mode").text(self.mode.value.name());
+        }
+        if let Some(name) = &self.forward_http {
+            canonical = canonical.text("forward_http").text(name.as_str());
         }
         if let Some(plan) = &self.plan {
             canonical = canonical.text("plan").text(plan.name.as_str());

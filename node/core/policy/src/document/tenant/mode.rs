@@ -3,9 +3,9 @@
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::one_of;
+use graticule_node_reader::value_readers::{one_of, parsed};
 
-use crate::policy::{Mode, TenantMatch};
+use crate::policy::{Mode, PoolName, TenantMatch};
 
 pub(super) fn read(document: &Table<'_>) -> Located<Mode> {
     let mode = document.optional("mode", one_of(MODES));
@@ -20,6 +20,26 @@ pub(super) fn read(document: &Table<'_>) -> Located<Mode> {
 pub(super) fn written(document: &Table<'_>) -> Mode {
     let name = document.entry("mode").and_then(|entry| entry.node.as_text());
     Mode::ALL.into_iter().find(|mode| name == Some(mode.name())).unwrap_or_default()
+}
+
+/// Reads `forward_http`, which names one of `pools`. If the document `is_part`, its plan or tenant may have that pool
+/// and the mode.
+pub(super) fn forward_http(document: &Table<'_>, pools: &[&PoolName], is_part: bool) -> Option<PoolName> {
+    let pool: Located<PoolName> = document.optional("forward_http", parsed)?;
+    let diagnostics = document.diagnostics();
+    if is_part {
+        return Some(pool.value);
+    }
+    if written(document) == Mode::Http {
+        let help = "leave it out: the pools of this tenant get its cleartext requests anyway";
+        diagnostics.error_with(pool.location, "`forward_http` needs `mode = \"tls\"`", help);
+    } else if !pools.contains(&&pool.value) {
+        let message =
+            format!("`forward_http` names the pool `{}`, which the tenant does not have", pool.value);
+        let help = format!("add `[named_pools.{}.<region>]` with the backends for HTTP", pool.value);
+        diagnostics.error_with(pool.location, message, help);
+    }
+    Some(pool.value)
 }
 
 /// Reports the claims by which nodes cannot recognise a tenant in this mode.
@@ -70,7 +90,12 @@ fn report_http_keys(document: &Table<'_>, mode: Mode) {
     if document.diagnostics().has_errors() {
         return;
     }
-    permit(document.entries(), TENANT_KEYS);
+    let cleartext_keys = match (mode, document.entry("forward_http")) {
+        (Mode::Tls, Some(_)) => "redirect_http forward_http named_pools",
+        (Mode::Tls, None) => "redirect_http",
+        (Mode::Http | Mode::Tcp, _) => "",
+    };
+    permit(document.entries(), &format!("{TENANT_KEYS} {cleartext_keys}"));
     for (table, keys) in [("pools", POOL_KEYS), ("budgets", BUDGET_KEYS)] {
         for named in document.entry(table).into_iter().flat_map(|entry| entries(&entry.node)) {
             permit(entries(&named.node), keys);

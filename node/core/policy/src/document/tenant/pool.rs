@@ -86,7 +86,8 @@ pub(super) fn read(document: &Table<'_>) -> ByRegion {
 pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
     let written = document.or("named_pools", &[][..], entries);
     let written = at_most(document.diagnostics(), written, Tenant::NAMED_POOLS_MAX, "names of pools");
-    let reader = PoolReader::of(document);
+    // They get requests in every mode.
+    let reader = PoolReader { mode: Mode::Http, ..PoolReader::of(document) };
     written.iter().filter_map(|entry| reader.named(entry, "named_pools")).collect()
 }
 
@@ -177,7 +178,8 @@ impl<'d> PoolReader<'d> {
             return false;
         };
         if value && self.mode == Mode::Http {
-            let message = "`proxy_protocol` needs `mode = \"tls\"` or `mode = \"tcp\"`";
+            let message =
+                "`proxy_protocol` needs a pool in `pools`, and `mode = \"tls\"` or `mode = \"tcp\"`";
             self.diagnostics.error_with(
                 location,
                 message,

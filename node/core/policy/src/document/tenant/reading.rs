@@ -80,7 +80,7 @@ pub(in crate::document) fn read(
         models::check_routes(&table, &route_tables, models.as_ref());
     }
     let needs_pools = !origin.is_part && models.is_none();
-    let pools = Pools::read(&table, needs_pools || table.entry("pools").is_some());
+    let pools = Pools::read(&table, needs_pools || table.entry("pools").is_some(), origin.is_part);
     let reader = GateReader::new(diagnostics, files, pools.parts(&identity.claims));
     let gate = gate::read(&reader, &table, &route_tables, origin.plan_headers);
     let files = reader.into_used_files();
@@ -106,6 +106,7 @@ pub(in crate::document) fn read(
             weight: pools.weight,
             named_pools: pools.named,
             content: pools.content,
+            forward_http: pools.forward_http,
             suspended: settings.suspended,
             unconfirmed_max,
             acme: settings.acme,
@@ -175,6 +176,7 @@ struct Pools {
     weight: u32,
     named: BTreeMap<PoolName, Located<ByRegion>>,
     content: Vec<RawContentRule>,
+    forward_http: Option<PoolName>,
 }
 
 /// The optional settings that no other table refers to.
@@ -232,13 +234,15 @@ impl Identity {
 }
 
 impl Pools {
-    fn read(table: &Table<'_>, reads_unnamed: bool) -> Self {
+    fn read(table: &Table<'_>, reads_unnamed: bool, is_part: bool) -> Self {
         let unnamed = if reads_unnamed { pool::read(table) } else { ByRegion::new() };
         let named = pool::read_named(table);
-        let content = content::read(table, &named.keys().collect::<Vec<_>>());
+        let known: Vec<_> = named.keys().collect();
+        let content = content::read(table, &known);
+        let forward_http = mode::forward_http(table, &known, is_part);
         let shared = pool::read_shared_name(table);
         let weight = table.or("weight", 1, count(1..=Tenant::WEIGHT_MAX));
-        Self { unnamed, shared, weight, named, content }
+        Self { unnamed, shared, weight, named, content, forward_http }
     }
 
     /// Returns what the request policies refer to.
@@ -254,10 +258,13 @@ impl Pools {
         }
     }
 
-    /// Warns about pools that neither a content rule nor `ask` names.
+    /// Warns about pools that no content rule, `ask` or `forward_http` names.
     fn warn_about_unused(&self, diagnostics: &Diagnostics, gate: Option<&Gate>) {
-        let is_used =
-            |name| self.content.iter().any(|rule| rule.names_pool(name)) || is_authorizer(gate, name);
+        let is_used = |name| {
+            self.content.iter().any(|rule| rule.names_pool(name))
+                || is_authorizer(gate, name)
+                || self.forward_http.as_ref() == Some(name)
+        };
         for (name, Located { location, .. }) in self.named.iter().filter(|(name, _)| !is_used(*name)) {
             let message = format!("no content rule names the pool `{name}`, so it is never used");
             diagnostics.warn(
@@ -314,6 +321,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         keys(
             "mode acme plan suspended weight named_pools content expose_region redirect_http informational limits budgets record models",
         ),
+        keys("forward_http"),
         keys("unconfirmed_max"),
         keys("idempotency_keys"),
     ];

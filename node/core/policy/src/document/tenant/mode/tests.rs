@@ -11,6 +11,7 @@ const FLEET: &str = "version = 1\nmesh = 'm'\nregions.eu = { country = 'DE', lat
 const TCP: &str = "mode = 'tcp'\nmatch = [{ port = 5432 }]";
 const TLS: &str = "mode = 'tls'\nmatch = [{ host = 'db.example' }]";
 const HTTP: &str = "match = [{ host = 'db.example' }]";
+const FORWARDING: &str = "forward_http = 'web'\nnamed_pools.web.eu.backends = ['10.0.0.1:80']\npools.eu.backends = ['10.0.0.1:443']";
 
 fn source(number: usize, keys: &str) -> Source {
     let backends = if keys.contains("backends") { "" } else { "pools.eu.backends = ['10.0.0.1:1']" };
@@ -52,6 +53,15 @@ fn keys_without_a_meaning_in_the_mode_are_errors() {
     for (tenant, key, expected) in [
         (TCP, "redirect_http = true", "`redirect_http` needs HTTP"),
         (TLS, "cors.origins = ['https://a.example']", "`cors` needs HTTP"),
+        (TCP, FORWARDING, "`forward_http` needs HTTP"),
+        (HTTP, FORWARDING, "`forward_http` needs `mode = \"tls\"`"),
+        (TLS, "forward_http = 'web'", "add `[named_pools.web.<region>]`"),
+        (
+            TLS,
+            "named_pools.web.eu.backends = ['a:1']\npools.eu.backends = ['a:2']",
+            "`named_pools` needs HTTP",
+        ),
+        (TLS, &format!("{FORWARDING}\nnamed_pools.web.eu.proxy_protocol = true"), "`proxy_protocol` needs"),
         (TLS, "pools.eu.tls.name = 'a.example'", "`tls` needs HTTP"),
         (TCP, "pools.eu.balance = 'maglev'\npools.eu.hash = 'cookie:a'", "`hash` needs HTTP"),
         (TCP, "budgets.a = { rate = '1/s', path_prefix = '/a' }", "`path_prefix` needs HTTP"),
@@ -75,11 +85,26 @@ fn checks_follow_the_mode_and_the_proxy_protocol() {
 }
 
 #[test]
+fn pool_for_the_cleartext_of_a_tls_service_is_checked_with_http() {
+    let policy = policy(&[&format!(
+        "{TLS}\n{FORWARDING}\npools.eu.check = {{}}\nnamed_pools.web.eu.check.path = '/'"
+    )])
+    .unwrap();
+    let tenant = &policy.tenants[0];
+    let kinds: Vec<_> = tenant.all_pools().map(|(_, pool)| pool.check.clone().unwrap().kind).collect();
+    assert!(matches!(kinds[..], [CheckKind::Tcp, CheckKind::Http { .. }]), "{kinds:?}");
+    let pool = tenant.forward_http.as_ref().unwrap().shares()[0].pool;
+    assert_eq!(tenant.pool_name(pool).unwrap().as_str(), "web");
+}
+
+#[test]
 fn new_keys_change_the_digest_and_are_kept_from_earlier_releases() {
     let with_header = format!("{TLS}\npools.eu.proxy_protocol = true");
     let other_port = TCP.replace("5432", "5433");
     let digest = |keys: &str| policy(&[keys]).unwrap().digest;
-    for (one, other) in [(HTTP, TLS), (TLS, &with_header), (TCP, &other_port)] {
+    let to_web = format!("{TLS}\n{FORWARDING}\nnamed_pools.other.eu.backends = ['10.0.0.1:81']");
+    let to_other = to_web.replace("= 'web'", "= 'other'");
+    for (one, other) in [(HTTP, TLS), (&to_web, &to_other), (TLS, &with_header), (TCP, &other_port)] {
         assert_ne!(digest(one), digest(other), "{other}");
         assert!(DocumentFormat(4).unknown_key(&source(0, other)).is_some());
     }
