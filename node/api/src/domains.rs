@@ -28,11 +28,17 @@ pub struct Domain {
     pub host: String,
     /// The tenant's id.
     pub tenant: String,
-    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file` or `unmanaged`.
+    /// `valid`, `overdue`, `pending`, `failed`, `unresolved`, `file`, `unmanaged` or `unproven`.
     pub state: String,
     /// The serial number of its certificate, in hexadecimal digits.
     pub serial: Option<String>,
-    /// When that expires.
+    /// The name of the CA in that certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// The ACME directory from which it was ordered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
+    /// When it expires.
     pub expires: Option<u64>,
     /// When it is to be renewed.
     pub renews: Option<u64>,
@@ -46,11 +52,79 @@ pub struct Domain {
     pub busy: bool,
     /// Why the last attempt has failed, or why none is made.
     pub error: Option<String>,
+    /// What `error` means, if it is about an order or a revocation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<DomainCause>,
     /// Set if the called node has a key for the host, although its region may not receive the tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// When a failed order is repeated, at the earliest.
     pub next_attempt: Option<u64>,
+    /// How far the domain is: `unproven`, `lost`, `pending-dns`, `moved`, `pending-certificate` or `active`. Only the
+    /// tenant API has this and the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+    /// The proof of ownership: `pending`, `cname`, `txt` or `lost`. Missing if the host needs none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<String>,
+    /// Whether the tenant has the host from its plan.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub from_plan: bool,
+    /// What is missing or wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub errors: Option<Vec<DomainError>>,
+    /// The records that the customer sets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<Vec<DomainRecord>>,
+}
+
+/// Something that is missing or wrong about a domain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainError {
+    /// A code that never changes, such as `points-elsewhere`. Later releases may add others.
+    pub code: String,
+    /// What is wrong, and what to do. It names no other tenant.
+    pub detail: String,
+}
+
+/// A DNS record for a customer's domain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainRecord {
+    /// `CNAME`, `ALIAS`, `A`, `AAAA` or `TXT`.
+    pub r#type: String,
+    /// The full name.
+    pub name: String,
+    /// The value.
+    pub value: String,
+    /// `traffic`, `ownership` or `certificate`. An ALIAS and the A and AAAA records are alternatives.
+    pub purpose: String,
+    /// Whether the domain cannot become active without it, or without its alternative.
+    pub required: bool,
+    /// Whether the called node's resolver finds it; `null` if that is not known.
+    pub set: Option<bool>,
+}
+
+/// Why a host gets no certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DomainCause {
+    /// Who must act.
+    pub actor: DomainActor,
+    /// A code that never changes, such as `caa-forbids`. Later releases may add others.
+    pub code: String,
+    /// The HTTP status that the CA has given.
+    pub ca_status: Option<u16>,
+}
+
+/// Who must act so that a host gets its certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DomainActor {
+    /// The CA is down, slow or at a limit. The fleet keeps trying.
+    Ca,
+    /// The operator must correct a setting, an account or the network.
+    Fleet,
+    /// The owner of the domain must correct its records.
+    Customer,
 }
 
 /// The query of `GET /v1/domains`.

@@ -21,6 +21,7 @@ use graticule_node_tls::identity::Identity;
 use tokio::sync::watch;
 
 use super::LogCounts;
+use crate::problem_metrics::ProblemMetrics;
 
 mod accounting;
 mod activity;
@@ -29,6 +30,7 @@ mod certificates;
 mod history;
 mod issuers;
 mod plans;
+mod process;
 mod quotas;
 mod reloads;
 mod shared_pools;
@@ -66,6 +68,7 @@ pub struct MetricsSources {
 #[derive(Debug)]
 pub struct Metrics {
     sources: MetricsSources,
+    pub problems: Arc<ProblemMetrics>,
     /// Only the collection of metrics takes the lock, and no request.
     series: Mutex<Series>,
 }
@@ -81,7 +84,11 @@ impl Metrics {
     /// Creates the metrics of a node.
     pub fn new(sources: MetricsSources) -> Self {
         let tenants = TenantSeries::new(sources.tenants_max);
-        Self { sources, series: Mutex::new(Series { tenants, pools: PoolCounters::default() }) }
+        Self {
+            sources,
+            problems: Arc::default(),
+            series: Mutex::new(Series { tenants, pools: PoolCounters::default() }),
+        }
     }
 
     /// Returns the current values of all metrics. The time this takes grows with the number of tenants,
@@ -92,6 +99,7 @@ impl Metrics {
         self.node(&snapshot, &mut page);
         self.process(&mut page);
         self.records(&mut page);
+        self.problems.write(self.sources.tenants_max > 0, &mut page);
         self.tenants(&snapshot, &mut page);
         activity::write_events(&self.sources.shared, &mut page);
         let queues = &self.sources.shared.capacity.fair_queues;
@@ -120,9 +128,14 @@ impl Metrics {
         let unknown_tenant = Role::ALL.map(|role| snapshot.request_counters.totals(None, role));
         write_requests(tenants, &unknown_tenant, page);
         write_pools(snapshot, tenants, pools, page);
-        graticule_node_models::metrics::write(&self.sources.shared.models.meters, page);
+        graticule_node_models::metrics::write(
+            &self.sources.shared.models.meters,
+            &snapshot.policy,
+            tenants,
+            page,
+        );
         graticule_node_cache::metrics::write(&self.sources.shared.cache, page);
-        graticule_node_waf::metrics::write(&self.sources.shared.firewall, &snapshot.policy, page);
+        graticule_node_waf::metrics::write(&self.sources.shared.firewall, &snapshot.policy, tenants, page);
         plans::write(&snapshot.policy, tenants, page);
         budgets::write(snapshot, tenants, &self.sources.shared.leases, page);
         let now_s = self.sources.shared.time.now_s(&*self.sources.clock);
@@ -216,8 +229,7 @@ impl Metrics {
             "Log lines that were lost because the queue was full or standard error could not be written.",
             super::log_lines_lost() as f64,
         );
-        let cpu = self.sources.clock.cpu_time().as_secs_f64();
-        page.single("process_cpu_seconds_total", Kind::Counter, "Processor time, user and system.", cpu);
+        process::write(&*self.sources.clock, page);
     }
 
     /// Adds the counters of exported spans and of the access log.

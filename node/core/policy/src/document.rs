@@ -28,6 +28,7 @@ mod plans;
 mod reload;
 mod resolve;
 mod sources;
+mod spellings;
 pub mod starter;
 mod tenant;
 mod version_text;
@@ -44,8 +45,9 @@ pub use plan_limits::exceeded_plan_limits;
 pub use plans::{PlanDocument, Plans, ResolvedKey};
 pub use reload::{ReloadedDocuments, load_or_keep_previous, reload_sources};
 pub use sources::Sources;
+pub use spellings::LaterSpelling;
 pub use tenant::pool::written_backends;
-pub use tenant::{AuthorityFile, ClaimedRequests, TenantBody, TenantDocument};
+pub use tenant::{AuthorityFile, ClaimedHost, ClaimedRequests, TenantBody, TenantDocument};
 pub use version_text::with_version;
 
 pub use crate::digest::Canonical;
