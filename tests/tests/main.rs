@@ -1,5 +1,6 @@
 //! The program `system`: tests that start processes, and the rules of the repository.
 
+mod admin_access;
 mod backend_certificates;
 mod browser_policies;
 mod budgets;
@@ -42,6 +43,7 @@ mod peers;
 mod plans;
 mod policy_examples;
 mod pools;
+mod problems;
 mod quotas;
 mod rehearsals;
 mod renewal;

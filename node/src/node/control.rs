@@ -7,7 +7,7 @@ use graticule_gossip::{Codec, Gossip};
 use graticule_gossip_core::{Announcement, View};
 use graticule_node_acme as acme;
 use graticule_node_admin::telemetry::LogCounts;
-use graticule_node_admin::{self as admin, AdminState, RemoteCall};
+use graticule_node_admin::{self as admin, AdminState, RemoteCall, StartLog};
 use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peers::{self, Mesh, Tracking};
 use graticule_node_control::usage::UsageLog;
@@ -43,6 +43,7 @@ pub(super) struct ControlSetup {
     pub(super) resources: Resources,
     pub(super) addresses: Addresses,
     pub(super) drain_control: Arc<DrainControl>,
+    pub(super) starts: Arc<StartLog>,
     /// Requests that documents be read again.
     pub(super) reload: mpsc::Sender<oneshot::Sender<()>>,
     pub(super) reloads: ReloadRequests,
@@ -248,11 +249,16 @@ async fn run_firewall(shared: Arc<NodeState>, world: World, background: Arc<Back
 
 fn dns_responder(Resources { world, config, shared, name_server, .. }: &Resources) -> Rc<dns::Responder> {
     let public = config.ingress.public.clone();
+    let ports = dns::Ports {
+        has_https: config.ingress.https.is_some(),
+        tcp: config.ingress.tcp.iter().map(std::net::SocketAddr::port).collect(),
+    };
     Rc::new(dns::Responder::new(
         Arc::clone(shared),
         Arc::clone(name_server),
         Arc::clone(&world.clock),
         public,
+        ports,
     ))
 }
 

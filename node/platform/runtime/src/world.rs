@@ -28,6 +28,7 @@ mod datagrams;
 mod disk;
 mod names;
 mod net;
+mod process;
 mod random;
 mod supervisor;
 mod write_timeout;
@@ -35,6 +36,7 @@ mod write_timeout;
 pub use aliases::follow_aliases;
 pub use datagrams::{Datagram, DatagramSocket};
 pub use net::InheritedSockets;
+pub use process::ProcessUsage;
 pub use supervisor::{Supervisor, SupervisorNotification};
 pub use write_timeout::WriteTimeoutStream;
 
@@ -164,6 +166,11 @@ pub trait Clock: Debug + Send + Sync {
     /// Returns the CPU time that the calling thread has used; zero in worlds without threads.
     fn thread_cpu_time(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Returns what this process uses besides CPU time; nothing in worlds without processes. It may read files.
+    fn process_usage(&self) -> ProcessUsage {
+        ProcessUsage::default()
     }
 }
 
@@ -296,11 +303,15 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     std::array::from_fn(|at| digest.as_ref()[at])
 }
 
-/// The types of DNS records whose values are names.
+/// The types of DNS records that [`Names::targets`] returns as text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameRecord {
     Cname,
     Ns,
+    Txt,
+    A,
+    Aaaa,
+    Caa,
 }
 
 /// Name resolution.
@@ -312,7 +323,8 @@ pub trait Names: Debug + Send + Sync {
     /// Returns the addresses of a name, and their time to live in DNS.
     async fn lookup(&self, name: &str) -> io::Result<Resolved>;
 
-    /// Returns the values of a full name's own records: sorted, in lower case, and without the trailing dot.
+    /// Returns the values of a full name's records: sorted, in lower case, and without the trailing dot. Aliases are
+    /// followed for addresses and CAA records only.
     async fn targets(&self, _name: &str, _kind: NameRecord) -> io::Result<Vec<String>> {
         Ok(Vec::new())
     }

@@ -21,8 +21,14 @@ impl DocumentFormat {
     /// The format that has added plans.
     pub const PLANS: Self = Self(4);
 
+    /// The format that has added `domains` and their proofs.
+    pub const DOMAINS: Self = Self(6);
+
     /// The first format whose nodes accept all counts of quotas in the history.
     pub const COUNTS: Self = Self(5);
+
+    /// The format that has added days, durations with several units, sizes with a unit, and prices as numbers.
+    pub const SPELLINGS: Self = Self(6);
 
     /// Returns the format of a node by its announcement. Releases before format 3 announce 0.
     pub fn of_node(announced: u32, software: &str) -> Self {
@@ -42,7 +48,7 @@ impl DocumentFormat {
 
     /// Like [`unknown_key`](Self::unknown_key), for a parsed document of either kind.
     pub(super) fn unknown_key_in(self, tree: &Node) -> Option<String> {
-        self.search(if tree.get("mesh").is_some() { "fleet" } else { "tenant" }, tree)
+        self.search(kind_of(tree), tree)
     }
 
     fn search(self, table: &str, node: &Node) -> Option<String> {
@@ -70,6 +76,10 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 6 has permitted this key for TLS services.
+            Value::Table(_) if self.0 < 6 && table == "tenant" && is_redirecting_service(node) => {
+                Some("redirect_http".to_owned())
+            }
             Value::Table(entries) => {
                 entries.iter().find_map(|entry| match self.table_of(table, &entry.key) {
                     Some(inner) => Some(format!("{}.{}", entry.key, self.search(inner, &entry.node)?)),
@@ -81,7 +91,7 @@ impl DocumentFormat {
     }
 
     /// Returns the kind of table that `key` leads to, which is empty for plain values; `None` if it is unknown.
-    fn table_of(self, table: &str, key: &str) -> Option<&'static str> {
+    pub(super) fn table_of(self, table: &str, key: &str) -> Option<&'static str> {
         let is_in_table = |policy: &Declaration| {
             table == "route" || table == "tenant" && policy.scope == Scope::TenantAndRoutes
         };
@@ -98,10 +108,19 @@ impl DocumentFormat {
     }
 }
 
+/// Returns the kind of table that a whole document is.
+pub(super) fn kind_of(tree: &Node) -> &'static str {
+    if tree.get("mesh").is_some() { "fleet" } else { "tenant" }
+}
+
 /// Returns the key of a consumer that leads to its issuer's keys, if it has an `http` URL. Format 3 has added those.
 fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
     url.as_text()?.starts_with("http://").then_some(key)
+}
+
+fn is_redirecting_service(tenant: &Node) -> bool {
+    tenant.get("redirect_http").is_some() && tenant.get("mode").and_then(Node::as_text) == Some("tls")
 }
 
 /// Returns the key of a budget whose value format 4 has added: a period other than these, or `subject`.
@@ -205,10 +224,14 @@ const KEYS: &[FormatRow] = &[
     (5, "pool", "proxy_protocol wait_for_backends host secret_headers:free"),
     (5, "signer", "backends"),
     (6, "tenant", "idempotency_keys"),
+    (6, "tenant", "forward_http"),
     (6, "fleet", "detours:detours"),
     (6, "detours", "enabled exclude_regions mbit_max"),
     (6, "signer", "files may_claim"),
     (6, "residency", "binding"),
+    (6, "tenant", "domains proofs:proofs prove_domains"),
+    (6, "proofs", "*:proof"),
+    (6, "proof", "state token"),
     (6, "tenant", "unconfirmed_max"),
 ];
 
@@ -243,6 +266,8 @@ mod tests {
             (3, "budgets.a.rate = '60/60s'", "budgets.a.rate"),
             (3, "budgets.a.per = 'subject'", "budgets.a.per"),
             (5, "residency.binding = true", "residency.binding"),
+            (5, "mode = 'tls'\nredirect_http = true", "redirect_http"),
+            (5, "mode = 'tls'\nforward_http = 'web'", "forward_http"),
             (5, "mesh = 'atlas'\nsigners.a.may_claim = []", "signers.a.may_claim"),
             (5, "mesh = 'atlas'\nsigners.a.files = []", "signers.a.files"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),

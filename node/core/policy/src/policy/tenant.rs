@@ -8,9 +8,9 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
 use super::{
-    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, Life, Mode, Models, Permission,
-    PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId, TenantMatch,
-    TrafficSplit,
+    AddressMask, Budget, Content, ContentRule, DocumentVersion, Gate, HostPattern, HostProof, Life, Mode,
+    Models, Permission, PlanName, Pool, PoolIndex, PoolName, RequestLimits, Residency, Route, TenantId,
+    TenantMatch, TrafficSplit,
 };
 
 /// The validated document of one tenant.
@@ -34,8 +34,10 @@ pub struct Tenant {
     pub mode: Mode,
     /// Whether nodes with `[acme]` order certificates for its hosts.
     pub acme: bool,
-    /// The claims that its requests are recognised by, as written.
+    /// The claims that its requests are recognised by, as written, without those of unproven hosts.
     pub claims: Vec<TenantMatch>,
+    /// The hosts that need or have a proof of ownership, in order.
+    pub proofs: Arc<[HostProof]>,
     /// Where it may be served, for requests that no route matches.
     pub residency: Residency,
     /// Rules for some of its paths, longest path prefix first.
@@ -57,6 +59,8 @@ pub struct Tenant {
     pub expose_region: bool,
     /// Whether HTTP requests are redirected to HTTPS.
     pub redirect_http: bool,
+    /// The named pool for the cleartext requests of a TLS service, whose unnamed pools get its connections.
+    pub forward_http: Option<TrafficSplit>,
     /// Whether informational responses (1xx) of backends are forwarded.
     pub informational: bool,
     /// Whether its backends recognise repeated requests by their `Idempotency-Key`, so that those are safe to repeat.
@@ -107,6 +111,7 @@ impl Tenant {
             mode: Mode::Http,
             acme: true,
             claims: Vec::new(),
+            proofs: Arc::default(),
             residency: Residency::for_all_clients(permission),
             routes: Arc::default(),
             pools: Arc::default(),
@@ -117,6 +122,7 @@ impl Tenant {
             content: Arc::default(),
             expose_region: false,
             redirect_http: false,
+            forward_http: None,
             informational: false,
             idempotency_keys: false,
             limits: RequestLimits::default(),
@@ -131,6 +137,11 @@ impl Tenant {
     /// Returns whether both are versions of one tenant: they have the same id and the same life.
     pub fn is_same_life(&self, other: &Self) -> bool {
         self.id == other.id && self.life == other.life
+    }
+
+    /// Returns whether DNS has proven that it owns a host.
+    pub fn has_proven(&self, host: &HostPattern) -> bool {
+        HostProof::find(&self.proofs, host).is_some_and(|proof| proof.state.is_proven())
     }
 
     /// Returns whether a node that has this version of a document with its id still has a predecessor.
@@ -160,6 +171,12 @@ impl Tenant {
     /// Returns the pools that it does not share with other tenants, with their regions.
     pub fn own_pools(&self) -> impl Iterator<Item = &(RegionIndex, Pool)> {
         self.all_pools().skip(if self.shared_pool.is_some() { self.pools.len() } else { 0 })
+    }
+
+    /// Returns whether it has backends for HTTP requests, and not only for whole connections.
+    #[inline]
+    pub fn serves_requests(&self) -> bool {
+        self.mode == Mode::Http || self.forward_http.is_some()
     }
 
     /// Returns whether a pool preserves the spelling of header names.

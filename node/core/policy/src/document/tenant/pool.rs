@@ -9,7 +9,7 @@ use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{boolean, count, duration, one_of, parsed};
+use graticule_node_reader::value_readers::{boolean, duration, one_of, parsed, size};
 
 use super::mode;
 use crate::policy::{
@@ -86,7 +86,8 @@ pub(super) fn read(document: &Table<'_>) -> ByRegion {
 pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
     let written = document.or("named_pools", &[][..], entries);
     let written = at_most(document.diagnostics(), written, Tenant::NAMED_POOLS_MAX, "names of pools");
-    let reader = PoolReader::of(document);
+    // They get requests in every mode.
+    let reader = PoolReader { mode: Mode::Http, ..PoolReader::of(document) };
     written.iter().filter_map(|entry| reader.named(entry, "named_pools")).collect()
 }
 
@@ -162,7 +163,7 @@ impl<'d> PoolReader<'d> {
             connect_timeout: table.or("connect_timeout", default.connect_timeout, up_to(MINUTE)),
             response_timeout: table.optional("response_timeout", up_to(HOUR)).map(|at| at.value),
             header_case: header_case(table, protocol),
-            buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, count(0..=BUFFERED_BYTES_MAX)),
+            buffer_body_bytes_max: table.or("buffer_body_bytes_max", 0, size(0..=BUFFERED_BYTES_MAX)),
             wait_for_backends: wait_for_backends(table, &backends),
             headers,
             backends: backends.into_iter().map(|at| at.value).collect(),
@@ -177,7 +178,8 @@ impl<'d> PoolReader<'d> {
             return false;
         };
         if value && self.mode == Mode::Http {
-            let message = "`proxy_protocol` needs `mode = \"tls\"` or `mode = \"tcp\"`";
+            let message =
+                "`proxy_protocol` needs a pool in `pools`, and `mode = \"tls\"` or `mode = \"tcp\"`";
             self.diagnostics.error_with(
                 location,
                 message,
