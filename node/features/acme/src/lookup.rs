@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_acme_core::Lookup;
+use graticule_node_acme_core::{Lookup, stable_hash};
 use graticule_node_policy::policy::{DnsZone, HostPattern, Policy, Tenant, TenantId};
-use graticule_node_runtime::world::follow_aliases;
+use graticule_node_runtime::world::{NameRecord, follow_aliases};
 use tokio::time::timeout;
 
 use super::dns01::{self, ChallengeZone};
@@ -16,12 +16,16 @@ use super::handle::Acme;
 pub(super) struct NoAnswer;
 
 pub(super) async fn look_up(acme: &Acme, zone: &dyn ChallengeZone, host: &str, tenant: &TenantId) -> Lookup {
-    let is_delegated = dns01::delegate_of(acme, zone, host).await.is_some();
+    let (delegate, caa, other_tenant) = tokio::join!(
+        dns01::delegate_of(acme, zone, host),
+        timeout(CAA_TIMEOUT, caa_digest(acme, host)),
+        other_tenant(acme, host, tenant)
+    );
     Lookup {
-        addresses: if is_delegated { Vec::new() } else { addresses(acme, host).await },
-        is_delegated,
-        caa: None,
-        other_tenant: other_tenant(acme, host, tenant).await.ok().flatten(),
+        addresses: if delegate.is_some() { Vec::new() } else { addresses(acme, host).await },
+        is_delegated: delegate.is_some(),
+        caa: caa.ok().flatten(),
+        other_tenant: other_tenant.ok().flatten(),
     }
 }
 
@@ -70,6 +74,19 @@ pub(super) async fn other_tenant(acme: &Acme, host: &str, id: &TenantId) -> Resu
     }))
 }
 
+/// Returns a digest of the CAA records that apply (RFC 8659, section 3), which is 0 without any. `None` if a lookup fails.
+async fn caa_digest(acme: &Acme, host: &str) -> Option<u64> {
+    let mut name = host.trim_start_matches("*.");
+    while let Some((_, parent)) = name.split_once('.') {
+        let records = acme.world.names.targets(name, NameRecord::Caa).await.ok()?;
+        if !records.is_empty() {
+            return Some(stable_hash(records.join("\n")));
+        }
+        name = parent;
+    }
+    Some(0)
+}
+
 async fn addresses(acme: &Acme, host: &str) -> Vec<IpAddr> {
     if host.starts_with("*.") {
         return Vec::new();
@@ -109,4 +126,6 @@ fn hosts(tenant: &Tenant) -> impl Iterator<Item = &HostPattern> {
 }
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// These records only serve to notice a correction, so they must not delay an order.
+const CAA_TIMEOUT: Duration = Duration::from_secs(2);
 const ADDRESSES_MAX: usize = 16;

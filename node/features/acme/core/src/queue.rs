@@ -56,7 +56,7 @@ pub struct Lookup {
     pub addresses: Vec<IpAddr>,
     /// Whether its challenge name leads into the fleet's zone, so that it needs no addresses.
     pub is_delegated: bool,
-    /// The digest of its CAA records, if they were looked up.
+    /// The digest of its CAA records, unless their lookup has failed.
     pub caa: Option<u64>,
     /// The error if its records name another tenant.
     pub other_tenant: Option<String>,
