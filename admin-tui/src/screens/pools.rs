@@ -135,13 +135,14 @@ fn source_row(pool: &Reported<Pool>, source: &PoolSource) -> Row {
 }
 
 fn row(pool: &Reported<Pool>, backend: &PoolBackend) -> Row {
-    let level = match backend.condition.as_str() {
+    let state = if backend.failing && backend.condition == "usable" { "failing" } else { &backend.condition };
+    let level = match state {
         "usable" | "standby" => Level::Normal,
         "unchecked" => Level::Warning,
         _ => Level::Error,
     };
     let condition = backend.ejected_for_ms.map_or_else(
-        || backend.condition.clone(),
+        || state.to_owned(),
         |left| format!("{} {}", backend.condition, format_duration(Duration::from_millis(left))),
     );
     let sharing = pool.item.sharing.iter();

@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_acme_core::{Account, Accounts, Hosts, Inventory, Leaders, Queue, Record};
+use graticule_node_acme_core::{
+    Account, Accounts, FileNames, Hosts, Inventory, Leaders, Queue, Record, Registration, Survey, Trouble,
+};
 use graticule_node_policy::policy::Policy;
 use graticule_node_tls::certificates::{Certificates, WildcardExceptions};
 
@@ -21,8 +23,14 @@ pub(super) struct State {
     pub(super) addresses: BTreeMap<NodeName, Vec<IpAddr>>,
     /// Only those of this node's region have keys.
     pub(super) accounts: BTreeMap<RegionName, Accounts>,
+    /// By directory.
+    pub(super) registrations: BTreeMap<String, Registration>,
+    pub(super) survey: Survey,
+    pub(super) file_names: FileNames,
     /// Why this node reaches no CA.
-    pub(super) problem: Option<String>,
+    pub(super) problem: Option<Trouble>,
+    /// Why it does not order, for this or another reason.
+    pub(super) obstacle: Option<Trouble>,
     /// Whether the last write has failed.
     pub(super) is_disk_failing: bool,
     files: Files,
@@ -39,6 +47,7 @@ impl State {
         policy: Arc<Policy>,
         certificates: Certificates,
     ) -> Result<Self, String> {
+        let file_names = file_names(&certificates);
         let mut state = Self {
             inventory: Inventory::new(region.clone(), Hosts::of(policy), files.records()?.into_iter()),
             queue: Queue::default(),
@@ -46,7 +55,11 @@ impl State {
             certificates,
             addresses: BTreeMap::new(),
             accounts: [(region, files.accounts())].into(),
+            registrations: BTreeMap::new(),
+            survey: Survey::default(),
+            file_names,
             problem: None,
+            obstacle: None,
             is_disk_failing: false,
             files,
             superseded: BTreeSet::new(),
@@ -89,6 +102,9 @@ impl State {
 
     /// Checks and merges the record of a peer.
     pub(super) fn merge(&mut self, from: &RegionName, record: Record) {
+        if self.inventory.get(&record.host).is_some_and(|own| self.survey.rejects(own, &record)) {
+            return;
+        }
         match certified(&record) {
             Ok(_) => self.inventory.merge(from, record),
             Err(problem) => tracing::debug!(region = %from, problem, "ignoring a certificate of a peer"),
@@ -126,7 +142,10 @@ impl State {
                 .save_accounts(self.accounts.get(self.inventory.region()).cloned().unwrap_or_default())?;
             self.are_accounts_unsaved = false;
         }
-        let has_key = |host: &&String| self.inventory.get(host).is_some_and(|record| record.key.is_some());
+        let has_key = |host: &&String| {
+            let record = self.inventory.get(host);
+            record.is_some_and(|record| record.key.is_some() || !record.progress.attempts.orders.is_empty())
+        };
         let others = self.unsaved.iter().filter(|host| !has_key(host));
         let batch: Vec<_> =
             self.unsaved.iter().filter(has_key).chain(others).take(BATCH_FILES_MAX).cloned().collect();
@@ -153,6 +172,10 @@ impl State {
             .issued()
             .set_exceptions(WildcardExceptions { foreign: wildcards.foreign.clone(), sealed });
     }
+}
+
+pub(super) fn file_names(certificates: &Certificates) -> FileNames {
+    FileNames::of(certificates.shown().iter().flat_map(|file| &file.names).map(String::as_str))
 }
 
 /// Calls of peers wait while files are written.
