@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use graticule_gossip::{Codec, LoopbackCodec};
 use graticule_gossip_core::View;
-use graticule_node_admin::telemetry::AccessLog;
+use graticule_node_admin::telemetry::{AccessLog, Exporter};
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason, TUNNEL_CLOSE_TIMEOUT};
@@ -63,6 +63,8 @@ pub struct Node {
     workers: Vec<Worker>,
     /// Stopped last, because workers write their remaining entries when they stop.
     access_log: Option<AccessLog>,
+    /// Stopped after the workers, for the same reason.
+    exporter: Option<Exporter>,
     /// Saved after the workers have handed over their last counts.
     usage: Option<UsageLog>,
     /// Written after the last request.
@@ -191,7 +193,7 @@ impl Node {
     }
 
     /// Closes all tunnels with the given reason and stops the node. Then it saves the last usage and the
-    /// buckets of slow budgets. A worker that has not stopped within a second is abandoned and ends with
+    /// buckets of slow budgets, and exports the last telemetry. A worker that has not stopped within a second is abandoned and ends with
     /// the process.
     pub async fn stop(mut self, shutdown_reason: ShutdownReason) {
         self.shared.drain.finish();
@@ -216,6 +218,9 @@ impl Node {
             log.finish().await;
         }
         self.bucket_file.save(&self.shared.snapshot()).await;
+        if let Some(exporter) = self.exporter.take() {
+            exporter.finish().await;
+        }
     }
 }
 

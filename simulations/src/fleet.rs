@@ -15,6 +15,7 @@ mod agreement;
 pub(crate) mod backend;
 pub(crate) mod calls;
 pub(crate) mod client;
+mod collector;
 pub(crate) mod dns;
 pub(crate) mod geo;
 pub(crate) mod history;
@@ -27,12 +28,16 @@ mod requests;
 mod waf_engine;
 
 use crate::plan::{self, GEO, HOME, tenant_path};
-pub use crate::plan::{BudgetPlan, DetourPlan, FleetPlan, IssuerPlan, RegionPlan, StandIns, TenantPlan};
+pub use crate::plan::{
+    BudgetPlan, CollectorPlan, DetourPlan, FleetPlan, IssuerPlan, RegionPlan, StandIns, TenantPlan,
+};
 pub(crate) use crate::plan::{HTTP_PORT, HTTPS_PORT, MESH, MESH_PORT};
 pub use acme::{AcmeCa, AcmeRequest, AcmeStep, CaFault, ChallengeKind};
 use backend::Journal;
 pub use backend::ReceivedRequest;
 pub use client::Answer;
+use collector::Collector;
+pub(crate) use collector::ExportedRecord;
 use issuer::Issuer;
 pub use machine::Machine;
 pub use provider::{Provider, Reaction, ReceivedPrompt};
@@ -49,6 +54,7 @@ pub struct Fleet {
     journal: Journal,
     issuers: Vec<Issuer>,
     acme: Option<AcmeCa>,
+    collector: Option<Collector>,
     _backends: Vec<Process>,
     _provider: Option<Provider>,
 }
@@ -206,6 +212,11 @@ impl Fleet {
     /// Returns the bytes of request bodies that all backends have received, by the name of their load.
     pub(crate) fn uploaded_bytes(&self) -> BTreeMap<String, u64> {
         self.journal.uploaded_bytes()
+    }
+
+    /// Returns the spans and log records that the collector has received since the last call.
+    pub(crate) fn take_exported(&self) -> Vec<ExportedRecord> {
+        self.collector.as_ref().map(Collector::take).unwrap_or_default()
     }
 
     /// Returns all requests that backends have received, in order.

@@ -1,6 +1,6 @@
 //! The plan of a simulated fleet: its regions, tenants, names and addresses.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ pub struct FleetPlan {
     pub jitter: Duration,
     /// Whether the fleet has a zone and name servers.
     pub dns: bool,
+    /// The collector to which all nodes export spans and their access logs.
+    pub collector: Option<CollectorPlan>,
     /// The table `[detours]` of the fleet document. It replaces that of an operator's documents.
     pub detours: Option<DetourPlan>,
     /// The number of voters of the history that the nodes get their documents from, each in another
@@ -47,6 +49,15 @@ pub struct DetourPlan {
     pub exclude_regions: Vec<String>,
     /// The product's default if `None`.
     pub mbit_max: Option<u32>,
+}
+
+/// A collector of telemetry.
+#[derive(Debug, Clone)]
+pub struct CollectorPlan {
+    /// The region that it is near to, and whose country it has.
+    pub region: String,
+    /// Its response time.
+    pub latency: Duration,
 }
 
 /// An OIDC issuer.
@@ -144,6 +155,12 @@ impl RegionPlan {
 impl FleetPlan {
     /// Default maximum of requests in flight on each node, equal to the product's default.
     pub const REQUESTS_IN_FLIGHT_MAX: u32 = 10_000;
+
+    /// Returns the region that the collector is near to, if there is one.
+    pub(crate) fn collector_region(&self) -> Option<&RegionPlan> {
+        let collector = self.collector.as_ref()?;
+        self.regions.iter().find(|region| region.name == collector.region)
+    }
 
     /// Returns a region by name.
     pub fn region(&self, name: &str) -> Option<&RegionPlan> {
@@ -267,10 +284,11 @@ pub(crate) fn address(region: u8, role: Role) -> IpAddr {
 }
 
 /// Returns where the provider of models with this number listens.
-pub(crate) fn provider_address(number: u8) -> std::net::SocketAddr {
+pub(crate) fn provider_address(number: u8) -> SocketAddr {
     (Ipv4Addr::new(10, 3, 0, number), BACKEND_PORT).into()
 }
 
+pub(crate) const COLLECTOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 3, 1, 1)), 4_318);
 /// The number of the provider that stands in for all those of an operator.
 pub(crate) const STAND_IN_PROVIDER: u8 = 1;
 /// The version of the documents that a fleet begins with.

@@ -73,6 +73,8 @@ pub struct Scenario {
     pub issuers_location: Location,
     /// The location of `fleet.dns` in the scenario file.
     pub dns_location: Location,
+    /// The location of `fleet.collector` in the scenario file.
+    pub collector_location: Location,
     /// The location of `fleet.acme` in the scenario file.
     pub acme_location: Location,
     /// The location of `documents` in the scenario file.

@@ -47,6 +47,7 @@ fn story(voters: u8, tell: impl AsyncFnOnce(&Fleet) + Send + 'static) {
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         dns: false,
+        collector: None,
         detours: None,
         history_voters: voters,
         acme: false,

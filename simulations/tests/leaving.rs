@@ -37,6 +37,7 @@ fn plan(nodes_per_region: u8) -> FleetPlan {
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         dns: false,
+        collector: None,
         detours: None,
         history_voters: 0,
         acme: false,

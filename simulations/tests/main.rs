@@ -4,6 +4,7 @@ mod acme;
 mod cache;
 mod cli;
 mod clients;
+mod collector;
 mod console;
 mod dns;
 mod fair;

@@ -137,6 +137,7 @@ fn story(nodes: [u8; 3], voters: u8, tell: impl AsyncFnOnce(&Fleet) + Send + 'st
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         dns: false,
+        collector: None,
         detours: Some(DetourPlan { enabled: false, ..DetourPlan::default() }),
         history_voters: voters,
         acme: false,

@@ -247,6 +247,7 @@ fn simulate<T: Send + 'static>(test: impl AsyncFnOnce(Fleet) -> T + Send + 'stat
         history_voters: 0,
         acme: false,
         dns: false,
+        collector: None,
         detours: None,
         stand_ins: None,
         issuers: Vec::new(),

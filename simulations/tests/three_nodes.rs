@@ -57,6 +57,7 @@ fn plan(third: &str) -> FleetPlan {
         requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
         jitter: Duration::ZERO,
         dns: false,
+        collector: None,
         detours: None,
         history_voters: 0,
         acme: false,

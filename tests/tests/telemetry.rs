@@ -6,19 +6,20 @@ use std::cell::RefCell;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_tests::{
-    Connection, EU_CENTRAL, Fleet, Plan, TestRequest, Tls, US_EAST, ask, consecutive_ports, eventually,
-    raw_backend, read_head, run_test,
+    Connection, EU_CENTRAL, Fleet, Plan, TestRequest, Tls, US_EAST, ask, eventually, raw_backend, read_head,
+    run_test,
 };
 use http::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+mod collector;
 
 /// Prepares a fleet with a tenant that is restricted to Germany, and one without restrictions.
 async fn prepared() -> Fleet {
@@ -339,109 +340,6 @@ impl RecordingCollector {
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.got.borrow()).into_owned()
     }
-}
-
-/// A collector process that writes received data to a file.
-struct Collector {
-    process: Child,
-    address: SocketAddr,
-    file: PathBuf,
-}
-
-impl Collector {
-    fn start(binary: &str, directory: &Path) -> Self {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, consecutive_ports(1)));
-        let file = directory.with_extension("telemetry.json");
-        let text = format!(
-            "receivers:\n  otlp:\n    protocols:\n      http:\n        endpoint: {address}\n\
-             exporters:\n  file:\n    path: {}\n    flush_interval: 100ms\n\
-             service:\n  telemetry:\n    metrics:\n      level: none\n  pipelines:\n\
-             \x20   traces: {{receivers: [otlp], exporters: [file]}}\n\
-             \x20   metrics: {{receivers: [otlp], exporters: [file]}}\n",
-            file.display()
-        );
-        let config = directory.with_extension("collector.yaml");
-        fs::write(&config, text).expect("the collector's configuration is written");
-        let mut command = Command::new(binary);
-        command.arg("--config").arg(&config).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        Self { process: command.spawn().expect("the collector can be run"), address, file }
-    }
-
-    /// Returns all received data of one kind.
-    fn got(&self, kind: &str) -> Vec<Value> {
-        lines(&self.file).into_iter().filter_map(|line| line.get(kind).cloned()).collect()
-    }
-
-    /// Returns all received spans.
-    fn spans(&self) -> Vec<Value> {
-        let resources =
-            self.got("resourceSpans").into_iter().flat_map(|all| all.as_array().cloned().expect("a list"));
-        let scopes =
-            resources.flat_map(|resource| resource["scopeSpans"].as_array().cloned().expect("a list"));
-        scopes.flat_map(|scope| scope["spans"].as_array().cloned().expect("a list")).collect()
-    }
-}
-
-impl Drop for Collector {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-#[test]
-#[ignore = "needs OpenTelemetry's collector: .ci/otlp builds it and runs this"]
-fn collector_receives_one_trace_for_two_nodes() {
-    let binary = std::env::var("COLLECTOR_UNDER_TEST").expect(".ci/otlp sets COLLECTOR_UNDER_TEST");
-    run_test(Duration::from_mins(4), async {
-        let mut fleet = prepared().await;
-        let collectors: Vec<_> =
-            fleet.nodes.iter().map(|node| Collector::start(&binary, &fleet.scratch(&node.name))).collect();
-        for (node, collector) in fleet.nodes.iter_mut().zip(&collectors) {
-            // Nodes drop the spans that a collector does not accept.
-            eventually("the collector listens", Duration::from_mins(1), async || {
-                TcpStream::connect(collector.address).await
-            })
-            .await;
-            node.configure_also(&format!(
-                "[otlp]\nendpoint = \"http://{}\"\ntraces_percent = 0",
-                collector.address
-            ));
-            node.start();
-        }
-        fleet.until_connected().await;
-        fleet.until_settled().await;
-        let edge = fleet.edge("us-east");
-        for tenant in ["free", "strict"] {
-            let request = TestRequest::get(&format!("{tenant}.example"), "/private")
-                .header("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
-            assert_eq!(ask(edge, &request).await.status, 200);
-        }
-        let [at_home, abroad] = collectors.as_slice() else { panic!("two nodes") };
-        eventually("the spans have come", LIMIT, async || {
-            let counts = (at_home.spans().len(), abroad.spans().len());
-            if counts == (2, 1) { Ok(()) } else { Err(counts) }
-        })
-        .await;
-        let edges = abroad.spans().remove(0);
-        let serving = at_home.spans();
-        assert_eq!(edges["parentSpanId"], "b7ad6b7169203331", "the parent is the span of the client");
-        assert!(serving.iter().all(|span| span["traceId"] == "0af7651916cd43dd8448eb211c80319c"));
-        let joined = serving.iter().find(|span| span["parentSpanId"] == edges["spanId"]);
-        assert!(joined.is_some_and(|span| span.to_string().contains("free.example")), "{serving:?}");
-        let alone = serving.iter().find(|span| span["parentSpanId"] == "b7ad6b7169203331");
-        assert!(alone.is_some_and(|span| span.to_string().contains("strict.example")), "{serving:?}");
-
-        eventually("the metrics have come", Duration::from_secs(30), async || {
-            let metrics = abroad.got("resourceMetrics");
-            let counted = |metric: &Value| metric.to_string().contains("graticule_requests_total");
-            metrics.iter().any(counted).then_some(()).ok_or("none yet")
-        })
-        .await;
-        let text = fs::read_to_string(&abroad.file).expect("what the collector has written");
-        assert!(!text.contains("strict.example"), "data of the restricted tenant left its region");
-    });
 }
 
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 77));

@@ -14,8 +14,8 @@ mod otlp;
 use log_lines::LogLines;
 
 pub use access_log::{AccessLog, LogCounts};
-pub use metrics::{Metrics, MetricsSources};
-pub use otlp::{Export, export};
+pub use metrics::{ExportCounters, Metrics, MetricsSources};
+pub use otlp::{CredentialsError, Export, ExportSenders, ExportSources, Exporter};
 
 /// The reason why logging cannot be started or changed.
 pub type LogError = Box<dyn std::error::Error + Send + Sync>;

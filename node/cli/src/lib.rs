@@ -264,9 +264,12 @@ static VERSION: LazyLock<String> =
     LazyLock::new(|| format!("{}\n{}", env!("CARGO_PKG_VERSION"), graticule_geo::ATTRIBUTION));
 
 /// Returns the `GRATICULE_*` environment variables as overrides of a node's configuration:
-/// `GRATICULE_INGRESS__HTTP` is `ingress.http`.
+/// `GRATICULE_INGRESS__HTTP` is `ingress.http`. The variables of OpenTelemetry follow them.
 fn environment() -> Result<Vec<(String, String)>, Failure> {
-    overrides(std::env::vars_os())
+    let lossy = |text: OsString| text.to_string_lossy().into_owned();
+    let all = std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value)));
+    let otel = all.filter(|(name, _)| name.starts_with(NodeConfig::OTEL_PREFIX));
+    Ok(overrides(std::env::vars_os())?.into_iter().chain(otel).collect())
 }
 
 fn overrides(

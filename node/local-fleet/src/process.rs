@@ -16,7 +16,7 @@ impl Process {
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         // Environment variables for this program must not configure the nodes.
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("GRATICULE_") {
+            if ["GRATICULE_", "OTEL_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
                 command.env_remove(name);
             }
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_acme::Authority;
+use graticule_node_admin::telemetry::Export;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::documents::Documents;
 use graticule_node_control::history::saved_policy;
@@ -55,6 +56,7 @@ impl Check<'_> {
         let mut warnings = warnings::of_mesh(self.world, self.config, own.is_some());
         warnings.extend(loaded.into_iter().flat_map(|loaded| self.document_warnings(loaded, own)));
         warnings.extend(self.dns_warning(loaded));
+        warnings.extend(loaded.and_then(|loaded| self.collector_warning(&loaded.policy)));
         warnings.extend(own.into_iter().flat_map(|own| self.key_warnings(loaded, &own.own().region)));
         let (admin, unnamed) = self.admin_certificate_faults();
         let documents = documents.err().map(StartError::Documents);
@@ -66,6 +68,7 @@ impl Check<'_> {
             self.geo_fault(),
             self.acme_fault(),
             self.access_log_fault(),
+            self.collector_fault(),
             signing::tenant_publisher(self.config).err(),
         ];
         let errors = errors.into_iter().flatten().chain(certificates).chain(admin);
@@ -209,6 +212,24 @@ impl Check<'_> {
     fn acme_fault(&self) -> Option<StartError> {
         let mut authorities = self.config.acme.as_ref()?.authorities.iter();
         authorities.find_map(|authority| Authority::load(self.world, authority).err()).map(StartError::Acme)
+    }
+
+    fn collector_fault(&self) -> Option<StartError> {
+        Export::open(self.world, self.config.otlp.as_ref()?).err().map(StartError::Collector)
+    }
+
+    fn collector_warning(&self, policy: &Policy) -> Option<Diagnostic> {
+        let region = self.config.otlp.as_ref()?.region.as_ref()?;
+        policy.fleet.region_by_name(region).is_none().then(|| {
+            let message = format!(
+                "the fleet has no region `{region}`, so the collector gets no tenant's spans or logs"
+            );
+            self.config.places.warning(
+                "otlp.region",
+                message,
+                "name a region of fleet.toml, or set `country`",
+            )
+        })
     }
 
     fn geo_fault(&self) -> Option<StartError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use graticule_gossip::{Codec, Gossip};
 use graticule_gossip_core::{Announcement, View};
 use graticule_node_acme as acme;
-use graticule_node_admin::telemetry::LogCounts;
+use graticule_node_admin::telemetry::{Export, Exporter, LogCounts};
 use graticule_node_admin::{self as admin, AdminState, RemoteCall};
 use graticule_node_control::history::{HistoryChannels, HistoryHandle};
 use graticule_node_control::peers::{self, Mesh, Tracking};
@@ -20,8 +20,7 @@ use graticule_node_routing::pool::{MemberId, ServiceChange, ServiceReport};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_shared::StreakEvent;
-use graticule_node_state::{DrainControl, NodeState, SpanCounts};
-use graticule_node_telemetry::otlp::Span;
+use graticule_node_state::{DrainControl, NodeState};
 use graticule_node_tls::certificates::Certificates;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -48,8 +47,8 @@ pub(super) struct ControlSetup {
     pub(super) reloads: ReloadRequests,
     /// The counters of the access log, if there is one.
     pub(super) access_log: Option<Arc<LogCounts>>,
-    /// The spans from workers and their counters, if traces are exported.
-    pub(super) spans: Option<(Arc<SpanCounts>, mpsc::Receiver<Span>)>,
+    /// The export by OTLP, if it is enabled.
+    pub(super) export: Option<Export>,
     /// The usage records, if they are enabled.
     pub(super) usage: Option<UsageLog>,
 }
@@ -61,6 +60,7 @@ pub(super) struct Control {
     pub(super) view: watch::Receiver<Arc<View>>,
     /// The history of documents, if this node takes part in it.
     pub(super) history: Option<HistoryHandle>,
+    pub(super) exporter: Option<Exporter>,
 }
 
 /// What this node knows about the others, and about their documents.
@@ -92,7 +92,7 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
     let fleet = FleetState { tracking, view, history, remote };
 
     let metrics = metrics(&setup, &fleet, polls);
-    let exporting = export(&mut setup, &metrics, &responses);
+    let exporter = export(&mut setup, &metrics, &responses)?;
     let admin = admin_state(&setup, &fleet, metrics, responses, tenant_publisher);
     let mesh = Mesh::new(
         mesh::parts(&setup.resources, &fleet, inbound, gossip.contacts(), Arc::clone(&admin)),
@@ -113,9 +113,9 @@ pub(super) async fn start(mut setup: ControlSetup, codec: Box<dyn Codec>) -> Res
         tasks.push(task::spawn("first documents", waiting));
     }
     tasks.extend(local.start(setup.resources, setup.reloads, policies)?);
-    tasks.extend(exporting.into_iter().chain(history).chain(certificates));
+    tasks.extend(history.into_iter().chain(certificates));
     tasks.extend([zone, task::spawn("members", members)]);
-    Ok(Control { tasks, view: fleet.view, history: fleet.history })
+    Ok(Control { tasks, view: fleet.view, history: fleet.history, exporter })
 }
 
 /// What the tasks need that maintain and publish this node's own state.

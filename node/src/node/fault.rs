@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use graticule_gossip::GossipError;
+use graticule_node_admin::telemetry::CredentialsError;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_link::tunnel::EndpointError;
 use graticule_node_reader::diagnostics::Diagnostic;
@@ -46,6 +47,9 @@ pub enum StartError {
          to `-` for standard output", path = .0.display()
     )]
     AccessLog(PathBuf, io::Error),
+    /// A file for the collector cannot be used.
+    #[error(transparent)]
+    Collector(#[from] CredentialsError),
     /// The history of documents cannot be opened.
     #[error("cannot open the history of the fleet's documents: {0}")]
     History(String),
@@ -113,6 +117,7 @@ impl StartError {
             Self::History(_) => Some("history"),
             Self::Acme(_) => Some("acme"),
             Self::Geo(_) => Some("geo.databases"),
+            Self::Collector(error) => Some(error.key),
             Self::AccessLog(..) => Some("access_log.path"),
             Self::Documents(_) | Self::Identity(_) | Self::Gossip(_) | Self::Thread(_) => None,
         }

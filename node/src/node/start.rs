@@ -3,18 +3,17 @@
 
 use std::sync::Arc;
 
-use graticule_node_admin::telemetry::AccessLog;
-use graticule_node_config::config::{NodeConfig, OtlpConfig};
+use graticule_node_admin::telemetry::{AccessLog, Export, ExportSenders};
+use graticule_node_config::config::NodeConfig;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason};
 use graticule_node_proxy::gateway::Recorders;
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_runtime::world::World;
-use graticule_node_state::{DrainControl, Phase, SpanSender};
+use graticule_node_state::{DrainControl, Phase};
 use graticule_node_storage::usage::Origin;
 use graticule_node_telemetry::metrics::ConsumerSeries;
-use graticule_node_telemetry::otlp::Span;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::control::{self, Control, ControlSetup};
@@ -77,7 +76,7 @@ impl Started {
         self.resources.net.set_listeners(addresses, &others);
         let codec = codec.open(config.mesh.advertise.ip(), addresses.mesh.port());
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
-        let Recording { access_log, usage, traces } = recording;
+        let Recording { access_log, usage, export, .. } = recording;
         let shared = Arc::clone(&resources.shared);
         let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
         // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
@@ -92,10 +91,10 @@ impl Started {
             reload: reload[0].clone(),
             reloads,
             access_log: access_log.as_ref().map(AccessLog::counts),
-            spans: traces.map(|(sender, spans)| (Arc::clone(sender.counts()), spans)),
+            export,
             usage: usage.clone(),
         };
-        let Control { tasks: control, view, history } = control::start(setup, codec).await?;
+        let Control { tasks: control, view, history, exporter } = control::start(setup, codec).await?;
         let (ending, ended) = watch::channel(None);
         let mut node = Node {
             addresses,
@@ -109,6 +108,7 @@ impl Started {
             control,
             workers,
             access_log,
+            exporter,
             usage,
             bucket_file,
         };
@@ -157,22 +157,26 @@ fn reload_channels() -> ([mpsc::Sender<oneshot::Sender<()>>; 2], ReloadRequests)
 struct Recording {
     access_log: Option<AccessLog>,
     usage: Option<UsageLog>,
-    traces: Option<(SpanSender, mpsc::Receiver<Span>)>,
+    export: Option<Export>,
+    senders: ExportSenders,
 }
 
 impl Recording {
     fn start(resources: &Resources) -> Result<Self, StartError> {
+        let opened = resources.config.otlp.as_ref().map(|otlp| Export::open(&resources.world, otlp));
+        let (export, senders) = opened.transpose()?.unzip();
         Ok(Self {
             access_log: open_access_log(resources)?,
             usage: start_accounting(resources)?,
-            traces: resources.config.otlp.as_ref().map(span_sender),
+            export,
+            senders: senders.unwrap_or_default(),
         })
     }
 
     /// Returns the recorders of one worker.
     fn recorders(&self) -> Recorders {
-        let traces = self.traces.as_ref().map(|(sender, _)| sender.clone());
-        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces }
+        let ExportSenders { traces, logs } = self.senders.clone();
+        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces, logs }
     }
 }
 
@@ -192,10 +196,6 @@ fn start_accounting(resources: &Resources) -> Result<Option<UsageLog>, StartErro
     let log = log.map_err(StartError::thread)?;
     shared.accounting.usage.get_or_init(|| Arc::clone(log.queue()));
     Ok(Some(log))
-}
-
-fn span_sender(otlp: &OtlpConfig) -> (SpanSender, mpsc::Receiver<Span>) {
-    SpanSender::new(otlp.traces_share, otlp.spans_per_second_max)
 }
 
 /// Maximum number of pending requests to reload files.

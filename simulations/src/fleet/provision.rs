@@ -11,7 +11,7 @@ use graticule_node_tls::identity::ca::Authority;
 
 use super::backend::{self, Journal, Site};
 use super::issuer::{self, Issuer};
-use super::{AcmeCa, Fleet, Machine, Provider, Reaction, geo, history};
+use super::{AcmeCa, Collector, Fleet, Machine, Provider, Reaction, geo, history};
 use crate::plan::{self, ACCESS_LOG, ACME_ROOT, BACKEND_PORT, FleetPlan, GEO, HOME, MESH, NodePlan, Role};
 use crate::random::{Purpose, generator};
 use crate::{Host, Link, Process, Simulation};
@@ -40,6 +40,7 @@ impl Fleet {
             journal,
             issuers,
             acme,
+            collector: Collector::start(simulation, plan)?,
             _backends: backends,
             _provider: provider,
         })

@@ -100,6 +100,7 @@ mod tests {
                 requests_in_flight_max: 1,
                 jitter,
                 dns: false,
+                collector: None,
                 detours: None,
                 history_voters: 0,
                 acme: false,

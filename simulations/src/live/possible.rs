@@ -31,6 +31,13 @@ pub fn unsupported_in_live(file: &str, scenario: &Scenario) -> Vec<Diagnostic> {
             HELP,
         );
     }
+    if scenario.fleet.collector.is_some() {
+        page.error_with(
+            scenario.collector_location,
+            "real processes cannot reach the simulated collector",
+            HELP,
+        );
+    }
     if scenario.fleet.acme {
         let message = "real processes cannot reach the simulated ACME authority";
         page.error_with(scenario.acme_location, message, HELP);

@@ -63,7 +63,7 @@ pub struct TraceLine {
 }
 
 /// Descriptions of the kinds of [`TraceLine`].
-pub const TRACE_LEGEND: [(&str, &str); 13] = [
+pub const TRACE_LEGEND: [(&str, &str); 14] = [
     ("fault", "a fault starts or ends"),
     ("node", "a node starts, stops or fails to start"),
     ("ask", "a client sends a request: load, number, edge"),
@@ -71,6 +71,7 @@ pub const TRACE_LEGEND: [(&str, &str); 13] = [
     ("retry", "a client cannot connect to an edge: load, number, edge, reason, next edge"),
     ("serve", "a backend receives a request: tenant, path, nodes on its path"),
     ("answer", "a client receives a response: load, number, status, region or reason, duration"),
+    ("export", "the collector receives a span or log record of a node"),
     ("tunnel", "the condition that a node assigns to a peer changes"),
     ("detour", "the tunnels of a node to a peer take a detour, or leave it"),
     ("view", "the gossip view of a node changes"),

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::{
-    ACCESS_LOG, ACME_HOST, ACME_ROOT, ADMIN_PORT, DATA, DNS_PORT, FleetPlan, GEO, HOME, HTTP_PORT,
+    ACCESS_LOG, ACME_HOST, ACME_ROOT, ADMIN_PORT, COLLECTOR, DATA, DNS_PORT, FleetPlan, GEO, HOME, HTTP_PORT,
     HTTPS_PORT, MESH_PORT, RegionPlan, dns_name,
 };
 
@@ -38,6 +38,16 @@ ca = "{ACME_ROOT}"
 "#
             )
         });
+        let otlp = fleet.collector_region().map_or_else(String::new, |RegionPlan { country, .. }| {
+            format!(
+                r#"
+[otlp]
+endpoint = "http://{COLLECTOR}"
+country = "{country}"
+signals = ["traces", "logs"]
+"#
+            )
+        });
         format!(
             r#"name = "{name}"
 data = "{DATA}"
@@ -66,7 +76,7 @@ listen = "127.0.0.1:{ADMIN_PORT}"
 
 [access_log]
 path = "{ACCESS_LOG}"
-"#,
+{otlp}"#,
             name = self.name,
             requests_in_flight_max = fleet.requests_in_flight_max,
             https = https.or_else(|| Some(fleet.stand_ins.as_ref()?.ingress())).unwrap_or_default(),

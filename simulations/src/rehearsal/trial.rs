@@ -92,6 +92,7 @@ impl Stage {
         validate(&stand_ins.documents).map_err(io::Error::other)?;
         let plan = FleetPlan {
             dns: false,
+            collector: None,
             detours: None,
             regions,
             tenants: Vec::new(),

@@ -238,7 +238,8 @@ fn request(
             .uri(format!("{}{joint}{mark}", load.path))
             .header(header::HOST, host),
     };
-    request = request.header(TRACEPARENT, trace_of(position, number));
+    request =
+        request.header(TRACEPARENT, trace_of(position, number, context.scenario.fleet.collector.is_some()));
     request = context.wallets.borrow()[position].present(number, request);
     if let Some(forwarded_for) = client.forwarded_for {
         request = request.header(X_FORWARDED_FOR, forwarded_for.to_string());
@@ -266,8 +267,8 @@ pub(crate) fn fate(answer: &Answer) -> Fate {
 /// Returns the `traceparent` header of a request, which identifies its access log lines. The trace ID
 /// contains the load's position and the request's number, both counted from 1, because an ID of only
 /// zeros is invalid.
-fn trace_of(load: usize, number: u64) -> String {
-    format!("00-{:016x}{:016x}-{:016x}-00", load + 1, number + 1, number + 1)
+fn trace_of(load: usize, number: u64, is_sampled: bool) -> String {
+    format!("00-{:016x}{:016x}-{:016x}-0{}", load + 1, number + 1, number + 1, u8::from(is_sampled))
 }
 
 /// Returns load and number of a request, from its trace ID.

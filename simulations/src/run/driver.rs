@@ -22,7 +22,7 @@ use rustls::ClientConfig;
 
 use crate::Link;
 use crate::fleet::issuer::Issuer;
-use crate::fleet::{Answer, ReceivedRequest, TenantPlan};
+use crate::fleet::{Answer, ExportedRecord, ReceivedRequest, TenantPlan};
 use crate::network::link::QueueCounts;
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
@@ -53,6 +53,11 @@ pub(crate) trait Driver {
 
     /// Returns the complete lines that a node has written to its access log since the last call.
     fn take_access_log(&self, node: &str) -> Vec<u8>;
+
+    /// Returns the spans and log records that the collector has received since the last call, if there is one.
+    fn take_exported(&self) -> Vec<ExportedRecord> {
+        Vec::new()
+    }
 
     /// Returns the conditions that a node assigns to its peers, or `None` if it is down. The result is
     /// another [`Rc`] if they may have changed.

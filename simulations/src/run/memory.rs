@@ -20,7 +20,9 @@ use http_body_util::Full;
 
 use super::driver::{Client, Detours, Driver, PeerConditions};
 use crate::fleet::issuer::Issuer;
-use crate::fleet::{Answer, Fleet, HTTP_PORT, HTTPS_PORT, Machine, ReceivedRequest, TenantPlan};
+use crate::fleet::{
+    Answer, ExportedRecord, Fleet, HTTP_PORT, HTTPS_PORT, Machine, ReceivedRequest, TenantPlan,
+};
 use crate::network::link::QueueCounts;
 use crate::outcome;
 use crate::scenario::{BackendFault, GeoFault};
@@ -82,6 +84,10 @@ impl Driver for Memory {
 
     fn take_access_log(&self, node: &str) -> Vec<u8> {
         self.fleet.machine(node).map(Machine::take_access_log).unwrap_or_default()
+    }
+
+    fn take_exported(&self) -> Vec<ExportedRecord> {
+        self.fleet.take_exported()
     }
 
     fn peer_conditions(&self, node: &str) -> Option<Rc<PeerConditions>> {

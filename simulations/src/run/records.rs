@@ -1,5 +1,5 @@
-//! Checks access logs: each line is read when it is written, and must be in a region where the tenant
-//! allows it.
+//! Checks access logs and what a collector receives: each record is read when it arrives, and must be in a place where
+//! the tenant allows it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::invariants::{self, RecordedRequest};
 use super::{RunContext, clients};
 use crate::credentials;
-use crate::fleet::TenantPlan;
+use crate::fleet::{ExportedRecord, TenantPlan};
 
 /// The fields of a line that identify its request.
 #[derive(Debug, Default, Deserialize)]
@@ -27,7 +27,7 @@ pub(super) async fn watch(context: Rc<RunContext>) {
     }
 }
 
-/// Checks the new lines of all access logs.
+/// Checks the new lines of all access logs, and the new records of the collector.
 pub(super) fn read(context: &RunContext) {
     for node in context.scenario.fleet.node_names() {
         let written = context.driver.take_access_log(&node);
@@ -35,9 +35,17 @@ pub(super) fn read(context: &RunContext) {
             Record { context, node: &node, text: line }.check();
         }
     }
+    for ExportedRecord { node, kind, tenant, trace_id, text } in context.driver.take_exported() {
+        context.recorder.note(
+            "export",
+            &node,
+            format!("{kind} of trace {}", trace_id.as_deref().unwrap_or("none")),
+        );
+        Record { context, node: &node, text: &text }.check_export(kind, &Line { tenant, trace_id });
+    }
 }
 
-/// A line that a node has written to its access log.
+/// A line that a node has written to its access log, or a record that it has exported.
 struct Record<'r> {
     context: &'r RunContext,
     node: &'r str,
@@ -74,6 +82,33 @@ impl Record<'_> {
         if !requests.is_empty() && !places.any(|places| places.contains(&region.name)) {
             let what = format!("is not allowed in {} by any document of the node", region.name);
             self.violation("recorded-in-place", &what);
+        }
+    }
+
+    /// Checks that a document of the node permits a region in the collector's country.
+    fn check_export(&self, kind: &str, line: &Line) {
+        let Self { context, node, text } = *self;
+        let fleet = &context.scenario.fleet;
+        let Some(country) = fleet.collector_region().map(|region| region.country) else { return };
+        context.count_check();
+        if credentials::is_revealed_in(text) {
+            context.violation(
+                "credentials-are-not-logged",
+                Some(node),
+                format!("{kind} contains a credential: {text}"),
+            );
+        }
+        let requests = self.traced(line).map_or_else(|| self.mentioned(line), |traced| vec![traced]);
+        let mut places =
+            requests.iter().flat_map(|request| invariants::recording_places(context, node, *request));
+        let there: Vec<_> = fleet.regions.iter().filter(|region| region.country == country).collect();
+        if !requests.is_empty()
+            && !places.any(|places| there.iter().any(|region| places.contains(&region.name)))
+        {
+            let what = format!(
+                "{kind} is not allowed at a collector in {country} by any document of the node: {text}"
+            );
+            context.violation("exported-in-place", Some(node), what);
         }
     }
 

@@ -43,6 +43,7 @@ impl<'d> Context<'d> {
             requests_in_flight_max: FleetPlan::REQUESTS_IN_FLIGHT_MAX,
             jitter: Duration::ZERO,
             dns: false,
+            collector: None,
             detours: None,
             history_voters: 0,
             acme: false,

@@ -14,9 +14,9 @@ use serde_json::json;
 use super::context::Context;
 use super::form::{Flat, Form, named, table};
 use super::table::written;
-use super::values::{boolean, country, form, integer, list, number, time};
+use super::values::{boolean, country, form, integer, list, name_in, number, time};
 use super::{Gate, Rules, documents, select};
-use crate::plan::{BudgetPlan, DetourPlan, FleetPlan, RegionPlan, TenantPlan};
+use crate::plan::{BudgetPlan, CollectorPlan, DetourPlan, FleetPlan, RegionPlan, TenantPlan};
 
 written! {
     /// The settings of all nodes.
@@ -31,8 +31,20 @@ written! {
         pub(super) acme: bool = boolean().optional(),
         /// Whether the first node of each of the first eight regions is a name server.
         pub(super) dns: bool = boolean().optional(),
+        /// A collector to which all nodes export spans and their access logs.
+        collector: Option<CollectorSettings> = table::<CollectorSettings>().optional(),
         /// Which nodes may forward the tunnels of others; all of them if absent.
         detours: Option<DetourSettings> = table::<DetourSettings>().optional(),
+    }
+}
+
+written! {
+    /// A collector of telemetry.
+    struct CollectorSettings {
+        /// The region that it is near to, and whose country it has.
+        region: String = name_in("regions", "region").required("\"eu-central\""),
+        /// Its response time.
+        latency: Duration = time(Duration::ZERO..=Duration::from_mins(1)).optional(),
     }
 }
 
@@ -126,6 +138,8 @@ impl FleetSettings {
         fleet.jitter = self.jitter;
         fleet.acme = self.acme;
         fleet.dns = self.dns;
+        fleet.collector =
+            self.collector.map(|CollectorSettings { region, latency }| CollectorPlan { region, latency });
         fleet.detours = self.detours.map(|DetourSettings { enabled, exclude_regions, mbit_max }| {
             DetourPlan { enabled, exclude_regions, mbit_max }
         });

@@ -135,6 +135,7 @@ pub(super) fn read(
         regions_location: context.location(&["regions"]),
         issuers_location: context.location(&["issuers"]),
         dns_location: context.location(&["fleet", "dns"]),
+        collector_location: context.location(&["fleet", "collector"]),
         acme_location: context.location(&["fleet", "acme"]),
         documents_location: context.location(&["documents"]),
         imported_loads: BTreeMap::new(),

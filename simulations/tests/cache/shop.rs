@@ -119,6 +119,7 @@ pub(super) fn simulate<T: Send + 'static>(
         history_voters: 0,
         acme: false,
         dns: false,
+        collector: None,
         detours: None,
         stand_ins: None,
         issuers: Vec::new(),

@@ -32,6 +32,7 @@ pub(super) fn simulate<T: Send + 'static>(
         history_voters,
         acme: false,
         dns: false,
+        collector: None,
         detours: None,
         stand_ins: None,
         issuers: Vec::new(),

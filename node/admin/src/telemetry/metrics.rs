@@ -12,7 +12,7 @@ use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Polls};
 use graticule_node_runtime::world::Clock;
-use graticule_node_state::{NodeState, SpanCounts};
+use graticule_node_state::{ExportCounts, NodeState};
 use graticule_node_telemetry::metrics::{
     Exposition, Kind, PoolCounters, TenantSeries, write_mesh, write_pools, write_requests,
 };
@@ -53,13 +53,20 @@ pub struct MetricsSources {
     pub history: Option<HistoryHandle>,
     /// The counters of the access log, if there is one.
     pub access_log: Option<Arc<LogCounts>>,
-    /// The counters of spans by result, if traces are exported.
-    pub spans: Option<Arc<SpanCounts>>,
+    pub export: ExportCounters,
     /// How long tasks block the control runtime.
     pub polls: Arc<Polls>,
     pub clock: Arc<dyn Clock>,
     /// The maximum number of tenants with series of their own.
     pub tenants_max: usize,
+}
+
+/// The counters of the signals that are exported by OTLP.
+#[derive(Debug, Default)]
+pub struct ExportCounters {
+    pub spans: Option<Arc<ExportCounts>>,
+    pub lines: Option<Arc<ExportCounts>>,
+    pub points: Option<Arc<ExportCounts>>,
 }
 
 /// The metrics of one node.
@@ -220,11 +227,22 @@ impl Metrics {
         page.single("process_cpu_seconds_total", Kind::Counter, "Processor time, user and system.", cpu);
     }
 
-    /// Adds the counters of exported spans and of the access log.
+    /// Adds the counters of the export and of the access log.
     fn records(&self, page: &mut Exposition) {
-        if let Some(spans) = &self.sources.spans {
-            page.family("graticule_spans_total", Kind::Counter, "Spans of traces, by result.");
-            page.samples("result", spans.results());
+        let ExportCounters { spans, lines, points } = &self.sources.export;
+        for (counts, name, help) in [
+            (spans, "graticule_spans_total", "Spans of traces, by result."),
+            (
+                lines,
+                "graticule_otlp_log_records_total",
+                "Lines of the access log for the collector, by result.",
+            ),
+            (points, "graticule_otlp_metric_points_total", "Values of metrics for the collector, by result."),
+        ] {
+            if let Some(counts) = counts {
+                page.family(name, Kind::Counter, help);
+                page.samples("result", counts.results());
+            }
         }
         if let Some(log) = &self.sources.access_log {
             page.family(

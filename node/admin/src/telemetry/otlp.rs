@@ -1,203 +1,300 @@
-//! Sends traces and metrics to a collector: OTLP over HTTP, in JSON.
+//! Exports traces, metrics and the access log by OTLP, on a thread of its own.
 //!
-//! All connections are made through [`World`], like all others of the node. OpenTelemetry's SDK exports
-//! on threads and clocks of its own, which simulations cannot control. Its message types alone would add
-//! seven crates and lengthen the encoder.
+//! The libraries of OpenTelemetry encode and send. Their providers and batch processors are not used: they have threads
+//! and clocks that simulations cannot control, and cannot apply the tenants' rules to what they have queued.
 
+use std::future::poll_fn;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::Bytes;
-use graticule_node_base::BodyError;
-use graticule_node_config::config::HostAndPort;
-use graticule_node_runtime::task::Background;
-use graticule_node_runtime::world::{Clock, Stream, World};
-use graticule_node_state::SpanCounts;
-use graticule_node_telemetry::otlp::{self, Resource, Span};
-use graticule_node_tls::http_client;
-use http::{Request, header};
-use serde_json::Value;
-use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use graticule_node_config::config::{OtlpConfig, OtlpTarget};
+use graticule_node_policy::policy::TenantId;
+use graticule_node_routing::collector::CollectorLocation;
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_runtime::task::{self, Background, Task, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_state::{ExportCounts, ExportQueue, LogSender, NodeState, SpanSender};
+use graticule_node_telemetry::otlp::{LogLine, Record, Span};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout};
 
-use super::Metrics;
+use super::metrics::{ExportCounters, Metrics};
 
-/// The data to export, and its destination.
+mod batch;
+mod credentials;
+mod delivery;
+mod dial;
+mod error;
+mod grpc;
+mod over_http;
+mod points;
+mod records;
+
+use batch::Batch;
+use credentials::Credentials;
+pub use credentials::CredentialsError;
+use delivery::{Sender, Stop};
+use points::Point;
+
+/// The export of a node before it starts: its settings, and its ends of the queues.
 #[derive(Debug)]
 pub struct Export {
-    /// The address of the collector.
-    pub endpoint: HostAndPort,
-    /// The node that the data describes.
-    pub resource: Resource,
-    /// Receives the spans of the workers.
-    pub spans: mpsc::Receiver<Span>,
-    /// Counts spans by result.
-    pub counts: Arc<SpanCounts>,
-    /// The node's metrics.
+    config: OtlpConfig,
+    spans: Option<(Destination, ExportQueue<Span>)>,
+    lines: Option<(Destination, ExportQueue<LogLine>)>,
+    points: Option<(Destination, Arc<ExportCounts>)>,
+}
+
+/// The workers' ends of the queues, for the signals that are exported.
+#[derive(Debug, Clone, Default)]
+pub struct ExportSenders {
+    pub traces: Option<SpanSender>,
+    pub logs: Option<LogSender>,
+}
+
+/// What the export needs of a running node.
+#[derive(Debug)]
+pub struct ExportSources {
+    pub world: World,
+    /// Has the rules that are applied to each record before it is sent.
+    pub shared: Arc<NodeState>,
     pub metrics: Arc<Metrics>,
     /// Runs the collection of the metrics, whose cost grows with the number of tenants.
     pub background: Arc<Background>,
 }
 
-/// Exports until the future is dropped. Data that the collector does not accept is dropped and counted,
-/// because it must not accumulate. Metrics do not wait for traces: otherwise, a collector that is slow
-/// with traces would delay them when they are needed most.
-pub async fn export(world: World, export: Export) {
-    let Export { endpoint, resource, spans, counts, metrics, background } = export;
-    let sender = || Sender {
-        world: world.clone(),
-        resource: resource.clone(),
-        endpoint: endpoint.to_string(),
-        authority: endpoint.authority(),
-        addresses: Vec::new(),
-        failing: false,
-    };
-    tokio::join!(export_traces(sender(), spans, &counts), export_metrics(sender(), &metrics, &background),);
+/// A running export. Dropping it ends the export at once.
+#[derive(Debug)]
+pub struct Exporter {
+    is_stopping: watch::Sender<bool>,
+    ended: oneshot::Receiver<()>,
+    /// The export, if it is a task and not a thread.
+    _task: Option<Task>,
 }
 
-async fn export_traces(mut sender: Sender, mut waiting: mpsc::Receiver<Span>, counts: &SpanCounts) {
-    let mut ticks = interval(TRACES_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        for _ in 0..BATCHES_PER_TICK_MAX {
-            let spans: Vec<_> =
-                std::iter::from_fn(|| waiting.try_recv().ok()).take(BATCH_SPANS_MAX).collect();
-            // After a failure, the collector may accept the remaining spans later.
-            if spans.is_empty() || !sender.send_spans(&spans, counts).await {
-                break;
+type Destination = (OtlpTarget, Credentials);
+
+impl Export {
+    /// Reads the files that the settings name, and creates the queues.
+    pub fn open(world: &World, config: &OtlpConfig) -> Result<(Self, ExportSenders), CredentialsError> {
+        let open = |target: &Option<OtlpTarget>| {
+            let read = |target: OtlpTarget| Credentials::read(world, &target).map(|read| (target, read));
+            target.clone().map(read).transpose()
+        };
+        let mut senders = ExportSenders::default();
+        let spans = open(&config.traces)?.map(|destination| {
+            let (sender, queue) =
+                SpanSender::new(config.traces_share, config.spans_per_second_max, location(config));
+            senders.traces = Some(sender);
+            (destination, queue)
+        });
+        let lines = open(&config.logs)?.map(|destination| {
+            let (sender, queue) = LogSender::new(location(config));
+            senders.logs = Some(sender);
+            (destination, queue)
+        });
+        let points = open(&config.metrics)?.map(|destination| (destination, Arc::default()));
+        Ok((Self { config: config.clone(), spans, lines, points }, senders))
+    }
+
+    pub fn counters(&self) -> ExportCounters {
+        ExportCounters {
+            spans: self.spans.as_ref().map(|(_, queue)| Arc::clone(&queue.counts)),
+            lines: self.lines.as_ref().map(|(_, queue)| Arc::clone(&queue.counts)),
+            points: self.points.as_ref().map(|(_, counts)| Arc::clone(counts)),
+        }
+    }
+
+    /// Starts the export: on a thread of its own, so that encoding and compression delay nothing else, or on this one.
+    pub fn start(self, sources: ExportSources, threads: Threads) -> io::Result<Exporter> {
+        let (is_stopping, stop) = watch::channel(false);
+        let (mut ending, ended) = oneshot::channel();
+        let run = async move || {
+            tokio::select! {
+                biased;
+                () = poll_fn(|cx| ending.poll_closed(cx)) => {}
+                () = Box::pin(self.run(sources, Stop(stop))) => {}
             }
+            let _ = ending.send(());
+        };
+        if threads == Threads::This {
+            return Ok(Exporter { is_stopping, ended, _task: Some(task::spawn("telemetry export", run())) });
+        }
+        std::thread::Builder::new().name("otlp".to_owned()).spawn(move || match task::local_runtime() {
+            Ok(runtime) => runtime.block_on(run()),
+            Err(error) => tracing::error!(%error, "cannot start the export of telemetry"),
+        })?;
+        Ok(Exporter { is_stopping, ended, _task: None })
+    }
+
+    /// No signal waits for another: a collector that is slow with traces would delay metrics when they are needed most.
+    async fn run(self, sources: ExportSources, stop: Stop) {
+        let Self { config, spans, lines, points } = self;
+        let resource = records::resource(&sources.shared.snapshot(), &config.resource);
+        let sender = |signal, (target, credentials): Destination, counts: &Arc<ExportCounts>| {
+            let dialer = dial::Dialer::new(sources.world.clone(), target, credentials);
+            Sender::new(signal, dialer, resource.clone(), Arc::clone(counts), stop.clone())
+        };
+        let signals = Signals { sources: &sources, collector: location(&config), stop: &stop };
+        let traces = async {
+            let Some((destination, queue)) = spans else { return };
+            let sender = sender("traces", destination, &queue.counts);
+            signals.export_queue(sender, queue, SPANS_INTERVAL, records::spans).await;
+        };
+        let logs = async {
+            let Some((destination, queue)) = lines else { return };
+            let sender = sender("logs", destination, &queue.counts);
+            signals.export_queue(sender, queue, LINES_INTERVAL, records::logs).await;
+        };
+        let metrics = async {
+            let Some((destination, counts)) = points else { return };
+            signals.export_metrics(sender("metrics", destination, &counts), config.metrics_interval).await;
+        };
+        tokio::join!(traces, logs, metrics);
+    }
+}
+
+impl Exporter {
+    /// Sends what is queued and the last metrics, for a limited time. The workers must have stopped.
+    pub async fn finish(self) {
+        self.is_stopping.send_replace(true);
+        if timeout(FLUSH_TIMEOUT, self.ended).await.is_err() {
+            tracing::warn!("collector did not accept the last telemetry in time; dropping it");
         }
     }
 }
 
-async fn export_metrics(mut sender: Sender, metrics: &Arc<Metrics>, background: &Background) {
-    let started_at = since_1970(&*sender.world.clock);
-    let mut ticks = interval(METRICS_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let resource = sender.resource.clone();
-        let metrics = Arc::clone(metrics);
-        let times = (started_at, since_1970(&*sender.world.clock));
-        let collected =
-            background.run(move || json(&otlp::metrics(&resource, metrics.now().families(), times)));
-        // `None` means that the collection panicked, which is already logged.
-        if let Some(content) = collected.await {
-            sender.send("/v1/metrics", content).await;
-        }
-    }
+/// What the loops of all signals share.
+struct Signals<'s> {
+    sources: &'s ExportSources,
+    collector: CollectorLocation,
+    stop: &'s Stop,
 }
 
-fn json(content: &Value) -> Bytes {
-    // Serialization cannot fail, because the keys of a `Value` are always strings.
-    serde_json::to_vec(content).unwrap_or_default().into()
-}
-
-struct Sender {
-    world: World,
-    /// The node that the data describes.
-    resource: Resource,
-    endpoint: String,
-    /// The endpoint's addresses by the last successful lookup, beginning with the one that last accepted
-    /// a connection.
-    addresses: Vec<SocketAddr>,
-    /// The value of the `Host` header.
-    authority: String,
-    failing: bool,
-}
-
-impl Sender {
-    /// Sends spans and counts them by result. Returns whether the collector has accepted them.
-    async fn send_spans(&mut self, spans: &[Span], counts: &SpanCounts) -> bool {
-        let content = json(&otlp::traces(&self.resource, spans));
-        let sent = self.send("/v1/traces", content).await;
-        let counter = if sent { &counts.exported } else { &counts.failed };
-        counter.fetch_add(spans.len() as u64, Ordering::Relaxed);
-        sent
-    }
-
-    /// Returns whether the collector has accepted `content`.
-    async fn send(&mut self, path: &str, content: Bytes) -> bool {
-        let sent = timeout(SEND_TIMEOUT, self.post(path, content)).await;
-        let sent = sent.unwrap_or_else(|_| Err("no answer in time".into()));
-        match &sent {
-            Err(error) if !self.failing => {
-                tracing::warn!(collector = self.endpoint, %error, "collector does not accept telemetry; dropping it");
-            }
-            Ok(()) if self.failing => {
-                tracing::info!(collector = self.endpoint, "collector accepts telemetry again");
-            }
-            _ => {}
-        }
-        self.failing = sent.is_err();
-        sent.is_ok()
-    }
-
-    async fn post(&mut self, path: &str, content: Bytes) -> Result<(), BodyError> {
-        self.resolve().await?;
-        let stream = self.connect().await?;
-        let head = Request::post(path)
-            .header(header::HOST, self.authority.as_str())
-            .header(header::CONTENT_TYPE, "application/json");
-        let status = http_client::send(stream, head, content).await?.status();
-        if status.is_success() { Ok(()) } else { Err(format!("it answered with status {status}").into()) }
-    }
-
-    /// Looks up the endpoint's addresses. If the lookup fails, keeps the last known ones: telemetry is
-    /// needed most in an outage.
-    async fn resolve(&mut self) -> Result<(), BodyError> {
-        let resolving = timeout(RESOLVE_TIMEOUT, self.world.names.resolve(&self.endpoint));
-        match resolving.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(found) if !found.is_empty() => {
-                let last = self.addresses.first().copied();
-                self.addresses = found;
-                self.addresses.sort_by_key(|address| Some(*address) != last);
-            }
-            Err(error) if self.addresses.is_empty() => return Err(error.into()),
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Connects to the first address that accepts a connection.
-    async fn connect(&mut self) -> Result<Stream, BodyError> {
-        let mut failure = "its name has no address".into();
-        for (at, address) in self.addresses.iter().copied().enumerate() {
-            let is_last = at + 1 == self.addresses.len();
-            let limit = if is_last { SEND_TIMEOUT } else { CONNECT_TIMEOUT };
-            match timeout(limit, self.world.net.connect(address)).await {
-                Ok(Ok(stream)) => {
-                    self.addresses.swap(0, at);
-                    return Ok(stream);
+impl Signals<'_> {
+    /// Empties a queue in intervals, and a last time when the node stops.
+    async fn export_queue<T: Record>(
+        &self,
+        mut sender: Sender,
+        mut queue: ExportQueue<T>,
+        interval: Duration,
+        convert: fn(&[T]) -> Batch,
+    ) {
+        loop {
+            let is_last = self.stop.is_requested();
+            let next = Instant::now() + interval;
+            let mut waiting = queue.waiting();
+            while waiting > 0 {
+                let records = take_batch(&mut queue);
+                waiting = waiting.saturating_sub(records.len().max(1));
+                let is_sent = sender.deliver(records, |record| self.permits(record), convert).await;
+                if !is_sent && self.stop.is_requested() {
+                    let records = queue.counts.failed.load(Ordering::Relaxed) + queue.waiting() as u64;
+                    return tracing::warn!(
+                        signal = sender.signal,
+                        records,
+                        "stopping with records that no collector accepted"
+                    );
                 }
-                Ok(Err(error)) => failure = format!("{address}: {error}").into(),
-                Err(_) => failure = format!("{address}: no connection in time").into(),
+                // The signals share a task.
+                tokio::task::yield_now().await;
             }
+            if is_last {
+                return;
+            }
+            self.stop.sleep_until(next).await;
         }
-        Err(failure)
+    }
+
+    /// Sends all metrics in intervals, and a last time when the node stops.
+    async fn export_metrics(&self, mut sender: Sender, interval: Duration) {
+        let since_1970 = || self.sources.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let started = since_1970();
+        loop {
+            let is_last = self.stop.is_requested();
+            let next = Instant::now() + interval;
+            let metrics = Arc::clone(&self.sources.metrics);
+            // `None` means that the collection panicked, which is already logged.
+            let page = self.sources.background.run(move || metrics.now()).await.unwrap_or_default();
+            let period = started..since_1970();
+            let mut all = Point::all(&page);
+            loop {
+                let part: Vec<_> = all.by_ref().take(BATCH_POINTS_MAX).collect();
+                if part.is_empty() {
+                    break;
+                }
+                let convert = |part: &[Point<'_>]| Batch::Metrics(points::metrics(part, &period));
+                if !sender.deliver(part, |point| self.permits_point(point), convert).await {
+                    // The next export has newer values.
+                    sender.count_failed(all.by_ref().count());
+                }
+                tokio::task::yield_now().await;
+            }
+            if is_last {
+                return;
+            }
+            self.stop.sleep_until(next).await;
+        }
+    }
+
+    fn permits(&self, record: &impl Record) -> bool {
+        record.request().is_none_or(|request| {
+            let snapshot = self.sources.shared.snapshot();
+            self.collector.still_permits(&snapshot, request) && self.is_confirmed(&snapshot, &request.tenant)
+        })
+    }
+
+    /// Counters may go anywhere, but the names of consumers only where all requests of their tenant may be recorded.
+    fn permits_point(&self, point: &Point<'_>) -> bool {
+        if self.collector == CollectorLocation::Local {
+            return true;
+        }
+        point.tenant_of_consumer().is_none_or(|id| {
+            let snapshot = self.sources.shared.snapshot();
+            let policy = &snapshot.policy;
+            let tenant = policy.tenant_by_id(&id).and_then(|index| policy.tenant(index));
+            tenant.is_some_and(|tenant| self.collector.permits_all(&policy.fleet, tenant))
+                && self.is_confirmed(&snapshot, &id)
+        })
+    }
+
+    /// Returns false if a tenant's rules are too old to be relied on.
+    fn is_confirmed(&self, snapshot: &Snapshot, tenant: &TenantId) -> bool {
+        let ExportSources { shared, world, .. } = self.sources;
+        let index = snapshot.policy.tenant_by_id(tenant);
+        index.is_some_and(|index| shared.confirmations.check(snapshot, index, &*world.clock).is_ok())
     }
 }
 
-fn since_1970(clock: &dyn Clock) -> Duration {
-    clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default()
+/// Takes the records for one request. Long paths of one tenant must not make the collector refuse the records of others.
+fn take_batch<T: Record>(queue: &mut ExportQueue<T>) -> Vec<T> {
+    let mut records = Vec::new();
+    let mut bytes = 0;
+    while records.len() < BATCH_RECORDS_MAX
+        && bytes < BATCH_TEXT_BYTES_MAX
+        && let Some(record) = queue.pop()
+    {
+        bytes += record.text_bytes();
+        records.push(record);
+    }
+    records
 }
 
-/// The time between two exports of spans.
-const TRACES_INTERVAL: Duration = Duration::from_secs(1);
-const METRICS_INTERVAL: Duration = Duration::from_secs(15);
-/// The maximum number of spans in one request.
-const BATCH_SPANS_MAX: usize = 512;
-/// The maximum number of requests that are sent in succession.
-const BATCHES_PER_TICK_MAX: usize = 8;
-const SEND_TIMEOUT: Duration = Duration::from_secs(5);
-/// How much of [`SEND_TIMEOUT`] the lookup of the endpoint may take.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How much of [`SEND_TIMEOUT`] connecting to an address may take if there is another address to try.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+fn location(config: &OtlpConfig) -> CollectorLocation {
+    let region = config.region.clone().map(CollectorLocation::Region);
+    region.or(config.country.map(CollectorLocation::Country)).unwrap_or(CollectorLocation::Local)
+}
+
+const SPANS_INTERVAL: Duration = Duration::from_secs(1);
+const LINES_INTERVAL: Duration = Duration::from_millis(250);
+/// The limits of one request. They keep it below the 4 MiB that collectors accept by default.
+const BATCH_RECORDS_MAX: usize = 512;
+const BATCH_TEXT_BYTES_MAX: usize = 512 << 10;
+const BATCH_POINTS_MAX: usize = 2_000;
+/// How long a node that stops waits for its collector.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests;

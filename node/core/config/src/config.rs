@@ -45,7 +45,7 @@ pub use ingress::{IngressConfig, IngressLimits};
 pub use literal::{PathError, check_path, without_line_ends};
 pub use mesh::{HostAndPort, HostAndPortError, MeshConfig};
 pub use metrics::MetricsConfig;
-pub use otlp::OtlpConfig;
+pub use otlp::{HeaderError, OtlpConfig, OtlpProtocol, OtlpTable, OtlpTarget, Signal, parse_header_lines};
 pub use setting_locations::SettingLocations;
 pub use usage::UsageConfig;
 pub use waf::WafConfig;
@@ -101,8 +101,8 @@ settings! {
         metrics: MetricsConfig = section(MetricsConfig::read);
         /// The usage records for billing, if they are enabled.
         usage: Option<UsageConfig> = optional(UsageConfig::read);
-        /// The collector for traces and metrics, if there is one.
-        otlp: Option<OtlpConfig> = optional(OtlpConfig::read);
+        /// The export to a collector, if it is enabled. [`NodeConfig::parse`] reads it, together with its variables.
+        otlp: Option<OtlpConfig> = default(None, |_, _| Some(None));
         /// Where each setting was written, for diagnostics.
         places: SettingLocations = combined(SettingLocations::of) => "";
     }
@@ -138,9 +138,12 @@ impl NodeConfig {
     /// The path that stands for standard output.
     pub const STANDARD_OUTPUT: &str = "-";
 
+    /// The beginning of the environment variables of OpenTelemetry.
+    pub const OTEL_PREFIX: &str = "OTEL_";
+
     /// Parses a configuration. `overrides` are settings from elsewhere with their values, later ones
     /// take precedence, named like `GRATICULE_INGRESS__HTTP` (environment) or `ingress.http` (flag).
-    /// Lists are written with commas.
+    /// Lists are written with commas. Those that begin with [`NodeConfig::OTEL_PREFIX`] complete `[otlp]`.
     ///
     /// Returns the configuration if it has no errors, and all errors and warnings.
     pub fn parse(source: &Source, overrides: &[(String, String)]) -> (Option<Self>, Vec<Diagnostic>) {
@@ -149,9 +152,18 @@ impl NodeConfig {
         let tree = Text::of(source, &diagnostics).and_then(|text| parse(&text, &diagnostics));
         let config = tree.and_then(|mut tree| {
             overrides::apply(&mut tree, overrides, &diagnostics);
-            Self::read(&diagnostics, &tree)
+            let otlp = tree.get("otlp").and_then(|table| otlp::read(&diagnostics, table, overrides));
+            Some(Self { otlp, ..Self::read(&diagnostics, &tree)? })
         });
-        (if diagnostics.has_errors() { None } else { config }, diagnostics.into_diagnostics())
+        let config = if diagnostics.has_errors() { None } else { config };
+        // A setting of `[otlp]` is read once for each signal.
+        let mut distinct = Vec::new();
+        for diagnostic in diagnostics.into_diagnostics() {
+            if !distinct.contains(&diagnostic) {
+                distinct.push(diagnostic);
+            }
+        }
+        (config, distinct)
     }
 
     /// Resolves all relative paths against `directory`, which contains node.toml.
@@ -175,6 +187,7 @@ impl NodeConfig {
             .chain(&mut self.backends.secrets)
             .chain(self.discovery.paths())
             .chain(log)
+            .chain(self.otlp.iter_mut().flat_map(OtlpConfig::paths))
             .chain(self.acme.iter_mut().flat_map(AcmeConfig::paths))
             .chain(&mut self.geo.databases)
             .for_each(|path| *path = directory.join(&*path));

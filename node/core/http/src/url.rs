@@ -61,7 +61,7 @@ impl HttpUrl {
         if self.is_cleartext { "http" } else { "https" }
     }
 
-    fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         let host = self.server_name();
         host.eq_ignore_ascii_case("localhost")
             || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())

@@ -48,7 +48,7 @@ pub use pool::{
 };
 pub use provider::{ModelAlias, ModelTarget, Models, Provider, ProviderName};
 pub use receiving::Receiving;
-pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
+pub use residency::{Permission, PermittedCountries, Receive, Residency, Route, UnknownLocation};
 pub use signer::{BackendPattern, BroadClaim, Signer, SignerName};
 pub use tenant::{NamedPools, Succession, Tenant};
 pub use tenant_matcher::{

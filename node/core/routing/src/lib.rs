@@ -1,6 +1,7 @@
 //! Decides where a request goes, and whether it may: regions, pools, retries, budgets and slots.
 
 pub mod budget;
+pub mod collector;
 pub mod confirmations;
 pub mod decide;
 pub mod fair;

@@ -21,11 +21,13 @@ mod accounting;
 mod capacity;
 mod documents_in_use;
 mod drain_control;
+mod export_queue;
 pub mod fair_queue;
 mod fleet_time;
 mod issuer_keys;
 mod lease_control;
 mod liveness;
+mod log_sender;
 mod peer_reports;
 mod quota_control;
 mod reloads;
@@ -41,17 +43,19 @@ pub use accounting::{Accounting, UsageQueue};
 pub use capacity::Capacity;
 pub use documents_in_use::DocumentsInUse;
 pub use drain_control::DrainControl;
+pub use export_queue::{ExportCounts, ExportQueue};
 pub use fleet_time::FleetTime;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
+pub use log_sender::LogSender;
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
 pub use request_tails::{RequestTails, TailReader, TailRecord};
 pub use revocations::{DisconnectOrder, Disconnection, Revocations};
 pub use rule_confirmations::RuleConfirmations;
-pub use span_sender::{SpanCounts, SpanSender, parent_span};
+pub use span_sender::{SpanSender, parent_span};
 
 /// The state that all runtimes of a node share: a snapshot, atomics and bounded queues.
 #[derive(Debug)]

@@ -19,12 +19,13 @@ use graticule_node_policy::policy::{
     AddressMask, ClientCountry, ConsumerName, Gate, PoolIndex, PoolName, Region, Tenant,
 };
 use graticule_node_routing::budget::Permits;
+use graticule_node_routing::collector::{CollectorLocation, RecordedRequest};
 use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
-use graticule_node_state::parent_span;
-use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
+use graticule_node_state::{LogSender, parent_span};
+use graticule_node_telemetry::access_log::{Entry, LastBackend, PersonalData};
 use graticule_node_telemetry::otlp::Span;
 use graticule_node_telemetry::usage::Amounts;
 
@@ -415,7 +416,37 @@ impl RequestRecord {
     pub(crate) fn span(&mut self) -> Option<u64> {
         let span = self.traced().map(|(head, ..)| head.span.max(1))?;
         let traces = self.recorder.traces()?;
-        self.has_span.get_or_insert_with(|| traces.admits(self.started_at)).then_some(span)
+        if self.has_span.is_none() {
+            let is_permitted = self.may_export_to(&traces.collector);
+            if !is_permitted {
+                traces.count_withheld();
+            }
+            self.has_span = Some(is_permitted && traces.admits(self.started_at));
+        }
+        self.has_span?.then_some(span)
+    }
+
+    /// Returns whether the policy of the decision permits a collector. The exporter checks the current one.
+    fn may_export_to(&self, collector: &CollectorLocation) -> bool {
+        let (Some((active, summary)), Some(tenant)) = (&self.decision, self.tenant()) else { return false };
+        self.head.as_ref().is_some_and(|head| {
+            collector.permits(&active.policy.fleet, tenant, head.request.target.path(), summary.client)
+        })
+    }
+
+    fn recorded_request(
+        &self,
+        head: &LoggedHead,
+        tenant: &Tenant,
+        addresses: AddressMask,
+    ) -> RecordedRequest {
+        RecordedRequest {
+            tenant: tenant.id.clone(),
+            life: tenant.life.clone(),
+            path: head.request.target.path().to_owned(),
+            country: self.client_country(),
+            addresses,
+        }
     }
 
     /// Returns the data of a span, if the request is traced and the tenant's rules allow recording it
@@ -446,12 +477,11 @@ impl RequestRecord {
             outcome,
             accepted: self.accepted.map(|accepted| accepted.since(self.started_at)),
             protocol: self.protocol,
-            tenant: tenant.id.clone(),
+            request: self.recorded_request(head, tenant, addresses),
             region: self.region().map(|region| region.name.clone()),
-            client: head.client.map(|client| (client, addresses)),
+            client: head.client,
             method: head.request.method.to_string(),
             host: head.request.authority.host().to_owned(),
-            path: head.request.target.path().to_owned(),
         });
     }
 
@@ -484,7 +514,9 @@ impl RequestRecord {
         }
         let Some((active, summary)) = &self.decision else {
             let active = self.recorder.snapshots.active(&self.recorder.snapshots.newest());
-            return self.recorder.write(&self.recorder.anonymous_entry(&active, self.protocol, outcome), now);
+            return self
+                .recorder
+                .write_anonymous(&self.recorder.anonymous_entry(&active, self.protocol, outcome), now);
         };
         let recorded = self.recorded();
         // Where a tenant's requests must not be recorded, they are only counted.
@@ -498,13 +530,26 @@ impl RequestRecord {
         entry.accepted = since(self.accepted);
         entry.first_byte = since(self.first_byte);
         // Without a tenant, there are no rules that allow the rest.
-        if let Some((tenant, mask)) = recorded {
-            entry.tenant = Some(tenant.id.as_str());
-            entry.backend = self.last_backend(tenant);
-            entry.waf = self.waf.get().map(Box::as_ref);
-            entry.personal = self.personal_data(mask);
-        }
+        let Some((tenant, mask)) = recorded else { return self.recorder.write_anonymous(&entry, now) };
+        entry.tenant = Some(tenant.id.as_str());
+        entry.backend = self.last_backend(tenant);
+        entry.waf = self.waf.get().map(Box::as_ref);
+        entry.personal = self.personal_data(mask);
         self.recorder.write(&entry, now);
+        if let Some(logs) = self.recorder.logs() {
+            self.export_line(logs, &entry, tenant, mask);
+        }
+    }
+
+    fn export_line(&self, logs: &LogSender, entry: &Entry<'_>, tenant: &Tenant, addresses: AddressMask) {
+        match &self.head {
+            Some(head) if self.may_export_to(&logs.collector) => {
+                let span = if self.has_span == Some(true) { head.span.max(1) } else { 0 };
+                let trace = head.trace.map(|context| (context.trace, span));
+                logs.push(entry, Some(self.recorded_request(head, tenant, addresses)), trace);
+            }
+            _ => logs.count_withheld(),
+        }
     }
 }
 

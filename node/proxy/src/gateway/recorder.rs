@@ -11,7 +11,7 @@ use graticule_node_policy::policy::TenantIndex;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::Clock;
 use graticule_node_shared::Moment;
-use graticule_node_state::{AccessLogBuffer, NodeState, SpanSender};
+use graticule_node_state::{AccessLogBuffer, LogSender, NodeState, SpanSender};
 use graticule_node_telemetry::access_log::Entry;
 
 use super::GatewaySettings;
@@ -25,6 +25,8 @@ pub struct Recorders {
     pub access_log: Option<AccessLogBuffer>,
     /// The exported spans, if tracing is enabled.
     pub traces: Option<SpanSender>,
+    /// The exported lines of the access log, if their export is enabled.
+    pub logs: Option<LogSender>,
 }
 
 /// What the records of all requests of a worker share.
@@ -67,9 +69,15 @@ impl RequestRecorder {
         self.outputs.traces.as_ref()
     }
 
+    pub(super) fn logs(&self) -> Option<&LogSender> {
+        self.outputs.logs.as_ref()
+    }
+
     /// Returns whether requests that end at `now` are logged or watched.
     pub(super) fn is_recording(&self, now: Moment) -> bool {
-        self.outputs.access_log.is_some() || self.shared.request_tails.is_watched(now)
+        self.outputs.access_log.is_some()
+            || self.outputs.logs.is_some()
+            || self.shared.request_tails.is_watched(now)
     }
 
     /// Writes an entry to the access log, and to the consumers that watch requests.
@@ -78,6 +86,14 @@ impl RequestRecorder {
             buffer.write(entry);
         }
         self.shared.request_tails.record(entry, now);
+    }
+
+    /// Like [`write`](Self::write), and exports the entry too: without a tenant, it has nothing that rules restrict.
+    pub(super) fn write_anonymous(&self, entry: &Entry<'_>, now: Moment) {
+        self.write(entry, now);
+        if let Some(logs) = self.logs() {
+            logs.push(entry, None, None);
+        }
     }
 
     pub(super) fn count(&self, active: &ActivePolicy, tenant: Option<TenantIndex>, outcome: &Outcome) {
@@ -98,7 +114,7 @@ impl RequestRecorder {
         self.count(&active, tenant(&snapshot), &outcome);
         let now = self.clock.now();
         if self.is_recording(now) {
-            self.write(&self.anonymous_entry(&active, protocol, &outcome), now);
+            self.write_anonymous(&self.anonymous_entry(&active, protocol, &outcome), now);
         }
     }
 

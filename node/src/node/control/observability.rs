@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use graticule_node_admin::telemetry::{self, Export, Metrics, MetricsSources};
+use graticule_node_admin::telemetry::{Export, ExportSources, Exporter, Metrics, MetricsSources};
 use graticule_node_admin::{
     self as admin, Access, AdminState, MetricsPage, OwnCertificates, TenantPublisher,
 };
-use graticule_node_runtime::task::{self, Background, Polls, Task, Threads};
+use graticule_node_runtime::task::{Background, Polls, Threads};
 use graticule_node_runtime::world::World;
-use graticule_node_telemetry::otlp::Resource;
 
 use super::{ControlSetup, FleetState};
+use crate::node::StartError;
 use crate::node::resources::Resources;
 
 /// Starts to measure how long tasks block this thread, if only the control runtime runs on it.
@@ -34,29 +34,29 @@ pub(super) fn metrics(setup: &ControlSetup, fleet: &FleetState, polls: Arc<Polls
         certificates: resources.certificates.clone(),
         history: fleet.history.clone(),
         access_log: setup.access_log.clone(),
-        spans: setup.spans.as_ref().map(|(counts, _)| Arc::clone(counts)),
+        export: setup.export.as_ref().map(Export::counters).unwrap_or_default(),
         polls,
         clock: Arc::clone(&resources.world.clock),
         tenants_max: resources.config.metrics.tenants_max as usize,
     }))
 }
 
-/// Starts the export of traces and metrics, if it is configured.
+/// Starts the export by OTLP, if it is configured.
 pub(super) fn export(
     setup: &mut ControlSetup,
     metrics: &Arc<Metrics>,
     background: &Arc<Background>,
-) -> Option<Task> {
-    let Resources { world, net, config, identity, .. } = &setup.resources;
-    let (otlp, (counts, spans)) = config.otlp.as_ref().zip(setup.spans.take())?;
-    let own = identity.own();
-    let resource = Resource { node: own.node, region: own.region };
-    let metrics = Arc::clone(metrics);
-    let background = Arc::clone(background);
-    let export = Export { endpoint: otlp.endpoint.clone(), resource, spans, counts, metrics, background };
-    // The operator has chosen the collector, so it may have a link-local address.
-    let world = World { net: net.unguarded(), ..world.clone() };
-    Some(task::spawn("telemetry export", telemetry::export(world, export)))
+) -> Result<Option<Exporter>, StartError> {
+    let Some(export) = setup.export.take() else { return Ok(None) };
+    let Resources { world, net, shared, threads, .. } = &setup.resources;
+    let sources = ExportSources {
+        // The operator has chosen the collector, so it may have a link-local address.
+        world: World { net: net.unguarded(), ..world.clone() },
+        shared: Arc::clone(shared),
+        metrics: Arc::clone(metrics),
+        background: Arc::clone(background),
+    };
+    export.start(sources, *threads).map(Some).map_err(StartError::thread)
 }
 
 pub(super) fn admin_state(

@@ -18,6 +18,7 @@ fn fleet() -> FleetPlan {
         requests_in_flight_max: 1,
         jitter: Duration::ZERO,
         dns: false,
+        collector: None,
         detours: None,
         history_voters: 0,
         acme: false,

@@ -37,7 +37,11 @@ async fn metrics_at(tenants_max: usize, clock: Arc<dyn Clock>) -> Metrics {
         certificates: None,
         history: None,
         access_log: Some(Arc::default()),
-        spans: Some(Arc::default()),
+        export: ExportCounters {
+            spans: Some(Arc::default()),
+            lines: Some(Arc::default()),
+            points: Some(Arc::default()),
+        },
         polls: Arc::new(Polls::new(Arc::clone(&clock))),
         clock,
         tenants_max,

@@ -1,201 +1,324 @@
 //! Tests of the export to a collector.
 
 use std::cell::RefCell;
+use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
-use graticule_node_base::outcome::{Outcome, Protocol, Role};
+use bytes::Bytes;
+use graticule_node_config::config::NodeConfig;
 use graticule_node_link::testing::{eventually, pair, policy, run, tenant};
-use graticule_node_policy::policy::AddressMask;
-use graticule_node_runtime::task;
-use graticule_node_runtime::task::{Polls, Threads};
+use graticule_node_policy::policy::Policy;
+use graticule_node_reader::source::Source;
+use graticule_node_runtime::executor::LocalExecutor;
+use graticule_node_runtime::task::Polls;
 use graticule_node_runtime::world::Names;
-use graticule_node_state::testing::{Addresses, Backend, full, snapshot};
-use graticule_node_state::{NodeState, SpanSender};
+use graticule_node_state::testing::{Addresses, AnyBody, Backend, full, snapshot};
+use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use tokio::sync::watch;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTracePartialSuccess, ExportTraceServiceResponse,
+};
+use prost::Message;
+use serde_json::Value;
+use tokio::net::TcpListener;
+use tonic_types::{ErrorDetails, StatusExt};
 
+use super::records::tests::span;
 use super::*;
 use crate::telemetry::MetricsSources;
 
-fn span() -> Span {
-    let outcome = Outcome {
-        status: Some(200),
-        reason: None,
-        total: Duration::from_millis(5),
-        ..Outcome::refused(Role::Edge, graticule_node_base::Reason::Draining)
-    };
-    Span {
-        trace: 0xabc,
-        parent: None,
-        id: 0xdef,
-        ended: Duration::from_secs(10),
-        outcome,
-        accepted: None,
-        protocol: Protocol::Http2,
-        tenant: "acme".parse().unwrap(),
-        region: "eu".parse().ok(),
-        client: Some(("203.0.113.7".parse().unwrap(), AddressMask::Network)),
-        method: "GET".to_owned(),
-        host: "acme.example".to_owned(),
-        path: "/a".to_owned(),
+/// A node in Germany with a running export.
+struct TestNode {
+    shared: Arc<NodeState>,
+    traces: SpanSender,
+    counts: Arc<ExportCounts>,
+    exporter: Exporter,
+}
+
+fn config(endpoint: &str, keys: &str) -> OtlpConfig {
+    let text = format!(
+        "name = 'n'\ndata = 'd'\ndocuments = '.'\n\
+         mesh = {{ advertise = '10.0.0.7:7400', certificate = 'c', key = 'k', authorities = 'a' }}\n\
+         [otlp]\nendpoint = 'http://{endpoint}'\n{keys}"
+    );
+    let (config, found) = NodeConfig::parse(&Source::new("node.toml", text), &[]);
+    config.and_then(|config| config.otlp).unwrap_or_else(|| panic!("{found:?}"))
+}
+
+fn acme(countries: &[&str]) -> Policy {
+    policy(&[tenant("acme", countries, &[("eu", "127.0.0.1:9".parse().unwrap())])])
+}
+
+impl TestNode {
+    /// Starts the export with `spans` in its queue.
+    async fn start(collector: SocketAddr, keys: &str, spans: usize) -> Self {
+        let world = World::system();
+        let shared = Arc::new(NodeState::new(snapshot(acme(&["DE", "US"]), ("node-1", "eu"), &[]), 1).0);
+        let (export, senders) = Export::open(&world, &config(&collector.to_string(), keys)).unwrap();
+        let traces = senders.traces.unwrap();
+        (0..spans).for_each(|_| traces.push(span()));
+        let counts = export.counters().spans.unwrap();
+        let metrics = Arc::new(Metrics::new(MetricsSources {
+            acme: None,
+            name_server: Arc::default(),
+            shared: Arc::clone(&shared),
+            view: watch::channel(Arc::default()).1,
+            tunnels: watch::channel(Arc::default()).1,
+            identity: pair().await.node.identity.clone(),
+            certificates: None,
+            history: None,
+            access_log: None,
+            export: export.counters(),
+            polls: Arc::new(Polls::new(World::system().clock)),
+            clock: World::system().clock,
+            tenants_max: 10,
+        }));
+        let background = Arc::new(Background::start("telemetry", Threads::This).unwrap());
+        let sources = ExportSources { world, shared: Arc::clone(&shared), metrics, background };
+        Self { shared, traces, counts, exporter: export.start(sources, Threads::This).unwrap() }
+    }
+
+    /// Waits until exactly these results of spans are counted.
+    async fn until_counted(&self, expected: &[(&str, u64)]) {
+        let counted = || self.counts.results().into_iter().filter(|(_, count)| *count > 0);
+        eventually("the spans are counted", || counted().eq(expected.iter().copied())).await;
     }
 }
 
-fn background() -> Arc<Background> {
-    Arc::new(Background::start("telemetry", Threads::Own).unwrap())
+struct Collector {
+    address: SocketAddr,
+    _accepting: Task,
 }
 
-fn resource() -> Resource {
-    Resource { node: "node-1".parse().unwrap(), region: "eu".parse().unwrap() }
+type Received = Rc<RefCell<Vec<(String, Bytes)>>>;
+
+/// Starts a collector that gives `answer` the number of earlier requests, and never responds if it returns nothing.
+async fn collector(answer: impl Fn(usize) -> Option<Response<AnyBody>> + 'static) -> (Collector, Received) {
+    let received = Received::default();
+    let kept = Rc::clone(&received);
+    let answer = Rc::new(answer);
+    let service = service_fn(move |request: Request<Incoming>| {
+        let kept = Rc::clone(&kept);
+        let answer = Rc::clone(&answer);
+        async move {
+            let path = request.uri().path().to_owned();
+            let body = request.into_body().collect().await.unwrap().to_bytes();
+            let response = answer(kept.borrow().len());
+            kept.borrow_mut().push((path, body));
+            match response {
+                Some(response) => Ok::<_, Infallible>(response),
+                None => std::future::pending().await,
+            }
+        }
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let accepting = task::spawn("collector", async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let service = service.clone();
+            task::spawn_detached("collector connection", async move {
+                let mut first = [0; 2];
+                let _ = stream.peek(&mut first).await;
+                let io = TokioIo::new(stream);
+                // The preface of HTTP/2 begins with `PRI`.
+                drop(if first == *b"PR" {
+                    http2::Builder::new(LocalExecutor).serve_connection(io, service).await
+                } else {
+                    http1::Builder::new().serve_connection(io, service).await
+                });
+            });
+        }
+    });
+    (Collector { address, _accepting: accepting }, received)
 }
 
-async fn metrics() -> Arc<Metrics> {
-    let policy = policy(&[tenant("acme", &["DE"], &[("eu", "127.0.0.1:9".parse().unwrap())])]);
-    let (shared, _) = NodeState::new(snapshot(policy, ("node-1", "eu"), &[]), 1);
-    Arc::new(Metrics::new(MetricsSources {
-        acme: None,
-        name_server: Arc::default(),
-        shared: Arc::new(shared),
-        view: watch::channel(Arc::default()).1,
-        tunnels: watch::channel(Arc::default()).1,
-        identity: pair().await.node.identity.clone(),
-        certificates: None,
-        history: None,
-        access_log: None,
-        spans: None,
-        polls: Arc::new(Polls::new(World::system().clock)),
-        clock: World::system().clock,
-        tenants_max: 10,
-    }))
+fn status(code: u16) -> Response<AnyBody> {
+    Response::builder().status(code).header("retry-after", "1").body(full("{}")).unwrap()
 }
+
+fn closed() -> SocketAddr {
+    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+}
+
+fn rejecting(rejected_spans: i64) -> Vec<u8> {
+    let partial = ExportTracePartialSuccess { rejected_spans, error_message: String::new() };
+    ExportTraceServiceResponse { partial_success: Some(partial) }.encode_to_vec()
+}
+
+fn grpc(message: &[u8]) -> Response<AnyBody> {
+    let framed = [&[0, 0, 0, 0, message.len() as u8], message].concat();
+    let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 0.into())]);
+    let body = full(framed).with_trailers(async { Some(Ok(trailers)) }).boxed_unsync();
+    Response::builder().header("content-type", "application/grpc").body(body).unwrap()
+}
+
+const ONLY_TRACES: &str = "signals = ['traces']";
+const BY_GRPC: &str = "signals = ['traces']\nprotocol = 'grpc'";
 
 #[test]
 fn collector_receives_spans_and_metrics() {
     run(async {
-        let got = Rc::new(RefCell::new(Vec::<(String, Value)>::new()));
-        let seen = Rc::clone(&got);
-        let collector = Backend::on_loopback(move |request: Request<Incoming>| {
-            let seen = Rc::clone(&seen);
-            async move {
-                let path = request.uri().path().to_owned();
-                let body = request.into_body().collect().await.unwrap().to_bytes();
-                seen.borrow_mut().push((path, serde_json::from_slice(&body).unwrap()));
-                http::Response::new(full("{}"))
-            }
-        })
-        .await;
-        let (span_sender, spans) = SpanSender::new(1.0, 100);
-        span_sender.push(span());
-        let metrics = metrics().await;
-        let counts = Arc::clone(span_sender.counts());
-        let endpoint = collector.address.to_string().parse().unwrap();
-        let sending = export(
-            World::system(),
-            Export {
-                endpoint,
-                resource: resource(),
-                spans,
-                counts: Arc::clone(&counts),
-                metrics,
-                background: background(),
-            },
-        );
-        let _sending = task::spawn("export", sending);
+        let (collector, got) = collector(|_| Some(status(200))).await;
+        let node = TestNode::start(collector.address, "", 1).await;
         eventually("both requests have arrived", || got.borrow().len() >= 2).await;
         let got = got.take();
-        let of = |path: &str| &got.iter().find(|(known, _)| known == path).unwrap().1;
+        let of = |path: &str| {
+            serde_json::from_slice::<Value>(&got.iter().find(|(known, _)| known == path).unwrap().1).unwrap()
+        };
         assert!(of("/v1/traces").to_string().contains("acme.example"));
         let sent =
             of("/v1/metrics")["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap().clone();
         let ready = sent.iter().find(|metric| metric["name"] == "graticule_ready").unwrap();
         assert_eq!(ready["gauge"]["dataPoints"][0]["asDouble"], 1.0);
-        eventually("the span is counted", || counts.results()[0].1 == 1).await;
+        node.until_counted(&[("exported", 1)]).await;
     });
 }
 
 #[test]
 fn spans_without_collector_are_counted_as_failed() {
     run(async {
-        let (span_sender, spans) = SpanSender::new(1.0, 100);
-        span_sender.push(span());
-        let counts = Arc::clone(span_sender.counts());
-        let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let endpoint = gone.to_string().parse().unwrap();
-        let metrics = metrics().await;
-        let sending = export(
-            World::system(),
-            Export {
-                endpoint,
-                resource: resource(),
-                spans,
-                counts: Arc::clone(&counts),
-                metrics,
-                background: background(),
-            },
-        );
-        let _sending = task::spawn("export", sending);
-        eventually("the span is counted", || counts.results()[2].1 == 1).await;
+        for keys in [ONLY_TRACES, BY_GRPC] {
+            TestNode::start(closed(), keys, 1).await.until_counted(&[("failed", 1)]).await;
+        }
     });
+}
+
+#[test]
+fn refused_or_unanswered_request_is_not_repeated() {
+    run(async {
+        for code in [Some(400), None] {
+            let (collector, got) = collector(move |_| code.map(status)).await;
+            let node = TestNode::start(collector.address, &format!("{ONLY_TRACES}\ntimeout = '1s'"), 2).await;
+            node.until_counted(&[("failed", 2)]).await;
+            assert_eq!(got.borrow().len(), 1);
+        }
+    });
+}
+
+#[test]
+fn rejected_spans_are_counted_with_every_protocol() {
+    run(async {
+        let answers: [(_, fn() -> _); 3] = [
+            ("http/json", || Response::new(full(r#"{"partialSuccess":{"rejectedSpans":"2"}}"#))),
+            ("http/protobuf", || Response::new(full(rejecting(2)))),
+            ("grpc", || grpc(&rejecting(2))),
+        ];
+        for (protocol, answer) in answers {
+            let (collector, _) = collector(move |_| Some(answer())).await;
+            let node =
+                TestNode::start(collector.address, &format!("{ONLY_TRACES}\nprotocol = '{protocol}'"), 3)
+                    .await;
+            node.until_counted(&[("exported", 1), ("rejected", 2)]).await;
+        }
+    });
+}
+
+#[test]
+fn throttled_request_is_repeated_after_the_requested_pause() {
+    run(async {
+        let over_http = |earlier| Some(status(if earlier == 0 { 429 } else { 200 }));
+        let over_grpc = |earlier| {
+            let details = ErrorDetails::with_retry_info(Some(Duration::from_secs(1)));
+            let status = tonic::Status::with_error_details(tonic::Code::ResourceExhausted, "", details);
+            Some(if earlier == 0 { status.into_http() } else { grpc(&[]) })
+        };
+        for (keys, (collector, got)) in
+            [(ONLY_TRACES, collector(over_http).await), (BY_GRPC, collector(over_grpc).await)]
+        {
+            let started = Instant::now();
+            TestNode::start(collector.address, keys, 1).await.until_counted(&[("exported", 1)]).await;
+            assert!(started.elapsed() >= Duration::from_secs(1));
+            assert_eq!(got.borrow().len(), 2);
+        }
+    });
+}
+
+#[test]
+fn span_is_not_repeated_after_the_rules_have_changed() {
+    run(async {
+        let state = Rc::new(RefCell::new(None::<Arc<NodeState>>));
+        let changed = Rc::clone(&state);
+        let (collector, got) = collector(move |_| {
+            changed.borrow().as_ref()?.update(|snapshot| snapshot.policy = Arc::new(acme(&["DE"])));
+            Some(status(503))
+        })
+        .await;
+        let node = TestNode::start(collector.address, &format!("{ONLY_TRACES}\ncountry = 'US'"), 1).await;
+        state.replace(Some(Arc::clone(&node.shared)));
+        node.until_counted(&[("withheld", 1)]).await;
+        assert_eq!(got.borrow().len(), 1);
+    });
+}
+
+#[test]
+fn stop_sends_what_is_queued_and_does_not_wait_for_a_silent_collector() {
+    run(async {
+        for code in [Some(200), None] {
+            let (collector, got) = collector(move |_| code.map(status)).await;
+            let node = TestNode::start(collector.address, &format!("{ONLY_TRACES}\ntimeout = '1m'"), 0).await;
+            tokio::task::yield_now().await;
+            node.traces.push(span());
+            timeout(Duration::from_secs(20), node.exporter.finish()).await.unwrap();
+            assert_eq!(got.borrow().len(), 1);
+        }
+    });
+}
+
+#[test]
+fn long_paths_make_batches_smaller() {
+    let (traces, mut queue) = SpanSender::new(1.0, 1, CollectorLocation::Local);
+    let mut long = span();
+    long.request.path = "/".repeat(BATCH_TEXT_BYTES_MAX / 8);
+    (0..10).for_each(|_| traces.push(long.clone()));
+    assert_eq!([take_batch(&mut queue).len(), take_batch(&mut queue).len()], [8, 2]);
 }
 
 #[test]
 fn every_collector_address_is_tried_and_kept_when_lookup_fails() {
     run(async {
-        let collector = Backend::on_loopback(|_| async { http::Response::new(full("{}")) }).await;
-        let closed = || std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let collector = Backend::on_loopback(|_| async { status(200) }).await;
         let names = Arc::new(Addresses(vec![closed(), closed(), collector.address].into()));
-        let mut sender = Sender {
-            world: World { names: Arc::clone(&names) as Arc<dyn Names>, ..World::system() },
-            resource: Resource { node: "node-1".parse().unwrap(), region: "eu".parse().unwrap() },
-            endpoint: "collector.example:4318".to_owned(),
-            authority: "collector.example:4318".to_owned(),
-            addresses: Vec::new(),
-            failing: false,
-        };
-        assert!(sender.send("/v1/traces", Bytes::from("{}")).await);
+        let world = World { names: Arc::clone(&names) as Arc<dyn Names>, ..World::system() };
+        let target = config("collector.example.:4318", "").traces.unwrap();
+        let credentials = Credentials::read(&world, &target).unwrap();
+        let mut dialer = dial::Dialer::new(world, target, credentials);
+        assert_eq!(dialer.authority(), "collector.example:4318");
+        dialer.connect().await.unwrap();
         assert_eq!(
-            sender.addresses[0], collector.address,
+            dialer.addresses[0], collector.address,
             "the address that accepted the connection is tried first"
         );
         names.0.lock().unwrap().clear();
-        assert!(sender.send("/v1/traces", Bytes::from("{}")).await);
-        assert_eq!(collector.seen.requests.get(), 2);
+        dialer.connect().await.unwrap();
+        eventually("both connections have arrived", || collector.seen.connections.get() == 2).await;
     });
 }
 
 #[test]
 fn metrics_do_not_wait_for_a_collector_that_is_slow_with_traces() {
     run(async {
-        let got = Rc::new(RefCell::new(Vec::<String>::new()));
-        let seen = Rc::clone(&got);
-        // Each request for `/v1/traces` holds another reference until it gets its response.
-        let pending = Rc::new(());
-        let held = Rc::clone(&pending);
-        let collector = Backend::on_loopback(move |request: Request<Incoming>| {
-            let seen = Rc::clone(&seen);
-            let guard = Rc::clone(&held);
-            async move {
-                let path = request.uri().path().to_owned();
-                seen.borrow_mut().push(path.clone());
-                if path == "/v1/traces" {
-                    std::future::pending::<()>().await;
-                    drop(guard);
-                }
-                http::Response::new(full("{}"))
-            }
-        })
-        .await;
-        let (span_sender, spans) = SpanSender::new(1.0, 100);
-        span_sender.push(span());
-        let counts = Arc::clone(span_sender.counts());
-        let endpoint = collector.address.to_string().parse().unwrap();
-        let metrics = metrics().await;
-        let background = background();
-        let export_of = Export { endpoint, resource: resource(), spans, counts, metrics, background };
-        let _sending = task::spawn("export", export(World::system(), export_of));
+        let (collector, got) = collector(|_| None).await;
+        let node = TestNode::start(collector.address, "timeout = '1m'", 1).await;
         eventually("both requests have arrived", || got.borrow().len() >= 2).await;
-        assert!(Rc::strong_count(&pending) > 2, "the export of traces is still pending");
-        assert!(got.borrow().iter().any(|path| path == "/v1/metrics"));
+        assert_eq!(
+            node.counts.results().map(|(_, count)| count),
+            [0; 6],
+            "the export of traces is still pending"
+        );
+        assert!(got.borrow().iter().any(|(path, _)| path == "/v1/metrics"));
     });
+}
+
+#[test]
+fn error_about_a_file_of_headers_does_not_quote_it() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "a: b\nBearer secret\n").unwrap();
+    let config = config("127.0.0.1:9", &format!("headers_file = '{}'", file.path().display()));
+    let error = Export::open(&World::system(), &config).unwrap_err().to_string();
+    assert!(error.contains("header 2") && !error.contains("secret"), "{error}");
 }

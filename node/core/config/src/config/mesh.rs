@@ -118,15 +118,6 @@ fn dial(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<NodeName, Soc
     Some(written.iter().filter_map(node).collect())
 }
 
-impl HostAndPort {
-    /// Returns the value for the `Host` header: host and port, without the trailing dot of an absolute
-    /// DNS name.
-    pub fn authority(&self) -> String {
-        let host = self.host.strip_suffix('.').unwrap_or(&self.host);
-        Self { host: host.to_owned(), port: self.port }.to_string()
-    }
-}
-
 impl FromStr for HostAndPort {
     type Err = HostAndPortError;
 

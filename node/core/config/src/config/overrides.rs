@@ -12,7 +12,7 @@ use super::literal::without_line_ends;
 pub(super) fn apply(tree: &mut Node, overrides: &[(String, String)], diagnostics: &Diagnostics) {
     for (at, (name, value)) in overrides.iter().enumerate() {
         let value = without_line_ends(value);
-        if is_kubernetes_service_variable(name, value) {
+        if name.starts_with(NodeConfig::OTEL_PREFIX) || is_kubernetes_service_variable(name, value) {
             continue;
         }
         let location = Location::Override(at);

@@ -315,16 +315,16 @@ fn access_log_path_is_resolved_unless_it_is_standard_output() {
 }
 
 #[test]
-fn otlp_endpoint_is_an_http_address_without_path() {
+fn otlp_endpoint_is_a_url_without_the_path_of_a_signal() {
     let otlp = |endpoint: &str| format!("{MINIMAL}[otlp]\nendpoint = \"{endpoint}\"\n");
     let config = read(&otlp("http://collector.example:4318/")).otlp.unwrap();
-    assert_eq!(config.endpoint.to_string(), "collector.example:4318");
+    assert_eq!(config.traces.unwrap().url.host_and_port(), "collector.example:4318");
     assert!((config.traces_share - 0.01).abs() < 1e-9);
     assert_eq!(config.spans_per_second_max, 1_000);
     let limited = |spans: &str| otlp("http://a:4318") + "spans_per_second_max = " + spans + "\n";
     assert_eq!(read(&limited("0")).otlp.unwrap().spans_per_second_max, 0);
     assert!(errors(&limited("4097"), &[]).contains("from 0 to 4096"));
-    for wrong in ["https://a:4318", "a:4318", "http://a", "http://a:4318/v1/traces", ""] {
+    for wrong in ["a:4318", "http://a:0", "http://u:p@a", "http://a?b", "http://a:4318/v1/traces", ""] {
         assert!(errors(&otlp(wrong), &[]).contains("expected the address of a collector"), "{wrong}");
     }
 }
@@ -430,7 +430,6 @@ fn seeds_are_names_or_addresses_with_a_port() {
     for right in ["a.example:1", "a.example.:1", "10.0.0.1:65535", "[2001:db8::1]:7400", "localhost:7400"] {
         let read: HostAndPort = right.parse().unwrap();
         assert_eq!(read.to_string(), right);
-        assert_eq!(read.authority(), right.replace(".:", ":"), "the authority has no trailing dot");
     }
     for wrong in ["a.example", ":1", "a:0", "10.0.0.1:0", "a:65536", "a b:1", "*.a:1", "::1:7400", ""] {
         assert_eq!(wrong.parse::<HostAndPort>(), Err(HostAndPortError), "{wrong}");

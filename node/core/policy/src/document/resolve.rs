@@ -18,8 +18,8 @@ use super::tenant::{
     UnknownClientRule, pool,
 };
 use crate::policy::{
-    Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PoolIndex, PoolName, PoolShare, Receive,
-    Receiving, Residency, Route, Tenant, TrafficSplit, UnknownLocation,
+    Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PermittedCountries, PoolIndex, PoolName,
+    PoolShare, Receive, Receiving, Residency, Route, Tenant, TrafficSplit, UnknownLocation,
 };
 
 mod model_budgets;
@@ -262,11 +262,37 @@ impl Resolver<'_> {
                 });
                 Permission {
                     providers: providers.collect(),
+                    countries: self.permitted_countries(rules, denied, deny),
                     ..Permission::new(tiers.into_iter().map(|tier| tier.difference(deny)))
                 }
             }
             _ => Permission::new([]),
         }
+    }
+
+    /// Returns the countries that a tier includes, without those that are denied or have a denied region.
+    fn permitted_countries(
+        &self,
+        rules: &PermissionRules,
+        denied: &[Located<Place>],
+        denied_regions: RegionSet,
+    ) -> PermittedCountries {
+        let countries_in = |place: &Located<Place>| self.fleet.countries_in(&place.value).unwrap_or_default();
+        let regions = denied_regions.iter().filter_map(|index| self.fleet.fleet().region(index));
+        let mut forbidden: CountrySet = rules.deny.iter().chain(denied).flat_map(countries_in).collect();
+        forbidden.extend(regions.map(|region| region.country));
+        let mut allowed = Vec::new();
+        for tier in std::iter::once(&rules.allow).chain(&rules.fallback) {
+            let PermittedPlaces::Places(places) = tier else {
+                let listed = if forbidden.is_empty() { Box::default() } else { forbidden.iter().collect() };
+                return PermittedCountries { is_inverted: true, listed };
+            };
+            allowed.extend(places.iter().flat_map(countries_in));
+        }
+        allowed.retain(|country| !forbidden.contains(*country));
+        allowed.sort_unstable();
+        allowed.dedup();
+        PermittedCountries { is_inverted: false, listed: allowed.into() }
     }
 
     /// Returns the regions in any of `places`; `None` if the fleet does not define one of them.

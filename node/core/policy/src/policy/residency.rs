@@ -36,6 +36,22 @@ pub struct Permission {
     pub all: RegionSet,
     /// Those of the providers of the tenant's models that are permitted, with their tiers.
     pub providers: Box<[(ProviderName, usize)]>,
+    /// Where a collector outside the fleet's regions may be.
+    pub countries: PermittedCountries,
+}
+
+/// The countries that rules permit as a whole, whether or not they have regions.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PermittedCountries {
+    /// Whether the listed countries are the forbidden ones, and not the permitted ones.
+    pub(crate) is_inverted: bool,
+    pub(crate) listed: Box<[Country]>,
+}
+
+impl PermittedCountries {
+    pub fn contains(&self, country: Country) -> bool {
+        self.listed.contains(&country) != self.is_inverted
+    }
 }
 
 /// What to do with clients whose country is unknown.
@@ -107,7 +123,7 @@ impl Permission {
             rest
         };
         let tiers = tiers.into_iter().map(disjoint).collect();
-        Self { tiers, all, providers: Box::default() }
+        Self { tiers, all, providers: Box::default(), countries: PermittedCountries::default() }
     }
 
     /// Returns `None` if the provider is not permitted.

@@ -33,7 +33,7 @@ pub fn tenant_id(id: &str) -> TenantId {
 pub fn permission(tiers: &[&[usize]]) -> Permission {
     let tiers: Vec<_> = tiers.iter().map(|tier| set(tier)).collect();
     let all = tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union);
-    Permission { tiers, all, providers: Box::default() }
+    Permission { tiers, all, ..Permission::new([]) }
 }
 
 /// A tenant that may be served in these tiers, with a pool in every region of them.

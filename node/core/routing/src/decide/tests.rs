@@ -323,7 +323,7 @@ fn any_permission() -> impl Strategy<Value = Permission> {
         Permission {
             all: tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union),
             tiers,
-            providers: Box::default(),
+            ..Permission::new([])
         }
     })
 }

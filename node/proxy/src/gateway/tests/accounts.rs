@@ -4,8 +4,9 @@
 use std::cell::RefCell;
 
 use graticule_node_base::outcome::Role;
+use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_routing::request_counters::Totals;
-use graticule_node_state::{AccessLogBuffer, LogMessage, SpanSender};
+use graticule_node_state::{AccessLogBuffer, ExportQueue, LogMessage, SpanSender};
 use graticule_node_telemetry::otlp::Span;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
@@ -20,7 +21,7 @@ const SPANS_PER_SECOND_MAX: u32 = 5;
 struct LoggingNode {
     site: TestNode,
     lines: RefCell<Receiver<LogMessage>>,
-    spans: Receiver<Span>,
+    spans: ExportQueue<Span>,
 }
 
 impl LoggingNode {
@@ -31,9 +32,9 @@ impl LoggingNode {
     /// Starts a node that accepts at most `requests_max` requests at once.
     fn with(snapshot: Snapshot, requests_max: u32) -> Self {
         let (sender, lines) = mpsc::channel(100);
-        let (traces, spans) = SpanSender::new(0.0, SPANS_PER_SECOND_MAX);
+        let (traces, spans) = SpanSender::new(0.0, SPANS_PER_SECOND_MAX, CollectorLocation::Local);
         let access_log = Some(AccessLogBuffer::new(sender, Arc::default()));
-        let recorders = Recorders { access_log, traces: Some(traces) };
+        let recorders = Recorders { access_log, traces: Some(traces), logs: None };
         Self { site: TestNode::with(snapshot, requests_max, recorders), lines: RefCell::new(lines), spans }
     }
 
@@ -50,6 +51,11 @@ impl LoggingNode {
             );
         }
         lines
+    }
+
+    async fn next_span(&mut self) -> Span {
+        eventually("there is a span", || self.spans.waiting() > 0).await;
+        self.spans.pop().unwrap()
     }
 
     fn totals(&self, tenant: Option<u32>, role: Role) -> Totals {
@@ -435,7 +441,7 @@ fn request_over_the_span_limit_keeps_the_clients_span_as_parent() {
         while passed_on == 0 && spans < 100 {
             let answer = logged.site.get("/", TRACE).await;
             logged.until_counted(Some(0), Role::Edge, spans + passed_on + 1).await;
-            if let Ok(span) = logged.spans.try_recv() {
+            if let Some(span) = logged.spans.pop() {
                 assert_eq!(parent_at_backend(&answer), span.id);
                 spans += 1;
             } else {
@@ -464,8 +470,8 @@ fn request_through_two_nodes_is_one_trace_under_the_clients_span() {
         let backend = Backend::on_loopback(echo).await;
         let (mut edge, mut node, _pair) = fleet(acme(&["DE", "US"], &[("eu", backend.address)])).await;
         let answer = edge.site.get("/", TRACE).await;
-        let at_edge = edge.spans.recv().await.unwrap();
-        let at_node = node.spans.recv().await.unwrap();
+        let at_edge = edge.next_span().await;
+        let at_node = node.next_span().await;
         assert_eq!(
             (at_edge.trace, at_node.trace),
             (at_edge.trace, 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c)
@@ -486,10 +492,10 @@ fn edge_that_may_not_record_leaves_no_gap_in_the_trace() {
         let backend = Backend::on_loopback(echo).await;
         let (mut edge, mut node, _pair) = fleet(acme(&["DE"], &[("eu", backend.address)])).await;
         edge.site.get("/private", TRACE).await;
-        let at_node = node.spans.recv().await.unwrap();
+        let at_node = node.next_span().await;
         assert_eq!(at_node.parent, Some(0xb7ad_6b71_6920_3331), "the client's");
         edge.until_counted(Some(0), Role::Edge, 1).await;
-        assert!(edge.spans.try_recv().is_err());
+        assert!(edge.spans.pop().is_none());
     });
 }
 
@@ -503,6 +509,6 @@ fn trace_context_is_forwarded_unchanged_if_not_sampled() {
         assert!(answer.contains("-b7ad6b7169203331-00\n"), "{answer}");
         logged.site.get("/", "").await;
         logged.until_counted(Some(0), Role::Edge, 2).await;
-        assert!(logged.spans.try_recv().is_err(), "and the share of new traces is none");
+        assert!(logged.spans.pop().is_none(), "and the share of new traces is none");
     });
 }

@@ -35,6 +35,7 @@ fn known_keys(table: &str) -> BTreeSet<String> {
         "ingress" => names(IngressConfig::KEYS),
         "ingress.limits" => names(IngressLimits::KEYS),
         "ingress.http2" => names(Http2Limits::KEYS),
+        "otlp" => names(OtlpTable::KEYS),
         // The error for an unknown key lists the others, unless there are too many.
         _ => {
             let (_, found) = parse_with(MINIMAL, &[(&format!("{table}.?"), "")]);

@@ -25,6 +25,8 @@ fn durations_are_accepted_exactly_within_their_ranges() {
         ("drain.deadline", 100, 3_600_000),
         ("history.stage_time", 1_000, 25_000),
         ("usage.period", 1_000, 86_400_000),
+        ("otlp.timeout", 100, 60_000),
+        ("otlp.metrics_interval", 100, 3_600_000),
     ] {
         let is_valid = |millis: u32| is_valid(&[("drain.delay", "0s"), (setting, &format!("{millis}ms"))]);
         let valid = [least_ms - 1, least_ms, most_ms, most_ms + 1].map(is_valid);

@@ -1,0 +1,183 @@
+//! Delivers the batches of one signal: keeps a connection, repeats requests, and counts the result of each record.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use graticule_node_config::config::OtlpProtocol;
+use graticule_node_state::ExportCounts;
+use opentelemetry_sdk::Resource;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::batch::Batch;
+use super::dial::Dialer;
+use super::error::SendError;
+use super::grpc::GrpcConnection;
+use super::over_http::HttpConnection;
+
+/// Says whether the node is stopping.
+#[derive(Clone)]
+pub(super) struct Stop(pub(super) watch::Receiver<bool>);
+
+impl Stop {
+    pub(super) fn is_requested(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    /// Waits until `deadline`, or until the node is stopping.
+    pub(super) async fn sleep_until(&self, deadline: Instant) {
+        let _ = timeout_at(deadline, self.0.clone().wait_for(|is_stopping| *is_stopping)).await;
+    }
+}
+
+pub(super) struct Sender {
+    pub(super) signal: &'static str,
+    dialer: Dialer,
+    resource: Resource,
+    counts: Arc<ExportCounts>,
+    stop: Stop,
+    /// The connection of the last successful request, and when it was opened.
+    connection: Option<(Connection, Instant)>,
+    /// The end of the pause after a failure.
+    paused_until: Option<Instant>,
+    is_losing: bool,
+}
+
+enum Connection {
+    Http(HttpConnection),
+    Grpc(GrpcConnection),
+}
+
+impl Sender {
+    pub(super) fn new(
+        signal: &'static str,
+        dialer: Dialer,
+        resource: Resource,
+        counts: Arc<ExportCounts>,
+        stop: Stop,
+    ) -> Self {
+        Self {
+            signal,
+            dialer,
+            resource,
+            counts,
+            stop,
+            connection: None,
+            paused_until: None,
+            is_losing: false,
+        }
+    }
+
+    /// Sends those of the records that are permitted at the time of each attempt. Returns false if they are lost.
+    pub(super) async fn deliver<T>(
+        &mut self,
+        mut records: Vec<T>,
+        permits: impl Fn(&T) -> bool,
+        convert: impl Fn(&[T]) -> Batch,
+    ) -> bool {
+        let mut attempts = 0;
+        loop {
+            if let Some(end) = self.paused_until.take() {
+                self.stop.sleep_until(end).await;
+            }
+            // A connection that the collector has closed in the meantime says nothing about the collector.
+            let is_last = self.stop.is_requested() && self.connection.is_none();
+            attempts += 1;
+            let error = match self.attempt(&mut records, &permits, &convert).await {
+                Ok(rejected) => {
+                    self.count_accepted(records.len() as u64, rejected);
+                    return true;
+                }
+                Err(error) => error,
+            };
+            if error.is_retryable() {
+                let pause = error.retry_after().unwrap_or_default().clamp(PAUSE_MIN * attempts, PAUSE_MAX);
+                self.paused_until = Some(Instant::now() + pause);
+            }
+            if !error.is_retryable() || is_last || attempts == ATTEMPTS_MAX {
+                self.count_failed(records.len());
+                self.log_loss(&error);
+                return false;
+            }
+        }
+    }
+
+    pub(super) fn count_failed(&self, records: usize) {
+        add(&self.counts.failed, records as u64);
+    }
+
+    /// Returns the number of records that the collector has rejected.
+    async fn attempt<T>(
+        &mut self,
+        records: &mut Vec<T>,
+        permits: impl Fn(&T) -> bool,
+        convert: impl Fn(&[T]) -> Batch,
+    ) -> Result<i64, SendError> {
+        let limit = self.dialer.target.timeout;
+        let connected = timeout(limit, self.connect()).await;
+        // Only now, because connecting takes time in which the rules can change.
+        let before = records.len();
+        records.retain(permits);
+        add(&self.counts.withheld, (before - records.len()) as u64);
+        let (mut connection, opened) =
+            connected.unwrap_or_else(|_| Err(SendError::connection("no connection in time")))?;
+        let sending = async {
+            match &mut connection {
+                _ if records.is_empty() => Ok(0),
+                Connection::Http(connection) => connection.export(convert(records), &self.resource).await,
+                Connection::Grpc(connection) => connection.export(convert(records), &self.resource).await,
+            }
+        };
+        let rejected = timeout(limit, Box::pin(sending)).await.map_err(|_| SendError::Timeout)??;
+        self.connection = Some((connection, opened));
+        Ok(rejected)
+    }
+
+    async fn connect(&mut self) -> Result<(Connection, Instant), SendError> {
+        if let Some((connection, opened)) = self.connection.take()
+            && opened.elapsed() < CONNECTION_AGE_MAX
+            && !matches!(&connection, Connection::Http(connection) if !connection.is_usable().await)
+        {
+            return Ok((connection, opened));
+        }
+        let stream = self.dialer.connect().await.map_err(SendError::Connection)?;
+        let connection = if self.dialer.target.protocol == OtlpProtocol::Grpc {
+            Connection::Grpc(GrpcConnection::open(stream, &self.dialer).await?)
+        } else {
+            Connection::Http(HttpConnection::open(stream, &self.dialer).await?)
+        };
+        Ok((connection, Instant::now()))
+    }
+
+    fn count_accepted(&mut self, records: u64, rejected: i64) {
+        let rejected = u64::try_from(rejected).unwrap_or(0).min(records);
+        add(&self.counts.rejected, rejected);
+        add(&self.counts.exported, records - rejected);
+        if rejected > 0 {
+            self.log_loss(&"it rejected some records; its own log says why");
+        } else if records > 0 && std::mem::take(&mut self.is_losing) {
+            let collector = self.dialer.target.url.host_and_port();
+            tracing::info!(collector, signal = self.signal, "collector accepts telemetry again");
+        }
+    }
+
+    /// Logs the first of consecutive losses.
+    fn log_loss(&mut self, error: &dyn std::fmt::Display) {
+        if !std::mem::replace(&mut self.is_losing, true) {
+            let collector = self.dialer.target.url.host_and_port();
+            tracing::warn!(collector, signal = self.signal, %error, "collector does not accept telemetry; dropping it");
+        }
+    }
+}
+
+fn add(count: &AtomicU64, records: u64) {
+    count.fetch_add(records, Ordering::Relaxed);
+}
+
+const ATTEMPTS_MAX: u32 = 3;
+/// The pause after the first attempt. It grows with each, and the collector can ask for more.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A new connection follows changes of the collector's addresses and of the files with credentials.
+const CONNECTION_AGE_MAX: Duration = Duration::from_mins(1);

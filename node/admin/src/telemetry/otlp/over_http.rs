@@ -1,0 +1,192 @@
+//! OTLP over HTTP, with the exporters of `opentelemetry-otlp` on a connection that the node has opened.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::read::{GzDecoder, GzEncoder};
+use graticule_node_config::config::OtlpProtocol;
+use graticule_node_runtime::task::{self, Task};
+use graticule_node_runtime::world::{Clock, Stream};
+use http::{HeaderMap, Request, Response, header};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use opentelemetry_http::{HttpClient, HttpError};
+use opentelemetry_otlp::{
+    LogExporter, Protocol, RetryPolicy, SpanExporter, WithExportConfig, WithHttpConfig,
+};
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::logs::{LogBatch, LogExporter as _};
+use opentelemetry_sdk::trace::SpanExporter as _;
+use prost::Message;
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+use super::batch::{Batch, metrics_request, scope};
+use super::dial::Dialer;
+use super::error::SendError;
+
+pub(super) struct HttpConnection {
+    client: Arc<Client>,
+    _driver: Task,
+}
+
+/// Sends what an exporter has encoded, with the endpoint, headers and compression of the node's settings.
+#[derive(Debug)]
+struct Client {
+    sender: Mutex<SendRequest<Full<Bytes>>>,
+    authority: String,
+    path: String,
+    headers: HeaderMap,
+    is_json: bool,
+    is_compressed: bool,
+    clock: Arc<dyn Clock>,
+    /// The result of the last request, of which the exporters return only whether it has succeeded.
+    result: Mutex<Option<Result<i64, SendError>>>,
+}
+
+impl HttpConnection {
+    pub(super) async fn open(stream: Stream, dialer: &Dialer) -> Result<Self, SendError> {
+        let (sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(SendError::connection)?;
+        let client = Client {
+            sender: Mutex::new(sender),
+            authority: dialer.authority(),
+            path: dialer.target.path.clone(),
+            headers: dialer.credentials.headers.clone(),
+            is_json: dialer.target.protocol == OtlpProtocol::HttpJson,
+            is_compressed: dialer.target.is_compressed,
+            clock: Arc::clone(&dialer.world.clock),
+            result: Mutex::default(),
+        };
+        // An error of the connection also fails the request.
+        let driver = task::spawn("collector connection", async move { drop(connection.await) });
+        Ok(Self { client: Arc::new(client), _driver: driver })
+    }
+
+    pub(super) async fn is_usable(&self) -> bool {
+        self.client.sender.lock().await.ready().await.is_ok()
+    }
+
+    /// Returns the number of records that the collector has rejected.
+    pub(super) async fn export(&self, batch: Batch, resource: &Resource) -> Result<i64, SendError> {
+        match batch {
+            Batch::Spans(spans) => {
+                let exporter = self.configure(SpanExporter::builder().with_http()).build();
+                let mut exporter = exporter.map_err(|_| SendError::Encoding)?;
+                exporter.set_resource(resource);
+                drop(exporter.export(spans).await);
+            }
+            Batch::Logs(records) => {
+                let exporter = self.configure(LogExporter::builder().with_http()).build();
+                let mut exporter = exporter.map_err(|_| SendError::Encoding)?;
+                exporter.set_resource(resource);
+                let scope = scope();
+                let scoped: Vec<_> = records.iter().map(|record| (record, &scope)).collect();
+                drop(exporter.export(LogBatch::new(&scoped)).await);
+            }
+            Batch::Metrics(metrics) => {
+                let request = metrics_request(metrics, resource);
+                let body = if self.client.is_json {
+                    serde_json::to_vec(&request).map_err(|_| SendError::Encoding)?
+                } else {
+                    request.encode_to_vec()
+                };
+                return self.client.post(body.into(), false).await;
+            }
+        }
+        self.client.result.lock().await.take().unwrap_or(Err(SendError::Encoding))
+    }
+
+    fn configure<B: WithExportConfig + WithHttpConfig>(&self, builder: B) -> B {
+        builder
+            .with_protocol(if self.client.is_json { Protocol::HttpJson } else { Protocol::HttpBinary })
+            .with_endpoint(&self.client.path)
+            // Each attempt is encoded anew, from the records that the rules permit by then.
+            .with_retry_policy(RetryPolicy::disabled())
+            .with_shared_http_client(Arc::<Client>::clone(&self.client))
+    }
+}
+
+#[async_trait]
+impl HttpClient for Client {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        // The exporters read the environment themselves, even where the settings take precedence.
+        let is_compressed = request.headers().contains_key(header::CONTENT_ENCODING);
+        let result = self.post(request.into_body(), is_compressed).await;
+        *self.result.lock().await = Some(result);
+        Ok(Response::default())
+    }
+}
+
+impl Client {
+    async fn post(&self, body: Bytes, is_compressed: bool) -> Result<i64, SendError> {
+        let body = match (is_compressed, self.is_compressed) {
+            (false, true) => read_all(GzEncoder::new(&*body, Compression::fast())),
+            (true, false) => read_all(GzDecoder::new(&*body)),
+            _ => Ok(body),
+        };
+        let request =
+            self.request(body.map_err(|_| SendError::Encoding)?).map_err(|_| SendError::Encoding)?;
+        let mut sender = self.sender.lock().await;
+        sender.ready().await.map_err(SendError::connection)?;
+        let (head, body) = sender.send_request(request).await.map_err(SendError::connection)?.into_parts();
+        if !head.status.is_success() {
+            return Err(SendError::Http {
+                status: head.status,
+                retry_after: self.retry_after(&head.headers),
+            });
+        }
+        // The status says that the records have arrived, so a broken body is no reason to repeat them.
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.unwrap_or_default().to_bytes();
+        Ok(if self.is_json { rejected_in_json(&body) } else { rejected_in_protobuf(&body) }.unwrap_or(0))
+    }
+
+    fn request(&self, body: Bytes) -> http::Result<Request<Full<Bytes>>> {
+        let mut head = Request::post(&self.path)
+            .header(header::HOST, &self.authority)
+            .header(header::USER_AGENT, concat!("graticule/", env!("CARGO_PKG_VERSION")))
+            .header(
+                header::CONTENT_TYPE,
+                if self.is_json { "application/json" } else { "application/x-protobuf" },
+            );
+        if self.is_compressed {
+            head = head.header(header::CONTENT_ENCODING, "gzip");
+        }
+        let mut request = head.body(Full::new(body))?;
+        request.headers_mut().extend(self.headers.clone());
+        Ok(request)
+    }
+
+    fn retry_after(&self, headers: &HeaderMap) -> Option<Duration> {
+        let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
+        let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(self.clock.wall()).ok();
+        text.parse().ok().map(Duration::from_secs).or_else(until_date)
+    }
+}
+
+fn read_all(mut reader: impl Read) -> io::Result<Bytes> {
+    let mut bytes = Vec::new();
+    reader.read_to_end(&mut bytes)?;
+    Ok(bytes.into())
+}
+
+/// The responses for all signals have the same layout.
+fn rejected_in_protobuf(body: &[u8]) -> Option<i64> {
+    Some(ExportTraceServiceResponse::decode(body).ok()?.partial_success?.rejected_spans)
+}
+
+/// The library's types cannot read the number as a string, which is how collectors write it.
+fn rejected_in_json(body: &[u8]) -> Option<i64> {
+    let response: Value = serde_json::from_slice(body).ok()?;
+    let partial = response.get("partialSuccess")?.as_object()?;
+    let (_, count) = partial.iter().find(|(key, _)| key.starts_with("rejected"))?;
+    count.as_i64().or_else(|| count.as_str()?.parse().ok())
+}
+
+const RESPONSE_BYTES_MAX: usize = 64 << 10;

@@ -1,0 +1,150 @@
+//! Tests of `[otlp]` together with the variables of OpenTelemetry.
+
+use graticule_node_reader::source::Source;
+
+use super::*;
+use crate::config::NodeConfig;
+
+/// Returns the export of a node with these tables, and all errors and warnings. Variables are `NAME=value`, where `*`
+/// stands for `OTEL_EXPORTER_OTLP_`.
+fn parse(tables: &str, variables: &[&str]) -> (Option<OtlpConfig>, String) {
+    let node = "name = 'n'\ndata = 'd'\ndocuments = '.'\n\
+                mesh = { advertise = '10.0.0.7:7400', certificate = 'c', key = 'k', authorities = 'a' }\n";
+    let variables = variables.iter().map(|variable| variable.split_once('=').unwrap());
+    let variables: Vec<_> =
+        variables.map(|(name, value)| (name.replace('*', "OTEL_EXPORTER_OTLP_"), value.to_owned())).collect();
+    let (config, found) = NodeConfig::parse(&Source::new("node.toml", format!("{node}{tables}")), &variables);
+    let found: Vec<_> = found.iter().map(ToString::to_string).collect();
+    (config.and_then(|config| config.relative_to("/etc".as_ref()).otlp), found.join("\n"))
+}
+
+fn valid(tables: &str, variables: &[&str]) -> OtlpConfig {
+    let (config, found) = parse(tables, variables);
+    assert_eq!(found, "");
+    config.unwrap()
+}
+
+fn address(target: Option<&OtlpTarget>) -> String {
+    let OtlpTarget { url, path, protocol, .. } = target.unwrap();
+    format!("{protocol:?} {}{}{path}", if url.is_cleartext { "" } else { "TLS " }, url.host_and_port())
+}
+
+#[test]
+fn variables_alone_start_no_export() {
+    assert_eq!(parse("", &["*ENDPOINT=http://a:4318", "*HEADERS=broken"]), (None, String::new()));
+    assert_eq!(parse("[otlp]", &["OTEL_SDK_DISABLED=TRUE"]), (None, String::new()));
+}
+
+#[test]
+fn plain_endpoint_gets_traces_and_metrics_in_json_whatever_a_platform_injects() {
+    let table = "otlp.endpoint = 'http://a:4318'";
+    let config = valid(table, &[]);
+    assert_eq!(address(config.traces.as_ref()), "HttpJson a:4318/v1/traces");
+    assert_eq!(address(config.metrics.as_ref()), "HttpJson a:4318/v1/metrics");
+    assert_eq!(config.logs, None);
+    let injected = ["*ENDPOINT=http://b:4317", "*PROTOCOL=grpc", "*HEADERS=a=b", "OTEL_LOGS_EXPORTER=otlp"];
+    let (with_variables, found) = parse(table, &injected);
+    assert_eq!(with_variables, Some(config));
+    assert!(found.contains("names another collector"), "{found}");
+}
+
+#[test]
+fn variable_of_a_signal_has_the_whole_path_and_replaces_the_general_one() {
+    let config = valid(
+        "otlp.country = 'DE'",
+        &[
+            "*ENDPOINT=https://a/otlp/",
+            "*METRICS_ENDPOINT=http://b:1/in/",
+            "*LOGS_ENDPOINT=c:4317",
+            "*LOGS_PROTOCOL=grpc",
+            "OTEL_LOGS_EXPORTER=console,otlp",
+            "*TRACES_ENDPOINT=",
+        ],
+    );
+    assert_eq!(address(config.traces.as_ref()), "HttpProtobuf TLS a:443/otlp/v1/traces");
+    assert_eq!(address(config.metrics.as_ref()), "HttpProtobuf b:1/in/");
+    assert_eq!(address(config.logs.as_ref()), "Grpc TLS c:4317/");
+    let config = valid("[otlp]", &["*PROTOCOL=grpc", "OTEL_METRICS_EXPORTER=none"]);
+    assert_eq!(address(config.traces.as_ref()), "Grpc localhost:4317/v1/traces");
+    assert_eq!(config.metrics, None);
+}
+
+#[test]
+fn keys_take_precedence_over_variables() {
+    let variables = [
+        "*TIMEOUT=2000",
+        "*COMPRESSION=gzip",
+        "*CERTIFICATE=ca.pem",
+        "OTEL_TRACES_SAMPLER=parentbased_traceidratio",
+        "OTEL_TRACES_SAMPLER_ARG=0.25",
+        "OTEL_METRIC_EXPORT_INTERVAL=3000",
+    ];
+    let read = |keys: &str| {
+        let config = valid(&format!("[otlp]\nendpoint = 'https://a'\nregion = 'eu'\n{keys}"), &variables);
+        let OtlpTarget { timeout, is_compressed, ca, .. } = config.traces.unwrap();
+        format!("{timeout:?} {is_compressed} {ca:?} {} {:?}", config.traces_share, config.metrics_interval)
+    };
+    assert_eq!(read(""), "2s true Some(\"/etc/ca.pem\") 0.25 3s");
+    let keys =
+        "timeout = '1s'\ncompression = 'none'\nca = 'own'\ntraces_percent = 50\nmetrics_interval = '9s'";
+    assert_eq!(read(keys), "1s false Some(\"/etc/own\") 0.5 9s");
+    assert_eq!(valid("[otlp]", &["OTEL_TRACES_SAMPLER=always_off"]).traces, None);
+}
+
+#[test]
+fn collector_that_may_be_elsewhere_must_declare_its_location() {
+    for (tables, variable) in
+        [("otlp.endpoint = 'https://a'", "*X="), ("[otlp]", "*METRICS_ENDPOINT=http://a")]
+    {
+        let (config, found) = parse(tables, &[variable]);
+        assert!(config.is_none() && found.contains("where the collector `a` is"), "{found}");
+    }
+    valid("[otlp]", &["*ENDPOINT=http://127.0.0.1:4318"]);
+}
+
+#[test]
+fn contradictions_are_errors() {
+    for (keys, expected) in [
+        ("country = 'DE'\nregion = 'eu'", "`region` beside `country`"),
+        ("key = 'k'", "both `certificate` and `key`"),
+        ("ca = 'c'", "without TLS"),
+    ] {
+        let (config, found) = parse(&format!("[otlp]\n{keys}"), &[]);
+        assert!(config.is_none() && found.matches(expected).count() == 1, "{found}");
+    }
+}
+
+#[test]
+fn invalid_keyword_is_ignored_with_one_warning() {
+    let (config, found) = parse("[otlp]", &["*COMPRESSION=zstd"]);
+    assert_eq!(config, Some(valid("[otlp]", &[])));
+    assert_eq!(found.matches("OTEL_EXPORTER_OTLP_COMPRESSION").count(), 1, "{found}");
+}
+
+#[test]
+fn headers_and_attributes_are_decoded() {
+    let variables = [
+        "*HEADERS=Authorization=Basic%20YQ==, b = c%2Cd,",
+        "OTEL_RESOURCE_ATTRIBUTES=a=b%20c",
+        "OTEL_SERVICE_NAME=e",
+    ];
+    let config = valid("[otlp]", &variables);
+    assert_eq!(config.resource, [("a".into(), "b c".into()), ("service.name".into(), "e".into())]);
+    let headers = config.traces.unwrap().headers;
+    assert_eq!(headers["authorization"], "Basic YQ==");
+    assert_eq!(headers, parse_header_lines("authorization: Basic YQ==\r\n\nB:c,d\n").unwrap());
+}
+
+#[test]
+fn secrets_are_in_no_error_and_no_debug_output() {
+    for variable in [
+        "*HEADERS=Bearer secret",
+        "*HEADERS=a=secret%0A",
+        "*HEADERS=host=secret",
+        "*ENDPOINT=http://a:secret@b",
+    ] {
+        let (config, found) = parse("[otlp]", &[variable]);
+        assert!(config.is_none() && !found.is_empty() && !found.contains("secret"), "{found}");
+    }
+    assert!(!format!("{:?}", valid("[otlp]", &["*HEADERS=a=secret"])).contains("secret"));
+}
