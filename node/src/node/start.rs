@@ -49,7 +49,7 @@ pub(super) async fn start(
     resources.shared.readiness.joining.send_replace(has_history || has_services || expects_peers);
     resources.shared.readiness.lacks_cordons.send_replace(expects_peers);
     let workers = workers::start(&resources, || recording.recorders(), phases).await?;
-    Started { workers, phase, recording, resources }.start_control(codec).await
+    Box::pin(Started { workers, phase, recording, resources }.start_control(codec)).await
 }
 
 /// A node without seeds is dialled by its peers, if it has any. Only a fleet of several nodes has cordons.
