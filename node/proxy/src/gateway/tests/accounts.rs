@@ -450,8 +450,7 @@ fn request_over_the_span_limit_keeps_the_clients_span_as_parent() {
             }
         }
         assert_eq!(passed_on, 1, "all of {spans} had a span");
-        let traces = logged.site.gateway.recorder.traces().unwrap();
-        assert_eq!(traces.counts().results()[3], ("limited", 1));
+        assert_eq!(logged.spans.counts.results()[3], ("limited", 1));
     });
 }
 
