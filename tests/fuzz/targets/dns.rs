@@ -56,6 +56,7 @@ fn authority() -> Authority {
         standing: Standing::Healthy,
         unreached: BTreeSet::new(),
         expired_limit: None,
+        ports: None,
     };
     let edges =
         vec![edge("eu", vec![[192, 0, 2, 1].into(), [1_u16; 8].into()]), edge("us", vec![OUTSIDE.into()])];
