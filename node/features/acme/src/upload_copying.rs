@@ -41,10 +41,12 @@ pub async fn copy_uploads(uploads: Arc<Uploads>, mesh: Rc<Mesh>) {
                 task::spawn("upload copies", follow(Arc::clone(&uploads), Rc::clone(&mesh), node.clone()))
             });
         }
+        let applied = Arc::downgrade(&uploads.shared.snapshot().policy);
         // This applies new documents and the time.
         uploads.with(|_, _| ()).await;
-        sleep(PAUSE_MIN).await;
-        let _ = timeout(STEP_INTERVAL, snapshots.changed()).await;
+        let is_new =
+            |_: &u64| !std::ptr::eq(applied.as_ptr(), Arc::as_ptr(&uploads.shared.snapshot().policy));
+        let _ = timeout(STEP_INTERVAL, snapshots.wait_for(is_new)).await;
     }
 }
 
@@ -109,7 +111,7 @@ async fn call(link: &Link, call: UploadCall) -> Option<UploadAnswer> {
     }
 }
 
-const STEP_INTERVAL: Duration = Duration::from_millis(900);
+const STEP_INTERVAL: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(2);
 const ROUND_TIMEOUT: Duration = Duration::from_mins(2);
