@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
-use std::time::UNIX_EPOCH;
 
 use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
 use graticule_node_base::outcome::{Outcome, Protocol};
@@ -19,14 +18,11 @@ use graticule_node_policy::policy::{
     AddressMask, ClientCountry, ConsumerName, Gate, PoolIndex, PoolName, Region, Tenant,
 };
 use graticule_node_routing::budget::Permits;
-use graticule_node_routing::collector::{CollectorLocation, RecordedRequest};
 use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
-use graticule_node_state::{LogSender, parent_span};
-use graticule_node_telemetry::access_log::{Entry, LastBackend, PersonalData};
-use graticule_node_telemetry::otlp::Span;
+use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
 use graticule_node_telemetry::usage::Amounts;
 
 use super::meter::{BackendBytes, MeteredRequest};
@@ -39,6 +35,7 @@ use crate::message::{Response, UpstreamRequest};
 use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
 
+mod export;
 mod summary;
 
 pub(crate) use summary::DecisionSummary;
@@ -409,80 +406,6 @@ impl RequestRecord {
         self.count_consumer(outcome);
     }
 
-    /// Returns the ID of this node's span, if it records one. Backends and peers receive it as the
-    /// parent span.
-    pub(crate) fn span(&mut self) -> Option<u64> {
-        let span = self.traced().map(|(head, ..)| head.span.max(1))?;
-        let traces = self.recorder.traces()?;
-        if self.has_span.is_none() {
-            let is_permitted = self.may_export_to(&traces.collector);
-            if !is_permitted {
-                traces.count_withheld();
-            }
-            self.has_span = Some(is_permitted && traces.admits(self.started_at));
-        }
-        self.has_span?.then_some(span)
-    }
-
-    /// Returns whether the policy of the decision permits a collector. The exporter checks the current one.
-    fn may_export_to(&self, collector: &CollectorLocation) -> bool {
-        let (Some((active, summary)), Some(tenant)) = (&self.decision, self.tenant()) else { return false };
-        self.head.as_ref().is_some_and(|head| {
-            collector.permits(&active.policy.fleet, tenant, head.request.target.path(), summary.client)
-        })
-    }
-
-    fn recorded_request(
-        &self,
-        head: &LoggedHead,
-        tenant: &Tenant,
-        addresses: AddressMask,
-    ) -> RecordedRequest {
-        RecordedRequest {
-            tenant: tenant.id.clone(),
-            life: tenant.life.clone(),
-            path: head.request.target.path().to_owned(),
-            country: self.client_country(),
-            addresses,
-        }
-    }
-
-    /// Returns the data of a span, if the request is traced and the tenant's rules allow recording it
-    /// here.
-    fn traced(&self) -> Option<(&LoggedHead, TraceContext, &Tenant, AddressMask)> {
-        self.recorder.traces()?;
-        let head = self.head.as_ref()?;
-        let context = head.trace.filter(|context| context.sampled)?;
-        let (tenant, addresses) = self.recorded()?;
-        Some((head, context, tenant, addresses))
-    }
-
-    fn trace(&self, outcome: Outcome) {
-        let (Some(traces), Some((head, context, tenant, addresses))) =
-            (self.recorder.traces(), self.traced())
-        else {
-            return;
-        };
-        // A span that was not admitted has no children.
-        if self.has_span != Some(true) {
-            return;
-        }
-        traces.push(Span {
-            trace: context.trace,
-            parent: parent_span(context, head.span),
-            id: head.span.max(1),
-            ended: self.recorder.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default(),
-            outcome,
-            accepted: self.accepted.map(|accepted| accepted.since(self.started_at)),
-            protocol: self.protocol,
-            request: self.recorded_request(head, tenant, addresses),
-            region: self.region().map(|region| region.name.clone()),
-            client: head.client,
-            method: head.request.method.to_string(),
-            host: head.request.authority.host().to_owned(),
-        });
-    }
-
     fn last_backend<'a>(&self, tenant: &'a Tenant) -> Option<LastBackend<'a>> {
         let BackendAttempt { pool, backend: address, attempts } = self.last_attempt.get()?;
         let unnamed = if pool == PoolIndex::MODELS { "(models)" } else { "default" };
@@ -535,17 +458,6 @@ impl RequestRecord {
         self.recorder.write(&entry, now);
         if let Some(logs) = self.recorder.logs() {
             self.export_line(logs, &entry, tenant, mask);
-        }
-    }
-
-    fn export_line(&self, logs: &LogSender, entry: &Entry<'_>, tenant: &Tenant, addresses: AddressMask) {
-        match &self.head {
-            Some(head) if self.may_export_to(&logs.collector) => {
-                let span = if self.has_span == Some(true) { head.span.max(1) } else { 0 };
-                let trace = head.trace.map(|context| (context.trace, span));
-                logs.push(entry, Some(self.recorded_request(head, tenant, addresses)), trace);
-            }
-            _ => logs.count_withheld(),
         }
     }
 }
