@@ -142,6 +142,20 @@ class Ownership(Case):
             self.until_received(host, "late")
         self.assertEqual(self.receivers("other.wild.test"), {"early"})
 
+    def test_host_that_is_proven_before_it_arrives_has_not_moved(self) -> None:
+        host = "www.live.test"
+        self.dns("add-a", host, addresses=["127.0.0.99"])
+        self.sign_up("live", domains=[host])
+        self.set_text("live", host)
+        early = self.check("live", host)
+        self.assertEqual((early["status"], early["proof"]), ("pending-dns", "txt"))
+        self.assertEqual(self.call("GET", "live")["document"]["proofs"][host]["state"], "early-txt")
+        self.point(host, "live")
+        eventually("the arrival is recorded", lambda: self.call("GET", "live")["document"]["proofs"][host]["state"] == "txt")
+        eventually("it is active", lambda: self.check("live", host)["status"] == "active")
+        self.dns("clear-cname", host)
+        self.assertEqual(self.check("live", host)["status"], "moved")
+
     def test_operators_tenant_keeps_its_host(self) -> None:
         host = "www.operator.test"
         self.sign_up("rival", domains=[host])

@@ -1,6 +1,7 @@
 //! Shows the state of domains, and has their certificates replaced.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Json;
@@ -78,6 +79,12 @@ pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Do
         domains
     });
     listing.await.ok_or_else(problems::panicked)
+}
+
+/// Returns the public addresses of the nodes, as far as this one knows them.
+pub(super) async fn fleet_addresses(state: &AdminState) -> Vec<IpAddr> {
+    // No tenant has the empty id.
+    collect(state, Some(String::new())).await.map(|domains| domains.addresses).unwrap_or_default()
 }
 
 fn unproven(tenant: &Tenant) -> impl Iterator<Item = Domain> {

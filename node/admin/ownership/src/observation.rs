@@ -15,6 +15,8 @@ pub struct Observation {
     pub texts: Option<Vec<String>>,
     /// The addresses of its [`probe_name`].
     pub addresses: Option<Vec<IpAddr>>,
+    /// Whether one of those is an address of the fleet.
+    pub leads_to_fleet: Option<bool>,
 }
 
 /// A chain of CNAME records.
@@ -26,12 +28,29 @@ pub struct Aliases {
 }
 
 impl Observation {
+    /// Adds the addresses of the host, given those of the fleet.
+    pub fn with_addresses(self, addresses: Option<Vec<IpAddr>>, fleet: &[IpAddr]) -> Self {
+        let leads_to_fleet = match &addresses {
+            Some(addresses) if !fleet.is_empty() => {
+                Some(addresses.iter().any(|address| fleet.contains(address)))
+            }
+            _ => None,
+        };
+        Self { addresses, leads_to_fleet, ..self }
+    }
+
     /// Returns whether the claim could come into force. This rules most claims out without reading their documents.
     pub fn may_prove(&self, tenant: &TenantId, proof: &HostProof) -> bool {
         let mut targets = self.aliases.targets.iter().chain(&self.challenge_aliases.targets);
         targets.any(|target| target.contains(tenant.as_str()))
             || self.has_token(proof) == Some(true)
             || !proof.is_demanded && proof.state == ProofState::Pending
+    }
+
+    /// Like [`may_prove`](Self::may_prove), for whether the host leads to the tenant.
+    pub fn may_have_arrived(&self, tenant: &TenantId) -> bool {
+        self.leads_to_fleet == Some(true)
+            || self.aliases.targets.iter().any(|target| target.contains(tenant.as_str()))
     }
 
     /// Some DNS providers keep the quotes that customers paste.

@@ -1,11 +1,11 @@
-//! Chooses the unproven claims that are looked up next: new ones often, old ones seldom, and tenants in turn.
+//! Chooses the claims that are looked up next: new ones often, old ones seldom, and tenants in turn.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::{HostProof, Tenant, TenantId};
 
-/// The unproven claims of all tenants. Times are milliseconds since its creation.
+/// The claims that are unproven, or whose hosts have not led to the fleet yet. Times are milliseconds since its creation.
 #[derive(Debug, Default)]
 pub struct Schedule {
     /// Ordered by id.
@@ -13,7 +13,7 @@ pub struct Schedule {
     has_begun: bool,
 }
 
-/// A tenant with unproven claims.
+/// A tenant with such claims.
 #[derive(Debug)]
 struct Waiting {
     tenant: Arc<Tenant>,
@@ -38,7 +38,7 @@ impl Schedule {
         self.has_begun = true;
         let mut known = std::mem::take(&mut self.tenants).into_iter().peekable();
         for tenant in
-            tenants.iter().filter(|tenant| tenant.proofs.iter().any(|proof| !proof.state.is_proven()))
+            tenants.iter().filter(|tenant| tenant.proofs.iter().any(|proof| !proof.state.is_final()))
         {
             while known.next_if(|old| old.tenant.id < tenant.id).is_some() {}
             self.tenants.push(match known.next_if(|old| old.tenant.id == tenant.id) {
@@ -83,11 +83,11 @@ impl Waiting {
             let known = old.and_then(|old| old.find(proof));
             Claim { at, ..known.unwrap_or(Claim { at, since_ms, checked_ms }) }
         };
-        let unproven = tenant.proofs.iter().enumerate().filter(|(_, proof)| !proof.state.is_proven());
+        let open = tenant.proofs.iter().enumerate().filter(|(_, proof)| !proof.state.is_final());
         Self {
             tenant: Arc::clone(tenant),
             turn_ms: old.map_or(checked_ms, |old| old.turn_ms),
-            claims: unproven.map(claim).collect(),
+            claims: open.map(claim).collect(),
         }
     }
 

@@ -65,7 +65,7 @@ impl DomainFacts<'_> {
         }
         Domain {
             status: Some(self.status(&domain, destination).to_owned()),
-            proof: self.claimed.proof.as_ref().map(|proof| proof.state.name().to_owned()),
+            proof: self.claimed.proof.as_ref().map(|proof| proof.state.arrived().name().to_owned()),
             from_plan: self.claimed.is_inherited,
             errors: Some(errors),
             records: Some(self.records(destination)),
@@ -82,6 +82,7 @@ impl DomainFacts<'_> {
         match (proof, domain.state.as_str()) {
             (Some(ProofState::Pending), _) => "unproven",
             (Some(ProofState::Lost), _) => "lost",
+            (Some(ProofState::EarlyCname | ProofState::EarlyTxt), _) if is_away => "pending-dns",
             _ if is_away && was_here => "moved",
             _ if is_away => "pending-dns",
             (_, "pending" | "failed" | "unresolved") => "pending-certificate",
@@ -313,6 +314,8 @@ mod tests {
             ("shop.example", Some(Pending), "unproven", &[OURS], "unproven txt-required"),
             (WWW, Some(Lost), "unproven", &[other], "lost taken-over proof-missing points-to-other-tenant"),
             (WWW, Some(Txt), "pending", &[FOREIGN], "pending-dns points-elsewhere"),
+            (WWW, Some(ProofState::EarlyTxt), "valid", &[FOREIGN], "pending-dns points-elsewhere"),
+            (WWW, Some(Txt), "valid", &[FOREIGN], "moved points-elsewhere"),
             (WWW, None, "pending", &[own], "pending-certificate"),
             ("*.shop.example", None, "pending", &[own], "pending-certificate challenge-missing"),
             (WWW, None, "valid", &[own], "active"),

@@ -26,6 +26,7 @@ pub(crate) fn observed(records: &[(&str, &str)]) -> Observation {
         aliases: Aliases { targets: values("CNAME"), is_complete: true },
         challenge_aliases: Aliases { targets: values("ACME"), is_complete: true },
         texts: Some(values("TXT")),
+        leads_to_fleet: None,
         addresses: Some(values("A").iter().map(|address| address.parse().unwrap()).collect()),
     }
 }

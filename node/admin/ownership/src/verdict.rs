@@ -85,10 +85,20 @@ impl Claimant {
         } else if holders.iter().any(|holder| holder.claimant.is_named_by(&found.aliases)) {
             Err(Obstacle::NamesHolder)
         } else if holders.is_empty() || found.aliases.is_complete || self.is_named_by(&found.aliases) {
-            Ok(Verdict::Proven(state))
+            let is_early = found.leads_to_fleet == Some(false) && !self.is_named_by(&found.aliases);
+            Ok(Verdict::Proven(match state {
+                ProofState::Cname if is_early => ProofState::EarlyCname,
+                ProofState::Txt if is_early => ProofState::EarlyTxt,
+                state => state,
+            }))
         } else {
             Err(Obstacle::LookupFailed)
         }
+    }
+
+    /// Returns whether a host leads to this tenant.
+    pub fn has_arrived(&self, found: &Observation) -> bool {
+        self.is_named_by(&found.aliases) || found.leads_to_fleet == Some(true)
     }
 
     /// Returns the kind of record that proves the claim. The CNAME records of an earlier tenant with this id may still
@@ -160,6 +170,20 @@ mod tests {
         ] {
             assert_eq!(judge(Pending, &[record], &holder(false)), Ok(Verdict::Proven(state)), "{record:?}");
             assert!(observed(&[record]).may_prove(&"acme".parse().unwrap(), &proof("a.example", Pending)));
+        }
+    }
+
+    #[test]
+    fn proof_of_a_host_that_still_leads_elsewhere_is_early() {
+        let fleet = ["192.0.2.1".parse().unwrap()];
+        for (address, state) in [("198.51.100.1", ProofState::EarlyTxt), ("192.0.2.1", Txt)] {
+            let found =
+                observed(&[("TXT", "secret")]).with_addresses(Some(vec![address.parse().unwrap()]), &fleet);
+            assert_eq!(
+                claimant("acme").judge(&proof("a.example", Pending), &found, &[]),
+                Ok(Verdict::Proven(state))
+            );
+            assert_eq!(claimant("acme").has_arrived(&found), state == Txt);
         }
     }
 

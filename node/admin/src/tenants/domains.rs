@@ -27,7 +27,7 @@ use super::refusal::Refusal;
 use super::resources::Latest;
 use super::{proofs, serving};
 use crate::AdminState;
-use crate::domains::{UNPROVEN, collect};
+use crate::domains::{UNPROVEN, collect, fleet_addresses};
 use crate::problems::panicked;
 
 pub(super) async fn list(
@@ -92,15 +92,19 @@ pub(super) async fn added(
 
 /// Records the proof of one domain if DNS has it, and responds with the result.
 async fn prove(listing: Listing<'_>, rollout: Option<Rollout>) -> Result<Response, Refusal> {
-    let Listing { state, history, call, tenant, .. } = listing;
+    let Listing { state, history, call, tenant, version, .. } = listing;
     let found = listing.look_up().await;
-    if let (Some(proof), Some(Some(records))) =
-        (listing.hosts.first().and_then(unproven), found.hosts.first())
-        && records.may_prove(tenant, proof)
-        && proofs::record(state, history, tenant, &proof.host, records).await.is_ok()
+    let proof = listing.hosts.first().and_then(|claimed| claimed.proof.as_ref());
+    if let (Some(proof), Some(Some(records))) = (proof, found.hosts.first())
+        && !proof.state.is_final()
     {
+        let fleet = [&fleet_addresses(state).await[..], &found.addresses].concat();
+        let records = records.clone().with_addresses(records.addresses.clone(), &fleet);
+        if proofs::record(state, history, tenant, &proof.host, &records).await.is_err() {
+            return listing.respond(found, rollout).await;
+        }
         let listing = Listing::read(state, history, call, None).await?;
-        if listing.is_settled {
+        if listing.is_settled && listing.version != version {
             serving::until_served(state, tenant, listing.version).await;
         }
         return listing.respond(found, rollout).await;

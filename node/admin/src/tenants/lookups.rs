@@ -27,7 +27,7 @@ impl Lookups<'_> {
         let text_name = text_name(host);
         let (aliases, challenge_aliases, texts) =
             tokio::join!(self.aliases(probe_name(host)), challenge, self.values(&text_name, NameRecord::Txt));
-        Observation { aliases, challenge_aliases, texts, addresses: None }
+        Observation { aliases, challenge_aliases, texts, ..Observation::default() }
     }
 
     /// Returns these, and the addresses.

@@ -31,14 +31,22 @@ struct Party {
 }
 
 impl ProofDraft<'_> {
-    /// Returns the change; `None` if the claim is in force or gone.
+    /// Returns the change; `None` if there is nothing to record.
     pub(super) fn change(&self, found: &Observation) -> Result<Option<Change>, Obstacle> {
         let plans = self.history.catalogue.plans();
         let Some(own) = self.party(self.tenant, &plans) else { return Ok(None) };
-        let Some(proof) = own.document.proof(self.host).filter(|proof| !proof.state.is_proven()) else {
+        let Some(proof) = own.document.proof(self.host).filter(|proof| !proof.state.is_final()) else {
             return Ok(None);
         };
         let claimant = self.claimant(&own);
+        if proof.state.is_proven() {
+            if !claimant.has_arrived(found) {
+                return Ok(None);
+            }
+            return self
+                .examined(vec![self.revise(&own, Some((proof.state.arrived(), &proof.token)))?])
+                .map(Some);
+        }
         // Only a claim that would get a free host is worth the search for those who have it.
         claimant.judge(proof, found, &[])?;
         let others = self.others(&plans);
@@ -53,10 +61,14 @@ impl ProofDraft<'_> {
             let token = new_token(self.seed, &other.document, self.host);
             revisions.push(self.revise(other, Some((ProofState::Lost, &token)))?);
         }
+        self.examined(revisions).map(Some)
+    }
+
+    fn examined(&self, revisions: Vec<Revision>) -> Result<Change, Obstacle> {
         let note = format!("{NOTE_PREFIX}proof by DNS");
         let mut change = Change { accepted_ms: 0, note, revisions, immediate: true, summary: None };
         match self.signer()?.examine(&self.history.catalogue, &self.policy.fleet.mesh, &mut change) {
-            Ok(()) => Ok(Some(change)),
+            Ok(()) => Ok(change),
             Err(ChangeRefusal::Conflict(_)) => Err(Obstacle::Taken),
             Err(ChangeRefusal::Signature(_)) => {
                 Err(Obstacle::CannotRecord("this node's signer may not change a tenant that claims the host"))

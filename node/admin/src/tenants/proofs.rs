@@ -3,6 +3,7 @@
 //! Every node that can sign does this by itself, so nothing is lost with a node or a leader. Of two that find a proof at
 //! once, the leader accepts the first.
 
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use graticule_node_consensus::history::Change;
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_ownership::{Observation, Obstacle, Schedule};
+use graticule_node_ownership::{Observation, Obstacle, Schedule, probe_name};
 use graticule_node_policy::policy::{HostPattern, HostProof, TenantId};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -19,6 +20,7 @@ use super::lookups::Lookups;
 use super::proof_draft::ProofDraft;
 use super::rollouts;
 use crate::AdminState;
+use crate::domains::fleet_addresses;
 
 /// Runs until the future is dropped.
 pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
@@ -47,7 +49,9 @@ pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
         // The checks go on meanwhile, because one may hold a place in the queue of the background thread.
         let round = async {
             sleep(ROUND_TIME).await;
-            planning.await
+            let (schedule, due) = planning.await?;
+            let fleet = if due.is_empty() { Vec::new() } else { fleet_addresses(state).await };
+            Some((schedule, due, fleet))
         };
         let running = async {
             while checks.next().await.is_some() {}
@@ -61,21 +65,36 @@ pub(super) async fn watch(state: &AdminState, history: &HistoryHandle) {
         if planned.is_none() {
             followed = Weak::new();
         }
-        let due;
-        (schedule, due) = planned.unwrap_or_default();
-        checks.extend(due.into_iter().map(|(tenant, proof)| check(state, history, tenant, proof)));
+        let (next, due, fleet) = planned.unwrap_or_default();
+        schedule = next;
+        let fleet: Arc<[IpAddr]> = fleet.into();
+        checks.extend(
+            due.into_iter().map(|(tenant, proof)| check(state, history, tenant, proof, Arc::clone(&fleet))),
+        );
     }
 }
 
-async fn check(state: &AdminState, history: &HistoryHandle, tenant: TenantId, proof: HostProof) {
+/// A host that was proven early is watched until it leads to the fleet, which tells a later move from the wait for it.
+async fn check(
+    state: &AdminState,
+    history: &HistoryHandle,
+    tenant: TenantId,
+    proof: HostProof,
+    fleet: Arc<[IpAddr]>,
+) {
     let zone = state.shared.snapshot().policy.fleet.dns.clone();
     let deadline = Instant::now() + LOOKUP_TIME_MAX;
-    let found =
-        Lookups { names: &*state.world.names, zone: zone.as_ref(), deadline }.proofs(&proof.host).await;
-    if found.may_prove(&tenant, &proof)
+    let lookups = Lookups { names: &*state.world.names, zone: zone.as_ref(), deadline };
+    let found = lookups.proofs(&proof.host).await;
+    let is_early = proof.state.is_proven();
+    if !is_early && !found.may_prove(&tenant, &proof) {
+        return;
+    }
+    let found = found.with_addresses(lookups.addresses(&probe_name(&proof.host)).await, &fleet);
+    if (!is_early || found.may_have_arrived(&tenant))
         && let Err(obstacle) = record(state, history, &tenant, &proof.host, &found).await
     {
-        tracing::debug!(%tenant, host = %proof.host, ?obstacle, "domain stays unproven");
+        tracing::debug!(%tenant, host = %proof.host, ?obstacle, "cannot record the proof of a domain");
     }
 }
 
@@ -106,7 +125,7 @@ pub(super) async fn record(
     timeout(PUBLISH_TIME_MAX, publishing).await.unwrap_or(Err(Obstacle::NotRecorded))
 }
 
-/// Returns the change that `found` justifies; `None` if the claim is in force or gone.
+/// Returns the change that `found` justifies; `None` if there is nothing to record.
 pub(super) async fn draft(
     state: &AdminState,
     history: Arc<HistoryState>,

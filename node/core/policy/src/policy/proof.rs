@@ -21,21 +21,45 @@ pub enum ProofState {
     Cname,
     /// Proven by a TXT record.
     Txt,
+    /// Like `Cname`, but the host has not led to the fleet yet.
+    EarlyCname,
+    /// Like `Txt`, but the host has not led to the fleet yet.
+    EarlyTxt,
     /// DNS has proven another tenant, which has taken the host over.
     Lost,
 }
 
 impl ProofState {
-    pub(crate) const NAMES: &[(&str, Self)] =
-        &[("pending", Self::Pending), ("cname", Self::Cname), ("txt", Self::Txt), ("lost", Self::Lost)];
+    pub(crate) const NAMES: &[(&str, Self)] = &[
+        ("pending", Self::Pending),
+        ("cname", Self::Cname),
+        ("txt", Self::Txt),
+        ("early-cname", Self::EarlyCname),
+        ("early-txt", Self::EarlyTxt),
+        ("lost", Self::Lost),
+    ];
 
-    /// Returns its name in documents and in the API.
+    /// Returns its name in documents.
     pub fn name(self) -> &'static str {
         Self::NAMES.iter().find(|(_, state)| *state == self).map_or("", |(name, _)| name)
     }
 
     pub fn is_proven(self) -> bool {
+        !matches!(self, Self::Pending | Self::Lost)
+    }
+
+    /// Returns whether no record in DNS can change it.
+    pub fn is_final(self) -> bool {
         matches!(self, Self::Cname | Self::Txt)
+    }
+
+    /// Returns the state after the host has led to the fleet.
+    pub fn arrived(self) -> Self {
+        match self {
+            Self::EarlyCname => Self::Cname,
+            Self::EarlyTxt => Self::Txt,
+            other => other,
+        }
     }
 }
 
