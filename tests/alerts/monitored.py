@@ -1,4 +1,4 @@
-"""The demo, watched by Prometheus and Alertmanager with the shipped files."""
+"""The demo, watched by Prometheus with the shipped files."""
 
 import json
 import shutil
@@ -19,23 +19,22 @@ Labels = dict[str, str]
 
 
 class MonitoredDemo(unittest.TestCase):
+    maxDiff = None
+
     def start(self, *options: str) -> None:
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        process = self.spawn("graticule", "demo", "--json", "--nodes-per-region", "1", *options, stdout=subprocess.PIPE)
+        process = self.spawn("graticule", "demo", "--json", *options, stdout=subprocess.PIPE)
         self.demo = json.loads(process.stdout.readline())
         self.started = time.time()
 
         targets = json.dumps([node["admin"] for node in self.demo["nodes"]])
         configuration = self.directory / "prometheus.yaml"
-        configuration.write_text((SHIPPED / "prometheus.yaml").read_text().replace('["127.0.0.1:9901"]', targets))
+        shipped = (SHIPPED / "prometheus.yaml").read_text()
+        configuration.write_text(shipped.replace('["127.0.0.1:9901"]', targets).replace('["127.0.0.1:9093"]', "[]"))
         shutil.copy(SHIPPED / "alerts.yaml", self.directory)
         self.spawn(
             "prometheus", f"--config.file={configuration}", f"--storage.tsdb.path={self.directory}/series",
             "--web.listen-address=127.0.0.1:9090", "--log.level=warn",
-        )
-        self.spawn(
-            "prometheus-alertmanager", f"--config.file={SHIPPED}/alertmanager.yaml", f"--storage.path={self.directory}/alerts",
-            "--web.listen-address=127.0.0.1:9093", "--cluster.listen-address=", "--log.level=warn",
         )
         self.until("all nodes are scraped", lambda: len(self.query("up == 1")) == len(self.demo["nodes"]))
 
@@ -64,8 +63,8 @@ class MonitoredDemo(unittest.TestCase):
         return [series["metric"] for series in self.prometheus("query", query=expression)["result"]]
 
     def alerts(self) -> list[dict[str, Any]]:
-        """Returns the firing alerts, as Alertmanager has them."""
-        return get("http://127.0.0.1:9093/api/v2/alerts")
+        """Returns the firing alerts."""
+        return [alert for alert in self.prometheus("alerts")["alerts"] if alert["state"] == "firing"]
 
     def assert_rules_are_healthy(self) -> None:
         rules = [rule for group in self.prometheus("rules")["groups"] for rule in group["rules"]]

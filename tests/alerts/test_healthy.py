@@ -27,6 +27,8 @@ class Healthy(MonitoredDemo):
             self.restart(node)
         time.sleep(max(4 * SCRAPE_SECONDS, self.started + RECORDED_SECONDS_MIN - time.time()))
 
+        refusals = "sum by (reason) (increase(graticule_refusals_total[1h])) > 0"
+        print("refusals:", self.prometheus("query", query=refusals)["result"])
         self.assertEqual(self.query('count_over_time(ALERTS{alertstate="firing"}[1h])'), [])
         self.assertEqual(len(self.query("changes(process_start_time_seconds[1h]) == 1")), len(self.demo["nodes"]))
         websockets = 'sum by (tenant) (increase(graticule_requests_total{class="1xx"}[1h])) > 20'
@@ -48,7 +50,7 @@ class Healthy(MonitoredDemo):
         # It remains a child of the demo.
         self.until("the node has ended", lambda: ") Z " in Path(f"/proc/{node['pid']}/stat").read_text())
         configuration = Path(self.demo["authority"]).parents[1] / node["name"] / "node.toml"
-        process = self.spawn("graticule", "node", "--config", str(configuration), stderr=subprocess.DEVNULL)
+        process = self.spawn("graticule", "node", "--config", str(configuration))
         self.addCleanup(process.kill)
         self.until("the node is ready", lambda: get(f"http://{node['admin']}/v1/ready"))
         time.sleep(SCRAPE_SECONDS)
@@ -71,7 +73,7 @@ class Healthy(MonitoredDemo):
             "input_series": [repeated(series, times) for series in recorded],
             "promql_expr_test": [
                 {"expr": 'count_over_time(ALERTS{alertstate="firing"}[1h])', "eval_time": "1h", "exp_samples": []},
-                {"expr": "count(up)", "eval_time": "1h", "exp_samples": [{"labels": "{}", "value": 3}]},
+                {"expr": "count(up)", "eval_time": "1h", "exp_samples": [{"labels": "{}", "value": 6}]},
             ],
         }
         file = self.directory / "hour.json"

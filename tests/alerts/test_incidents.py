@@ -1,5 +1,6 @@
 """Each incident of the demo fires an alert, which resolves after its repair."""
 
+import subprocess
 import time
 from pathlib import Path
 
@@ -18,7 +19,7 @@ INCIDENTS = {
 
 class Incidents(MonitoredDemo):
     def test_each_incident_fires_and_resolves(self) -> None:
-        self.start("--incident", "all")
+        self.start("--incident", "all", "--nodes-per-region", "1")
         self.assertEqual(self.demo["incidents"].keys(), INCIDENTS.keys())
         fired: dict[str, float] = {}
 
@@ -70,7 +71,10 @@ class Incidents(MonitoredDemo):
             page, anchor = annotations["runbook_url"].removeprefix("file:///usr/share/doc/graticule/docs/").split("#")
             self.assertIn(f"# {anchor.replace('-', ' ')}\n", (SHIPPED.parent / page).read_text().lower())
             self.assertNotIn("error expanding template", str(annotations))
-            self.assertEqual(alert["receivers"], [{"name": "pager" if labels["severity"] == "critical" else "team"}])
+            routing = ["amtool", "config", "routes", "test", f"--config.file={SHIPPED}/alertmanager.yaml"]
+            routing += [f'{name}="{value}"' for name, value in labels.items()]
+            receiver = subprocess.run(routing, capture_output=True, text=True, check=True).stdout
+            self.assertEqual(receiver.strip(), "pager" if labels["severity"] == "critical" else "team")
         repeated = 'count by (kind, tenant) (ALERTS{alertname="GraticuleProblem",alertstate="firing"}) > 1'
         kinds = {kind for kind, _ in INCIDENTS.values()}
         self.assertEqual([labels for labels in self.query(repeated) if labels["kind"] in kinds], [])
