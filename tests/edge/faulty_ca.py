@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from clients import trusting
 from fleet import EchoServer
@@ -80,7 +80,7 @@ class FaultyCa(Pebble):
         self.accounts: list[str] = []
         self.lock = threading.Lock()
 
-    def __enter__(self) -> "FaultyCa":
+    def __enter__(self) -> Self:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(self.api_certificate, self.api_certificate.with_suffix(".key"))
         self.proxy = EchoServer(("127.0.0.1", self.port + 2000), Proxy)
