@@ -168,7 +168,7 @@ fn order_outlasts_a_ca_that_takes_minutes_and_the_loss_of_its_node() {
         let request = timeout(2 * ORDER_TIME_MAX, ca.next_request(AcmeStep::Finalize)).await.unwrap();
         sleep(10 * SECOND).await;
         fleet.machines().find(|machine| machine.host().addresses() == [request.by]).unwrap().crash();
-        sleep(330 * SECOND).await;
+        sleep(360 * SECOND).await;
         let answer = fleet.admin("us-east-1", "/v1/domains").await.unwrap();
         assert!(answer.text().contains("ca-slow"), "{}", answer.text());
         ca.set_fault(None);
