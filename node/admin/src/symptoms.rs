@@ -13,6 +13,7 @@ use graticule_node_control::state_file::StateFile;
 use graticule_node_policy::policy::ModelTarget;
 use graticule_node_routing::pool::Member;
 use graticule_node_runtime::task::Threads;
+use graticule_node_shared::Streak;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -50,6 +51,9 @@ struct FailingBackend {
     address: SocketAddr,
     /// The number of its fault.
     fault: u32,
+    /// The count that it has been restored to.
+    #[serde(skip)]
+    restored: Option<Arc<Streak>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -130,7 +134,8 @@ fn restore(state: &AdminState, path: &Path) -> (String, Vec<FailingBackend>) {
     (text, symptoms.backends)
 }
 
-/// Suspects the backends again. Returns those that no pool has, perhaps because their names are still being resolved.
+/// Suspects the backends again, each count once. This is repeated, because names are resolved after the start, and the
+/// health checker replaces the first pools.
 fn restore_backends(state: &AdminState, backends: Vec<FailingBackend>) -> Vec<FailingBackend> {
     if backends.is_empty() {
         return backends;
@@ -140,8 +145,11 @@ fn restore_backends(state: &AdminState, backends: Vec<FailingBackend>) -> Vec<Fa
     for pool in pools::of_backends(&state.shared.snapshot()) {
         for member in pool.state.members() {
             let key = (member.address, pool.owner.to_owned(), pool.name.map(ToString::to_string));
-            if let Some(backend) = pending.remove(&key) {
+            if let Some(backend) = pending.get_mut(&key)
+                && backend.restored.as_ref().is_none_or(|streak| !Arc::ptr_eq(streak, &member.streak))
+            {
                 member.streak.suspect(backend.fault);
+                backend.restored = Some(Arc::clone(&member.streak));
             }
         }
     }
@@ -168,6 +176,7 @@ impl Symptoms {
                     pool: name,
                     address: member.address,
                     fault,
+                    restored: None,
                 })
             })
         });
@@ -187,7 +196,10 @@ impl Symptoms {
             format: FORMAT,
             saved_h: now_h(state),
             tenants,
-            backends: backends.chain(pending.iter().cloned()).take(ENTRIES_MAX).collect(),
+            backends: backends
+                .chain(pending.iter().filter(|backend| backend.restored.is_none()).cloned())
+                .take(ENTRIES_MAX)
+                .collect(),
             models: failing_models,
         }
     }
