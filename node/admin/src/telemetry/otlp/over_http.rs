@@ -93,7 +93,9 @@ impl HttpConnection {
             Batch::Metrics(metrics) => {
                 let request = metrics_request(metrics, resource);
                 let body = if self.client.is_json {
-                    serde_json::to_vec(&request).map_err(|_| SendError::Encoding)?
+                    let mut json = serde_json::to_value(&request).map_err(|_| SendError::Encoding)?;
+                    remove_nulls(&mut json);
+                    json.to_string().into_bytes()
                 } else {
                     request.encode_to_vec()
                 };
@@ -167,6 +169,18 @@ impl Client {
         let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
         let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(self.clock.wall()).ok();
         text.parse().ok().map(Duration::from_secs).or_else(until_date)
+    }
+}
+
+/// The library writes the missing minimum and maximum of a histogram as `null`, which OpenTelemetry's collector refuses.
+fn remove_nulls(json: &mut Value) {
+    match json {
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
     }
 }
 
