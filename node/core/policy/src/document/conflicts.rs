@@ -137,6 +137,7 @@ fn shared_host(
         ExclusiveHosts::ReceiveAllowed(location) => ("receive = \"allowed\"", location),
         ExclusiveHosts::TlsMode(location) => ("mode = \"tls\"", location),
     };
+    let is_decrypted = matches!(exclusive, ExclusiveHosts::ReceiveAllowed(_));
     let tenant = &tenants[at];
     tenant.claims.iter().find_map(|claim| {
         let Some(host) = &claim.value.host else {
@@ -155,7 +156,7 @@ fn shared_host(
             own.as_ref() == Some(host) && has_all_paths && header.is_none() && credential.is_none()
         };
         let is_fallback = |other: usize| {
-            (tenants[other].is_platform || claim.location.is_inherited())
+            (is_decrypted && tenants[other].is_platform || claim.location.is_inherited())
                 && tenant.claims.iter().any(is_whole)
         };
         let (first, other_host) = overlapping(hosts, host, at, is_fallback)?;
