@@ -33,6 +33,11 @@ class Root(Process):
         self.write(*records)
         run("gdnsdctl", "-c", self.home, "reload-zones")
 
+    def replace(self, old: str, new: str) -> None:
+        zone = self.home / "zones/ROOT_ZONE"
+        zone.write_text(zone.read_text().replace(f"{old}\n", ""))
+        self.add(new)
+
     def write(self, *records):
         with (self.home / "zones/ROOT_ZONE").open("a") as zone:
             zone.writelines(f"{record}\n" for record in records)
