@@ -99,6 +99,10 @@ class NameServer(Process):
     def add(self, host, address):
         urlopen("http://127.0.0.1:8055/add-a", json.dumps({"host": host, "addresses": [address]}).encode(), TIMEOUT_S).close()
 
+    def replace_text(self, name: str, value: str) -> None:
+        for call in "clear-txt", "set-txt":
+            urlopen(f"http://127.0.0.1:8055/{call}", json.dumps({"host": f"{name}.", "value": value}).encode(), TIMEOUT_S).close()
+
 
 def acme_settings(*authorities):
     return f'acme.email = "ops@example.com"\nacme.authorities = [{", ".join(authorities)}]'

@@ -5,6 +5,8 @@ import hashlib
 import math
 from dataclasses import replace
 
+from domains import prove, upload_certificate
+from features import PROOF, UPLOAD
 from journal import Life, QuotaReading, now
 from markers import Secret
 from places import REGIONS, acme_host
@@ -41,6 +43,10 @@ class Customers:
             self.run.tasks.start(self.read_quotas(self.life))
             await self.until_all_nodes_have(self.timeline.changes[-1])
             self.life.unambiguous_since = now()
+            if self.life.unproven_until:
+                await prove(self.run.fleet, self.life, own_domain(self.life))
+            if UPLOAD in self.life.features:
+                await upload_certificate(self.run, self.life, self.rules.regions)
             if self.life.predecessor:
                 await self.replace_secrets()
             try:
@@ -76,6 +82,8 @@ class Customers:
             for node in self.run.fleet.nodes.values():
                 node.replace_secrets(life, secret_names(life))
         life.is_confined = "receive" in document["residency"]
+        if PROOF in life.features and own_domain(life):
+            life.unproven_until = math.inf
         has_certificate = {"host": acme_host(self.tenant)} in document.get("match", [])
         self.rules = Rules(life.number, regions, frozenset(life.keys), confines_key=life.is_confined and has_certificate)
         detail = f"{plan.name} in {sorted(regions)}: {', '.join(feature.name for feature in life.features)}"
@@ -204,6 +212,10 @@ STEPS = (Customers.rotate_key, Customers.suspend, Customers.change_plan, Custome
 
 def residency(regions):
     return {"allow": [f"country:{REGIONS[region].country}" for region in sorted(regions)]}
+
+
+def own_domain(life: Life) -> str | None:
+    return next((feature.host.format(id=life.tenant) for feature in life.own_features if feature.host), None)
 
 
 def secret_names(life):

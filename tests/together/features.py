@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from markers import PLATFORM
-from places import REGIONS, SERVICE_PORTS, acme_host, server
+from places import REGIONS, SERVICE_PORTS, acme_host, own_host, server, upload_host
 
 
 @dataclass(frozen=True, eq=False)
@@ -14,6 +14,8 @@ class Request:
     # "request", or a connection that stays open: "stream", "websocket" or "tcp".
     kind: str = "request"
     headers: dict = field(default_factory=dict)
+    # Only for "tcp": whether the connection goes to port 443, and begins with a ClientHello of TLS 1.0.
+    has_hello: bool = False
     # Only for a stream.
     is_http2: bool = False
     # Makes the JSON of a POST from the marker, and that of a request of another tenant to this path, which used no own secret.
@@ -109,6 +111,22 @@ IDEMPOTENCY_KEYS = Feature(
     shows=lambda exchange: any(arrival.values("idempotency-key") for arrival in exchange.reached("backend")),
 )
 
+PROOF = Feature(
+    "proof of ownership",
+    plan={"prove_domains": True},
+    excludes=("shared host",),
+    is_permanent=True,
+    shows=lambda exchange: exchange.life.unproven_until and exchange.reached("backend"),
+)
+UPLOAD = Feature(
+    "own domain with an uploaded certificate",
+    tenant=lambda tenant: {"match": [{"host": upload_host(tenant)}]},
+    host=upload_host("{id}"),
+    is_encrypted=True,
+    excludes=("shared host", "own domain", "own domain with an automatic certificate"),
+    shows=lambda exchange: exchange.certificate,
+)
+
 FEATURES = (
     Feature(
         "shared host",
@@ -119,8 +137,8 @@ FEATURES = (
     ),
     Feature(
         "own domain",
-        tenant=lambda tenant: {"match": [{"host": f"{tenant}.own.test"}]},
-        host="{id}.own.test",
+        tenant=lambda tenant: {"match": [{"host": own_host(tenant)}]},
+        host=own_host("{id}"),
         excludes=("shared host",),
         shows=lambda exchange: exchange.reached("backend"),
     ),
@@ -132,6 +150,8 @@ FEATURES = (
         excludes=("shared host", "own domain"),
         shows=lambda exchange: exchange.certificate,
     ),
+    UPLOAD,
+    PROOF,
     Feature(
         "TLS in the tenant's regions only",
         tenant=lambda _: {"residency": {"receive": "allowed"}},
@@ -262,6 +282,21 @@ FEATURES = (
         plan={"mode": "tcp", "pools": pools("service", proxy_protocol=True), "access": None, "match": None, "headers": None},
         tenant=lambda tenant: {"match": [{"port": SERVICE_PORTS[tenant]}], "consumers": None},
         requests=(Request("TCP", "tcp", is_open=True),),
+        is_alone=True,
+        shows=stayed_open,
+    ),
+    Feature(
+        "TLS service",
+        plan={
+            "mode": "tls",
+            "match": [{"host": "{id}.tls.test"}],
+            "pools": pools("service", proxy_protocol=True),
+            "access": None,
+            "headers": None,
+        },
+        tenant=lambda _: {"consumers": None},
+        host="{id}.tls.test",
+        requests=(Request("TLS", "tcp", has_hello=True, is_open=True),),
         is_alone=True,
         shows=stayed_open,
     ),

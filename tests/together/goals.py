@@ -33,12 +33,15 @@ def coverage(journal):
     goals["immediate successor that asks for cached URLs"] = sum(meets_old_entries(journal, life) for life in successors), 2
     certified = {one.life for one in served if one.certificate}
     goals["successor with a certificate"] = len(certified) - len({life.tenant for life in certified}), 1
+    unproven = [one for one in journal.exchanges.values() if one.status == 404 and one.responded < one.life.unproven_until]
+    goals["request for an unproven domain"] = len(unproven), EXCHANGES_MIN
+    goals["uploaded key with limited regions on a disk"] = sum(one.life.is_confined for one in journal.upload_sightings), 1
     goals["successor that needs secrets"] = sum(map(meets_old_secrets, successors)), 1
     counted = {reading.life for reading in journal.quota_readings if reading.used}
     goals["successor with a quota"] = len({one.life for one in journal.quota_readings if one.life.predecessor in counted}), 1
 
     places = Counter(place for _, place, kind, _ in journal.sightings if kind is Marker)
-    goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span")}
+    goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span", "exported log")}
     least, most = usage_bounds(journal)
     goals["consumer whose usage is known exactly"] = sum(least[account] == count > 0 for account, count in most.items()), 3
     return goals

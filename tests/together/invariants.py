@@ -6,7 +6,7 @@ from datetime import datetime
 from features import IDEMPOTENCY_KEYS
 from journal import BEGAN_UNIX
 from markers import ANONYMOUS, PLATFORM, Secret
-from places import REGIONS
+from places import REGIONS, STRANGER
 from timeline import GRACE_S
 
 # A worker assigns usage to a period late, and a request that was admitted in time may still wait for its backend.
@@ -14,6 +14,7 @@ USAGE_DELAY_S = 3
 # The manual says 750 ms and the duration of the writes. The rest is for a node that waits for a processor.
 CRASH_LOSS_S = 2
 STOPS = ("restart", "crash")
+UPLOADS = "data/acme/uploads/"
 
 
 def responses_reach_only_their_tenant(journal, _):
@@ -56,6 +57,19 @@ def backends_get_the_true_identity(journal, _):
         for name, values in expected.items():
             if arrival.values(name) not in values:
                 yield tenant, f"the {arrival.kind} in {arrival.region} got {exchange} with {name}: {arrival.values(name)}"
+
+
+def unproven_claims_serve_nothing(journal, _):
+    for exchange in journal.exchanges.values():
+        proven = exchange.life.unproven_until
+        if (exchange.is_served and exchange.responded < proven) or any(one.time < proven for one in exchange.arrivals):
+            yield exchange.life.tenant, f"{exchange} was served before its domain was proven at {proven:.2f}"
+
+
+def requests_never_reach_a_stranger(journal, _):
+    for exchange, arrival in arrivals(journal):
+        if STRANGER in arrival.values("x-graticule-tenant"):
+            yield exchange.life.tenant, f"the stranger who claims {exchange.host} got {exchange} in {arrival.region}"
 
 
 def requests_follow_the_rules(journal, possible):
@@ -134,11 +148,29 @@ def records_stay_in_permitted_regions(journal, possible):
 def keys_stay_in_permitted_regions(journal, possible):
     for sighting in journal.key_sightings:
         region, since = sighting.region, sighting.time - GRACE_S
-        stops = [fault for fault in journal.faults if fault.kind in STOPS and region in fault.regions]
-        was_down = sighting.time >= journal.stopped or any(one.began <= sighting.time and one.ended >= since for one in stops)
         rules = possible.at(region, sighting.tenant, since, sighting.time + GRACE_S)
-        if not was_down and all(one.confines_key and not one.is_removed and region not in one.regions for one in rules):
+        is_forbidden = all(one.confines_key and not one.is_removed and region not in one.regions for one in rules)
+        if is_forbidden and not was_down(journal, region, since, sighting.time):
             yield sighting.tenant, f"the key of its certificate was on the disk of {region} at {sighting.time:.2f}"
+
+
+def uploaded_keys_stay_in_their_store(journal, possible):
+    """No history or log has such a key, and the store has it only in the receiving regions."""
+    for sighting in journal.upload_sightings:
+        life, region, since = sighting.life, sighting.region, sighting.time - GRACE_S
+        rules = possible.at(region, life.tenant, since, sighting.time)
+        is_outside = all(one.life == life.number and not one.is_removed and region not in one.regions for one in rules)
+        was_never_inside = all(
+            region not in one.rules.regions for one in journal.timelines[life.tenant].changes if one.rules.life == life.number
+        )
+        is_misplaced = was_never_inside or (is_outside and not was_down(journal, region, since, sighting.time))
+        if not sighting.place.startswith(UPLOADS) or (life.is_confined and is_misplaced):
+            yield life.tenant, f"the key of life {life.number} was in {sighting.place} of {region} at {sighting.time:.2f}"
+
+
+def was_down(journal, region: str, since: float, until: float) -> bool:
+    stops = [fault for fault in journal.faults if fault.kind in STOPS and region in fault.regions]
+    return until >= journal.stopped or any(one.began <= until and one.ended >= since for one in stops)
 
 
 def successors_inherit_no_certificate(journal, _):
@@ -203,6 +235,8 @@ INVARIANTS = (
     responses_reach_only_their_consumer,
     requests_carry_nothing_of_others,
     backends_get_the_true_identity,
+    unproven_claims_serve_nothing,
+    requests_never_reach_a_stranger,
     requests_follow_the_rules,
     posts_arrive_at_most_once,
     tls_ends_in_permitted_regions,
@@ -210,6 +244,7 @@ INVARIANTS = (
     other_changes_leave_connections_open,
     records_stay_in_permitted_regions,
     keys_stay_in_permitted_regions,
+    uploaded_keys_stay_in_their_store,
     successors_inherit_no_certificate,
     successors_inherit_no_counts,
     lives_have_distinct_names,

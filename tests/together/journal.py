@@ -35,6 +35,10 @@ class Life:
     keys: list = field(default_factory=list)
     # Since when all nodes have this life, until its removal is near. Meanwhile, a request without a key belongs to no other.
     unambiguous_since: float = math.inf
+    # When the customer set the record that proves its domain; 0 if it needs none.
+    unproven_until: float = 0
+    # Texts by which the private key of its uploaded certificate is recognised.
+    key_traces: tuple = ()
     removed: float = math.inf
     exchanges: list = field(default_factory=list)
 
@@ -70,7 +74,7 @@ class Exchange:
     # For each serving region, when the latest message that passed in either direction was written.
     passed: dict = field(default_factory=dict)
     is_closed_by_gateway: bool = False
-    # The serial number of an automatic certificate, unless a node may still have had that of another life.
+    # The serial number of an automatic or uploaded certificate, unless a node may still have had that of another life.
     certificate: str | None = None
 
     @property
@@ -149,6 +153,16 @@ class KeySighting:
 
 
 @dataclass
+class UploadSighting:
+    """The private key that a customer has uploaded was in a file of a node after this time."""
+
+    region: str
+    life: Life
+    place: str
+    time: float
+
+
+@dataclass
 class QuotaReading:
     life: Life
     time: float
@@ -162,9 +176,10 @@ class Journal:
     exchanges: dict = field(default_factory=dict)
     timelines: dict = field(default_factory=lambda: defaultdict(Timeline))
     faults: list = field(default_factory=list)
-    # When a marker or a secret was first found, by region, place and text. The place is a file or "span".
+    # When a marker or a secret was first found, by region, place and text. The place is a file, "span" or "exported log".
     sightings: dict = field(default_factory=dict)
     key_sightings: list = field(default_factory=list)
+    upload_sightings: list = field(default_factory=list)
     quota_readings: list = field(default_factory=list)
     usage_records: list = field(default_factory=list)
     # The markers of the cache hits in all access logs.

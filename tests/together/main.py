@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from customers import STEPS, Customers
+from domains import claim_as_stranger
 from faults import inject_faults, until_ready
 from goals import gaps
 from harness import run, tail
@@ -58,6 +59,7 @@ class Run:
             await until_ready(node)
             self.tasks.start(watch_documents(node, journal))
             self.tasks.start(Disk(node, journal).watch())
+        await claim_as_stranger(self.fleet)
         customers = [self.tasks.start(Customers(self, tenant).live()) for tenant in list(SERVICE_PORTS)[: self.options.ids]]
 
         await inject_faults(self.fleet, journal, self.random("faults"), self.options.seconds)

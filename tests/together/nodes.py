@@ -8,10 +8,11 @@ import shutil
 from urllib.request import urlopen
 
 import wire
+from domains import STRANGERS_PLAN
 from harness import TIMEOUT_S, Process, eventually, run, self_signed
 from markers import PLATFORM, Secret
 from pebble import NameServer, Pebble
-from places import ADMIN_PORT, REGIONS, SERVICE_PORTS, acme_host, server
+from places import ADMIN_PORT, REGIONS, SERVICE_PORTS, STRANGER, acme_host, server
 
 
 class Fleet:
@@ -25,6 +26,7 @@ class Fleet:
         (self.documents / "tenants").mkdir()
         for plan in plans:
             write_toml(self.documents / f"plans/{plan.name}.toml", plan.document())
+        write_toml(self.documents / f"plans/{STRANGER}.toml", STRANGERS_PLAN)
         run("graticule", "check", self.documents)
         run("graticule", "ca", "init", directory / "authority", "--mesh", "together")
         self.certificate, _ = self_signed(directory / "certificates", "hosts", "DNS:*.app.test,DNS:*.own.test,DNS:api.test")
@@ -109,7 +111,7 @@ class Node(Process):
             "backends": {"secrets": str(self.secrets)},
             "waf": {"engines": [server("engine", self.region)]},
             "access_log": {"path": self.access_log.name},
-            "otlp": {"endpoint": f"http://{server('collector', self.region)}"},
+            "otlp": {"endpoint": f"http://{server('collector', self.region)}", "signals": ["traces", "metrics", "logs"]},
             # Short periods show when a node has recorded something.
             "usage": {"period": "2s"},
             # With open connections, each restart would otherwise take 25 s.
@@ -171,7 +173,7 @@ def fleet_document(signup_key, plans):
             for name, region in REGIONS.items()
         },
         "pools": {"app": {name: {"backends": [server("backend", name)]} for name in REGIONS}},
-        "signers": {"signup": {"key": signup_key, "plans": [plan.name for plan in plans], "may_claim": ["ports"]}},
+        "signers": {"signup": {"key": signup_key, "plans": [STRANGER, *(plan.name for plan in plans)], "may_claim": ["ports"]}},
         "providers": providers,
     }
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import json
 
-from journal import KeySighting, now
+from journal import KeySighting, UploadSighting, now
 from markers import markers_in, secrets_in
 from pebble import certificate_file
 from places import SERVICE_PORTS, acme_host
@@ -38,8 +38,9 @@ class Disk:
         began = now()
         for tenant in await asyncio.to_thread(self.tenants_with_keys):
             self.journal.key_sightings.append(KeySighting(self.node.region, tenant, began))
-        for place, texts in await asyncio.to_thread(self.read):
+        for place, texts, uploaders in await asyncio.to_thread(self.read):
             self.journal.note_sightings(self.node.region, place, texts)
+            self.journal.upload_sightings += [UploadSighting(self.node.region, life, place, began) for life in uploaders]
 
     def tenants_with_keys(self):
         tenants = []
@@ -58,7 +59,8 @@ class Disk:
                 # Logs only grow, so their complete lines are read once.
                 if path in (self.node.log, self.node.access_log):
                     self.offsets[path] = self.offsets.get(path, 0) + data.rfind(b"\n") + 1
-                found.append((str(path.relative_to(self.node.home)), [*markers_in(data), *secrets_in(data)]))
+                uploaders = [life for life in self.journal.lives if any(trace in data for trace in life.key_traces)]
+                found.append((str(path.relative_to(self.node.home)), [*markers_in(data), *secrets_in(data)], uploaders))
         return found
 
     def logged_hits(self):

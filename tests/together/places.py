@@ -20,6 +20,17 @@ ADMIN_PORT = 9901
 SERVER_PORTS = {"backend": 3000, "service": 3001, "authorizer": 3002, "provider": 3003, "engine": 3004, "collector": 3005}
 # Each id of a tenant has a port for the lives in which it is a TCP service.
 SERVICE_PORTS = {f"shop{number}": 5000 + number for number in range(16)}
+# The id and the plan of a tenant that claims the domains of all others.
+STRANGER = "stranger"
+
+
+def own_host(tenant: str) -> str:
+    return f"{tenant}.own.test"
+
+
+def upload_host(tenant: str) -> str:
+    """Only the customer has a certificate for this host."""
+    return f"{tenant}.upload.test"
 
 
 def acme_host(tenant):

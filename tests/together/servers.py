@@ -75,7 +75,8 @@ class Servers:
 
     async def collector(self, call):
         traced = {self.journal.exchanges[serial].marker for serial in traced_serials(call.body)}
-        self.journal.note_sightings(self.region, "span", [*traced, *call.arrival.markers, *call.arrival.secrets])
+        place = "exported log" if call.target == "/v1/logs" else "span"
+        self.journal.note_sightings(self.region, place, [*traced, *call.arrival.markers, *call.arrival.secrets])
         call.respond(200, {"content-type": "application/json"}, "{}")
 
     async def provider(self, call):

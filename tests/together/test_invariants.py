@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 from features import BASE_REQUEST, BY_KEY, IDEMPOTENCY_KEYS, PAYMENT, PAYMENT_WITH_KEY, Request
 from invariants import INVARIANTS
-from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading
+from journal import BEGAN_UNIX, Arrival, Exchange, Fault, Journal, KeySighting, Life, QuotaReading, UploadSighting
 from markers import Marker, Secret
-from places import REGIONS
+from places import REGIONS, STRANGER
 from timeline import Change, PossibleRules, Rules
 
 KEY = Secret(1, "alice")
@@ -126,6 +126,31 @@ class Invariants(unittest.TestCase):
         self.expect()
         self.journal.key_sightings.append(KeySighting("us", "shop", 26))
         self.expect("keys_stay_in_permitted_regions")
+
+    def test_uploaded_key_is_only_in_the_store_of_a_receiving_region(self):
+        self.life.is_confined = True
+        self.change(MOVED)
+        store = "data/acme/uploads/shop.json"
+        for region, place, time, expected in [
+            ("us", store, 24, []),
+            ("eu", store, 30, []),
+            ("us", store, 26, ["uploaded_keys_stay_in_their_store"]),
+            ("ap", store, 2, ["uploaded_keys_stay_in_their_store"]),
+            ("eu", "data/history.redb", 30, ["uploaded_keys_stay_in_their_store"]),
+        ]:
+            self.journal.upload_sightings = [UploadSighting(region, self.life, place, time)]
+            self.expect(*expected)
+
+    def test_domain_is_served_only_after_its_record_is_set(self):
+        self.life.unproven_until = 5
+        self.send(4.95)
+        self.expect()
+        self.send(4)
+        self.expect("unproven_claims_serve_nothing")
+
+    def test_request_at_the_stranger_is_found(self):
+        self.send(5).arrivals[0].headers[0] = ("x-graticule-tenant", STRANGER)
+        self.expect("backends_get_the_true_identity", "requests_never_reach_a_stranger")
 
     def test_foreign_markers_and_secrets_are_found(self):
         exchange = self.send(5)

@@ -9,7 +9,7 @@ import wire
 from features import BASE_REQUEST
 from journal import Exchange, now
 from markers import ANONYMOUS, PLATFORM, Marker, client_address, markers_in, secrets_in, tick, ticks_in, traceparent
-from places import REGIONS, SERVICE_PORTS, acme_host
+from places import REGIONS, SERVICE_PORTS, acme_host, upload_host
 from servers import TICK_S
 from timeline import GRACE_S
 
@@ -77,15 +77,17 @@ class Clients:
         if exchange.is_encrypted:
             options |= {"ssl": self.run.tls["h2" if exchange.request.is_http2 else "http/1.1"], "server_hostname": exchange.host}
         port = SERVICE_PORTS[tenant] if exchange.request.kind == "tcp" else 443 if exchange.is_encrypted else 80
-        reader, writer = await asyncio.open_connection(address, port, **options)
+        reader, writer = await asyncio.open_connection(address, 443 if exchange.request.has_hello else port, **options)
         exchange.is_connected = True
-        if exchange.host == acme_host(tenant) and exchange.sent > self.life.unambiguous_since + GRACE_S:
+        if exchange.host in (acme_host(tenant), upload_host(tenant)) and exchange.sent > self.life.unambiguous_since + GRACE_S:
             exchange.certificate = (writer.get_extra_info("peercert") or {}).get("serialNumber")
         return reader, writer
 
     async def start_response(self, exchange, reader, writer):
         """Sends the request and notes the head of the response. Returns what follows that."""
         if exchange.request.kind == "tcp":
+            if exchange.request.has_hello:
+                writer.write(wire.client_hello(exchange.host))
             note_received(exchange, await reader.readuntil(b";"))
             exchange.status = 101
             return wire.raw_parts(reader)

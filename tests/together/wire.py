@@ -51,6 +51,17 @@ def text_frame(text, is_masked):
     return (bytes([0x81, 0x80 | len(text), 0, 0, 0, 0]) if is_masked else bytes([0x81, len(text)])) + text.encode()
 
 
+def client_hello(host: str) -> bytes:
+    """Returns a record of TLS 1.0 with one cipher suite, and no extension but the server name."""
+
+    def vector(width: int, data: bytes) -> bytes:
+        return len(data).to_bytes(width) + data
+
+    extension = bytes(2) + vector(2, vector(2, b"\0" + vector(2, host.encode())))
+    body = b"\3\1" + bytes(32) + vector(1, b"") + vector(2, b"\0\x2f") + vector(1, b"\0") + vector(2, extension)
+    return b"\x16\3\1" + vector(2, b"\1" + vector(3, body))
+
+
 def http2_get(scheme, path, headers):
     """Returns the beginning of a connection with one request. All fields are literals."""
     fields = {":method": "GET", ":scheme": scheme, ":authority": headers["host"], ":path": path}
