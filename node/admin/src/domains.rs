@@ -1,6 +1,7 @@
 //! Shows the state of domains, and has their certificates replaced.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Json;
@@ -33,7 +34,7 @@ pub(super) async fn get(
 /// Responds with the domains of one tenant, or of all.
 async fn list(state: Arc<AdminState>, id: Option<String>, checks: bool) -> Result<Response, Problem> {
     let snapshot = state.shared.snapshot();
-    if snapshot.policy.fleet.dns.is_none() {
+    if snapshot.policy.fleet.dns.is_none() && state.uploads.is_empty() {
         enabled(&state)?;
     }
     if let Some(id) = &id {
@@ -52,6 +53,7 @@ async fn list(state: Arc<AdminState>, id: Option<String>, checks: bool) -> Resul
 pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Domains, Problem> {
     let snapshot = state.shared.snapshot();
     let acme = state.acme.clone();
+    let uploads = Arc::clone(&state.uploads);
     let served = state.name_server.authority.load().served.clone();
     let certificates = state.certificates.clone();
     let node = state.node.clone();
@@ -61,7 +63,11 @@ pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Do
             acme.is_some() && why_unmanaged(&snapshot.policy.fleet, tenant, host).is_none()
         };
         let zone = describe_zone(&snapshot.policy, is_managed, is_selected);
-        let mut domains = Domains { zone, ..acme.map(|acme| report(&acme, is_selected)).unwrap_or_default() };
+        let known = match acme {
+            Some(acme) => report(&acme, is_selected),
+            None => Domains { domains: uploads.domains(id.as_deref()), ..Domains::default() },
+        };
+        let mut domains = Domains { zone, ..known };
         let tenants: Vec<_> =
             snapshot.policy.tenants.iter().filter(|tenant| is_selected(tenant)).cloned().collect();
         add_warnings(
@@ -78,6 +84,12 @@ pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Do
         domains
     });
     listing.await.ok_or_else(problems::panicked)
+}
+
+/// Returns the public addresses of the nodes, as far as this one knows them.
+pub(super) async fn fleet_addresses(state: &AdminState) -> Vec<IpAddr> {
+    // No tenant has the empty id.
+    collect(state, Some(String::new())).await.map(|domains| domains.addresses).unwrap_or_default()
 }
 
 fn unproven(tenant: &Tenant) -> impl Iterator<Item = Domain> {
@@ -126,11 +138,9 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
         .domains;
         domains.into_iter().find(|domain| domain.host == pattern.to_string())
     });
-    let Some(domain) = finding
-        .await
-        .flatten()
-        .filter(|domain| domain.orderer.is_some() || !matches!(domain.state.as_str(), "file" | "unmanaged"))
-    else {
+    let Some(domain) = finding.await.flatten().filter(|domain| {
+        domain.orderer.is_some() || !matches!(domain.state.as_str(), "file" | "uploaded" | "unmanaged")
+    }) else {
         let detail =
             format!("`{host}` gets no automatic certificate; `graticule domains` lists the hosts that do");
         return Err(problem(404, "unknown-domain", "Unknown domain", detail));
@@ -145,7 +155,7 @@ async fn renew(state: &AdminState, acme: Arc<Acme>, query: RenewQuery) -> Result
     Ok(domain)
 }
 
-fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {
+pub(super) fn enabled(state: &AdminState) -> Result<Arc<Acme>, Problem> {
     let detail = "this node has no automatic certificates; add `[acme]` with `email` to its node.toml";
     state.acme.clone().ok_or_else(|| problem(409, "no-acme", "No ACME", detail.to_owned()))
 }

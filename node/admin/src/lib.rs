@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::routing::{MethodRouter, get, post};
 use graticule_gossip_core::{NodeName, RegionName, View};
-use graticule_node_acme::Acme;
+use graticule_node_acme::{Acme, Uploads};
 use graticule_node_api::{Problem, Route};
 use graticule_node_control::cordons::CordonStore;
 use graticule_node_control::history::HistoryHandle;
@@ -24,6 +24,7 @@ use rustls::ServerConfig;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 mod access;
+mod acme_accounts;
 mod backend_probes;
 mod budget_states;
 mod budgets;
@@ -70,6 +71,7 @@ mod usage;
 mod why;
 mod why_gate;
 mod why_model;
+mod why_url;
 
 pub use access::Access;
 pub use events::Subscribers;
@@ -141,6 +143,8 @@ pub struct AdminState {
     pub usage: Option<UsageLog>,
     /// The automatic certificates, if they are enabled.
     pub acme: Option<Arc<Acme>>,
+    /// The certificates that tenants have uploaded.
+    pub uploads: Arc<Uploads>,
     pub name_server: Arc<NameServer>,
 }
 
@@ -222,6 +226,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::QuotaReset => post(quotas::post_reset),
         Route::Domains => get(domains::get),
         Route::DomainRenew => post(domains::post_renew),
+        Route::AcmeAccounts => get(acme_accounts::get),
+        Route::AcmeAccountRenew => post(acme_accounts::post_renew),
         Route::Purge => post(purge::post),
         Route::Disconnect => post(disconnect::post),
         Route::Usage => get(usage::totals),

@@ -4,18 +4,17 @@
 use std::sync::Arc;
 
 use graticule_node_admin::StartLog;
-use graticule_node_admin::telemetry::AccessLog;
-use graticule_node_config::config::{NodeConfig, OtlpConfig};
+use graticule_node_admin::telemetry::{AccessLog, Export, ExportSenders};
+use graticule_node_config::config::NodeConfig;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_control::usage::UsageLog;
 use graticule_node_link::tunnel::{EndpointGuard, ShutdownReason};
 use graticule_node_proxy::gateway::Recorders;
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_runtime::world::World;
-use graticule_node_state::{DrainControl, Phase, SpanSender};
+use graticule_node_state::{DrainControl, Phase};
 use graticule_node_storage::usage::Origin;
 use graticule_node_telemetry::metrics::ConsumerSeries;
-use graticule_node_telemetry::otlp::Span;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::control::{self, Control, ControlSetup};
@@ -51,7 +50,7 @@ pub(super) async fn start(
     resources.shared.readiness.joining.send_replace(has_history || has_services || expects_peers);
     resources.shared.readiness.lacks_cordons.send_replace(expects_peers);
     let workers = workers::start(&resources, || recording.recorders(), phases).await?;
-    Started { workers, phase, recording, resources }.start_control(codec).await
+    Box::pin(Started { workers, phase, recording, resources }.start_control(codec)).await
 }
 
 /// A node without seeds is dialled by its peers, if it has any. Only a fleet of several nodes has cordons.
@@ -78,7 +77,7 @@ impl Started {
         self.resources.net.set_listeners(addresses, &others);
         let codec = codec.open(config.mesh.advertise.ip(), addresses.mesh.port());
         let Self { resources, recording, phase, workers: StartedWorkers { running: workers, .. } } = self;
-        let Recording { access_log, usage, traces } = recording;
+        let Recording { access_log, usage, export, .. } = recording;
         let shared = Arc::clone(&resources.shared);
         let bucket_file = BucketFile::new(&resources.world, &resources.config, resources.threads);
         // Only now, so that a start that fails to bind its sockets leaves the file to the next one.
@@ -95,10 +94,10 @@ impl Started {
             reload: reload[0].clone(),
             reloads,
             access_log: access_log.as_ref().map(AccessLog::counts),
-            spans: traces.map(|(sender, spans)| (Arc::clone(sender.counts()), spans)),
+            export,
             usage: usage.clone(),
         };
-        let Control { tasks: control, view, history } = control::start(setup, codec).await?;
+        let Control { tasks: control, view, history, exporter } = control::start(setup, codec).await?;
         let (ending, ended) = watch::channel(None);
         let mut node = Node {
             addresses,
@@ -112,6 +111,7 @@ impl Started {
             control,
             workers,
             access_log,
+            exporter,
             usage,
             bucket_file,
             starts,
@@ -161,22 +161,26 @@ fn reload_channels() -> ([mpsc::Sender<oneshot::Sender<()>>; 2], ReloadRequests)
 struct Recording {
     access_log: Option<AccessLog>,
     usage: Option<UsageLog>,
-    traces: Option<(SpanSender, mpsc::Receiver<Span>)>,
+    export: Option<Export>,
+    senders: ExportSenders,
 }
 
 impl Recording {
     fn start(resources: &Resources) -> Result<Self, StartError> {
+        let opened = resources.config.otlp.as_ref().map(|otlp| Export::open(&resources.world, otlp));
+        let (export, senders) = opened.transpose()?.unzip();
         Ok(Self {
             access_log: open_access_log(resources)?,
             usage: start_accounting(resources)?,
-            traces: resources.config.otlp.as_ref().map(span_sender),
+            export,
+            senders: senders.unwrap_or_default(),
         })
     }
 
     /// Returns the recorders of one worker.
     fn recorders(&self) -> Recorders {
-        let traces = self.traces.as_ref().map(|(sender, _)| sender.clone());
-        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces }
+        let ExportSenders { traces, logs } = self.senders.clone();
+        Recorders { access_log: self.access_log.as_ref().map(AccessLog::buffer), traces, logs }
     }
 }
 
@@ -196,10 +200,6 @@ fn start_accounting(resources: &Resources) -> Result<Option<UsageLog>, StartErro
     let log = log.map_err(StartError::thread)?;
     shared.accounting.usage.get_or_init(|| Arc::clone(log.queue()));
     Ok(Some(log))
-}
-
-fn span_sender(otlp: &OtlpConfig) -> (SpanSender, mpsc::Receiver<Span>) {
-    SpanSender::new(otlp.traces_share, otlp.spans_per_second_max)
 }
 
 /// Maximum number of pending requests to reload files.

@@ -50,7 +50,7 @@ pub use pool::{
 pub use proof::{HostProof, ProofState};
 pub use provider::{ModelAlias, ModelTarget, Models, Provider, ProviderName};
 pub use receiving::Receiving;
-pub use residency::{Permission, Receive, Residency, Route, UnknownLocation};
+pub use residency::{Permission, PermittedCountries, Receive, Residency, Route, UnknownLocation};
 pub use signer::{BackendPattern, BroadClaim, Signer, SignerName};
 pub use tenant::{NamedPools, Succession, Tenant};
 pub use tenant_matcher::{
@@ -96,6 +96,8 @@ pub struct Policy {
     pub preserves_header_case: bool,
     /// Whether any tenant has `unconfirmed_max`.
     pub needs_confirmations: bool,
+    /// The domains below which plans give each tenant a host, such as `app.example` for `{id}.app.example`.
+    pub plan_domains: Vec<String>,
     pub digest: Digest,
 }
 

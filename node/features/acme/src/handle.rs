@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::authority::Authority;
 use super::files::Files;
 use super::state::State;
+use super::uploads::Uploads;
 
 /// The arguments of [`Acme::open`].
 pub struct AcmeSetup<'a> {
@@ -26,12 +27,14 @@ pub struct AcmeSetup<'a> {
     /// The region in the node's certificate.
     pub region: RegionName,
     pub certificates: Certificates,
+    pub uploads: Arc<Uploads>,
     pub threads: Threads,
 }
 
 pub struct Acme {
     pub(super) world: World,
     pub(super) shared: Arc<NodeState>,
+    pub(super) uploads: Arc<Uploads>,
     pub(super) node: NodeName,
     pub(super) region: RegionName,
     pub(super) email: String,
@@ -39,6 +42,8 @@ pub struct Acme {
     /// Whether the node has seeds other than itself.
     pub(super) has_seeds: bool,
     pub(super) renewals: tokio::sync::Mutex<mpsc::Receiver<Renewal>>,
+    pub(super) account_requests: tokio::sync::Mutex<mpsc::Receiver<AccountRequest>>,
+    pub(super) account_request_sender: mpsc::Sender<AccountRequest>,
     pub(crate) counts: Counts,
     renewal_sender: mpsc::Sender<Renewal>,
     /// Only background threads take the lock.
@@ -52,8 +57,10 @@ pub(crate) struct Counts {
     pub(crate) failed: AtomicU64,
     pub(crate) rate_limited: AtomicU64,
     /// In the order of `DomainState::MANAGED`.
-    pub(crate) domains: [AtomicU64; 6],
+    pub(crate) domains: [AtomicU64; 7],
     pub(crate) is_disk_failing: AtomicBool,
+    /// Also if it leaves the orders to a region that has the fleet's only account.
+    pub(crate) can_order: AtomicBool,
 }
 
 /// An operator's request on its way to the orderer.
@@ -63,10 +70,17 @@ pub(super) struct Renewal {
     pub(super) accepted: oneshot::Sender<()>,
 }
 
+/// An operator's request to replace accounts, each given by its region and directory.
+pub(super) struct AccountRequest {
+    pub(super) accounts: Vec<(RegionName, String)>,
+    /// Receives the errors.
+    pub(super) done: oneshot::Sender<Vec<String>>,
+}
+
 impl Acme {
     /// Reads the node's certificates, and hands them to its listeners. The error is for the operator.
     pub async fn open(setup: AcmeSetup<'_>) -> Result<Arc<Self>, String> {
-        let AcmeSetup { world, config, acme, shared, region, certificates, threads } = setup;
+        let AcmeSetup { world, config, acme, shared, region, certificates, uploads, threads } = setup;
         let authorities = acme
             .authorities
             .iter()
@@ -81,9 +95,11 @@ impl Acme {
         state.addresses.insert(config.name.clone(), config.ingress.public.clone());
         shared.readiness.lacks_certificates.send_replace(true);
         let (renewal_sender, renewals) = mpsc::channel(RENEWALS_MAX);
+        let (account_request_sender, account_requests) = mpsc::channel(1);
         Ok(Arc::new(Self {
             world: world.clone(),
             shared: Arc::clone(shared),
+            uploads,
             node: config.name.clone(),
             region,
             email: acme.email.clone(),
@@ -94,6 +110,8 @@ impl Acme {
                 .iter()
                 .any(|seed| seed.to_string().parse() != Ok(config.mesh.advertise)),
             renewals: renewals.into(),
+            account_requests: account_requests.into(),
+            account_request_sender,
             counts: Counts::default(),
             renewal_sender,
             state: Mutex::new(state),
@@ -120,6 +138,7 @@ impl Acme {
     pub(super) fn with_blocking<T>(&self, job: impl FnOnce(&mut State, u64) -> T) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.follow(&self.shared.snapshot().policy);
+        state.inventory.set_uploaded(self.uploads.suspended());
         let result = job(&mut state, self.world.clock.wall_s());
         state.publish();
         result

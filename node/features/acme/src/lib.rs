@@ -1,4 +1,4 @@
-//! Automatic certificates: orders them from CAs, and copies them between the nodes that may have them.
+//! Automatic certificates: orders them from CAs, and copies them and uploaded ones between the nodes that may have them.
 //!
 //! `graticule_node_acme_core` decides. The records are used only on a thread of their own, because there can be many, and
 //! handshakes depend on nothing here but the table of certificates.
@@ -11,25 +11,39 @@ use graticule_node_acme_core::regional_leaders;
 use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::Mesh;
 
+mod accounts;
 mod authority;
+mod ca_error;
 mod calls;
 mod copying;
 mod dns01;
 mod files;
 mod handle;
+mod issued;
 mod jobs;
 mod leadership;
+mod lookup;
 pub mod metrics;
 mod order;
+mod registration;
 mod report;
+mod session;
+mod standing;
 mod state;
+mod survey;
 mod transport;
+mod turn;
+mod upload_copying;
+mod uploads;
+mod validation;
 
 pub use authority::Authority;
 pub use calls::Responder;
 pub use dns01::ChallengeZone;
 pub use handle::{Acme, AcmeSetup};
 pub use report::report;
+pub use upload_copying::copy_uploads;
+pub use uploads::{Saved, UploadError, Uploads, UploadsSetup};
 
 /// Takes part in ordering and copying until the future is dropped.
 pub fn run(
@@ -39,11 +53,14 @@ pub fn run(
     zone: Box<dyn ChallengeZone>,
 ) -> impl Future<Output = ()> {
     let copier = Rc::new(copying::Copier::new(Arc::clone(&acme), Rc::clone(&mesh)));
-    let orderer = Rc::new(order::Orderer::new(acme, mesh, dialer, zone));
+    let orderer = Rc::new(session::Orderer::new(acme, mesh, dialer, zone));
     async move {
         tokio::join!(
             leadership::run(&orderer, &copier),
             leadership::offer(&orderer),
+            Box::pin(survey::run(&orderer)),
+            Box::pin(registration::maintain(&orderer)),
+            Box::pin(accounts::pass_on_renewals(&orderer)),
             copier.pass_on_renewals()
         );
     }

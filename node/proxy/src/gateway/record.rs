@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Context;
-use std::time::UNIX_EPOCH;
 
 use graticule_node_base::cache_outcome::{CacheOutcome, CacheResult};
 use graticule_node_base::outcome::{Outcome, Protocol};
@@ -23,9 +22,7 @@ use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
-use graticule_node_state::parent_span;
 use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
-use graticule_node_telemetry::otlp::Span;
 use graticule_node_telemetry::usage::Amounts;
 
 use super::meter::{BackendBytes, MeteredRequest};
@@ -38,6 +35,7 @@ use crate::message::{Response, UpstreamRequest};
 use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
 
+mod export;
 mod summary;
 
 pub(crate) use summary::DecisionSummary;
@@ -408,51 +406,6 @@ impl RequestRecord {
         self.count_consumer(outcome);
     }
 
-    /// Returns the ID of this node's span, if it records one. Backends and peers receive it as the
-    /// parent span.
-    pub(crate) fn span(&mut self) -> Option<u64> {
-        let span = self.traced().map(|(head, ..)| head.span.max(1))?;
-        let traces = self.recorder.traces()?;
-        self.has_span.get_or_insert_with(|| traces.admits(self.started_at)).then_some(span)
-    }
-
-    /// Returns the data of a span, if the request is traced and the tenant's rules allow recording it
-    /// here.
-    fn traced(&self) -> Option<(&LoggedHead, TraceContext, &Tenant, AddressMask)> {
-        self.recorder.traces()?;
-        let head = self.head.as_ref()?;
-        let context = head.trace.filter(|context| context.sampled)?;
-        let (tenant, addresses) = self.recorded()?;
-        Some((head, context, tenant, addresses))
-    }
-
-    fn trace(&self, outcome: Outcome) {
-        let (Some(traces), Some((head, context, tenant, addresses))) =
-            (self.recorder.traces(), self.traced())
-        else {
-            return;
-        };
-        // A span that was not admitted has no children.
-        if self.has_span != Some(true) {
-            return;
-        }
-        traces.push(Span {
-            trace: context.trace,
-            parent: parent_span(context, head.span),
-            id: head.span.max(1),
-            ended: self.recorder.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default(),
-            outcome,
-            accepted: self.accepted.map(|accepted| accepted.since(self.started_at)),
-            protocol: self.protocol,
-            tenant: tenant.id.clone(),
-            region: self.region().map(|region| region.name.clone()),
-            client: head.client.map(|client| (client, addresses)),
-            method: head.request.method.to_string(),
-            host: head.request.authority.host().to_owned(),
-            path: head.request.target.path().to_owned(),
-        });
-    }
-
     fn last_backend<'a>(&self, tenant: &'a Tenant) -> Option<LastBackend<'a>> {
         let BackendAttempt { pool, backend: address, attempts } = self.last_attempt.get()?;
         let unnamed = if pool == PoolIndex::MODELS { "(models)" } else { "default" };
@@ -482,7 +435,9 @@ impl RequestRecord {
         }
         let Some((active, summary)) = &self.decision else {
             let active = self.recorder.snapshots.active(&self.recorder.snapshots.newest());
-            return self.recorder.write(&self.recorder.anonymous_entry(&active, self.protocol, outcome), now);
+            return self
+                .recorder
+                .write_anonymous(&self.recorder.anonymous_entry(&active, self.protocol, outcome), now);
         };
         let recorded = self.recorded();
         // Where a tenant's requests must not be recorded, they are only counted.
@@ -495,13 +450,15 @@ impl RequestRecord {
         entry.accepted = self.accepted.map(|accepted| accepted.since(self.started_at));
         entry.first_byte = outcome.head;
         // Without a tenant, there are no rules that allow the rest.
-        if let Some((tenant, mask)) = recorded {
-            entry.tenant = Some(tenant.id.as_str());
-            entry.backend = self.last_backend(tenant);
-            entry.waf = self.waf.get().map(Box::as_ref);
-            entry.personal = self.personal_data(mask);
-        }
+        let Some((tenant, mask)) = recorded else { return self.recorder.write_anonymous(&entry, now) };
+        entry.tenant = Some(tenant.id.as_str());
+        entry.backend = self.last_backend(tenant);
+        entry.waf = self.waf.get().map(Box::as_ref);
+        entry.personal = self.personal_data(mask);
         self.recorder.write(&entry, now);
+        if let Some(logs) = self.recorder.logs() {
+            self.export_line(logs, &entry, tenant, mask);
+        }
     }
 }
 

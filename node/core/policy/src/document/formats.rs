@@ -27,6 +27,9 @@ impl DocumentFormat {
     /// The first format whose nodes accept all counts of quotas in the history.
     pub const COUNTS: Self = Self(5);
 
+    /// The first format in which a host with restricted receiving can be below the wildcard of a fallback.
+    pub const FALLBACKS: Self = Self(6);
+
     /// The format that has added days, durations with several units, sizes with a unit, and prices as numbers.
     pub const SPELLINGS: Self = Self(6);
 

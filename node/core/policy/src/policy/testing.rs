@@ -33,7 +33,7 @@ pub fn tenant_id(id: &str) -> TenantId {
 pub fn permission(tiers: &[&[usize]]) -> Permission {
     let tiers: Vec<_> = tiers.iter().map(|tier| set(tier)).collect();
     let all = tiers.iter().copied().fold(RegionSet::EMPTY, RegionSet::union);
-    Permission { tiers, all, providers: Box::default() }
+    Permission { tiers, all, ..Permission::new([]) }
 }
 
 /// A tenant that may be served in these tiers, with a pool in every region of them.
@@ -90,6 +90,7 @@ pub fn policy(regions: usize, mut tenants: Vec<Tenant>) -> Policy {
         plans: Vec::new(),
         client_authorities: ClientAuthorities::default(),
         preserves_header_case: tenants.iter().any(Tenant::preserves_header_case),
+        plan_domains: Vec::new(),
         needs_confirmations: tenants.iter().any(|tenant| tenant.unconfirmed_max.is_some()),
         tenants: tenants.into_iter().map(Arc::new).collect(),
         digest: Digest([0; 32]),

@@ -1,6 +1,6 @@
 //! Certificates from ACME: requests them, checks them, and keeps them for handshakes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
@@ -18,7 +18,19 @@ use crate::identity::LeafCertificate;
 type Shard = ArcSwap<HashMap<Arc<str>, Arc<CertifiedKey>>>;
 
 /// The certificates in use, by host. A change copies only one of many shards.
-pub struct IssuedCertificates(Box<[Shard]>);
+pub struct IssuedCertificates {
+    shards: Box<[Shard]>,
+    exceptions: ArcSwap<WildcardExceptions>,
+}
+
+/// The hosts for which a wildcard does not do.
+#[derive(Debug, Default)]
+pub struct WildcardExceptions {
+    /// The automatic wildcard above them belongs to another customer.
+    pub foreign: BTreeSet<String>,
+    /// They use a wildcard, also one from a file, only until they have a certificate of their own.
+    pub sealed: BTreeSet<String>,
+}
 
 /// A chain that is for the expected host. Times are seconds since 1970.
 #[derive(Debug)]
@@ -29,6 +41,8 @@ pub struct IssuedChain {
     pub not_after: u64,
     pub serial: Vec<u8>,
     pub authority_key_id: Option<Vec<u8>>,
+    /// The organization and the common name of the CA, as one short line.
+    pub issuer: String,
 }
 
 /// Returns a new key in PEM, and a certificate signing request for `host` in DER.
@@ -71,7 +85,17 @@ impl IssuedChain {
         let validity = leaf.validity();
         let [not_before, not_after] =
             [validity.not_before, validity.not_after].map(|time| time.timestamp().try_into().unwrap_or(0));
-        Ok(Self { chain, not_before, not_after, serial: leaf.raw_serial().to_vec(), authority_key_id })
+        let names = leaf.issuer().iter_organization().chain(leaf.issuer().iter_common_name());
+        let issuer = names.filter_map(|name| name.as_str().ok()).collect::<Vec<_>>().join(" ");
+        let issuer = issuer.chars().filter(|c| !c.is_control()).take(ISSUER_CHARS_MAX).collect();
+        Ok(Self {
+            chain,
+            not_before,
+            not_after,
+            serial: leaf.raw_serial().to_vec(),
+            authority_key_id,
+            issuer,
+        })
     }
 
     /// Joins the chain with its key in PEM. The error is like that of [`parse`](Self::parse).
@@ -84,20 +108,37 @@ impl IssuedChain {
 
 impl Default for IssuedCertificates {
     fn default() -> Self {
-        Self(std::iter::repeat_with(Shard::default).take(SHARDS).collect())
+        Self {
+            shards: std::iter::repeat_with(Shard::default).take(SHARDS).collect(),
+            exceptions: ArcSwap::default(),
+        }
     }
 }
 
 impl IssuedCertificates {
     pub(super) fn get(&self, host: &str) -> Option<Arc<CertifiedKey>> {
-        let exact = |name: &str| self.shard(name).load().get(name).cloned();
-        exact(host).or_else(|| exact(&format!("*.{}", host.split_once('.')?.1)))
+        self.exact(host).or_else(|| {
+            let wildcard = self.exact(&format!("*.{}", host.split_once('.')?.1))?;
+            (!self.exceptions.load().foreign.contains(host)).then_some(wildcard)
+        })
+    }
+
+    pub(super) fn exact(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+        self.shard(host).load().get(host).cloned()
+    }
+
+    pub(super) fn is_sealed(&self, host: &str) -> bool {
+        self.exceptions.load().sealed.contains(host)
+    }
+
+    pub fn set_exceptions(&self, exceptions: WildcardExceptions) {
+        self.exceptions.store(Arc::new(exceptions));
     }
 
     /// Returns the hosts that are wildcards, in order.
     pub(super) fn wildcards(&self) -> Vec<String> {
         let mut hosts = Vec::new();
-        for shard in &self.0 {
+        for shard in &self.shards {
             hosts.extend(shard.load().keys().filter(|host| host.starts_with("*.")).map(ToString::to_string));
         }
         hosts.sort_unstable();
@@ -116,10 +157,11 @@ impl IssuedCertificates {
     }
 
     fn shard(&self, host: &str) -> &Shard {
-        &self.0[BuildHasherDefault::<DefaultHasher>::new().hash_one(host) as usize % SHARDS]
+        &self.shards[BuildHasherDefault::<DefaultHasher>::new().hash_one(host) as usize % SHARDS]
     }
 }
 
+const ISSUER_CHARS_MAX: usize = 128;
 const SHARDS: usize = 256;
 const CHAIN_BYTES_MAX: usize = 24 * 1024;
 
