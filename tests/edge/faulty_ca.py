@@ -154,6 +154,8 @@ class FaultyCa(Pebble):
 
 
 class Proxy(BaseHTTPRequestHandler):
+    disable_nagle_algorithm = True
+
     def do_GET(self) -> None:
         ca = self.server.ca
         body = self.rfile.read(int(self.headers.get("content-length", 0)))
@@ -163,9 +165,10 @@ class Proxy(BaseHTTPRequestHandler):
         with ca.lock:
             ca.requests.append(request)
             responses = (fault(request, lambda: self.forward(body)) for fault in list(ca.faults))
-            response = next(filter(None, responses), None) or self.forward(body)
-            if step == "new-account" and response.status == 201:
-                ca.accounts.append(response.headers["location"])
+            response = next(filter(None, responses), None)
+        response = response or self.forward(body)
+        if step == "new-account" and response.status == 201:
+            ca.accounts.append(response.headers["location"])
         self.send_response_only(response.status)
         for name, value in (response.headers | {"content-length": str(len(response.body))}).items():
             self.send_header(name, value)
