@@ -8,7 +8,7 @@ use graticule_node_base::outcome::Role;
 use graticule_node_control::history::HistoryHandle;
 use graticule_node_dns::NameServer;
 use graticule_node_mesh::mesh::TunnelStatus;
-use graticule_node_policy::policy::TenantIndex;
+use graticule_node_policy::policy::{Life, TenantId, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Polls};
 use graticule_node_runtime::world::Clock;
@@ -118,7 +118,7 @@ impl Metrics {
             &mut page,
         );
         self.mesh(&snapshot, &mut page);
-        self.components(&mut page);
+        self.components(&snapshot, &mut page);
         page
     }
 
@@ -158,14 +158,18 @@ impl Metrics {
     }
 
     /// Adds the metrics of the components beside the path of requests.
-    fn components(&self, page: &mut Exposition) {
+    fn components(&self, snapshot: &Snapshot, page: &mut Exposition) {
         let MetricsSources { shared, clock, .. } = &self.sources;
         certificates::write(self.sources.certificates.as_ref(), page);
         graticule_node_acme::metrics::write(self.sources.acme.as_deref(), page);
         graticule_node_dns::metrics::write(&self.sources.name_server, page);
         reloads::write(&shared.reloads, page);
         issuers::write(&shared.issuers, clock.now(), page);
-        accounting::write(&shared.accounting, clock.now(), page);
+        let has_successor = |id: &TenantId, life: &Life| {
+            let tenant = snapshot.policy.tenant_by_id(id).and_then(|index| snapshot.policy.tenant(index));
+            tenant.is_some_and(|tenant| tenant.life != *life)
+        };
+        accounting::write(&shared.accounting, has_successor, clock.now(), page);
         activity::write_control_polls(&self.sources.polls, page);
         if let Some(history) = &self.sources.history {
             history::write(&history.state(), shared, page);

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_config::config::{OtlpConfig, OtlpTarget};
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_routing::collector::CollectorLocation;
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background, Task, Threads};
@@ -216,6 +216,7 @@ impl Signals<'_> {
             let is_last = self.stop.is_requested();
             let next = Instant::now() + interval;
             let metrics = Arc::clone(&self.sources.metrics);
+            let collected = Arc::clone(&self.sources.shared.snapshot().policy);
             // `None` means that the collection panicked, which is already logged.
             let page = self.sources.background.run(move || metrics.now()).await.unwrap_or_default();
             let period = started..since_1970();
@@ -226,12 +227,14 @@ impl Signals<'_> {
                     break;
                 }
                 let convert = |part: &[Point<'_>]| Batch::Metrics(points::metrics(part, &period));
-                if !sender.deliver(part, |point| self.permits_point(point), convert).await {
+                if !sender.deliver(part, |point| self.permits_point(point, &collected), convert).await {
                     // The next export has newer values.
                     sender.count_failed(all.by_ref().count());
                 }
                 tokio::task::yield_now().await;
             }
+            // A policy that has been replaced must not stay in memory until the next export.
+            drop(collected);
             if is_last {
                 return;
             }
@@ -247,7 +250,8 @@ impl Signals<'_> {
     }
 
     /// Counters may go anywhere, but the names of consumers only where all requests of their tenant may be recorded.
-    fn permits_point(&self, point: &Point<'_>) -> bool {
+    /// `collected` is the policy from before the point was collected.
+    fn permits_point(&self, point: &Point<'_>, collected: &Policy) -> bool {
         if self.collector == CollectorLocation::Local {
             return true;
         }
@@ -255,8 +259,10 @@ impl Signals<'_> {
             let snapshot = self.sources.shared.snapshot();
             let policy = &snapshot.policy;
             let tenant = policy.tenant_by_id(&id).and_then(|index| policy.tenant(index));
-            tenant.is_some_and(|tenant| self.collector.permits_all(&policy.fleet, tenant))
-                && self.is_confirmed(&snapshot, &id)
+            let earlier = collected.tenant_by_id(&id).and_then(|index| collected.tenant(index));
+            tenant.zip(earlier).is_some_and(|(tenant, earlier)| {
+                tenant.life == earlier.life && self.collector.permits_all(&policy.fleet, tenant)
+            }) && self.is_confirmed(&snapshot, &id)
         })
     }
 

@@ -131,7 +131,7 @@ impl Meter {
             let mut series = self.shared.accounting.consumers();
             let now = self.clock.now();
             for (key, requests) in finished {
-                series.add(key.tenant, key.consumer, &requests, now);
+                series.add(key.tenant, key.life, key.consumer, &requests, now);
             }
         }
         if let Some(queue) = &self.queue {

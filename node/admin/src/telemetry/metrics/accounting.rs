@@ -2,16 +2,23 @@
 
 use std::sync::atomic::Ordering;
 
+use graticule_node_policy::policy::{Life, TenantId};
 use graticule_node_shared::Moment;
 use graticule_node_state::{Accounting, UsageQueue};
 use graticule_node_telemetry::metrics::{Exposition, Kind};
 
 /// Adds the metric families of consumers if there are any, and those of usage records if they are enabled.
-pub(super) fn write(accounting: &Accounting, now: Moment, page: &mut Exposition) {
+pub(super) fn write(
+    accounting: &Accounting,
+    has_successor: impl Fn(&TenantId, &Life) -> bool,
+    now: Moment,
+    page: &mut Exposition,
+) {
     // A copy is written, so that no worker waits for the lock meanwhile.
     let consumers = {
         let mut consumers = accounting.consumers();
         consumers.expire(now);
+        consumers.forget_replaced(has_successor);
         consumers.clone()
     };
     consumers.write(page);
@@ -48,7 +55,7 @@ mod tests {
 
     fn samples(accounting: &Accounting) -> Vec<String> {
         let mut page = Exposition::default();
-        write(accounting, Moment::default(), &mut page);
+        write(accounting, |_, _| false, Moment::default(), &mut page);
         page.text().lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_node_base::outcome::{Class, Role};
-use graticule_node_policy::policy::{ConsumerName, TenantId};
+use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
 use graticule_node_shared::Moment;
 
 use super::{Exposition, Kind, TenantSeries};
@@ -39,9 +39,17 @@ impl ConsumerRequests {
 #[derive(Debug, Clone, Default)]
 pub struct ConsumerSeries {
     labels_max: usize,
-    /// The consumers with their own label, each with the time of its last request.
-    labelled: BTreeMap<(TenantId, ConsumerName), (ConsumerRequests, Moment)>,
+    /// The consumers with their own label.
+    labelled: BTreeMap<(TenantId, ConsumerName), Labelled>,
     rest: ConsumerRequests,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Labelled {
+    /// The life of the consumer's tenant.
+    life: Life,
+    requests: ConsumerRequests,
+    last_request: Moment,
 }
 
 impl ConsumerSeries {
@@ -54,6 +62,7 @@ impl ConsumerSeries {
     pub fn add(
         &mut self,
         tenant: TenantId,
+        life: Life,
         consumer: Option<ConsumerName>,
         requests: &ConsumerRequests,
         now: Moment,
@@ -63,14 +72,22 @@ impl ConsumerSeries {
         let Some(key) = key.filter(|key| has_capacity || self.labelled.contains_key(key)) else {
             return self.rest.add(requests);
         };
-        let (sum, last_request) = self.labelled.entry(key).or_default();
-        sum.add(requests);
-        *last_request = now;
+        let series = self.labelled.entry(key).or_default();
+        if series.life != life {
+            *series = Labelled { life, ..Labelled::default() };
+        }
+        series.requests.add(requests);
+        series.last_request = now;
     }
 
     /// Frees the labels of consumers that have been idle for a day.
     pub fn expire(&mut self, now: Moment) {
-        self.labelled.retain(|_, (_, last_request)| now.since(*last_request) < IDLE_MAX);
+        self.labelled.retain(|_, series| now.since(series.last_request) < IDLE_MAX);
+    }
+
+    /// Forgets the consumers of tenants that have a successor, whose rules say nothing about where their names may go.
+    pub fn forget_replaced(&mut self, has_successor: impl Fn(&TenantId, &Life) -> bool) {
+        self.labelled.retain(|(tenant, _), series| !has_successor(tenant, &series.life));
     }
 
     /// Adds the metric family, unless no consumer has sent a request.
@@ -80,8 +97,8 @@ impl ConsumerSeries {
         }
         let help = "Finished requests of authenticated consumers, by status class.";
         page.family("graticule_consumer_requests_total", Kind::Counter, help);
-        for ((tenant, consumer), (requests, _)) in &self.labelled {
-            requests.write(tenant.as_str(), consumer.as_str(), page);
+        for ((tenant, consumer), series) in &self.labelled {
+            series.requests.write(tenant.as_str(), consumer.as_str(), page);
         }
         self.rest.write(TenantSeries::OTHER, TenantSeries::OTHER, page);
     }
@@ -99,7 +116,8 @@ mod tests {
     fn add(series: &mut ConsumerSeries, consumer: Option<&str>, now: Moment) {
         let mut requests = ConsumerRequests::default();
         requests.count(Role::Serving, Class::ClientError);
-        series.add("acme".parse().unwrap(), consumer.map(|name| name.parse().unwrap()), &requests, now);
+        let consumer = consumer.map(|name| name.parse().unwrap());
+        series.add("acme".parse().unwrap(), Life::UNNAMED, consumer, &requests, now);
     }
 
     fn samples(series: &ConsumerSeries) -> Vec<String> {
@@ -130,6 +148,20 @@ mod tests {
             samples(&series),
             [r#"{tenant="acme",consumer="staff",role="serving",class="4xx"} 1"#, other]
         );
+    }
+
+    #[test]
+    fn successor_inherits_neither_names_nor_counts() {
+        let mut series = ConsumerSeries::new(9);
+        for consumer in ["app", "app", "clinic"] {
+            add(&mut series, Some(consumer), Moment::default());
+        }
+        let second = Life::from_number(1 << 20);
+        let mut requests = ConsumerRequests::default();
+        requests.count(Role::Serving, Class::ClientError);
+        series.add("acme".parse().unwrap(), second.clone(), "app".parse().ok(), &requests, Moment::default());
+        series.forget_replaced(|_, life| *life != second);
+        assert_eq!(samples(&series), [r#"{tenant="acme",consumer="app",role="serving",class="4xx"} 1"#]);
     }
 
     proptest! {
