@@ -49,6 +49,19 @@ fn plain_endpoint_gets_traces_and_metrics_in_json_whatever_a_platform_injects() 
 }
 
 #[test]
+fn headers_go_only_to_the_scheme_host_and_port_that_they_are_for() {
+    for (written, variable, is_same) in [
+        ("http://a", "*ENDPOINT=https://a", false),
+        ("http://a:4318", "*ENDPOINT=https://a:4318", false),
+        ("https://a", "*ENDPOINT=https://A:443/", true),
+    ] {
+        let table = format!("[otlp]\nendpoint = '{written}'\ncountry = 'DE'");
+        let (config, _) = parse(&table, &[variable, "*HEADERS=a=secret"]);
+        assert_eq!(config.unwrap().traces.unwrap().headers.contains_key("a"), is_same, "{variable}");
+    }
+}
+
+#[test]
 fn variable_of_a_signal_has_the_whole_path_and_replaces_the_general_one() {
     let config = valid(
         "otlp.country = 'DE'",

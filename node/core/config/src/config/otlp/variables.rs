@@ -37,9 +37,10 @@ impl<'v> Variables<'v> {
     /// Forgets the variables about exporters if they name a collector other than `endpoint`. Platforms set them for every
     /// process, and the headers for one collector must not reach another.
     pub(super) fn ignore_other_collector(&mut self, endpoint: &BaseUrl) {
+        let server = |url: &BaseUrl| (url.is_cleartext, url.host_and_port().to_ascii_lowercase());
         let other = self.by_name.iter().find(|(name, (value, _))| {
             let is_endpoint = name.starts_with(EXPORTER) && name.ends_with("_ENDPOINT");
-            is_endpoint && BaseUrl::parse(value).is_none_or(|url| url.authority != endpoint.authority)
+            is_endpoint && BaseUrl::parse(value).is_none_or(|url| server(&url) != server(endpoint))
         });
         if let Some((_, (_, location))) = other {
             let message =
