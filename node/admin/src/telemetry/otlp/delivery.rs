@@ -97,7 +97,9 @@ impl Sender {
             }
             if !error.is_retryable() || is_last || attempts == ATTEMPTS_MAX {
                 self.count_failed(records.len());
-                self.log_loss(&error);
+                let target = &self.dialer.target;
+                let advice = advice(target.protocol, target.url.port());
+                self.log_loss(&format!("{error}{advice}"));
                 return false;
             }
         }
@@ -171,6 +173,15 @@ impl Sender {
     }
 }
 
+/// Returns advice if the port is the usual one of the other protocol, which shows only as a broken connection.
+fn advice(protocol: OtlpProtocol, port: u16) -> &'static str {
+    match (protocol == OtlpProtocol::Grpc, port) {
+        (false, 4317) => "; port 4317 usually needs `protocol = \"grpc\"`, and HTTP has port 4318",
+        (true, 4318) => "; port 4318 usually needs `protocol = \"http/protobuf\"`, and gRPC has port 4317",
+        _ => "",
+    }
+}
+
 fn add(count: &AtomicU64, records: u64) {
     count.fetch_add(records, Ordering::Relaxed);
 }
@@ -181,3 +192,15 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A new connection follows changes of the collector's addresses and of the files with credentials.
 const CONNECTION_AGE_MAX: Duration = Duration::from_mins(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_port_of_the_other_protocol_gets_advice() {
+        assert!(advice(OtlpProtocol::HttpJson, 4317).contains("`protocol = \"grpc\"`"));
+        assert!(advice(OtlpProtocol::Grpc, 4318).contains("gRPC has port 4317"));
+        assert_eq!([advice(OtlpProtocol::Grpc, 4317), advice(OtlpProtocol::HttpProtobuf, 4318)], [""; 2]);
+    }
+}

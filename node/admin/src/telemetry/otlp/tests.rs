@@ -279,6 +279,21 @@ fn long_paths_make_batches_smaller() {
 }
 
 #[test]
+fn requests_stay_below_one_megabyte_although_json_escapes_the_paths() {
+    run(async {
+        for quotes in [360, 1_000] {
+            let (collector, got) = collector(|_| Some(status(200))).await;
+            let node = TestNode::start(collector.address, ONLY_TRACES, 0).await;
+            let mut long = span();
+            long.request.path = format!("/{}", "\"".repeat(quotes));
+            (0..512).for_each(|_| node.traces.push(long.clone()));
+            node.until_counted(&[("exported", 512)]).await;
+            assert!(got.borrow().iter().all(|(_, body)| body.len() < 1_000_000));
+        }
+    });
+}
+
+#[test]
 fn every_collector_address_is_tried_and_kept_when_lookup_fails() {
     run(async {
         let collector = Backend::on_loopback(|_| async { status(200) }).await;
