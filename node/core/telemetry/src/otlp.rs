@@ -32,6 +32,8 @@ pub struct Span {
     pub accepted: Option<Duration>,
     /// The protocol of the client.
     pub protocol: Protocol,
+    /// Whether the client has used TLS.
+    pub is_secure: bool,
     pub request: RecordedRequest,
     /// The region that served the request, if one did.
     pub region: Option<RegionName>,

@@ -61,7 +61,6 @@ fn span_data(span: &Span) -> SpanData {
         Role::Edge => "edge",
         Role::Serving => "serve",
     };
-    let has_failed = span.outcome.status.is_none_or(|status| status >= 500) || !span.outcome.complete;
     SpanData {
         span_context: SpanContext::new(
             span.trace.into(),
@@ -80,9 +79,13 @@ fn span_data(span: &Span) -> SpanData {
         dropped_attributes_count: 0,
         events: SpanEvents::default(),
         links: SpanLinks::default(),
-        status: if has_failed { Status::error("") } else { Status::Unset },
+        status: if has_failed(span) { Status::error("") } else { Status::Unset },
         instrumentation_scope: scope(),
     }
+}
+
+fn has_failed(span: &Span) -> bool {
+    span.outcome.status.is_none_or(|status| status >= 500) || !span.outcome.complete
 }
 
 fn attributes(span: &Span) -> Vec<KeyValue> {
@@ -91,12 +94,16 @@ fn attributes(span: &Span) -> Vec<KeyValue> {
     let integer = |number: u64| Value::I64(number.try_into().unwrap_or(i64::MAX));
     let method = known_method(&span.method);
     let client = span.client.and_then(|address| request.addresses.apply(address));
+    let failed_status =
+        outcome.status.filter(|status| *status >= 500).map(|status| text(&status.to_string()));
+    let error = outcome.reason.map(|reason| text(reason.row().label)).or(failed_status);
     let required = [
         ("graticule.tenant", text(request.tenant.as_str())),
         ("graticule.role", text(outcome.role.label())),
         ("graticule.attempts", integer(outcome.attempts.into())),
         ("http.request.method", text(method.unwrap_or("_OTHER"))),
         ("server.address", text(&span.host)),
+        ("url.scheme", text(if span.is_secure { "https" } else { "http" })),
         ("url.path", text(&request.path)),
         ("http.request.body.size", integer(outcome.bytes_up)),
         ("http.response.body.size", integer(outcome.bytes_down)),
@@ -105,7 +112,7 @@ fn attributes(span: &Span) -> Vec<KeyValue> {
         ("http.request.method_original", method.is_none().then(|| text(&span.method))),
         ("network.protocol.version", span.protocol.version().map(text)),
         ("http.response.status_code", outcome.status.map(|status| integer(status.into()))),
-        ("error.type", outcome.reason.map(|reason| text(reason.row().label))),
+        ("error.type", error.or_else(|| has_failed(span).then(|| text("incomplete")))),
         ("graticule.region", span.region.as_ref().map(|region| text(region.as_str()))),
         ("graticule.accepted_us", span.accepted.map(|time| integer(time.as_micros() as u64))),
         ("client.address", client.map(|(address, suffix)| format!("{address}{suffix}").into())),
@@ -152,6 +159,7 @@ pub(super) mod tests {
             outcome,
             accepted: None,
             protocol: Protocol::Http2,
+            is_secure: true,
             request: RecordedRequest {
                 tenant: "acme".parse().unwrap(),
                 life: Life::UNNAMED,
@@ -217,6 +225,21 @@ pub(super) mod tests {
             span.outcome.status = status;
             span.outcome.complete = complete;
             assert_eq!(encoded(&span)["status"]["code"], code, "{status:?} {complete}");
+        }
+    }
+
+    /// The semantic conventions require the scheme, and a type for each error.
+    #[test]
+    fn span_has_its_scheme_and_the_type_of_its_error() {
+        assert_eq!(attribute_of(&span(), "url.scheme"), Some(text("https")));
+        assert_eq!(attribute_of(&Span { is_secure: false, ..span() }, "url.scheme"), Some(text("http")));
+        for (status, complete, expected) in
+            [(404, true, None), (503, true, Some("503")), (200, false, Some("incomplete"))]
+        {
+            let mut span = span();
+            span.outcome.status = Some(status);
+            span.outcome.complete = complete;
+            assert_eq!(attribute_of(&span, "error.type"), expected.map(text), "{status}");
         }
     }
 

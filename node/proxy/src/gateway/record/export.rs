@@ -3,7 +3,7 @@
 use std::time::UNIX_EPOCH;
 
 use graticule_node_base::outcome::Outcome;
-use graticule_node_http::headers::TraceContext;
+use graticule_node_http::headers::{TraceContext, forwarded_proto_is_tls};
 use graticule_node_policy::policy::{AddressMask, Tenant};
 use graticule_node_routing::collector::{CollectorLocation, RecordedRequest};
 use graticule_node_state::{LogSender, parent_span};
@@ -79,6 +79,7 @@ impl RequestRecord {
             outcome,
             accepted: self.accepted.map(|accepted| accepted.since(self.started_at)),
             protocol: self.protocol,
+            is_secure: forwarded_proto_is_tls(&head.request.headers),
             request: self.recorded_request(head, tenant, addresses),
             region: self.region().map(|region| region.name.clone()),
             client: head.client,
