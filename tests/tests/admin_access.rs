@@ -63,6 +63,10 @@ fn context_selects_a_fleet_but_no_node() {
             let text = String::from_utf8(if code == 0 { output.stdout } else { output.stderr }).unwrap();
             assert!(output.status.code() == Some(code) && text.contains(expected), "{arguments}: {text}");
         }
+        let mut command = Command::new(graticule());
+        command.args(["cordon", US]).env("GRATICULE_CONTEXTS", &contexts).env("GRATICULE_ADMIN", "");
+        let refusal = String::from_utf8(command.output().await.unwrap().stderr).unwrap();
+        assert!(refusal.contains("nothing was changed: GRATICULE_ADMIN is empty"), "{refusal}");
         assert!(fleet.node(US).is_ready().await);
     });
 }

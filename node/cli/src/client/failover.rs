@@ -79,8 +79,7 @@ impl AdminAccess {
         let problem = match origin {
             Origin::CurrentContext => "the current context selects a fleet",
             Origin::NamedContext if addresses.len() > 1 => "the context has several",
-            // A script's lookup of the address has failed.
-            Origin::Default if std::env::var_os("GRATICULE_ADMIN").is_some() => "GRATICULE_ADMIN is empty",
+            Origin::Default if is_variable_set() => "GRATICULE_ADMIN is empty",
             _ => return Ok(self.at_first()),
         };
         Err(Failure::Failed(format!("this command is about one node, but {problem}; {remedy}")))
@@ -112,6 +111,11 @@ impl Caller<'_> {
         let target = self.access.target()?;
         if target.is_read_only && message.is_change() {
             return Err(Failure::with_cause("nothing was changed", "the context has `read_only = true`"));
+        }
+        if target.origin == Origin::CurrentContext && is_variable_set() && message.is_change() {
+            let cause =
+                "GRATICULE_ADMIN is empty; unset it to use the current context, or name one with --context";
+            return Err(Failure::with_cause("nothing was changed", cause));
         }
         let servers = self.servers()?;
         let mut remaining: Vec<_> = servers.iter().map(|(at, server)| (*at, server)).collect();
@@ -238,6 +242,11 @@ impl Caller<'_> {
             }
         }
     }
+}
+
+/// If `GRATICULE_ADMIN` is set and yet selects nothing, a script's lookup of an address has failed.
+fn is_variable_set() -> bool {
+    std::env::var_os("GRATICULE_ADMIN").is_some()
 }
 
 impl<'a> Caller<'a> {
