@@ -271,11 +271,16 @@ groups:
             | sortByLabel "node" }}{{ .Labels.node }} ({{ .Labels.region }}) {{ end }}
           action: graticule status names them; start them again. For one that is gone for good, run graticule forget.
           runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#node-down
+      # The last node at each address, and when it was seen. Addresses are reused, for example by pods.
+      - record: graticule:node_seen
+        expr: |
+          topk by (job, instance) (1, timestamp(graticule_node_info) or last_over_time(graticule:node_seen[1h]))
+            and on (job, instance) up
       - alert: GraticuleNodeDown
         # A node that has never answered is known only by its address.
         expr: |
           (up{job="graticule"} == 0)
-            * on (job, instance) group_left (node, region) topk by (job, instance) (1, last_over_time(graticule_node_info[1w]))
+            * on (job, instance) group_left (node, region) topk by (job, instance) (1, graticule:node_seen)
             or on (job, instance) up{job="graticule"} == 0
         for: 1m
         labels:

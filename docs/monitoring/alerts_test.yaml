@@ -261,6 +261,27 @@ tests:
               summary: c (eu) at c does not answer for its metrics
               action: Does the process run? Its log says why it ended. If it runs, is admin.listen open to Prometheus, and its token right?
               runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#node-down
+  - name: a node that is down has the last name that its address had
+    interval: 1m
+    input_series:
+      - series: up{job="graticule",instance="a"}
+        values: 1x9 0x120
+      - series: up{job="graticule",instance="b"}
+        values: 1x9 0x120
+      - series: graticule_node_info{job="graticule",instance="a",node="eu-1",region="eu"}
+        values: 1x3 stale
+      - series: graticule_node_info{job="graticule",instance="a",node="eu-2",region="eu"}
+        values: _x5 1x4 stale
+      - series: graticule_node_info{job="graticule",instance="b",node="eu-2",region="eu"}
+        values: 1x3 stale
+      - series: graticule_node_info{job="graticule",instance="b",node="eu-1",region="eu"}
+        values: _x5 1x4 stale
+    promql_expr_test:
+      - expr: count by (instance, node) (ALERTS{alertname="GraticuleNodeDown",alertstate="firing"})
+        eval_time: 2h
+        exp_samples:
+          - {labels: '{instance="a",node="eu-2"}', value: 1}
+          - {labels: '{instance="b",node="eu-1"}', value: 1}
   - name: a node that has left as it said is not dead
     interval: 1m
     input_series:
