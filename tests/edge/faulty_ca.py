@@ -112,6 +112,18 @@ class FaultyCa(Pebble):
 
         self.faults.append(fault)
 
+    def amend(self, step: str, **fields: object) -> None:
+        """Sets these fields in Pebble's responses to a step."""
+
+        def fault(request: Request, forward: Callable[[], Response]) -> Response | None:
+            if request.step != step:
+                return None
+            response = forward()
+            response.body = json.dumps(json.loads(response.body) | fields).encode()
+            return response
+
+        self.faults.append(fault)
+
     def delay_issuance(self, retry_after_s: int = 1) -> None:
         """Shows finalized orders as `processing`."""
 
@@ -137,7 +149,7 @@ class FaultyCa(Pebble):
         used = set()
 
         def fault(request: Request, _: Callable[[], Response]) -> Response | None:
-            if request.step != "new-account":
+            if "externalAccountBinding" not in request.payload:
                 return None
             key_id = decoded(request.payload["externalAccountBinding"]["protected"])["kid"]
             if key_id in used:

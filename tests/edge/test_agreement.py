@@ -5,7 +5,7 @@ import secrets
 import time
 
 from clients import serial
-from faulty_ca import FaultyCa
+from faulty_ca import FaultyCa, web_page
 from faulty_case import HOST, FaultyCase, reconfigure, restart
 from fleet import Node
 from harness import eventually, self_signed
@@ -60,6 +60,12 @@ class Agreement(FaultyCase):
         ca.until_served([borrower], HOST)
         self.assertEqual(set(filter(has_account, nodes)), {holder, borrower})
         self.assertEqual(len(ca.accounts), 1)
+
+    def test_single_use_binding_outlasts_a_lost_response(self) -> None:
+        ca, authority = self.ca_with_bindings()
+        ca.refuse("new-account", web_page(504), 1, is_processed=True)
+        ca.refuse("new-account", web_page(503), 1)
+        ca.until_served([self.start(authority)], HOST)
 
     def test_deactivated_account_is_replaced_with_a_new_binding(self) -> None:
         ca, authority = self.ca_with_bindings()

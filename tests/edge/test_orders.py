@@ -2,6 +2,7 @@
 
 import json
 import time
+from dataclasses import replace
 from urllib.request import urlopen
 
 from faulty_ca import failed_challenge, problem, web_page
@@ -23,6 +24,22 @@ class Orders(FaultyCase):
         ca.refuse("certificate", web_page(200), 1)
         ca.until_served([self.start(ca.authority())], HOST)
         self.assertEqual((ca.orders(), len(ca.serials())), (1, 1))
+
+    def test_responses_that_only_look_like_failures_cost_no_order(self) -> None:
+        ca = self.ca()
+        ca.faults.append(lambda request, forward: replace(forward(), status=204) if request.step == "nonce" else None)
+        ca.amend("order", error={})
+        retrying = failed_challenge("connection")
+        retrying.body = retrying.body.replace(b'"invalid"', b'"processing"')
+        for response in problem(409, "conflict"), problem(400, "malformed"), retrying:
+            ca.refuse("challenge", response, 1, is_processed=True)
+        nodes = self.prepare(ca.authority())
+        hosts = [f"shop{number}.test" for number in range(3)]
+        self.add("shop", *hosts)
+        self.fleet.start()
+        for host in hosts:
+            ca.until_served(nodes, host)
+        self.assertEqual((len(ca.times("new-order")), len(ca.serials())), (3, 3))
 
     def test_issued_certificate_outlasts_errors_and_a_crash(self) -> None:
         ca, fallback = self.ca(), self.ca(14001)

@@ -154,6 +154,9 @@ fn code_of_name(kind: &str) -> Option<ErrorCode> {
 }
 
 fn described(problem: &Problem) -> String {
+    if problem.detail.is_none() && problem.r#type.is_none() {
+        return "the CA gives no reason".to_owned();
+    }
     let text = problem.to_string();
     text.strip_prefix("API error: ").map_or_else(|| text.clone(), str::to_owned)
 }

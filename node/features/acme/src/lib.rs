@@ -16,6 +16,7 @@ mod authority;
 mod ca_error;
 mod calls;
 mod copying;
+mod creation;
 mod dns01;
 mod files;
 mod handle;

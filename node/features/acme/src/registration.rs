@@ -127,11 +127,7 @@ impl Session<'_> {
         let contact = format!("mailto:{}", acme.email);
         let new =
             NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
-        let creating = self.repeat(async || {
-            Account::builder_with_http(Box::new(self.transport.clone()))
-                .create(&new, self.directory().to_owned(), binding.map(|binding| &binding.key))
-                .await
-        });
+        let creating = self.repeat(async || Box::pin(self.create_account(&new)).await);
         let (account, credentials) = creating.await.map_err(|mut error| {
             if error.cause.code == ErrorCode::OrderRefused {
                 error.cause.code = ErrorCode::AccountRefused;

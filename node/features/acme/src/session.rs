@@ -9,6 +9,7 @@ use graticule_node_acme_core::{Agreement, ErrorCode, Failure, Throttle, Trouble}
 use graticule_node_control::issuers::Dialer;
 use graticule_node_control::peers::Mesh;
 use instant_acme::Error;
+use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::sleep;
 
@@ -42,6 +43,8 @@ pub(super) struct Orderer {
 pub(super) struct CaState {
     /// Held while an account is created.
     pub(super) registering: Mutex<()>,
+    /// The key of an account that the CA may have created without saying so.
+    pub(super) unconfirmed_key: RefCell<Option<PrivatePkcs8KeyDer<'static>>>,
     pub(super) throttle: RefCell<Throttle>,
 }
 

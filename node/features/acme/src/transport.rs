@@ -17,6 +17,7 @@ use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use rustls::ClientConfig;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -57,7 +58,7 @@ pub(super) struct Directory {
     new_nonce: String,
     pub(super) renewal_info: Option<String>,
     #[serde(default)]
-    pub(super) meta: serde_json::Value,
+    pub(super) meta: Value,
 }
 
 impl Transport {
@@ -96,6 +97,7 @@ impl Transport {
             ),
             Ok(Err(error)) => (Err(error), failed(None)),
             Ok(Ok(mut response)) => {
+                adapt(&mut response);
                 // The library panics if the URL for nonces is invalid.
                 let is_valid = |directory: Directory| IssuerUrl::parse(&directory.new_nonce).is_some();
                 let is_wrong = is_directory && !serde_json::from_slice(response.body()).is_ok_and(is_valid);
@@ -163,6 +165,22 @@ impl HttpClient for Transport {
             drop(task);
             Ok(BytesResponse { parts, body: Box::new(body) })
         })
+    }
+}
+
+/// Rewrites the successful responses that the library would take for failures.
+fn adapt(response: &mut Response<Bytes>) {
+    // It accepts a nonce only with 200, which RFC 8555 merely recommends.
+    if response.status() == StatusCode::NO_CONTENT {
+        *response.status_mut() = StatusCode::OK;
+    }
+    // The error of a challenge or an order can be that of a try which the CA repeats (section 8.2), or be empty.
+    if response.status().is_success()
+        && let Ok(Value::Object(mut resource)) = serde_json::from_slice(response.body())
+        && matches!(resource.get("status").and_then(Value::as_str), Some("processing" | "valid"))
+        && resource.remove("error").is_some()
+    {
+        *response.body_mut() = Value::Object(resource).to_string().into();
     }
 }
 

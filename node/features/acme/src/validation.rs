@@ -153,8 +153,33 @@ impl<'v> Validation<'v> {
                 ));
             }
         }
-        if is_begun { Ok(()) } else { session.ask(async || challenge.set_ready().await).await }
+        if is_begun {
+            return Ok(());
+        }
+        let result = session.ask(async || challenge.set_ready().await).await;
+        // A CA refuses the request if it has had it before, which its replicas may not have shown.
+        match result {
+            Err(error) if error.cause.status == Some(409) => Ok(()),
+            Err(error) if error.cause.code == ErrorCode::OrderRefused => {
+                if Box::pin(has_begun(session, order)).await { Ok(()) } else { Err(error) }
+            }
+            result => result,
+        }
     }
+}
+
+/// Asks whether the CA is validating the name, or has done so.
+async fn has_begun(session: &Session<'_>, order: &mut Order) -> bool {
+    let asking = session.repeat(async || {
+        order.refresh().await?;
+        let mut authorizations = order.authorizations();
+        let authorization = authorizations.next().await.transpose()?;
+        Ok(authorization.is_some_and(|state| {
+            state.status != AuthorizationStatus::Pending
+                || state.challenges.iter().any(|challenge| challenge.status != ChallengeStatus::Pending)
+        }))
+    });
+    asking.await.unwrap_or(false)
 }
 
 /// Makes all nodes answer a challenge. Silent ones get 5 s, and those that lack the tenant's document longer.
