@@ -117,8 +117,11 @@ impl Claimant {
         }
     }
 
+    /// The first name beside the tenant's own decides. What follows is the operator's record, such as one from all names
+    /// of a plan to a load balancer, whose label anybody could sign up with.
     pub(crate) fn is_named_by(&self, aliases: &Aliases) -> bool {
-        aliases.targets.iter().any(|target| self.names.contains(target))
+        let is_beside = |target: &&String| self.names.iter().any(|name| parent(name) == parent(target));
+        aliases.targets.iter().find(is_beside).is_some_and(|target| self.names.contains(target))
     }
 
     pub(crate) fn challenge_target(&self) -> Option<String> {
@@ -135,6 +138,10 @@ impl Claimant {
             |last: &String| self.is_in_zone(last) && Some(last) != self.challenge_target().as_ref();
         !self.is_named_by(aliases) && aliases.targets.last().is_some_and(is_other)
     }
+}
+
+fn parent(name: &str) -> Option<&str> {
+    Some(name.split_once('.')?.1)
 }
 
 /// Returns the TXT value for a new claim. `random` is drawn for each change.
@@ -198,6 +205,16 @@ mod tests {
         ] {
             assert_eq!(judge(Pending, records, &[]), Err(Obstacle::NoProof), "{records:?}");
         }
+    }
+
+    #[test]
+    fn chain_proves_only_the_first_tenant_that_it_names() {
+        let found =
+            observed(&["cdn.example", "acme.app.example", "lb.app.example"].map(|name| ("CNAME", name)));
+        let claim = proof("www.shop.example", Pending);
+        assert_eq!(claimant("lb").judge(&claim, &found, &[]), Err(Obstacle::NoProof));
+        let stranger = [Holder { claimant: claimant("lb"), is_protected: false }];
+        assert_eq!(claimant("acme").judge(&claim, &found, &stranger), Ok(Verdict::Proven(Cname)));
     }
 
     #[test]
