@@ -117,6 +117,22 @@ class WithoutAcme(Case):
         return [node for node in self.nodes if search({"key": encodings(key)}, files(node))]
 
 
+class WithoutHttps(Case):
+    def test_upload_warns_unless_a_receiving_node_has_https(self) -> None:
+        fleet = self.enterContext(Fleet(self.directory, "", ("eu-central", "us-east")))
+        inside, _ = fleet.nodes
+        config = inside.home / "node.toml"
+        config.write_text(config.read_text().replace("ingress.https", "# ingress.https"))
+        fleet.add_tenant("shop")
+        fleet.add_tenant("bank", RESTRICTED)
+        fleet.start()
+        status, shop = upload(inside, "shop", *self_signed(self.directory, "shop.test"))
+        self.assertEqual((status, shop["warnings"]), (201, []))
+        status, bank = upload(inside, "bank", *self_signed(self.directory, "bank.test"))
+        self.assertEqual(status, 201)
+        self.assertIn("`ingress.https`", " ".join(bank["warnings"]))
+
+
 class WithAcme(Case):
     def test_orders_are_suspended_until_the_upload_nears_its_expiry(self) -> None:
         names = self.enterContext(NameServer(self.directory))
@@ -147,7 +163,19 @@ class WithAcme(Case):
             f"[ca]\ndefault_ca = own\n[own]\ndatabase = {home}/index\nserial = {home}/serial\nnew_certs_dir = {home}\n"
             "default_md = sha256\npolicy = any\ncopy_extensions = copy\n[any]\ncommonName = supplied\n"
         )
-        run("openssl", "req", "-new", "-key", key, "-subj", f"/CN={host}", "-addext", f"subjectAltName=DNS:{host}", "-out", home / "csr")
+        run(
+            "openssl",
+            "req",
+            "-new",
+            "-key",
+            key,
+            "-subj",
+            f"/CN={host}",
+            "-addext",
+            f"subjectAltName=DNS:{host}",
+            "-out",
+            home / "csr",
+        )
         start, end = (time.strftime("%y%m%d%H%M%SZ", time.gmtime(time.time() + offset)) for offset in (-86_400, seconds))
         run(
             *("openssl", "ca", "-batch", "-config", home / "config", "-selfsign", "-keyfile", key, "-create_serial"),

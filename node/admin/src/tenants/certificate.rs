@@ -43,7 +43,7 @@ pub(super) async fn respond(state: &AdminState, call: &Call, body: Body) -> Resu
     let Saved { counter, existed, certificate } = saved.map_err(|error| refusal(state, tenant, error))?;
     let serial = certificate.as_ref().map(|certificate| certificate.serial.as_str());
     tracing::info!(%tenant, serial, token = call.caller.name.as_deref(), "changed an uploaded certificate");
-    let spread = until_served(state, tenant, counter, certificate.is_none()).await;
+    let (spread, is_presented) = until_served(state, tenant, counter, certificate.is_none()).await;
     let unconfirmed = requirement::with_left(spread.unconfirmed_nodes.clone(), &spread.left_nodes);
     let status = if !spread.pending_nodes.is_empty() {
         StatusCode::ACCEPTED
@@ -53,7 +53,12 @@ pub(super) async fn respond(state: &AdminState, call: &Call, body: Body) -> Resu
         StatusCode::OK
     };
     let response = match certificate {
-        Some(certificate) => (status, Json(CertificateResource { spread, ..certificate })).into_response(),
+        Some(mut certificate) => {
+            if !is_presented {
+                certificate.warnings.push(NOT_PRESENTED.to_owned());
+            }
+            (status, Json(CertificateResource { spread, ..certificate })).into_response()
+        }
         None => (status, Json(CertificateRemoval { existed, spread })).into_response(),
     };
     Ok(call.options.conclude(Some(unconfirmed), response).await)
@@ -65,13 +70,17 @@ pub(crate) fn is_about_upload(path: &str) -> bool {
 }
 
 /// Responds to another node that asks whether this one has an upload. The call needs no token, because every node may
-/// copy that.
+/// copy that. The body is empty unless this node cannot present it to clients.
 pub(crate) async fn answer_about_upload(state: &AdminState, path: &str) -> AdminAnswer {
     let waiting = async {
         let (tenant, counter) = path.strip_prefix(PATH)?.split_once('/')?;
         timeout(ANSWER_DELAY_MAX, until_served_here(state, tenant, counter.parse().ok()?)).await.ok()
     };
-    AdminAnswer { status: if waiting.await.is_some() { SERVED } else { NOT_SERVED }, body: Bytes::new() }
+    match waiting.await {
+        Some(true) => AdminAnswer { status: SERVED, body: Bytes::new() },
+        Some(false) => AdminAnswer { status: SERVED, body: Bytes::from_static(b"not presented") },
+        None => AdminAnswer { status: NOT_SERVED, body: Bytes::new() },
+    }
 }
 
 /// Checks that the tenant exists. A sign-up service cannot change the certificates of the operator's own tenants.
@@ -181,12 +190,13 @@ fn refusal(state: &AdminState, tenant: &TenantId, error: UploadError) -> Refusal
 }
 
 /// Waits until all live nodes have a change. Those of earlier releases never get an upload, so they have none to remove.
+/// Also returns whether any node presents the upload to clients.
 async fn until_served(
     state: &AdminState,
     tenant: &TenantId,
     counter: u64,
     is_removal: bool,
-) -> CertificateSpread {
+) -> (CertificateSpread, bool) {
     let view = Arc::clone(&state.view.borrow());
     let older = view.live().filter(|node| {
         node.node != state.node
@@ -198,36 +208,40 @@ async fn until_served(
         let (older, path) = (&older, &path);
         async move {
             if node == state.node {
-                until_served_here(state, tenant.as_str(), counter).await;
+                Ok(until_served_here(state, tenant.as_str(), counter).await)
             } else if !older.contains(&node) {
-                confirmation::call_until(state, &node, path, |answer| {
-                    (answer.status == SERVED).then_some(())
-                })
-                .await;
-            } else if !is_removal {
-                return Err("it runs an earlier release, which serves no uploaded certificates".to_owned());
+                let read = |answer: AdminAnswer| (answer.status == SERVED).then_some(answer.body.is_empty());
+                Ok(confirmation::call_until(state, &node, path, read).await)
+            } else if is_removal {
+                Ok(false)
+            } else {
+                Err("it runs an earlier release, which serves no uploaded certificates".to_owned())
             }
-            Ok(())
         }
     };
-    let Answers { unconfirmed, late, .. } = confirmation::ask_all(state, confirmation::WAIT_MAX, ask).await;
+    let Answers { confirmed, unconfirmed, late } =
+        confirmation::ask_all(state, confirmation::WAIT_MAX, ask).await;
     let pending =
         unconfirmed.iter().map(|one| &one.node).filter(|node| late.contains(node) || older.contains(node));
-    CertificateSpread {
+    let spread = CertificateSpread {
         pending_nodes: pending.map(ToString::to_string).collect(),
         unconfirmed_nodes: unconfirmed,
         left_nodes: confirmation::left_nodes(state),
-    }
+    };
+    (spread, confirmed.iter().any(|(_, presents)| *presents))
 }
 
-async fn until_served_here(state: &AdminState, tenant: &str, counter: u64) {
+/// Returns whether this node presents the upload to clients.
+async fn until_served_here(state: &AdminState, tenant: &str, counter: u64) -> bool {
     while !state.uploads.has(tenant.to_owned(), counter).await {
         sleep(RETRY_PAUSE).await;
     }
+    state.https.is_some() && state.uploads.get(tenant).is_some_and(|upload| upload.has_key)
 }
 
 /// The path between nodes, which the id and the counter follow.
 const PATH: &str = "/v1/has-upload/";
+const NOT_PRESENTED: &str = "no client gets this certificate, because none of the nodes that have confirmed it has both its key and `ingress.https`; set that in node.toml in the tenant's receiving regions";
 const SERVED: u16 = 204;
 const NOT_SERVED: u16 = 404;
 /// The document format of the first release with uploads.
