@@ -3,6 +3,7 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 from clients import curl, serial
@@ -27,7 +28,9 @@ class Wildcard(Case):
             document.write('[pools.app.eu-central]\nbackends = ["127.0.0.1:3000"]\n')
             document.write(f'[signers.signup]\nkey = "{signup}"\nplans = ["pro"]\n')
         (self.fleet.documents / "plans").mkdir()
-        (self.fleet.documents / "plans/pro.toml").write_text(f'pools = "app"\nmatch = [{{ host = "{{id}}.app.test" }}]\n{ANYWHERE}\n')
+        (self.fleet.documents / "plans/pro.toml").write_text(
+            f'pools = "app"\nmatch = [{{ host = "{{id}}.app.test" }}]\n{ANYWHERE}\n'
+        )
         self.fleet.add_tenant("site", match=f'host = "{WILDCARD}"')
         for node in self.nodes:
             node.start()
@@ -46,13 +49,18 @@ class Wildcard(Case):
             # These hosts resolve, so they could be ordered, while the wildcard lacks its record.
             domain(inside, WILDCARD, "unresolved")
             self.assertEqual(domain(inside, "customer0.app.test", "pending")["wildcard"], WILDCARD)
+            waiting = json.loads(inside.get("/v1/tenants/customer0/domains"))
+            self.assertEqual([(entry["status"], entry["errors"]) for entry in waiting["domains"]], [("pending-certificate", [])])
+            self.assertEqual([record["name"] for record in waiting["zone"]["records"]], ["customer0.app.test"])
             self.zone.add(f"_acme-challenge.app.test. CNAME _acme-challenge.site.{ZONE}.")
             list(callers.map(self.sign_up, tenants[100:]))
         wildcard = self.pebble.until_served(self.nodes, "nobody.app.test")
         for node in self.nodes:
             states = [entry["state"] for entry in json.loads(node.get("/v1/domains"))["domains"]]
             self.assertEqual(states, ["valid"] * (SIGN_UPS + 1))
-            self.assertEqual({serial(node.address, f"{tenant}.app.test", self.pebble.roots) for tenant in tenants[::50]}, {wildcard})
+            self.assertEqual(
+                {serial(node.address, f"{tenant}.app.test", self.pebble.roots) for tenant in tenants[::50]}, {wildcard}
+            )
         self.assertEqual([self.tenant_of(host) for host in ("customer999", "nobody")], ["customer999", "site"])
         self.assertEqual(self.pebble.orders(), 1)
 
@@ -62,6 +70,24 @@ class Wildcard(Case):
         self.assertEqual([domain(node, "sealed.app.test")["has_key"] for node in self.nodes], [True, False])
         self.assertEqual(self.pebble.orders(), 2)
         self.assertNotIn("key-outside-regions", outside.get("/v1/problems"))
+        names = {record["name"] for record in json.loads(inside.get("/v1/domains"))["zone"]["records"]}
+        self.assertEqual(
+            {name for name in names if name[0] == "_"}, {"_acme-challenge.app.test", "_acme-challenge.sealed.app.test"}
+        )
+
+        # The plan demands no proof, and yet a name in the zone is only for its tenant.
+        for host in f"customer1.{ZONE}", f"*.{ZONE}", ZONE:
+            self.assertEqual(self.add_domain("customer0", host)["type"], "urn:graticule:admin:domain-of-zone")
+        self.assertEqual(self.add_domain("customer0", f"customer0.{ZONE}")["host"], f"customer0.{ZONE}")
+
+    def add_domain(self, tenant: str, host: str) -> Any:
+        request = Request(f"http://{self.nodes[0].address}:9901/v1/tenants/{tenant}/domains/{host}", method="PUT")
+        try:
+            with urlopen(request, timeout=TIMEOUT_S) as response:
+                return json.load(response)
+        except HTTPError as error:
+            with error:
+                return json.load(error)
 
     def sign_up(self, tenant: str, **keys: object) -> Any:
         body = json.dumps({"plan": "pro"} | keys).encode()

@@ -59,14 +59,19 @@ pub(super) async fn collect(state: &AdminState, id: Option<String>) -> Result<Do
     let node = state.node.clone();
     let listing = state.background.run(move || {
         let is_selected = |tenant: &Tenant| id.as_ref().is_none_or(|id| tenant.id.as_str() == id);
-        let is_managed = |tenant: &Tenant, host: &HostPattern| {
-            acme.is_some() && why_unmanaged(&snapshot.policy.fleet, tenant, host).is_none()
-        };
-        let zone = describe_zone(&snapshot.policy, is_managed, is_selected);
-        let known = match acme {
-            Some(acme) => report(&acme, is_selected),
+        let known = match &acme {
+            Some(acme) => report(acme, is_selected),
             None => Domains { domains: uploads.domains(id.as_deref()), ..Domains::default() },
         };
+        let below_wildcards = known.domains.iter().filter(|domain| domain.wildcard.is_some());
+        let below_wildcards: BTreeSet<_> = below_wildcards.map(|domain| domain.host.as_str()).collect();
+        let is_ordered = |tenant: &Tenant, host: &HostPattern| {
+            acme.is_some()
+                && why_unmanaged(&snapshot.policy.fleet, tenant, host).is_none()
+                && !below_wildcards.contains(host.to_string().as_str())
+        };
+        let zone = describe_zone(&snapshot.policy, is_ordered, is_selected);
+        drop(below_wildcards);
         let mut domains = Domains { zone, ..known };
         let tenants: Vec<_> =
             snapshot.policy.tenants.iter().filter(|tenant| is_selected(tenant)).cloned().collect();

@@ -20,7 +20,10 @@ pub fn parse_domain(typed: &str) -> Result<HostPattern, DomainNameError> {
         _ => typed,
     };
     let host: HostPattern = name.strip_suffix('/').unwrap_or(name).parse().map_err(DomainNameError::Host)?;
-    if host.is_certifiable() { Ok(host) } else { Err(DomainNameError::NotPublic) }
+    // No top-level domain is a number, so this is a mistyped address.
+    let is_numeric =
+        host.name().rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
+    if host.is_certifiable() && !is_numeric { Ok(host) } else { Err(DomainNameError::NotPublic) }
 }
 
 impl fmt::Display for DomainNameError {
@@ -52,6 +55,7 @@ mod tests {
             ("shop.example:8443", DomainNameError::Host(HostPatternError::Port)),
             ("me@shop.example", DomainNameError::Host(HostPatternError::Label)),
             ("192.0.2.1", DomainNameError::NotPublic),
+            ("192.0.2.300", DomainNameError::NotPublic),
             ("shop", DomainNameError::NotPublic),
         ] {
             assert_eq!(parse_domain(typed), Err(cause), "{typed}");

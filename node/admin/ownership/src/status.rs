@@ -233,7 +233,10 @@ impl DomainFacts<'_> {
         let alias = self.claimant.target().map(|target| record("ALIAS", target.to_owned(), leads_here));
         let addresses = self.addresses.advised.iter().map(|address| {
             let set = self.found.and_then(|found| Some(found.addresses.as_ref()?.contains(address)));
-            record(if address.is_ipv4() { "A" } else { "AAAA" }, address.to_string(), set)
+            // An ALIAS shows only the addresses of one region, and nothing is missing then.
+            let required = leads_here != Some(true) || set == Some(true);
+            let kind = if address.is_ipv4() { "A" } else { "AAAA" };
+            DomainRecord { required, ..record(kind, address.to_string(), set) }
         });
         alias.into_iter().chain(addresses).collect()
     }
@@ -253,8 +256,12 @@ impl DomainFacts<'_> {
 
 /// The text of the error stays in [`Domain::error`], because it can quote a CA or name another tenant.
 fn certificate_error(domain: &Domain) -> Option<DomainError> {
-    let has_failed =
-        domain.error.is_some() && matches!(domain.state.as_str(), "failed" | "overdue" | "pending");
+    let has_failed = match domain.state.as_str() {
+        "failed" | "overdue" => domain.error.is_some(),
+        // Without a cause, the text is a warning, or says that the host waits for a wildcard.
+        "pending" => domain.cause.is_some(),
+        _ => false,
+    };
     has_failed
         .then(|| error("certificate-failed", "the certificate could not be ordered; see `cause` and `error`"))
 }
@@ -277,6 +284,7 @@ fn error(code: &str, detail: impl Into<String>) -> DomainError {
 #[cfg(test)]
 mod tests {
     use ProofState::{Lost, Pending, Txt};
+    use graticule_node_api::{DomainActor, DomainCause};
 
     use super::*;
     use crate::testing::{claimant, observed, proof};
@@ -340,6 +348,30 @@ mod tests {
     }
 
     #[test]
+    fn waiting_for_a_certificate_is_no_failure() {
+        let domain = |state: &str, cause| Domain {
+            state: state.to_owned(),
+            error: Some("a text".to_owned()),
+            cause,
+            ..Domain::default()
+        };
+        let no_orderer =
+            DomainCause { actor: DomainActor::Fleet, code: "no-orderer".to_owned(), ca_status: None };
+        assert_eq!(certificate_error(&domain("pending", None)), None);
+        assert!(certificate_error(&domain("pending", Some(no_orderer))).is_some());
+        assert!(certificate_error(&domain("failed", None)).is_some());
+    }
+
+    #[test]
+    fn apex_lacks_addresses_only_until_it_leads_to_the_fleet() {
+        let missing = |found: &[(&str, &str)]| {
+            let records = describe("shop.example", None, "valid", &observed(found)).records.unwrap();
+            records.iter().filter(|record| record.required && record.set == Some(false)).count()
+        };
+        assert_eq!([missing(&[]), missing(&[FOREIGN]), missing(&[OURS])], [3, 3, 0]);
+    }
+
+    #[test]
     fn apex_gets_addresses_and_a_txt_record_in_place_of_a_cname() {
         let records = describe("shop.co.uk", Some(Pending), "unproven", &observed(&[OURS])).records.unwrap();
         let shown: Vec<_> = records
@@ -349,7 +381,7 @@ mod tests {
         let expected = [
             ("ALIAS", "shop.co.uk", true, true),
             ("A", "shop.co.uk", true, true),
-            ("AAAA", "shop.co.uk", true, false),
+            ("AAAA", "shop.co.uk", false, false),
             ("TXT", "_graticule-challenge.shop.co.uk", true, false),
             ("CNAME", "_acme-challenge.shop.co.uk", false, false),
         ];

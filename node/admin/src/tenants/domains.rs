@@ -234,7 +234,7 @@ impl<'l> Listing<'l> {
                     claimant: &claimant,
                     claimed,
                     addresses: &addresses,
-                    has_acme,
+                    has_acme: has_acme && domain.wildcard.is_none(),
                     found,
                     obstacle,
                 };

@@ -142,7 +142,7 @@ impl Proposal<'_> {
         if let Some(new) = &mut new {
             let zone = self.policy.fleet.dns.as_ref();
             let hosts = NewHosts { catalogue: &self.history.catalogue, zone, tenant, latest: &latest };
-            hosts.check_target(&self.edit.target)?;
+            hosts.check_target(&self.edit.target, !existed && self.call.route == TenantRoute::PutDomain)?;
             hosts.require_proofs(old.as_ref(), new, &self.call.seed);
         }
         let result = new.as_ref().and_then(|new| self.edit.target.find(new));

@@ -21,14 +21,22 @@ pub(super) struct NewHosts<'n> {
 }
 
 impl NewHosts<'_> {
-    /// Refuses to add or remove a host of the tenant's plan.
-    pub(super) fn check_target(&self, target: &Target) -> Result<(), Refusal> {
+    /// Refuses to add or remove a host of the tenant's plan, and to add a name of the fleet's zone other than its own.
+    pub(super) fn check_target(&self, target: &Target, is_added: bool) -> Result<(), Refusal> {
         let Target::Domain { host, .. } = target else { return Ok(()) };
         let hosts = self.latest.checked(self.tenant, &self.catalogue.plans())?.hosts();
         if hosts.iter().any(|claimed| claimed.is_inherited && claimed.host == *host) {
             let detail =
                 format!("`{}` has `{host}` from its plan, and keeps it as long as that", self.tenant);
             return Err(Refusal::new(409, "domain-of-plan", "Domain of the plan", detail));
+        }
+        let Some(zone) = self.zone else { return Ok(()) };
+        let is_in_zone = host.name() == zone.name || host.name().ends_with(&format!(".{}", zone.name));
+        if is_added && is_in_zone && zone.name_of(self.tenant).as_deref() != Some(host.name()) {
+            let detail = format!(
+                "`{host}` belongs to the fleet's zone, whose names are targets for CNAME records; enter the customer's own domain"
+            );
+            return Err(Refusal::new(409, "domain-of-zone", "Domain of the zone", detail));
         }
         Ok(())
     }

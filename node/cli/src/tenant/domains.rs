@@ -115,6 +115,13 @@ fn show(domains: &[Domain]) {
     if !records.is_empty() {
         print(format_args!("\n{}", table(&["NAME", "TYPE", "VALUE", "FOR", "STATE"], &records)));
     }
+    if domains
+        .iter()
+        .flat_map(|domain| domain.records.iter().flatten())
+        .any(|record| record.r#type == "ALIAS")
+    {
+        print("Set either the ALIAS or the A and AAAA records.");
+    }
     for domain in domains {
         let errors = domain.errors.iter().flatten().map(|error| format!("{} ({})", error.detail, error.code));
         for line in errors.chain(domain.error.clone()) {
