@@ -190,8 +190,12 @@ impl DriverParts {
         diagnostics: &[Diagnostic],
     ) -> bool {
         let before = self.catalogue.index();
+        if before == 0 {
+            // The documents are files, which have no earlier versions. The empty history would hide all tenants.
+            return false;
+        }
         // If no seed responds, the documents on the disk have to suffice.
-        if before > 0 && self.copy_once(config, identity, false).await && self.catalogue.index() != before {
+        if self.copy_once(config, identity, false).await && self.catalogue.index() != before {
             return self.activate().await.is_ok();
         }
         self.replace_unreadable(&config.documents, diagnostics)
