@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use graticule_node_api::{Node, Why};
 use graticule_tests::{
-    CommandOutput, EU_CENTRAL, Fleet, Plan, US_EAST, eventually, graticule, run, run_test, self_signed,
+    CommandOutput, EU_CENTRAL, Fleet, FleetWithHistory, Plan, US_EAST, eventually, graticule, run, run_test,
+    self_signed,
 };
 use tempfile::TempDir;
 
@@ -343,6 +344,38 @@ fn node_that_cannot_start_reports_the_cause() {
         fs::write(&configuration, &text).unwrap();
         fs::write(fleet.documents().join("fleet.toml"), "version = 1\nmesh = ").unwrap();
         fails(&["fleet.toml:2:", "graticule check"]).await;
+    });
+}
+
+#[test]
+fn invalid_file_prevents_a_start_until_the_history_has_begun() {
+    run_test(QUICK, async {
+        let FleetWithHistory { fleet, table, .. } =
+            FleetWithHistory::prepare(Fleet::prepare(plan()).await).await;
+        fleet.node("eu-central-1").configure_also(&table);
+        fs::write(fleet.documents().join("tenants/broken.toml"), "version = 1\nid = ").unwrap();
+        let configuration = fleet.scratch("eu-central-1/node.toml");
+        let ran = run(["node", "--config", configuration.to_str().unwrap()]).await;
+        assert!(!ran.status.success());
+        assert!(ran.stderr.contains("broken.toml:2:"), "{}", ran.stderr);
+    });
+}
+
+#[test]
+fn wrong_admin_address_is_explained() {
+    run_test(QUICK, async {
+        let fleet = plan().start().await;
+        let fails = async |command: &str, admin: &str| {
+            let ran = run([command, "--admin", admin]).await;
+            assert!(!ran.status.success());
+            ran.stderr
+        };
+        let without_port = fails("status", "127.0.0.1").await;
+        assert!(without_port.contains("HOST:PORT"), "{without_port}");
+        let of_clients = fails("status", &fleet.edge("us-east").to_string()).await;
+        assert!(of_clients.contains("is this the admin address"), "{of_clients}");
+        let one_fails = fails("usage", &format!("{},127.0.0.1", fleet.node("us-east-1").admin)).await;
+        assert!(one_fails.contains("HOST:PORT") && !one_fails.contains("does not include"), "{one_fails}");
     });
 }
 

@@ -55,7 +55,7 @@ pub enum ClientError {
     #[error("{}: {}", .0.title, .0.detail)]
     Problem(Problem),
     /// The server returned an error status without a description.
-    #[error("the admin API returned status {0}")]
+    #[error("the admin API returned status {0} without a description; is this the admin address of a node?")]
     Status(u16),
     /// The response does not have the expected form.
     #[error("the admin API returned an invalid response: {0}")]

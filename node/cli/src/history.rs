@@ -262,7 +262,7 @@ fn show(tenant: Option<&TenantId>, admin: &AdminOptions) -> Result<(), Failure> 
         return print_json(&history);
     }
     if history.index == 0 {
-        print("the fleet has no history; begin one with `graticule history found DIR`");
+        print("the fleet has no history; begin one with `graticule history init DIR`");
     } else {
         conflict_notes(&history).for_each(print_error);
         print(changes(history.changes));

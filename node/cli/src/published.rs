@@ -103,7 +103,7 @@ impl PublishedDocuments {
 
     async fn of(admin: Caller<'_>, history: History) -> Result<Self, Failure> {
         if history.index == 0 {
-            let advice = "begin one with `graticule history found DIR`";
+            let advice = "begin one with `graticule history init DIR`";
             return Err(Failure::Failed(format!("the fleet has no history of documents; {advice}")));
         }
         Self::new(history, call_as(admin, &client::history_documents()).await?)

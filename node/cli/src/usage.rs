@@ -185,7 +185,10 @@ impl NodesOptions {
                 Err(failure) => failures.push(failure),
             }
         }
-        missing_warning(&known, &nodes).iter().for_each(print_error);
+        // An address that has failed may be that of any node that seems to be missing.
+        if failures.is_empty() {
+            missing_warning(&known, &nodes).iter().for_each(print_error);
+        }
         (nodes, failures)
     }
 }

@@ -93,7 +93,7 @@ async fn history_at(admin: Caller<'_>, index: u64) -> Result<History, Failure> {
 /// Returns a line for each voter.
 fn voters(history: &History) -> String {
     if history.voters.is_empty() {
-        return "the fleet has no history; begin one with `graticule history found DIR`".to_owned();
+        return "the fleet has no history; begin one with `graticule history init DIR`".to_owned();
     }
     let line = |voter: &String| {
         let is_leader = history.leader.as_ref() == Some(voter);
@@ -120,7 +120,7 @@ mod tests {
         let names = ["eu-1", "eu-10"].map(str::to_owned).to_vec();
         let history = History { voters: names, leader: Some("eu-1".to_owned()), ..History::default() };
         assert_eq!(voters(&history), "eu-1 (leader)\neu-10");
-        assert!(voters(&History::default()).contains("graticule history found"));
+        assert!(voters(&History::default()).contains("graticule history init"));
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl<'w> Write<'w> {
             return Err(Refusal::new(409, "no-signing-key", "No signing key", detail));
         };
         if history.state().catalogue.index() == 0 {
-            let detail = "the fleet has no history yet; begin one with `graticule history found DIR`";
+            let detail = "the fleet has no history yet; begin one with `graticule history init DIR`";
             return Err(Refusal::new(409, "no-history", "No history", detail));
         }
         let view = state.view.borrow();

@@ -104,6 +104,9 @@ impl<'a> Server<'a> {
     pub(super) fn with_advice(&self, error: &HttpError) -> String {
         let usual = "is the node running, and is this its admin address (--admin)?";
         let fault = match error {
+            HttpError::Connect(cause) if cause.kind() == ErrorKind::InvalidInput => {
+                return format!("{error}; write it as HOST:PORT, such as 127.0.0.1:9901");
+            }
             HttpError::Certificate(error) | HttpError::Handshake(error) => {
                 ConnectionFault::of_handshake(error)
             }

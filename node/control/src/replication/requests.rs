@@ -329,6 +329,6 @@ async fn progress_of_earlier_release(mesh: &Mesh, leader: &NodeName) -> Response
 }
 
 /// The response if there is nothing to change.
-const NO_HISTORY: &str = "the fleet has no history yet; begin one with `graticule history found DIR`";
+const NO_HISTORY: &str = "the fleet has no history yet; begin one with `graticule history init DIR`";
 /// The maximum number of nodes that are asked for the leader.
 const FORWARDED_CALLS_MAX: usize = 8;
