@@ -74,6 +74,22 @@ class Orders(FaultyCase):
         ca.until_served(self.fleet.nodes, HOST)
         self.assertEqual(ca.orders(), 1)
 
+    def test_order_of_a_region_that_is_excluded_is_not_awaited(self) -> None:
+        ca = self.ca()
+        ca.delay_issuance()
+        inside, outside = self.prepare(ca.authority(), regions=("eu-central", "us-east"))
+        self.fleet.start()
+        hosts = [f"shop{number}.test" for number in range(6)]
+        self.add("shop", *hosts)
+        eventually("all orders are finalized", lambda: len(ca.times("finalize")) == len(hosts))
+        self.assertEqual(len({made.account for made in ca.requests if made.step == "finalize"}), 2)
+        self.fleet.add_tenant("shop", RESTRICTED, match=f"hosts = {hosts}", version=2)
+        eventually("all are ordered again", lambda: len(ca.times("finalize")) == 2 * len(hosts))
+        ca.faults.clear()
+        for host in hosts:
+            ca.until_served([inside, outside], host)
+            self.assertNotIn("PRIVATE KEY", certificate_file(outside, host).read_text())
+
     def test_pending_orders_block_no_other_and_end_with_their_tenant(self) -> None:
         ca = self.ca()
         ca.ignore_challenges()

@@ -292,7 +292,7 @@ impl Queue {
         let is_stranded = orders.iter().any(|order| order.is_finalized && !is_continued(&order));
         waiting.stranded_since = is_stranded.then(|| waiting.stranded_since.unwrap_or(now));
         let return_s = record.valid(now).map_or(CLAIM_S, |valid| CLAIM_S.min((valid.expires - now) / 8));
-        let is_abandoned = progress.ordering.as_ref().is_some_and(|node| !around.connected.contains(node));
+        let is_abandoned = progress.ordering.as_ref().is_some_and(|node| around.has_abandoned(node, host));
         let is_due = now >= waiting.since + patience
             && (now >= progress.next_attempt || is_abandoned || correction.is_some())
             && waiting.stranded_since.is_none_or(|since| now >= since + return_s)
@@ -476,6 +476,13 @@ impl Surroundings<'_> {
             self.accounts.iter().filter(|(url, region)| url == account && host.regions.contains(region));
         let usual = self.leaders.orderer(host);
         regions.filter_map(|(_, region)| self.leaders.of(region)).max_by_key(|leader| Some(*leader) == usual)
+    }
+
+    /// Returns whether a node that was ordering is gone, or leads a region that no longer receives the host.
+    fn has_abandoned(&self, node: &NodeName, host: &Host) -> bool {
+        let leads_outside = self.leaders.nodes().any(|leader| leader == node)
+            && host.regions.iter().all(|region| self.leaders.of(region) != Some(node));
+        !self.connected.contains(node) || leads_outside && self.documents_agree
     }
 
     fn settings_of(&self, host: &Host) -> u64 {
