@@ -12,7 +12,7 @@ from clients import serial
 from fleet import REGIONS, RESTRICTED, Fleet, Node, backend
 from harness import TIMEOUT_S, Case, eventually, run, self_signed
 from pebble import NameServer, Pebble, acme_settings, domain
-from residue import assert_only_inside, encodings, files, search
+from residue import assert_only_inside, encodings, files, memory, search
 
 
 class WithoutAcme(Case):
@@ -46,7 +46,10 @@ class WithoutAcme(Case):
         self.assertEqual(kind(upload(outside, "bank", *refused)), (409, "outside-regions"))
         self.assertEqual(self.holders(refused[1]), [])
         certificate, key = self_signed(self.directory, "bank.test")
-        inside[0].admin("tenant", "certificate", "set", "bank", "--certificate", certificate, "--key", key)
+        command = "tenant", "certificate", "set", "bank", "--certificate", certificate, "--key", key
+        self.assertRaisesRegex(AssertionError, "Outside the receiving regions", outside.admin, *command)
+        self.assertFalse(search({"key": encodings(key)}, memory(outside)))
+        inside[0].admin(*command)
         assert_only_inside(inside, outside, "bank.test", key, certificate)
         self.add("wide")
         both = self_signed(self.directory, "both", "DNS:wide.test,DNS:bank.test")

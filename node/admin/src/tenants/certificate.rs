@@ -35,7 +35,12 @@ pub(super) async fn respond(state: &AdminState, call: &Call, body: Body) -> Resu
     let tenant = call.tenant()?;
     check_tenant(state, call, tenant)?;
     let pair = match call.route {
-        TenantRoute::PutCertificate => Some(texts(call::body(state, body, b"").await?)?),
+        TenantRoute::PutCertificate => {
+            let body = call::body(state, body, b"").await?;
+            // This comes first, so that a caller can ask without sending the key.
+            state.uploads.check_region(tenant).map_err(|error| refusal(state, tenant, error))?;
+            Some(texts(body)?)
+        }
         TenantRoute::DeleteCertificate => None,
         _ => return show(state, tenant),
     };

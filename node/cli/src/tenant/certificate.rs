@@ -12,7 +12,7 @@ use graticule_node_api::tenants::{
 use graticule_node_policy::policy::TenantId;
 use serde_json::json;
 
-use super::change::get;
+use super::change::{check_without_body, get};
 use crate::confirmation::Confirmation;
 use crate::output::{listed, print, print_error, print_json, table};
 use crate::{AdminOptions, Failure, source};
@@ -57,8 +57,10 @@ pub(super) fn run(command: &CertificateCommand) -> Result<(), Failure> {
         CertificateCommand::Set { id, certificate, key, confirmation, admin } => {
             let key = key.as_deref().map(|key| text(key, "PRIVATE KEY")).transpose()?;
             let body = json!({ "certificate": text(certificate, "CERTIFICATE")?, "key": key });
-            let call = TenantCall::new(TenantRoute::PutCertificate, &[id.as_str()]).with_body(&body);
-            let uploaded: CertificateResource = get(admin, &call)?;
+            let call = TenantCall::new(TenantRoute::PutCertificate, &[id.as_str()]);
+            // The key must not even reach a node outside the receiving regions.
+            check_without_body(admin, call.clone())?;
+            let uploaded: CertificateResource = get(admin, &call.with_body(&body))?;
             show(&uploaded, admin)?;
             conclude(&uploaded.spread, *confirmation)
         }

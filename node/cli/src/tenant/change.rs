@@ -156,6 +156,17 @@ pub(super) fn find<T: DeserializeOwned>(
     }
 }
 
+/// Sends a call with an empty object as its body. Fails if the node refuses it for another reason than that.
+pub(super) fn check_without_body<T: DeserializeOwned>(
+    admin: &AdminOptions,
+    call: TenantCall<T>,
+) -> Result<(), Failure> {
+    match block_on(call_tenants(admin.at(), &call.with_body(&serde_json::json!({}))))?? {
+        Err(ClientError::Problem(problem)) if problem.status == 400 => Ok(()),
+        answer => answer.map(drop).map_err(|error| Failure::Failed(error.to_string())),
+    }
+}
+
 /// Returns the items of all pages of a list. `parts` returns the items and the cursor of a page.
 pub(super) fn all_pages<P: DeserializeOwned + Clone, T>(
     admin: &AdminOptions,

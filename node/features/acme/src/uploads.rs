@@ -10,9 +10,10 @@ use std::time::UNIX_EPOCH;
 use std::{fmt, io};
 
 use graticule_gossip_core::{NodeName, RegionName};
-use graticule_node_acme_core::{UploadAnswer, UploadCall, UploadRefusal};
+use graticule_node_acme_core::{UploadAnswer, UploadCall, UploadRefusal, UploadStore};
 use graticule_node_api::Domain;
 use graticule_node_api::tenants::CertificateResource;
+use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
@@ -111,6 +112,15 @@ impl Uploads {
         if !self.files.paths().is_empty() {
             self.with(|_, _| ()).await;
         }
+    }
+
+    /// Checks that this node may have the key of a tenant.
+    pub fn check_region(&self, tenant: &TenantId) -> Result<(), UploadError> {
+        if *self.shared.readiness.outdated.borrow() {
+            return Err(UploadError::Unavailable);
+        }
+        UploadStore::check_region(&self.shared.snapshot().policy, tenant, &self.region)
+            .map_err(UploadError::Refused)
     }
 
     /// Checks and saves the certificate and the key of a tenant, or removes them.

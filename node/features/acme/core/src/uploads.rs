@@ -293,13 +293,25 @@ impl UploadStore {
         }
     }
 
-    fn check(&self, tenant: &Tenant, regions: &Regions, names: &[String]) -> Result<(), UploadRefusal> {
+    /// Checks that a node in `region` may have the key of a tenant.
+    pub fn check_region(
+        policy: &Policy,
+        tenant: &TenantId,
+        region: &RegionName,
+    ) -> Result<(), UploadRefusal> {
+        let tenant = policy.tenant_by_id(tenant).and_then(|index| policy.tenant(index));
+        let tenant = tenant.ok_or(UploadRefusal::UnknownTenant)?;
         if tenant.mode != Mode::Http {
             return Err(UploadRefusal::NotDecrypted);
         }
-        if !regions.contains(&self.region) {
-            return Err(UploadRefusal::OutsideRegions(regions.clone()));
+        match restricted_regions(policy, tenant) {
+            Some(regions) if !regions.contains(region) => Err(UploadRefusal::OutsideRegions(regions)),
+            _ => Ok(()),
         }
+    }
+
+    fn check(&self, tenant: &Tenant, regions: &Regions, names: &[String]) -> Result<(), UploadRefusal> {
+        Self::check_region(&self.policy, &tenant.id, &self.region)?;
         if self.own_hosts(tenant, names).is_empty() {
             return Err(UploadRefusal::NoOwnHost);
         }
