@@ -54,9 +54,12 @@ groups:
   - name: graticule-tenants
     rules:
       - alert: GraticuleTenantErrors
+        # In this rule and the next, the short range keeps an outage that is over from paging.
         expr: |
           sum by (tenant) (rate(graticule_requests_total{role="edge",class="5xx",tenant!~"\\(.*"}[5m]))
             / sum by (tenant) (rate(graticule_requests_total{role="edge",tenant!~"\\(.*"}[5m])) > 0.05
+          unless sum by (tenant) (rate(graticule_requests_total{role="edge",class="5xx"}[90s]))
+            / sum by (tenant) (rate(graticule_requests_total{role="edge"}[90s])) == 0
         for: 5m
         labels:
           severity: critical
@@ -71,19 +74,22 @@ groups:
           runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#tenant-failing
       - alert: GraticuleNoCompliantRegion
         # The range is shorter than `for`, so that a single refusal does not page.
-        expr: sum by (tenant) (rate(graticule_refusals_total{role="edge",reason="no-compliant-region"}[2m])) > 0
+        expr: |
+          sum by (tenant) (rate(graticule_refusals_total{role="edge",reason="no-compliant-region"}[2m])) > 0
+          unless sum by (tenant) (rate(graticule_refusals_total{role="edge",reason="no-compliant-region"}[1m]))
+            / sum by (tenant) (rate(graticule_requests_total{role="edge"}[1m])) == 0
         for: 3m
         labels:
           severity: critical
-          runbook: backends-down
+          runbook: tenant-failing
         annotations:
-          summary: "{{ $labels.tenant }}: no region that its rules allow is able"
+          summary: "{{ $labels.tenant }}: no region that its rules allow can serve it"
           nodes: >-
             {{ range printf `graticule_node_info and on (job, instance)
             (rate(graticule_refusals_total{role="edge",reason="no-compliant-region",tenant=%q}[2m]) > 0)`
             $labels.tenant | query | sortByLabel "node" }}{{ .Labels.node }} ({{ .Labels.region }}) {{ end }}
           action: graticule why --tenant TENANT names the reason for each region.
-          runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#backends-down
+          runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#tenant-failing
       - alert: GraticulePolicySkew
         expr: sum by (tenant) (rate(graticule_refusals_total{role="serving",reason="policy-skew"}[5m])) > 0
         for: 10m
@@ -468,6 +474,21 @@ groups:
           summary: "{{ $labels.node }} ({{ $labels.region }}) loses lines of its access log"
           action: The disk or the reader of standard output is full or slow. The log shows which.
           runbook_url: file:///usr/share/doc/graticule/docs/reference/monitoring.md#access-log
+      - alert: GraticuleTelemetryLost
+        expr: |
+          count by (job, region) (
+            (rate(graticule_spans_total{result=~"failed|dropped|rejected"}[2m]) > 0
+              or on (job, instance) rate(graticule_otlp_log_records_total{result=~"failed|dropped|rejected"}[2m]) > 0
+              or on (job, instance) rate(graticule_otlp_metric_points_total{result=~"failed|dropped|rejected"}[2m]) > 0)
+            * on (job, instance) group_left (node, region) graticule_node_info)
+        for: 5m
+        labels:
+          severity: warning
+          runbook: collector-gets-nothing
+        annotations:
+          summary: "Nodes of {{ $labels.region }} lose spans, log records or metrics on the way to their collector"
+          action: Their logs say why the collector does not accept them.
+          runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#collector-gets-nothing
   - name: graticule-history
     rules:
       - alert: GraticuleHistoryWithoutLeader

@@ -103,6 +103,37 @@ tests:
         exp_samples:
           - {labels: '{alertname="GraticuleFleetDown"}', value: 1}
           - {labels: '{alertname="GraticuleNodeDown",node="eu-1"}', value: 1}
+  - name: an outage that is over does not begin to page
+    interval: 15s
+    input_series:
+      - series: graticule_requests_total{instance="a",tenant="acme",role="edge",class="2xx"}
+        values: 0+10x20 200x7 200+10x40
+      - series: graticule_requests_total{instance="a",tenant="acme",role="edge",class="5xx"}
+        values: 0x20 10+10x7 80x40
+      - series: graticule_refusals_total{instance="a",tenant="acme",role="edge",reason="no-compliant-region"}
+        values: 0x20 10+10x7 80x40
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing",tenant="acme"}[20m])
+        eval_time: 16m
+        exp_samples: []
+  - name: records that a collector does not take warn, but not those that rules withhold
+    interval: 1m
+    input_series:
+      - series: graticule_node_info{instance="a",node="a",region="eu"}
+        values: 1x10
+      - series: graticule_node_info{instance="b",node="b",region="us"}
+        values: 1x10
+      - series: graticule_otlp_log_records_total{instance="a",result="failed"}
+        values: 0+5x10
+      - series: graticule_otlp_log_records_total{instance="a",result="dropped"}
+        values: 0+5x10
+      - series: graticule_spans_total{instance="b",result="withheld"}
+        values: 0+5x10
+    promql_expr_test:
+      - expr: count by (region) (ALERTS{alertname="GraticuleTelemetryLost",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{region="eu"}', value: 1}
   - name: errors of one tenant alert for that tenant alone
     interval: 1m
     input_series:
@@ -142,12 +173,12 @@ tests:
       - eval_time: 10m
         alertname: GraticuleNoCompliantRegion
         exp_alerts:
-          - exp_labels: {tenant: acme, severity: critical, runbook: backends-down}
+          - exp_labels: {tenant: acme, severity: critical, runbook: tenant-failing}
             exp_annotations:
-              summary: "acme: no region that its rules allow is able"
+              summary: "acme: no region that its rules allow can serve it"
               nodes: "a (eu) "
               action: graticule why --tenant TENANT names the reason for each region.
-              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#backends-down
+              runbook_url: file:///usr/share/doc/graticule/docs/guides/runbooks.md#tenant-failing
   - name: a pool without a usable backend alerts, also one without any, and one that is half down does not
     interval: 1m
     input_series:
