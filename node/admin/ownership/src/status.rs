@@ -127,7 +127,7 @@ impl DomainFacts<'_> {
         let texts = self.found.map(|found| found.texts.as_deref());
         let cause = match self.obstacle {
             Obstacle::NoProof if texts == Some(None) => lookup_failed(),
-            Obstacle::NoProof if texts.flatten().is_some_and(|texts| !texts.is_empty()) => {
+            Obstacle::NoProof if texts.flatten().is_some_and(has_attempt) => {
                 error("txt-mismatch", format!("the TXT record has another value; set {text}"))
             }
             Obstacle::NoProof if self.needs_text() => error(
@@ -221,7 +221,8 @@ impl DomainFacts<'_> {
         };
         if let Some(target) = self.alias_target() {
             let set = self.found.and_then(|found| {
-                if self.claimant.is_named_by(&found.aliases) { Some(true) } else { found.aliases.has(target) }
+                let is_named = self.claimant.is_named_by(&found.aliases);
+                (is_named || found.aliases.is_complete).then_some(is_named)
             });
             return vec![record("CNAME", target.to_owned(), set)];
         }
@@ -264,6 +265,11 @@ fn certificate_error(domain: &Domain) -> Option<DomainError> {
     };
     has_failed
         .then(|| error("certificate-failed", "the certificate could not be ordered; see `cause` and `error`"))
+}
+
+/// A wildcard record for mail also answers for the name of the proof.
+fn has_attempt(texts: &[String]) -> bool {
+    texts.iter().any(|text| !text.starts_with("v=spf1"))
 }
 
 fn names_other_tenant(name: &str) -> DomainError {
@@ -319,6 +325,7 @@ mod tests {
         for (host, state, certificate, records, expected) in [
             (WWW, Some(Pending), "unproven", &[][..], "unproven proof-missing no-record"),
             (WWW, Some(Pending), "unproven", &[("TXT", "old"), OURS], "unproven txt-mismatch"),
+            (WWW, Some(Pending), "unproven", &[("TXT", "v=spf1 -all"), OURS], "unproven proof-missing"),
             ("shop.example", Some(Pending), "unproven", &[OURS], "unproven txt-required"),
             (WWW, Some(Lost), "unproven", &[other], "lost taken-over proof-missing points-to-other-tenant"),
             (WWW, Some(Txt), "pending", &[FOREIGN], "pending-dns points-elsewhere"),
@@ -338,6 +345,12 @@ mod tests {
                 "{records:?}"
             );
         }
+    }
+
+    #[test]
+    fn cname_that_names_another_tenant_first_is_not_set() {
+        let found = observed(&[("CNAME", "old.app.example"), ("CNAME", "acme.edge.net")]);
+        assert_eq!(describe(WWW, Some(Pending), "unproven", &found).records.unwrap()[0].set, Some(false));
     }
 
     #[test]
