@@ -69,6 +69,12 @@ fn every_response_matches_api_description() {
                 assert_eq!((status, &problem["title"]), (409, &"No ACME".into()), "{path}");
                 continue;
             }
+            // Uploads need no history.
+            if path == "/v1/tenants/{id}/certificate" {
+                let (status, problem) = server.get("/v1/tenants/acme/certificate").await;
+                assert_eq!((status, &problem["title"]), (404, &"Unknown certificate".into()));
+                continue;
+            }
             if operation["tags"][0] == "tenants" {
                 let path =
                     path.replace("{change}", "1").replace("{host}", "shop.example").replace(['{', '}'], "");

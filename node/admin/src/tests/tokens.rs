@@ -62,7 +62,8 @@ fn token_for_one_tenant_reaches_nothing_else() {
         {
             let method = route.method();
             let call = async |id, token| {
-                let path = route.path().replace("{id}", id).replace("{change}", "1").replace(['{', '}'], "");
+                let path = route.path().replace("{id}", id).replace("{change}", "1");
+                let path = path.replace("{host}", "shop.example").replace(['{', '}'], "");
                 status(&server, method.as_str(), &path, token).await
             };
             // 409 is the response of a node without a history.
