@@ -296,7 +296,7 @@ fn location(config: &OtlpConfig) -> CollectorLocation {
 const SPANS_INTERVAL: Duration = Duration::from_secs(1);
 const LINES_INTERVAL: Duration = Duration::from_millis(250);
 /// The limits of one request. They keep it below the 1 MB that hosted services accept, even if JSON doubles its texts.
-const BATCH_RECORDS_MAX: usize = 512;
+const BATCH_RECORDS_MAX: usize = 384;
 const BATCH_TEXT_BYTES_MAX: usize = 192 << 10;
 const BATCH_POINTS_MAX: usize = 2_000;
 /// How long a node that stops waits for its collector.

@@ -99,7 +99,7 @@ impl HttpConnection {
                 } else {
                     request.encode_to_vec()
                 };
-                return self.client.post(body.into(), false).await;
+                return self.client.post(body.into()).await;
             }
         }
         self.client.result.lock().await.take().unwrap_or(Err(SendError::Encoding))
@@ -120,21 +120,28 @@ impl HttpClient for Client {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         // The exporters read the environment themselves, even where the settings take precedence.
         let is_compressed = request.headers().contains_key(header::CONTENT_ENCODING);
-        let result = self.post(request.into_body(), is_compressed).await;
+        let mut body = request.into_body();
+        if is_compressed {
+            body = read_all(GzDecoder::new(&*body))?;
+        }
+        // They also indent JSON, which triples its size.
+        if self.is_json {
+            body = serde_json::from_slice::<Value>(&body)?.to_string().into();
+        }
+        let result = self.post(body).await;
         *self.result.lock().await = Some(result);
         Ok(Response::default())
     }
 }
 
 impl Client {
-    async fn post(&self, body: Bytes, is_compressed: bool) -> Result<i64, SendError> {
-        let body = match (is_compressed, self.is_compressed) {
-            (false, true) => read_all(GzEncoder::new(&*body, Compression::fast())),
-            (true, false) => read_all(GzDecoder::new(&*body)),
-            _ => Ok(body),
+    async fn post(&self, body: Bytes) -> Result<i64, SendError> {
+        let body = if self.is_compressed {
+            read_all(GzEncoder::new(&*body, Compression::fast())).map_err(|_| SendError::Encoding)?
+        } else {
+            body
         };
-        let request =
-            self.request(body.map_err(|_| SendError::Encoding)?).map_err(|_| SendError::Encoding)?;
+        let request = self.request(body).map_err(|_| SendError::Encoding)?;
         let mut sender = self.sender.lock().await;
         sender.ready().await.map_err(SendError::connection)?;
         let (head, body) = sender.send_request(request).await.map_err(SendError::connection)?.into_parts();
