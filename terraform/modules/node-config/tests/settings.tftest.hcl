@@ -63,6 +63,17 @@ run "objects_are_merged" {
   }
 }
 
+run "merged_objects_pass_graticule_check" {
+  module {
+    source = "../../testing/check-node"
+  }
+
+  variables {
+    node_toml = run.objects_are_merged.files["/etc/graticule/node.toml"]
+    uri       = run.objects_are_merged.certificate_uri
+  }
+}
+
 run "short_spellings_are_accepted" {
   variables {
     ingress        = { http = ":80", https = ":443" }
@@ -89,17 +100,6 @@ run "short_spellings_pass_graticule_check" {
   variables {
     node_toml = run.short_spellings_are_accepted.files["/etc/graticule/node.toml"]
     uri       = run.short_spellings_are_accepted.certificate_uri
-  }
-}
-
-run "merged_objects_pass_graticule_check" {
-  module {
-    source = "../../testing/check-node"
-  }
-
-  variables {
-    node_toml = run.objects_are_merged.files["/etc/graticule/node.toml"]
-    uri       = run.objects_are_merged.certificate_uri
   }
 }
 
