@@ -6,6 +6,8 @@ from collections import Counter
 from features import FEATURES
 from invariants import usage_bounds
 from markers import Marker
+from places import REGIONS
+from timeline import PossibleRules
 
 EXCHANGES_MIN = 3
 ENDING_CHANGES = ("move", "revocation", "suspension", "removal")
@@ -42,7 +44,7 @@ def coverage(journal):
 
     places = Counter(place for _, place, kind, _ in journal.sightings if kind is Marker)
     goals |= {f"marker in {place}": (places[place], 100) for place in ("access.jsonl", "span", "exported log")}
-    least, most = usage_bounds(journal)
+    least, most = usage_bounds(journal, PossibleRules(journal.timelines, REGIONS))
     goals["consumer whose usage is known exactly"] = sum(least[account] == count > 0 for account, count in most.items()), 3
     return goals
 

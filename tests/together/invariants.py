@@ -202,17 +202,17 @@ def lives_have_distinct_names(journal, _):
         names.add((life.tenant, life.name))
 
 
-def usage_equals_responses(journal, _):
+def usage_equals_responses(journal, possible):
     recorded = Counter()
     for record in journal.usage_records:
         recorded[record["tenant"], record.get("life"), record.get("consumer", ANONYMOUS)] += record["requests"]
-    least, most = usage_bounds(journal)
+    least, most = usage_bounds(journal, possible)
     for account in recorded.keys() | most.keys():
         if not least[account] <= recorded[account] <= most[account]:
             yield account[0], f"{account} has {recorded[account]} requests, but got {least[account]} to {most[account]} responses"
 
 
-def usage_bounds(journal):
+def usage_bounds(journal, possible):
     """Returns the fewest and the most requests of each tenant, name of a life and consumer that the manual permits."""
     least, most, logged_hits = Counter(), Counter(), Counter(journal.logged_hits)
     for exchange in journal.exchanges.values():
@@ -223,11 +223,19 @@ def usage_bounds(journal):
         counting = REGIONS if is_cacheable else [arrival.caller for arrival in answered]
         crashes = [fault for fault in journal.faults if fault.kind == "crash" and fault.regions[0] in counting]
         is_near_crash = any(fault.is_stopping_during(exchange.sent, exchange.responded + CRASH_LOSS_S) for fault in crashes)
-        least[account] += exchange.is_served and not is_near_crash
+        # A region that loses its permission before the response begins counts the request without the consumer's name.
+        nameless = sum(may_lose_permission(exchange, arrival.caller, possible) for arrival in answered if exchange.key)
+        most[exchange.life.tenant, exchange.life.name, ANONYMOUS] += nameless
+        least[account] += exchange.is_served and not is_near_crash and not nameless
         # If a tunnel fails, the edge repeats a request that is safe to repeat, if it has not seen its response.
         hits = max(exchange.is_hit, logged_hits[exchange.marker])
         most[account] += len(answered) + hits + (is_cacheable and (is_near_crash or exchange.status is None))
     return least, most
+
+
+def may_lose_permission(exchange, region, possible):
+    meanwhile = possible.at(region, exchange.life.tenant, exchange.sent, min(exchange.responded, exchange.ended))
+    return any(rules.life == exchange.life.number and region not in rules.regions for rules in meanwhile)
 
 
 INVARIANTS = (

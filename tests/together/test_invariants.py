@@ -175,6 +175,13 @@ class Invariants(unittest.TestCase):
         self.journal.faults.append(Fault("crash", ("us",), began=6, stopped=7))
         self.expect()
 
+    def test_only_a_move_excuses_a_count_without_the_consumer(self):
+        self.send(15)
+        del self.journal.usage_records[0]["consumer"]
+        self.expect("usage_equals_responses")
+        self.change(MOVED)
+        self.expect()
+
     def test_second_count_needs_a_second_response(self):
         exchange = self.send(5, Request("/account", response_headers=BY_KEY))
         self.record("eu", 5, requests=1)
