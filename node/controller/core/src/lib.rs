@@ -1,0 +1,1 @@
+//! Translates Kubernetes resources into tenants and statuses.

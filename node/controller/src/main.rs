@@ -1,0 +1,3 @@
+//! The program `graticule-controller`.
+
+fn main() {}
