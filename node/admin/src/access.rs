@@ -137,6 +137,19 @@ impl Access {
         }
     }
 
+    /// Checks that `token` may read `tenant` through the tenant API.
+    pub(super) fn check_reader(&self, token: Option<&str>, tenant: &TenantId) -> Result<(), Problem> {
+        if self.tokens.is_empty() {
+            return Ok(());
+        }
+        let known = self.authenticate(token)?;
+        let is_listed = known.tenants.as_ref().is_none_or(|listed| listed.contains(tenant));
+        if known.role == AdminRole::Purger || !is_listed {
+            return Err(insufficient_role(known, AdminRole::Viewer));
+        }
+        Ok(())
+    }
+
     /// Returns the limit for a call outside of the tenant API. Purgers have their own, because tenants hold such tokens.
     fn rate_for(&self, token: Option<&str>) -> &CallRate {
         let purger = self.purger(token);

@@ -1,4 +1,4 @@
-//! The handlers for this node's usage records. They are never passed on to other nodes, which may be in
+//! The handlers for this node's usage records. They are not passed on to other nodes, which may be in
 //! regions where the names of consumers must not be recorded.
 
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::{Problem, UsageAcknowledgeQuery, UsageAcknowledged, UsagePageQuery, UsageQuery};
 use graticule_node_control::usage::UsageLog;
 use graticule_node_policy::policy::TenantId;
-use graticule_node_storage::usage::{Cursor, UsageError, UsageStore};
+use graticule_node_storage::usage::{Cursor, Selection, UsageError, UsageStore};
 use graticule_node_telemetry::usage::{is_month, month_of};
 use serde::Serialize;
 
@@ -24,13 +24,14 @@ pub(super) async fn totals(
 ) -> Response {
     let totals = async {
         let log = enabled(&state)?;
-        let UsageQuery { month, tenant } = parameters(query)?;
+        let UsageQuery { month, tenant, by_plan } = parameters(query)?;
         let month = month.unwrap_or_else(|| month_of(log.queue().now_s()));
         if !is_month(&month) {
             return Err(bad_query("invalid month; expected a year and a month such as `2026-12`"));
         }
         let tenant = tenant.map(|tenant| tenant.parse::<TenantId>()).transpose().map_err(bad_query)?;
-        respond(log, move |store| store.totals(&month, tenant.as_ref())).await
+        let selection = Selection { tenant, life: None, by_plan, has_consumers: true };
+        respond(log, move |store| store.select_totals(&month, &selection)).await
     };
     totals.await.unwrap_or_else(problems::problem)
 }

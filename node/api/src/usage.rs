@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What one node has served for one tenant and consumer in one period. It never changes. Records with the
-/// same tenant, life, consumer and period add up.
+/// same tenant, life, plan, consumer and period add up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsageRecord {
     /// Identifies the record among those of all nodes: 32 hexadecimal digits.
@@ -57,6 +57,9 @@ pub struct ModelTotal {
     /// The tenant's life; missing for the first tenant with this id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub life: Option<String>,
+    /// The tenant's plan at the time; missing if it had none, and in totals that are not divided by plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
     /// The consumer's name; missing for anonymous requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
@@ -73,6 +76,9 @@ pub struct Usage {
     /// The tenant's life; missing for the first tenant with this id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub life: Option<String>,
+    /// The tenant's plan at the time; missing if it had none, and in totals that are not divided by plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
     /// The consumer's name; missing for anonymous requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumer: Option<String>,
@@ -101,6 +107,9 @@ pub struct UsageQuery {
     /// Only this tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Whether each plan that a tenant has had gets totals of its own.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub by_plan: bool,
 }
 
 /// What a node has served in one month, including exported records and the current period.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use graticule_node_api::{Usage, UsageQuery, UsageTotals, client};
+use graticule_node_storage::usage::add_up as sum;
 use serde::Serialize;
 
 use super::Failure;
@@ -28,6 +29,9 @@ pub(super) struct UsageOptions {
     /// The month in UTC; by default the current one
     #[arg(long, value_name = "YYYY-MM")]
     month: Option<String>,
+    /// Show each plan that a tenant has had separately, in a last column
+    #[arg(long)]
+    by_plan: bool,
     /// Print CSV
     #[arg(long, conflicts_with = "json")]
     csv: bool,
@@ -62,6 +66,8 @@ const ADMIN_HELP: &str = "Admin addresses of all nodes, repeated or separated by
 #[derive(Debug, Serialize)]
 struct Report<'a> {
     nodes: Vec<&'a str>,
+    #[serde(skip)]
+    by_plan: bool,
     #[serde(flatten)]
     usage: UsageTotals,
 }
@@ -70,10 +76,10 @@ struct Report<'a> {
 type Nodes<'a> = BTreeMap<String, Caller<'a>>;
 
 pub(super) fn run(options: UsageOptions) -> Result<(), Failure> {
-    let UsageOptions { command, tenant, month, csv, models, nodes } = options;
+    let UsageOptions { command, tenant, month, by_plan, csv, models, nodes } = options;
     match command {
         Some(UsageCommand::Export(options)) => block_on(export::run(&options))?,
-        None => block_on(show(UsageQuery { month, tenant }, &nodes, csv, models))?,
+        None => block_on(show(UsageQuery { month, tenant, by_plan }, &nodes, csv, models))?,
     }
 }
 
@@ -111,7 +117,11 @@ impl<'a> Report<'a> {
             query.month = Some(part.month.clone());
             parts.push(part);
         }
-        Ok(Self { nodes: nodes.keys().map(String::as_str).collect(), usage: sum(parts) })
+        Ok(Self {
+            nodes: nodes.keys().map(String::as_str).collect(),
+            by_plan: query.by_plan,
+            usage: sum(parts),
+        })
     }
 
     /// Fails if the totals are truncated, which CSV cannot show.
@@ -124,20 +134,25 @@ impl<'a> Report<'a> {
             ));
         }
         if of_models {
-            return Ok(models::totals_csv(month, &self.usage.models));
+            return Ok(models::totals_csv(month, &self.usage.models, self.by_plan));
         }
-        let mut text = csv::row(&["month", "tenant", "consumer", "requests", "bytes_up", "bytes_down"]);
+        let mut header = vec!["month", "tenant", "consumer", "requests", "bytes_up", "bytes_down"];
+        header.extend(self.by_plan.then_some("plan"));
+        let mut text = csv::row(&header);
         for usage in totals {
             let consumer = usage.consumer.as_deref().unwrap_or_default();
             let [requests, up, down, _] = format::request_amounts(usage).map(|amount| amount.to_string());
-            text.push_str(&csv::row(&[
-                month,
-                &tenant_label(&usage.tenant, usage.life.as_deref()),
+            let tenant = tenant_label(&usage.tenant, usage.life.as_deref());
+            let fields = [
+                month.as_str(),
+                &tenant,
                 consumer,
                 &requests,
                 &up,
                 &down,
-            ]));
+                usage.plan.as_deref().unwrap_or_default(),
+            ];
+            text.push_str(&csv::row(&fields[..header.len()]));
         }
         Ok(text)
     }
@@ -146,10 +161,14 @@ impl<'a> Report<'a> {
         let UsageTotals { month, totals, unexported, .. } = &self.usage;
         let mut columns = vec!["TENANT", "CONSUMER", "REQUESTS", "BYTES UP", "BYTES DOWN"];
         columns.extend(totals.iter().any(|usage| usage.cache_hits > 0).then_some("CACHE HITS"));
-        let rows: Vec<Vec<_>> = totals.iter().map(|usage| row(usage).take(columns.len()).collect()).collect();
+        let cells = |usage: &Usage| {
+            row(usage).take(columns.len()).chain(plan_cell(self.by_plan, usage.plan.as_deref())).collect()
+        };
+        let rows: Vec<Vec<_>> = totals.iter().map(cells).collect();
+        columns.extend(self.by_plan.then_some("PLAN"));
         let mut tables = vec![table(&columns, &rows)];
         if !self.usage.models.is_empty() {
-            tables.push(models::totals_table(&self.usage.models));
+            tables.push(models::totals_table(&self.usage.models, self.by_plan));
         }
         format!(
             "usage in {month} (UTC) at {}\n\n{}\n\nrecords that wait for `graticule usage export`: {unexported}",
@@ -202,41 +221,14 @@ fn missing_warning(known: &BTreeSet<String>, called: &Nodes<'_>) -> Option<Strin
     })
 }
 
-/// Adds up the totals of several nodes, in the order of tenants and consumers.
-fn sum(parts: Vec<UsageTotals>) -> UsageTotals {
-    let mut sum = UsageTotals {
-        month: String::new(),
-        totals: Vec::new(),
-        models: Vec::new(),
-        truncated: false,
-        unexported: 0,
-    };
-    for part in parts {
-        sum.month = part.month;
-        sum.totals.extend(part.totals);
-        sum.models.extend(part.models);
-        sum.truncated |= part.truncated;
-        sum.unexported = sum.unexported.saturating_add(part.unexported);
-    }
-    models::add_up(&mut sum.models);
-    sum.totals.sort_by(|a, b| (&a.tenant, &a.life, &a.consumer).cmp(&(&b.tenant, &b.life, &b.consumer)));
-    sum.totals.dedup_by(|next, total| {
-        let is_same =
-            (&next.tenant, &next.life, &next.consumer) == (&total.tenant, &total.life, &total.consumer);
-        if is_same {
-            total.requests = total.requests.saturating_add(next.requests);
-            total.bytes_up = total.bytes_up.saturating_add(next.bytes_up);
-            total.bytes_down = total.bytes_down.saturating_add(next.bytes_down);
-            total.cache_hits = total.cache_hits.saturating_add(next.cache_hits);
-        }
-        is_same
-    });
-    sum
-}
-
 /// Names a tenant in tables and CSV, whose columns are fixed. No id contains `@`.
 fn tenant_label(id: &str, life: Option<&str>) -> String {
     life.map_or_else(|| id.to_owned(), |life| format!("{id}@{life}"))
+}
+
+/// Returns the last cell of a row in a table, if that has a column for plans.
+fn plan_cell(by_plan: bool, plan: Option<&str>) -> Option<String> {
+    by_plan.then(|| plan.unwrap_or("-").to_owned())
 }
 
 fn row(usage: &Usage) -> impl Iterator<Item = String> {
@@ -255,6 +247,7 @@ mod tests {
     fn usage(tenant: &str, consumer: Option<&str>, [requests, bytes_up, bytes_down]: [u64; 3]) -> Usage {
         Usage {
             life: None,
+            plan: None,
             tenant: tenant.to_owned(),
             consumer: consumer.map(str::to_owned),
             requests,
@@ -279,7 +272,9 @@ mod tests {
         let app = |amounts| usage("acme", Some("mobile-app"), amounts);
         let eu = part(vec![app([5_000, 48_000, 9_000_000])]);
         let us = part(vec![usage("acme", None, [120, 0, 30_720]), app([210, 113, 921_740])]);
-        let text = Report { nodes: vec!["eu-central-1", "us-east-1"], usage: sum(vec![eu, us]) }.text();
+        let text =
+            Report { nodes: vec!["eu-central-1", "us-east-1"], by_plan: false, usage: sum(vec![eu, us]) }
+                .text();
         assert!(
             include_str!("../../../docs/guides/usage.md")
                 .contains(&format!("$ graticule usage\n{text}\n```")),
@@ -291,14 +286,18 @@ mod tests {
     fn csv_has_a_header_and_no_formula() {
         let totals = vec![usage("-2-3", Some("-a1"), [1, 2, 3]), usage("acme", None, [4, 5, 6])];
         assert_eq!(
-            Report { nodes: Vec::new(), usage: part(totals) }.csv(false).unwrap(),
+            Report { nodes: Vec::new(), by_plan: false, usage: part(totals) }.csv(false).unwrap(),
             "month,tenant,consumer,requests,bytes_up,bytes_down\r\n2026-12,'-2-3,'-a1,1,2,3\r\n2026-12,acme,,4,5,6\r\n"
         );
     }
 
     #[test]
     fn truncated_totals_are_not_printed_as_csv() {
-        let report = Report { nodes: Vec::new(), usage: UsageTotals { truncated: true, ..part(Vec::new()) } };
+        let report = Report {
+            nodes: Vec::new(),
+            by_plan: false,
+            usage: UsageTotals { truncated: true, ..part(Vec::new()) },
+        };
         assert!(matches!(report.csv(false), Err(Failure::Failed(message)) if message.contains("--tenant")));
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use graticule_node_config::config::UsageConfig;
 use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
-use graticule_node_state::UsageQueue;
+use graticule_node_state::{NodeState, UsageQueue};
 use graticule_node_storage::usage::{Origin, UsageError, UsageStore};
 use tokio::time::timeout;
 
@@ -46,7 +46,8 @@ impl UsageLog {
     }
 
     /// Saves new usage periodically.
-    pub async fn run(self) {
+    pub async fn run(self, shared: Arc<NodeState>) {
+        self.with_writer(|writer| writer.shared = Some(shared)).await;
         loop {
             self.with_writer(Writer::save).await;
             tokio::time::sleep(if self.queue.is_writable() { SAVE_INTERVAL } else { RETRY_INTERVAL }).await;

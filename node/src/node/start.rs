@@ -146,7 +146,8 @@ impl Node {
         let leaving = shutdown::run(drain_control, Arc::clone(&shared), self.phase.clone(), ending);
         let joining = shutdown::join(shared, history, expects_peers);
         self.control.extend([task::spawn("leaving", leaving), task::spawn("joining", joining)]);
-        self.control.extend(self.usage.clone().map(|usage| task::spawn("usage", usage.run())));
+        let saving = self.usage.clone().map(|usage| usage.run(Arc::clone(&self.shared)));
+        self.control.extend(saving.map(|saving| task::spawn("usage", saving)));
     }
 }
 

@@ -15,6 +15,7 @@ use graticule_node_editing::{Object, Precondition, Target, parse_object};
 use graticule_node_ownership::parse_domain;
 use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId};
 use graticule_node_reader::source::Source;
+use graticule_node_telemetry::usage::is_month;
 use tokio::time::timeout;
 
 use super::refusal::{Refusal, field_error};
@@ -52,6 +53,7 @@ pub(super) struct Options {
     pub(super) limit: Option<usize>,
     pub(super) plan: Option<String>,
     pub(super) consumer: Option<String>,
+    pub(super) month: Option<String>,
     pub(super) check: Option<bool>,
     pub(super) dry_run: bool,
     pub(super) wait: bool,
@@ -143,6 +145,7 @@ impl Options {
                 Parameter::Plan => options.plan = Some(name(key, value)?),
                 Parameter::Consumer => options.consumer = Some(name(key, value)?),
                 Parameter::Limit => options.limit = Some(limit(key, value)?),
+                Parameter::Month => options.month = Some(month(key, value)?),
                 Parameter::Check => options.check = Some(flag(key, value)?),
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
@@ -195,6 +198,11 @@ fn host(route: TenantRoute, typed: &str) -> Result<HostPattern, Refusal> {
         Ok(host) if route != TenantRoute::PutDomain => Ok(host),
         _ => Err(Refusal::parameter("host", error)),
     })
+}
+
+fn month(parameter: &str, value: &str) -> Result<String, Refusal> {
+    let expected = "expected a year and a month such as `2026-12`";
+    is_month(value).then(|| value.to_owned()).ok_or_else(|| Refusal::parameter(parameter, expected))
 }
 
 fn limit(parameter: &str, value: &str) -> Result<usize, Refusal> {

@@ -19,6 +19,7 @@ async fn start_with_usage() -> (Server, TempDir) {
     let key = UsageKey {
         tenant: "acme".parse().unwrap(),
         life: Life::UNNAMED,
+        plan: None,
         consumer: "app".parse().ok(),
         model: None,
     };

@@ -73,6 +73,10 @@ fn in_query(parameter: Parameter) -> Value {
         ),
         Parameter::Plan => ("Only tenants of this plan", name),
         Parameter::Consumer => ("Only the counts of this consumer", name),
+        Parameter::Month => (
+            "A month in UTC, such as `2026-12`; by default the current one",
+            json!({ "type": "string", "pattern": "^[0-9]{4}-(0[1-9]|1[0-2])$" }),
+        ),
         Parameter::Check => {
             ("With `false`, no record is looked up; with `true`, also the delegation of the zone", flag)
         }

@@ -8,6 +8,7 @@ use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
     MergePatch, NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
 };
+use super::usage::TenantUsage;
 use crate::budgets::QuotaUsage;
 use crate::domains::Domains;
 use crate::history::DocumentTexts;
@@ -99,6 +100,8 @@ routes! {
         &[Parameter::Consumer], => Vec<QuotaUsage>;
     ResetQuota: POST "/v1/tenants/{id}/quotas/{budget}/reset", "Sets what is used of a quota to 0",
         &[Parameter::Consumer, Parameter::RequireAll], => Vec<QuotaUsage>;
+    GetUsage: GET "/v1/tenants/{id}/usage", "What all nodes have served for a tenant in a month; the called node must be in its regions",
+        &[Parameter::Month], => TenantUsage;
     ListDomains: GET "/v1/tenants/{id}/domains", "The hosts of a tenant, their DNS records and the state of their certificates",
         &[Parameter::Check], => Domains;
     GetDomain: GET "/v1/tenants/{id}/domains/{host}", "A domain with its status, and the records that the customer sets",
@@ -144,6 +147,8 @@ pub enum Parameter {
     Plan,
     /// Only the counts of this consumer.
     Consumer,
+    /// A month in UTC, such as `2026-12`.
+    Month,
     /// Whether to look up DNS records.
     Check,
     /// Checks a change without publishing it.
@@ -167,6 +172,7 @@ impl Parameter {
             Self::Limit => "limit",
             Self::Plan => "plan",
             Self::Consumer => "consumer",
+            Self::Month => "month",
             Self::Check => "check",
             Self::DryRun => "dry_run",
             Self::Wait => "wait",

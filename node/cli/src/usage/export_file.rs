@@ -187,6 +187,7 @@ mod tests {
     fn record(number: usize) -> UsageRecord {
         let usage = Usage {
             life: None,
+            plan: None,
             tenant: "acme".into(),
             consumer: None,
             requests: 1,

@@ -198,6 +198,7 @@ mod tests {
             usage: Usage {
                 tenant: "acme".into(),
                 life: None,
+                plan: None,
                 consumer: Some(consumer.into()),
                 requests: 5_210,
                 bytes_up: 48_113,

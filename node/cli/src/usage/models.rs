@@ -1,9 +1,9 @@
-//! The usage of models as numbers, as sums of several nodes, and as rows.
+//! The usage of models as numbers and as rows.
 
 use graticule_node_api::{ModelTotal, ModelUsage};
 use graticule_node_base::cost::Cost;
 
-use super::{csv, tenant_label};
+use super::{csv, plan_cell, tenant_label};
 use crate::output::table;
 
 /// The numbers of a [`ModelUsage`] in the order of its fields. The cost is in billionths, and 0 without a price.
@@ -59,24 +59,7 @@ pub(super) fn read_numbers(fields: &[&str]) -> Option<Numbers> {
     numbers?.try_into().ok()
 }
 
-/// Orders totals by their names, and adds up those with the same.
-pub(super) fn add_up(totals: &mut Vec<ModelTotal>) {
-    fn names(total: &ModelTotal) -> impl Ord {
-        (&total.tenant, &total.life, total.consumer.as_deref(), &total.usage.provider, &total.usage.model)
-    }
-    totals.sort_by(|one, other| names(one).cmp(&names(other)));
-    totals.dedup_by(|next, total| {
-        let is_same = names(next) == names(total);
-        if is_same {
-            let [before, more] = [&total.usage, &next.usage].map(numbers);
-            total.usage.cost = total.usage.cost.take().or(next.usage.cost.take());
-            set_numbers(&mut total.usage, std::array::from_fn(|at| before[at].saturating_add(more[at])));
-        }
-        is_same
-    });
-}
-
-pub(super) fn totals_table(totals: &[ModelTotal]) -> String {
+pub(super) fn totals_table(totals: &[ModelTotal], by_plan: bool) -> String {
     let row = |total: &ModelTotal| {
         let names = [
             tenant_label(&total.tenant, total.life.as_deref()),
@@ -85,34 +68,34 @@ pub(super) fn totals_table(totals: &[ModelTotal]) -> String {
         let fields = fields(&total.usage)
             .into_iter()
             .map(|field| if field.is_empty() { "-".to_owned() } else { field });
-        names.into_iter().chain(fields).collect()
+        names.into_iter().chain(fields).chain(plan_cell(by_plan, total.plan.as_deref())).collect()
     };
     let rows: Vec<Vec<_>> = totals.iter().map(row).collect();
-    table(
-        &[
-            "TENANT",
-            "CONSUMER",
-            "PROVIDER",
-            "MODEL",
-            "REQUESTS",
-            "INPUT",
-            "CACHED",
-            "CACHE WRITE",
-            "OUTPUT",
-            "ESTIMATED",
-            "COST",
-        ],
-        &rows,
-    )
+    let mut columns = vec![
+        "TENANT",
+        "CONSUMER",
+        "PROVIDER",
+        "MODEL",
+        "REQUESTS",
+        "INPUT",
+        "CACHED",
+        "CACHE WRITE",
+        "OUTPUT",
+        "ESTIMATED",
+        "COST",
+    ];
+    columns.extend(by_plan.then_some("PLAN"));
+    table(&columns, &rows)
 }
 
-pub(super) fn totals_csv(month: &str, totals: &[ModelTotal]) -> String {
-    let mut text = [TOTALS_HEADER, csv::LINE_END].concat();
+pub(super) fn totals_csv(month: &str, totals: &[ModelTotal], by_plan: bool) -> String {
+    let mut text = [TOTALS_HEADER, if by_plan { ",plan" } else { "" }, csv::LINE_END].concat();
     for total in totals {
         let fields = fields(&total.usage);
         let tenant = tenant_label(&total.tenant, total.life.as_deref());
         let mut row = vec![month, &tenant, total.consumer.as_deref().unwrap_or_default()];
         row.extend(fields.iter().map(String::as_str));
+        row.extend(by_plan.then(|| total.plan.as_deref().unwrap_or_default()));
         text.push_str(&csv::row(&row));
     }
     text
@@ -123,6 +106,9 @@ const TOTALS_HEADER: &str = "month,tenant,consumer,provider,model,model_requests
 
 #[cfg(test)]
 mod tests {
+    use graticule_node_api::UsageTotals;
+    use graticule_node_storage::usage::add_up;
+
     use super::*;
 
     #[test]
@@ -139,12 +125,12 @@ mod tests {
                 estimated_requests: 0,
                 cost: cost.map(str::to_owned),
             };
-            ModelTotal { tenant: "acme".to_owned(), life: None, consumer: None, usage }
+            ModelTotal { tenant: "acme".to_owned(), life: None, plan: None, consumer: None, usage }
         };
-        let mut totals =
-            [("a", None), ("@b", None), ("a", Some("0.1")), ("a", Some("0.2"))].map(total).to_vec();
-        add_up(&mut totals);
-        let text = totals_csv("2026-12", &totals);
+        let models = [("a", None), ("@b", None), ("a", Some("0.1")), ("a", Some("0.2"))].map(total).to_vec();
+        let part =
+            UsageTotals { month: String::new(), totals: Vec::new(), models, truncated: false, unexported: 0 };
+        let text = totals_csv("2026-12", &add_up(vec![part]).models, false);
         let rows: Vec<_> = text.lines().skip(1).collect();
         assert_eq!(rows, ["2026-12,acme,,eu,'@b,1,20,3,4,5,0,", "2026-12,acme,,eu,a,3,60,9,12,15,0,0.3"]);
     }

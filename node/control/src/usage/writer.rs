@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use std::{fmt, io};
 
 use graticule_node_runtime::world::{Disk, World};
-use graticule_node_state::UsageQueue;
+use graticule_node_state::{NodeState, UsageQueue};
 use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
-use graticule_node_telemetry::usage::Amounts;
+use graticule_node_telemetry::usage::{Amounts, PlanChanges};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
@@ -20,6 +20,9 @@ pub(super) struct Writer {
     origin: Origin,
     records_max: u64,
     random: SmallRng,
+    /// Has the plans of tenants, once the node runs.
+    pub(super) shared: Option<Arc<NodeState>>,
+    plans: PlanChanges,
     /// `None` before the first use, and after an error.
     store: Option<UsageStore>,
     /// The batch that may or may not be on disk. It is repeated unchanged until a write succeeds.
@@ -47,6 +50,8 @@ impl Writer {
             origin,
             records_max,
             random: world.random.generator(),
+            shared: None,
+            plans: PlanChanges::default(),
             store: None,
             unconfirmed: None,
             has_recovered: false,
@@ -59,7 +64,10 @@ impl Writer {
     pub(super) fn save(&mut self) {
         let saved = self.write_unconfirmed().and_then(|()| {
             let (usage, now_s) = self.queue.take();
-            self.unconfirmed = Some(Batch { id: self.random.next_u64(), usage, now_s });
+            let policy = self.shared.as_ref().map(|shared| Arc::clone(&shared.snapshot().policy));
+            let divisions = policy.map(|policy| self.plans.follow(&policy, now_s)).unwrap_or_default();
+            let usage = self.plans.divide(usage, now_s);
+            self.unconfirmed = Some(Batch { id: self.random.next_u64(), usage, divisions, now_s });
             self.write_unconfirmed()
         });
         match (&saved, self.queue.is_failing.swap(saved.is_err(), Ordering::Relaxed)) {

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
-use graticule_node_api::{UsagePage, UsageTotals};
-use graticule_node_policy::policy::TenantId;
+use graticule_node_api::UsagePage;
 use graticule_node_runtime::world::Disk;
-use graticule_node_telemetry::usage::{Amounts, UnsavedUsage};
+use graticule_node_telemetry::usage::{Amounts, Division, UnsavedUsage};
 use rand::Rng;
 use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableError};
 
@@ -15,11 +14,13 @@ mod cursor;
 mod error;
 mod format;
 mod tables;
+mod totals;
 
 pub use cursor::Cursor;
 pub use error::UsageError;
-use format::{COMPLETE, FORMAT, FORMAT_KEY, NODE_KEY, OPEN, OWNER, STORE, StoredRecord, TOTALS};
+use format::{COMPLETE, FORMAT, FORMAT_KEY, NODE_KEY, OPEN, OWNER, STORE, StoredRecord};
 use tables::Tables;
+pub use totals::{Selection, add_up};
 
 /// The usage on disk. Calls block until the disk responds. After an error of the disk, open the store again.
 #[derive(Debug)]
@@ -48,6 +49,8 @@ pub struct Batch {
     pub id: u64,
     /// The amounts that were counted since the last batch.
     pub usage: UnsavedUsage,
+    /// The tenants whose open records end before `usage` is added.
+    pub divisions: Vec<Division>,
     /// The time up to which all usage is in this batch or in earlier ones.
     pub now_s: u64,
 }
@@ -107,6 +110,7 @@ impl UsageStore {
         random: &mut dyn Rng,
     ) -> Result<Amounts, UsageError> {
         let ends = batch.usage.entries().map(|(period, ..)| period.end_s);
+        let ends = ends.chain(batch.divisions.iter().map(|division| division.at_s));
         self.next_end_s = ends.fold(self.next_end_s, u64::min);
         let is_due = self.next_end_s <= batch.now_s && self.unexported < self.records_max;
         if batch.usage.is_empty() && !is_due {
@@ -159,35 +163,6 @@ impl UsageStore {
         self.change(|tables| tables.remove_through(cursor))
     }
 
-    /// Returns the totals of a month such as `2026-12`, of all tenants or of all lives of one id.
-    pub fn totals(&self, month: &str, tenant: Option<&TenantId>) -> Result<UsageTotals, UsageError> {
-        let prefixes = match tenant {
-            Some(tenant) => vec![format!("{month}/{tenant}/"), format!("{month}/{tenant}@")],
-            None => vec![format!("{month}/")],
-        };
-        let table = self.database.begin_read()?.open_table(TOTALS)?;
-        let mut totals = UsageTotals {
-            month: month.to_owned(),
-            totals: Vec::new(),
-            models: Vec::new(),
-            truncated: false,
-            unexported: self.unexported,
-        };
-        for prefix in prefixes {
-            for entry in table.range(prefix.as_str()..)? {
-                let (key, amounts) = entry?;
-                if !key.value().starts_with(&prefix) {
-                    break;
-                }
-                if totals.totals.len() + totals.models.len() == TOTALS_MAX {
-                    return Ok(UsageTotals { truncated: true, ..totals });
-                }
-                format::push_total(&mut totals, key.value(), format::decode(amounts.value())?);
-            }
-        }
-        Ok(totals)
-    }
-
     /// Makes changes in one transaction, which is durable when this returns. After an error, the file
     /// contains either all of them or none.
     fn change<T>(
@@ -207,8 +182,6 @@ impl UsageStore {
 
 /// The maximum number of records in a page.
 const PAGE_RECORDS_MAX: usize = 1_000;
-/// The maximum number of totals in a response.
-const TOTALS_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests;

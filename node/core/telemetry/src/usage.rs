@@ -6,16 +6,21 @@ use std::time::Duration;
 
 use graticule_node_base::cost::Cost;
 use graticule_node_base::model::Tokens;
-use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
+use graticule_node_policy::policy::{ConsumerName, Life, PlanName, TenantId};
 use serde::{Deserialize, Serialize};
 
 use crate::access_log::rfc_3339;
+
+mod plan_changes;
+
+pub use plan_changes::{Division, PlanChanges};
 
 /// The tenant and consumer that usage is counted for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UsageKey {
     pub tenant: TenantId,
     pub life: Life,
+    pub plan: Option<PlanName>,
     /// The consumer; `None` for anonymous requests.
     pub consumer: Option<ConsumerName>,
     /// A key with a model has only [`Amounts::model`], so that each request and byte is in one record.
@@ -139,6 +144,16 @@ impl Period {
         Self { start_s, end_s: start_s.saturating_add(length_s) }
     }
 
+    /// Returns the part from `start_s` on, or the whole period if that time is not in it.
+    fn starting_at(self, start_s: u64) -> Self {
+        if (self.start_s..self.end_s).contains(&start_s) { Self { start_s, ..self } } else { self }
+    }
+
+    /// Returns the part before `end_s`, which has at least the first second.
+    pub fn ending_at(self, end_s: u64) -> Self {
+        Self { end_s: end_s.max(self.start_s + 1).min(self.end_s), ..self }
+    }
+
     /// Returns the shortest period that contains both.
     pub fn joined(self, other: Self) -> Self {
         Self { start_s: self.start_s.min(other.start_s), end_s: self.end_s.max(other.end_s) }
@@ -220,8 +235,13 @@ mod tests {
 
     #[test]
     fn full_table_still_adds_to_its_entries() {
-        let key =
-            UsageKey { tenant: "acme".parse().unwrap(), life: Life::UNNAMED, consumer: None, model: None };
+        let key = UsageKey {
+            tenant: "acme".parse().unwrap(),
+            life: Life::UNNAMED,
+            plan: None,
+            consumer: None,
+            model: None,
+        };
         let one = Amounts { requests: 1, bytes_up: 2, bytes_down: u64::MAX, ..Amounts::default() };
         let mut unsaved = UnsavedUsage::default();
         let mut add =

@@ -106,6 +106,7 @@ mod tests {
         let key = UsageKey {
             tenant: "acme".parse().unwrap(),
             life: Life::UNNAMED,
+            plan: None,
             consumer: format!("c{consumer}").parse().ok(),
             model: None,
         };

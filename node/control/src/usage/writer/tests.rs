@@ -261,6 +261,7 @@ fn key(name: &str) -> UsageKey {
     let (tenant, consumer) = name.split_once('/').map_or((name, None), |(tenant, name)| (tenant, Some(name)));
     UsageKey {
         life: Life::UNNAMED,
+        plan: None,
         tenant: tenant.parse().unwrap(),
         consumer: consumer.map(|name| name.parse().unwrap()),
         model: None,

@@ -1,7 +1,7 @@
 //! The tables of `usage.redb`, and the encoding of their keys and values.
 
 use graticule_node_api::{ModelTotal, ModelUsage, Usage, UsageRecord, UsageTotals};
-use graticule_node_policy::policy::ConsumerName;
+use graticule_node_policy::policy::{ConsumerName, Life, TenantId};
 use graticule_node_telemetry::access_log::rfc_3339;
 use graticule_node_telemetry::usage::{Amounts, ModelAmounts, ModelKey, Period, UsageKey, month_of};
 use redb::{TableDefinition, WriteTransaction};
@@ -27,9 +27,10 @@ pub(super) const NODE_KEY: &str = "node";
 pub(super) const BATCH_KEY: &str = "batch";
 /// The sequence number of the last record that was completed.
 pub(super) const SEQUENCE_KEY: &str = "sequence";
-/// The newest format that this version reads. A file gets it with its first record of a model, which earlier
-/// releases would export without its tokens.
-pub(super) const FORMAT: u64 = 2;
+/// The newest format that this version reads. A file gets a format with the first record that needs it, because
+/// earlier releases would export that record without its plan or its tokens.
+pub(super) const FORMAT: u64 = 3;
+const FORMAT_WITHOUT_PLANS: u64 = 2;
 const FORMAT_WITHOUT_MODELS: u64 = 1;
 
 /// A record on disk.
@@ -41,6 +42,8 @@ pub(super) struct StoredRecord {
     pub(super) tenant: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) life: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) plan: Option<String>,
     pub(super) consumer: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) model: Option<ModelKey>,
@@ -51,11 +54,12 @@ pub(super) struct StoredRecord {
 impl StoredRecord {
     /// Converts the record to the type of the admin API.
     pub(super) fn exported(self) -> UsageRecord {
-        let Self { id, node, region, tenant, life, consumer, model, period, amounts } = self;
+        let Self { id, node, region, tenant, life, plan, consumer, model, period, amounts } = self;
         let model = model.map(|key| model_usage(key, amounts.model));
         let start = rfc_3339(period.start_s);
         let end = rfc_3339(period.end_s);
-        UsageRecord { id, start, end, node, region, usage: usage(tenant, life, consumer, amounts), model }
+        let usage = Usage { plan, ..usage(tenant, life, consumer, amounts) };
+        UsageRecord { id, start, end, node, region, usage, model }
     }
 }
 
@@ -68,15 +72,20 @@ pub(super) fn create(writing: &WriteTransaction) -> Result<(), redb::Error> {
     Ok(())
 }
 
-/// Returns `TENANT/CONSUMER` or `TENANT/CONSUMER/PROVIDER/MODEL`, with an empty consumer for anonymous requests.
-/// `TENANT` is `ID@LIFE` unless it is the first with its id.
+/// Returns `ID@LIFE`, or only the id for the first tenant with it.
+pub(super) fn tenant_key(tenant: &TenantId, life: &Life) -> String {
+    life.name().map_or_else(|| tenant.to_string(), |life| format!("{tenant}@{life}"))
+}
+
+/// Returns `TENANT/CONSUMER+PLAN`, followed by `/PROVIDER/MODEL` for a model. `TENANT` is the [`tenant_key`]. The
+/// consumer is empty for anonymous requests, and `+PLAN` is missing without a plan.
 pub(super) fn open_key(key: &UsageKey) -> String {
+    let tenant = tenant_key(&key.tenant, &key.life);
     let consumer = key.consumer.as_ref().map_or("", ConsumerName::as_str);
-    let tenant =
-        key.life.name().map_or_else(|| key.tenant.to_string(), |life| format!("{}@{life}", key.tenant));
+    let plan = key.plan.as_ref().map(|plan| format!("+{plan}")).unwrap_or_default();
     match key.model.as_deref() {
-        Some(ModelKey { provider, model }) => format!("{tenant}/{consumer}/{provider}/{model}"),
-        None => format!("{tenant}/{consumer}"),
+        Some(ModelKey { provider, model }) => format!("{tenant}/{consumer}{plan}/{provider}/{model}"),
+        None => format!("{tenant}/{consumer}{plan}"),
     }
 }
 
@@ -85,22 +94,51 @@ pub(super) fn total_key(period: Period, key: &UsageKey) -> String {
     format!("{}/{}", month_of(period.start_s), open_key(key))
 }
 
-/// Appends the total that has this key.
-pub(super) fn push_total(totals: &mut UsageTotals, key: &str, amounts: Amounts) {
-    // The name of a model may contain slashes.
-    let mut names = key.splitn(5, '/').skip(1).map(str::to_owned);
-    let tenant = names.next().unwrap_or_default();
-    let (tenant, life) = match tenant.split_once('@') {
-        Some((id, life)) => (id.to_owned(), Some(life.to_owned())),
-        None => (tenant, None),
-    };
-    let consumer = names.next().filter(|name| !name.is_empty());
-    match names.next().zip(names.next()) {
-        Some((provider, model)) => {
-            let usage = model_usage(ModelKey { provider, model }, amounts.model);
-            totals.models.push(ModelTotal { tenant, life, consumer, usage });
+/// Returns the oldest format that can have a record with this key.
+pub(super) fn format_for(key: &UsageKey) -> u64 {
+    match key {
+        UsageKey { plan: Some(_), .. } => FORMAT,
+        UsageKey { model: Some(_), .. } => FORMAT_WITHOUT_PLANS,
+        _ => FORMAT_WITHOUT_MODELS,
+    }
+}
+
+/// The names in a [`total_key`].
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TotalNames {
+    pub(super) tenant: String,
+    pub(super) life: Option<String>,
+    pub(super) consumer: Option<String>,
+    pub(super) plan: Option<String>,
+    pub(super) model: Option<ModelKey>,
+}
+
+impl TotalNames {
+    pub(super) fn of(key: &str) -> Self {
+        let split = |text: Option<&str>, separator: char| {
+            let mut parts = text.unwrap_or_default().splitn(2, separator).map(str::to_owned);
+            (parts.next().unwrap_or_default(), parts.next())
+        };
+        // The name of a model may contain slashes.
+        let mut names = key.splitn(5, '/').skip(1);
+        let (tenant, life) = split(names.next(), '@');
+        let (consumer, plan) = split(names.next(), '+');
+        let model = names.next().zip(names.next());
+        let model = model
+            .map(|(provider, model)| ModelKey { provider: provider.to_owned(), model: model.to_owned() });
+        Self { tenant, life, consumer: (!consumer.is_empty()).then_some(consumer), plan, model }
+    }
+}
+
+/// Appends the total that has these names.
+pub(super) fn push_total(totals: &mut UsageTotals, names: TotalNames, amounts: Amounts) {
+    let TotalNames { tenant, life, consumer, plan, model } = names;
+    match model {
+        Some(key) => {
+            let usage = model_usage(key, amounts.model);
+            totals.models.push(ModelTotal { tenant, life, plan, consumer, usage });
         }
-        None => totals.totals.push(usage(tenant, life, consumer, amounts)),
+        None => totals.totals.push(Usage { plan, ..usage(tenant, life, consumer, amounts) }),
     }
 }
 
@@ -120,7 +158,7 @@ fn model_usage(ModelKey { provider, model }: ModelKey, amounts: ModelAmounts) ->
 
 fn usage(tenant: String, life: Option<String>, consumer: Option<String>, amounts: Amounts) -> Usage {
     let Amounts { requests, bytes_up, bytes_down, cache_hits, .. } = amounts;
-    Usage { tenant, life, consumer, requests, bytes_up, bytes_down, cache_hits }
+    Usage { tenant, life, plan: None, consumer, requests, bytes_up, bytes_down, cache_hits }
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {

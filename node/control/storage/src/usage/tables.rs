@@ -1,12 +1,12 @@
 //! Changes the tables of the store within one transaction.
 
-use graticule_node_telemetry::usage::{Amounts, Period, UsageKey, month_of};
+use graticule_node_telemetry::usage::{Amounts, Division, Period, UsageKey, month_of};
 use rand::Rng;
 use redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
 
 use super::format::{
-    BATCH_KEY, COMPLETE, FORMAT, FORMAT_KEY, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode, encode,
-    open_key, total_key,
+    BATCH_KEY, COMPLETE, FORMAT_KEY, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode, encode,
+    format_for, open_key, tenant_key, total_key,
 };
 use super::{Batch, Origin, UsageError};
 use crate::usage::Cursor;
@@ -47,8 +47,13 @@ impl<'t> Tables<'t> {
         if self.store.insert(BATCH_KEY, batch.id)?.is_some_and(|last| last.value() == batch.id) {
             return Ok(lost);
         }
-        if batch.usage.entries().any(|(_, key, _)| key.model.is_some()) {
-            self.store.insert(FORMAT_KEY, FORMAT)?;
+        let needed = batch.usage.entries().map(|(_, key, _)| format_for(key)).max().unwrap_or_default();
+        let present = self.store.get(FORMAT_KEY)?.map_or(0, |format| format.value());
+        if needed > present {
+            self.store.insert(FORMAT_KEY, needed)?;
+        }
+        for division in &batch.divisions {
+            self.divide(division)?;
         }
         for (period, key, amounts) in batch.usage.entries() {
             let name = open_key(key);
@@ -66,6 +71,24 @@ impl<'t> Tables<'t> {
             self.add_to_total(&total_key(period, key), amounts)?;
         }
         Ok(lost)
+    }
+
+    /// Lets the open records of a tenant end early.
+    fn divide(&mut self, division: &Division) -> Result<(), UsageError> {
+        let prefix = format!("{}/", tenant_key(&division.tenant, &division.life));
+        let mut records = Vec::new();
+        for entry in self.open.range(prefix.as_str()..)? {
+            let (name, record) = entry?;
+            if !name.value().starts_with(&prefix) {
+                break;
+            }
+            records.push((name.value().to_owned(), decode::<StoredRecord>(record.value())?));
+        }
+        for (name, mut record) in records {
+            record.period = record.period.ending_at(division.at_s);
+            self.open.insert(name.as_str(), encode(&record).as_slice())?;
+        }
+        Ok(())
     }
 
     /// Completes the open records that end at `now_s` or earlier, as far as there is room. Returns the
@@ -156,6 +179,7 @@ fn new_record(key: &UsageKey, period: Period, origin: &Origin, random: &mut dyn 
         region: origin.region.clone(),
         tenant: key.tenant.to_string(),
         life: key.life.name().map(str::to_owned),
+        plan: key.plan.as_ref().map(ToString::to_string),
         consumer: key.consumer.as_ref().map(ToString::to_string),
         model: key.model.as_deref().cloned(),
         period,

@@ -9,6 +9,7 @@ use graticule_node_telemetry::usage::{ModelAmounts, ModelKey, Period, UsageKey};
 use rand::Rng;
 use tempfile::TempDir;
 
+use super::format::TOTALS;
 use super::*;
 
 /// 2026-12-31T22:00:00Z.
@@ -27,6 +28,7 @@ fn key(name: &str) -> UsageKey {
     let mut names = name.split('/');
     UsageKey {
         life: Life::UNNAMED,
+        plan: None,
         tenant: names.next().unwrap().parse().unwrap(),
         consumer: names.next().map(|name| name.parse().unwrap()),
         model: None,
@@ -43,7 +45,7 @@ fn write(store: &mut UsageStore, now_s: u64, names: &[&str]) {
     let mut usage = UnsavedUsage::default();
     let mut random = World::system().random.generator();
     assert!(names.iter().all(|name| usage.add(Period::containing(now_s, HOUR), key(name), ONE)));
-    let batch = Batch { id: random.next_u64(), usage, now_s };
+    let batch = Batch { id: random.next_u64(), usage, divisions: Vec::new(), now_s };
     assert_eq!(store.write(&batch, &origin(), &mut random).unwrap(), Amounts::default());
 }
 
@@ -58,7 +60,7 @@ fn each_life_has_its_own_records_and_totals() {
     let mut usage = UnsavedUsage::default();
     let successor = UsageKey { life: "2".parse().unwrap(), ..key("acme/app") };
     assert!(usage.add(Period::containing(START_S, HOUR), successor, ONE));
-    let batch = Batch { id: 1, usage, now_s: START_S + HOUR_S };
+    let batch = Batch { id: 1, usage, divisions: Vec::new(), now_s: START_S + HOUR_S };
     store.write(&batch, &origin(), &mut World::system().random.generator()).unwrap();
     let totals = store.totals("2026-12", Some(&"acme".parse().unwrap())).unwrap().totals;
     let lives: Vec<_> =
@@ -205,7 +207,11 @@ fn file_of_release_0_2_0_stays_whole_and_keeps_its_format_until_a_model_is_used(
         let amounts = Amounts { model: tokens, ..Amounts::default() };
         assert!(usage.add(Period::containing(START_S, HOUR), UsageKey { model, ..key("acme") }, amounts));
         store
-            .write(&Batch { id, usage, now_s: START_S }, &origin(), &mut World::system().random.generator())
+            .write(
+                &Batch { id, usage, divisions: Vec::new(), now_s: START_S },
+                &origin(),
+                &mut World::system().random.generator(),
+            )
             .unwrap();
     }
     drop(store);
@@ -221,4 +227,45 @@ fn file_of_release_0_2_0_stays_whole_and_keeps_its_format_until_a_model_is_used(
     let totals = store.totals("2026-12", None).unwrap();
     assert_eq!(totals.totals, [records[0].usage.clone()]);
     assert!(totals.models.iter().map(|total| &total.usage).eq(models));
+}
+
+#[test]
+fn new_plan_ends_the_records_of_its_tenant_and_totals_are_divided_only_on_request() {
+    let (mut store, _data) = store(100);
+    write(&mut store, START_S, &["acme/app", "acme2/app"]);
+    let at_s = START_S + 600;
+    let mut usage = UnsavedUsage::default();
+    let upgraded = UsageKey { plan: "pro".parse().ok(), ..key("acme/app") };
+    let division = Division { tenant: upgraded.tenant.clone(), life: Life::UNNAMED, at_s };
+    assert!(usage.add(Period { start_s: at_s, end_s: START_S + HOUR_S }, upgraded, ONE));
+    let batch = Batch { id: 1, usage, divisions: vec![division], now_s: at_s };
+    store.write(&batch, &origin(), &mut World::system().random.generator()).unwrap();
+    assert_eq!(store.unexported(), 1);
+
+    store.complete_all().unwrap();
+    let records = store.page(None).unwrap().records;
+    let shown: Vec<_> = records
+        .iter()
+        .map(|record| {
+            (&*record.usage.tenant, record.usage.plan.as_deref(), &record.start[11..16], &record.end[11..16])
+        })
+        .collect();
+    let expected = [
+        ("acme", None, "22:00", "22:10"),
+        ("acme", Some("pro"), "22:10", "23:00"),
+        ("acme2", None, "22:00", "23:00"),
+    ];
+    assert_eq!(shown, expected);
+    let totals = |by_plan| -> Vec<_> {
+        let selection = Selection {
+            tenant: "acme".parse().ok(),
+            life: Some(Life::UNNAMED),
+            by_plan,
+            has_consumers: true,
+        };
+        let totals = store.select_totals("2026-12", &selection).unwrap().totals;
+        totals.into_iter().map(|total| (total.plan, total.requests)).collect()
+    };
+    assert_eq!(totals(false), [(None, 2)]);
+    assert_eq!(totals(true), [(None, 1), (Some("pro".to_owned()), 1)]);
 }

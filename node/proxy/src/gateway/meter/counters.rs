@@ -1,10 +1,10 @@
-//! One worker's counters by tenant, life and consumer.
+//! One worker's counters by tenant, life, plan and consumer.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use graticule_node_policy::policy::{ConsumerName, Life, Tenant, TenantId};
+use graticule_node_policy::policy::{ConsumerName, Life, PlanName, Tenant, TenantId};
 use graticule_node_telemetry::usage::UsageKey;
 
 /// Counters that exist only while they are in use: for requests in flight, and for those since the last but
@@ -15,6 +15,7 @@ pub(super) struct Counters<T: Copy>(BTreeMap<TenantId, Vec<TenantCounters<T>>>);
 #[derive(Debug, Default)]
 struct TenantCounters<T: Copy> {
     life: Life,
+    plan: Option<PlanName>,
     unnamed: Rc<Cell<T>>,
     named: BTreeMap<ConsumerName, Rc<Cell<T>>>,
 }
@@ -23,11 +24,18 @@ impl<T: Copy + Default + PartialEq> Counters<T> {
     /// Returns the counter of a tenant and consumer. It is kept for as long as the caller holds it.
     pub(super) fn of(&mut self, tenant: &Tenant, consumer: Option<&ConsumerName>) -> Rc<Cell<T>> {
         let mut lives = self.0.get_mut(&tenant.id).into_iter().flatten();
-        if let Some(counters) = lives.find(|counters| counters.life == tenant.life) {
+        if let Some(counters) =
+            lives.find(|counters| counters.life == tenant.life && counters.plan == tenant.plan)
+        {
             return counters.of(consumer);
         }
         let lives = self.0.entry(tenant.id.clone()).or_insert_with(|| Vec::with_capacity(1));
-        lives.push_mut(TenantCounters { life: tenant.life.clone(), ..TenantCounters::default() }).of(consumer)
+        let counters = TenantCounters {
+            life: tenant.life.clone(),
+            plan: tenant.plan.clone(),
+            ..TenantCounters::default()
+        };
+        lives.push_mut(counters).of(consumer)
     }
 
     /// Returns all counts that are not zero, and resets them. Removes the counters that were not used.
@@ -55,6 +63,7 @@ impl<T: Copy + Default + PartialEq> TenantCounters<T> {
                 let key = UsageKey {
                     tenant: tenant.clone(),
                     life: self.life.clone(),
+                    plan: self.plan.clone(),
                     consumer: consumer.cloned(),
                     model: None,
                 };
@@ -113,6 +122,7 @@ mod tests {
                     UsageKey {
                         tenant: tenant.id.clone(),
                         life: Life::UNNAMED,
+                        plan: None,
                         consumer: consumer.cloned(),
                         model: None
                     },

@@ -7,7 +7,7 @@ use graticule_node_base::Reason;
 use graticule_node_base::cost::Cost;
 use graticule_node_base::model::Tokens;
 use graticule_node_http::headers::Headers;
-use graticule_node_policy::policy::{BudgetUnit, ConsumerName, Life, TenantId, TenantIndex};
+use graticule_node_policy::policy::{BudgetUnit, ConsumerName, Life, PlanName, TenantId, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Reservation};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_state::QuotaControl;
@@ -24,6 +24,7 @@ pub(super) struct TokenAccount {
     gateway: Rc<Gateway>,
     tenant: TenantId,
     life: Life,
+    plan: Option<PlanName>,
     consumer: Option<ConsumerName>,
     rates: Reservation,
     quotas: Vec<HeldQuota>,
@@ -140,6 +141,7 @@ impl TokenAccount {
             gateway: Rc::clone(gateway),
             tenant: tenant.id.clone(),
             life: tenant.life.clone(),
+            plan: tenant.plan.clone(),
             consumer: request.consumer.cloned(),
             rates,
             quotas: held,
@@ -159,6 +161,7 @@ impl TokenAccount {
             let key = UsageKey {
                 tenant: self.tenant.clone(),
                 life: self.life.clone(),
+                plan: self.plan.clone(),
                 consumer: self.consumer.clone(),
                 model,
             };

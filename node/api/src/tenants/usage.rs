@@ -1,0 +1,22 @@
+//! The usage of one tenant in the whole fleet.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::confirmation::UnconfirmedNode;
+use crate::usage::{ModelTotal, Usage};
+
+/// What all nodes have served for a tenant in one month, without the usage of earlier tenants with its id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TenantUsage {
+    /// The month in UTC, such as `2026-12`.
+    pub month: String,
+    /// One element for each consumer and plan.
+    pub totals: Vec<Usage>,
+    /// One element for each consumer, plan, provider and model.
+    pub models: Vec<ModelTotal>,
+    /// Whether the usage of all nodes is included.
+    pub complete: bool,
+    /// The nodes whose usage is not included.
+    pub missing_nodes: Vec<UnconfirmedNode>,
+}
