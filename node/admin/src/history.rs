@@ -181,7 +181,12 @@ pub(super) fn document_texts(history: &HistoryState, path: &DocumentPath) -> api
         accepted_ms: kept.origin.as_ref().map(|origin| origin.accepted_ms),
         note: kept.origin.map(|origin| origin.note).unwrap_or_default(),
     });
-    api::DocumentTexts { path: path.to_string(), texts: texts.collect() }
+    let texts: Vec<_> = texts.collect();
+    // Finished changes are forgotten in the order in which they were accepted.
+    let oldest = history.catalogue.changes().find(|change| !change.state.is_rolling());
+    let has_undated = texts.iter().any(|text| text.accepted_ms.is_none());
+    let undated_before_ms = if has_undated { oldest.map(|change| change.accepted_ms) } else { None };
+    api::DocumentTexts { path: path.to_string(), texts, undated_before_ms }
 }
 
 pub(super) async fn found(

@@ -199,6 +199,9 @@ pub struct DocumentTexts {
     pub path: String,
     /// The texts, the newest first. Empty if it was never published, or if they were erased.
     pub texts: Vec<DocumentText>,
+    /// A time before which all texts without `accepted_ms` were accepted, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undated_before_ms: Option<u64>,
 }
 
 /// One text of a document, or its removal.

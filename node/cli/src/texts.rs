@@ -42,12 +42,20 @@ pub(super) fn show(
     options: &TextOptions,
     admin: &AdminOptions,
 ) -> Result<(), Failure> {
-    let DocumentTexts { path, mut texts } = get(tenant, options.document.as_ref(), admin)?;
-    let at = in_force_at(&texts, options.at.unwrap_or(u64::MAX));
+    let DocumentTexts { path, mut texts, undated_before_ms } = get(tenant, options.document.as_ref(), admin)?;
+    let at = in_force_at(&texts, undated_before_ms, options.at.unwrap_or(u64::MAX));
+    // Before the first version, the changes since that time are all of them.
+    let has_first = texts.last().is_some_and(|oldest| oldest.version == 1 && oldest.accepted_ms.is_some());
+    if at.is_none() && (!options.diff || options.at.is_some() && !has_first) {
+        let oldest =
+            texts.last().map(|oldest| format!("; the oldest is {}", heading(oldest))).unwrap_or_default();
+        let message = format!("the history has no text of {path} for that time{oldest}");
+        return Err(Failure::Failed(printable(&message)));
+    }
     if options.diff {
         texts.truncate(at.filter(|_| options.at.is_some()).map_or(texts.len(), |at| at + 1));
         if admin.json {
-            return print_json(&DocumentTexts { path, texts });
+            return print_json(&DocumentTexts { path, texts, undated_before_ms });
         }
         let changes = differences(&path, &texts, options.at.is_none() || at.is_none());
         if changes.is_empty() {
@@ -57,11 +65,7 @@ pub(super) fn show(
         }
         return Ok(());
     }
-    let oldest =
-        texts.last().map(|oldest| format!("; the oldest is {}", heading(oldest))).unwrap_or_default();
-    let text = at.and_then(|at| texts.get(at));
-    let text = text
-        .ok_or_else(|| Failure::Failed(format!("the history has no text of {path} for that time{oldest}")))?;
+    let text = &texts[at.unwrap_or_default()];
     if admin.json {
         return print_json(text);
     }
@@ -107,9 +111,11 @@ fn get(
     }
 }
 
-/// Returns the position of the text that was the latest at a time. One of unknown age is as old as the history.
-fn in_force_at(texts: &[DocumentText], time_ms: u64) -> Option<usize> {
-    texts.iter().position(|text| text.accepted_ms.unwrap_or_default() <= time_ms)
+/// Returns the position of the text that was the latest at a time. One of unknown age is only known to have
+/// been there from `undated_before_ms` on.
+fn in_force_at(texts: &[DocumentText], undated_before_ms: Option<u64>, time_ms: u64) -> Option<usize> {
+    let at = texts.iter().position(|text| text.accepted_ms.unwrap_or_default() <= time_ms)?;
+    (texts[at].accepted_ms.or(undated_before_ms).unwrap_or(u64::MAX) <= time_ms).then_some(at)
 }
 
 /// Returns a unified diff for each text, the newest first. The oldest is shown whole if `with_oldest`.
@@ -188,8 +194,17 @@ mod tests {
 
     #[test]
     fn text_is_in_force_from_its_change_until_the_next() {
-        let found = [999, 1_000, 2_999, 3_000, 9_000].map(|time| in_force_at(&texts(), time));
+        let found = [999, 1_000, 2_999, 3_000, 9_000].map(|time| in_force_at(&texts(), None, time));
         assert_eq!(found, [None, Some(2), Some(2), Some(1), Some(0)]);
+    }
+
+    #[test]
+    fn text_of_unknown_age_is_not_taken_for_any_earlier_time() {
+        let mut texts = texts();
+        texts[2].accepted_ms = None;
+        let found = [0, 1_999, 2_000, 3_000].map(|time| in_force_at(&texts, Some(2_000), time));
+        assert_eq!(found, [None, None, Some(2), Some(1)]);
+        assert_eq!(in_force_at(&texts, None, 2_999), None);
     }
 
     #[test]
