@@ -80,6 +80,7 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     findings.extend(models::findings(meters, &snapshot.policy, state.region.as_str(), state.clock.now()));
     findings.extend(name_servers::findings(state));
     findings.extend(firewall(state));
+    findings.extend(state.webhooks.reports.findings(now_s));
     findings.extend(clock(state));
     findings
 }

@@ -68,6 +68,7 @@ pub mod telemetry;
 mod tenant_text;
 mod tenants;
 mod usage;
+mod webhooks;
 mod why;
 mod why_gate;
 mod why_model;
@@ -87,6 +88,7 @@ pub use survey::SourceReader;
 pub use symptoms::SymptomFile;
 pub use tenant_text::DocumentDirectory;
 pub use tenants::TenantPublisher;
+pub use webhooks::{WebhookReports, Webhooks, send_webhooks, webhook_faults};
 
 /// The state that the admin server serves.
 #[derive(Debug)]
@@ -141,6 +143,7 @@ pub struct AdminState {
     pub tenant_publisher: Option<TenantPublisher>,
     /// The usage records, if they are enabled.
     pub usage: Option<UsageLog>,
+    pub webhooks: Webhooks,
     /// The automatic certificates, if they are enabled.
     pub acme: Option<Arc<Acme>>,
     /// The certificates that tenants have uploaded.
@@ -233,6 +236,8 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Usage => get(usage::totals),
         Route::UsageRecords => get(usage::records),
         Route::UsageAcknowledge => post(usage::acknowledge),
+        Route::Webhooks => get(webhooks::calls::get),
+        Route::WebhookTest => post(webhooks::calls::post_test),
         Route::Session => get(handlers::session),
         Route::Drain | Route::Undrain => post(handlers::drain),
         Route::Cordon | Route::Uncordon => post(cordon::post),

@@ -12,7 +12,7 @@ use super::purge::Order;
 use super::remote::send;
 use super::{
     AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
-    history_use, lists, problem, survey, tenants, why,
+    history_use, lists, problem, survey, tenants, webhooks, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
@@ -21,6 +21,14 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         Some((node, call)) => (Some(node), call),
         None => (None, call),
     };
+    if target.as_ref().is_none_or(|node| *node == state.node) {
+        if let Some(answer) = tenants::answer_about_usage(state, &call).await {
+            return answer;
+        }
+        if let Some(answer) = webhooks::answer_peer(state, &call.path).await {
+            return answer;
+        }
+    }
     let input = drain::input(call.path.split('?').next().unwrap_or_default());
     let order = cordon::remote_order(&call.path);
     let disconnection = disconnect::remote_order(&call.path);
@@ -39,6 +47,8 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     };
     // Membership in the mesh does not give a node the permissions of an operator.
     if !is_about_history
+        && !tenants::is_about_usage(&call.path)
+        && !webhooks::is_peer_call(&call.path)
         && !lists::is_for_metrics(&call.path)
         && let Err(problem) = checked
     {

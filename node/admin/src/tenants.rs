@@ -30,14 +30,17 @@ mod refusal;
 mod resources;
 mod rollouts;
 mod serving;
+mod usage;
 mod writes;
 
 use batches::Batches;
 use call::Call;
 pub(super) use certificate::{answer_about_upload, is_about_upload};
+pub(super) use domains::statuses as domain_statuses;
 use draft::Signer;
 use refusal::Refusal;
 pub(super) use serving::{answer_remote, is_remote_call};
+pub(super) use usage::{answer_about_usage, is_about_usage};
 
 /// What a node with `admin.signing_key` needs to change tenants.
 #[derive(Debug)]
@@ -103,6 +106,9 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         }
         TenantRoute::ListConsumers => return read(reads::consumers).await,
         TenantRoute::ListKeys => return read(reads::keys).await,
+        TenantRoute::GetUsage => {
+            return Box::pin(usage::respond(&state, &call, super::access::bearer(&head.headers))).await;
+        }
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,

@@ -134,6 +134,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         history: None,
         tenant_publisher: None,
         usage: None,
+        webhooks: Webhooks::new(None, "/nonexistent".as_ref(), Threads::Own, Arc::default()),
     };
     (state, calls)
 }

@@ -28,6 +28,7 @@ use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, T
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
+use crate::webhooks::{WebhookStatus, WebhookTest, WebhookTestQuery};
 use crate::why::{Why, WhyQuery};
 
 /// A call: a method, a path, a body, and the type of the response.
@@ -232,6 +233,16 @@ pub fn usage_records(query: &UsagePageQuery) -> Call<UsagePage> {
 /// Removes usage records from the called node. Call it only when they are durable elsewhere.
 pub fn acknowledge_usage(query: &UsageAcknowledgeQuery) -> Call<UsageAcknowledged> {
     Call::new(format!("/v1/usage/acknowledge?{}", encode(query))).posting()
+}
+
+/// Gets how the called node delivers events.
+pub fn webhooks() -> Call<Vec<WebhookStatus>> {
+    Call::new("/v1/webhooks")
+}
+
+/// Has the called node send a test event. The call fails unless all selected destinations accept it.
+pub fn test_webhooks(query: &WebhookTestQuery) -> Call<Vec<WebhookTest>> {
+    Call::new(format!("/v1/webhooks/test?{}", encode(query))).posting()
 }
 
 /// Gets the status, tunnels and traffic of all nodes, once.

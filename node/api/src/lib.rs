@@ -33,6 +33,7 @@ pub mod tenants;
 mod tls;
 mod types;
 mod usage;
+mod webhooks;
 mod why;
 
 pub use acme_accounts::{AcmeAccount, AcmeAccountQuery, AcmeAccounts};
@@ -69,5 +70,8 @@ pub use types::{
 pub use usage::{
     ModelTotal, ModelUsage, Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery,
     UsageQuery, UsageRecord, UsageTotals,
+};
+pub use webhooks::{
+    ChangeEvent, DomainEvent, KeyEvent, QuotaEvent, TestEvent, WebhookStatus, WebhookTest, WebhookTestQuery,
 };
 pub use why::{Candidate, Why, WhyQuery, WhyStage};

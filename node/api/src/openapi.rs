@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use crate::confirmation::{NO_WAIT, REQUIRE_ALL, REQUIRE_ALL_SUMMARY, UnconfirmedProblem};
 use crate::types::Problem;
-use crate::{Route, tenants};
+use crate::{Route, tenants, webhooks};
 
 /// Returns the description of the API. `version` is the version of the software.
 pub fn openapi(version: &str) -> Value {
@@ -21,10 +21,12 @@ pub fn openapi(version: &str) -> Value {
         paths.insert(route.path().to_owned(), json!({ method: operation }));
     }
     tenants::describe(&mut paths, &mut schemas);
+    let webhooks = webhooks::describe(&mut schemas);
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Graticule admin API", "version": version },
         "paths": paths,
+        "webhooks": webhooks,
         "components": {
             "schemas": schemas.take_definitions(true),
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },

@@ -27,6 +27,7 @@ use crate::types::{Change, Health, Node, Pool, Ready, ReadyQuery, Region, Reload
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
+use crate::webhooks::{WebhookStatus, WebhookTest, WebhookTestQuery};
 use crate::why::{Why, WhyQuery};
 
 /// Declares [`Route`]: for each route its path, a one-line description for users of the API, the types of its query
@@ -135,6 +136,10 @@ routes! {
         query: UsagePageQuery, response: Json<UsagePage>;
     UsageAcknowledge: "/v1/usage/acknowledge", "Removes the usage records up to a cursor, after their export",
         query: UsageAcknowledgeQuery, response: Json<UsageAcknowledged>;
+    Webhooks: "/v1/webhooks", "How this node delivers events to each destination",
+        response: Json<Vec<WebhookStatus>>;
+    WebhookTest: "/v1/webhooks/test", "Sends a test event from this node, and resumes the delivery if it is accepted",
+        query: WebhookTestQuery, response: Json<Vec<WebhookTest>>;
     Session: "/v1/session", "The name and role of the caller's token",
         response: Json<Session>;
     Drain: "/v1/drain", "Drains nodes without losing requests",
@@ -204,7 +209,9 @@ impl Route {
     /// Returns `None` if the route only reads.
     const fn effect(self) -> Option<Effect> {
         match self {
-            Self::DomainRenew | Self::AcmeAccountRenew | Self::UsageAcknowledge => Some(Effect::OneNode),
+            Self::DomainRenew | Self::AcmeAccountRenew | Self::UsageAcknowledge | Self::WebhookTest => {
+                Some(Effect::OneNode)
+            }
             Self::Drain
             | Self::Undrain
             | Self::Cordon

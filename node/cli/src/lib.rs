@@ -60,6 +60,7 @@ mod usage;
 mod verify;
 mod voter;
 mod waf;
+mod webhooks;
 mod why;
 
 use client::{AdminAccess, Caller};
@@ -106,6 +107,8 @@ enum Command {
     Waf(waf::WafCommand),
     /// Show requests and bytes by tenant and consumer, or export them for billing
     Usage(usage::UsageOptions),
+    /// Show how a node delivers events, or send a test event
+    Webhooks(webhooks::WebhooksOptions),
     /// Shut down a node, or all nodes of a region, without losing a request
     Drain(drain::DrainOptions),
     /// Cancel a shutdown while the node is still running
@@ -229,6 +232,7 @@ fn dispatch(command: Command, wiring: Wiring) -> Result<(), Failure> {
         Command::Waf(command) => waf::run(&command),
         Command::Budget(options) => budget::run(options),
         Command::Usage(options) => usage::run(options),
+        Command::Webhooks(options) => webhooks::run(options),
         Command::Drain(options) => drain::drain(&options),
         Command::Undrain(options) => drain::undrain(&options),
         Command::Cordon(options) => cordon::cordon(&options),

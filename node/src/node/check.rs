@@ -78,6 +78,7 @@ impl Check<'_> {
             .chain(warnings)
             .chain(unnamed)
             .chain(discovery::file_faults(self.world, self.config))
+            .chain(graticule_node_admin::webhook_faults(self.world, self.config))
             .collect()
     }
 

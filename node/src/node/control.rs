@@ -144,6 +144,8 @@ impl LocalTasks {
         let (services, service_changes) = mpsc::channel(SERVICE_CHANGES_MAX);
         let (reports, discovered) = mpsc::channel(SERVICE_REPORTS_MAX);
         let unguarded = World { net: resources.net.unguarded(), ..resources.world.clone() };
+        let webhooks =
+            admin::send_webhooks(Arc::clone(&self.admin), unguarded.clone(), resources.net.clone());
         let discovery = discovery::Discovery::new(
             unguarded,
             resources.config.discovery.clone(),
@@ -160,6 +162,7 @@ impl LocalTasks {
             policies.subscribe(),
             activation,
         ));
+        tasks.push(task::spawn("webhooks", Box::pin(webhooks)));
         tasks.push(task::spawn("discovery", discovery::run(discovery, service_changes)));
         let publisher = Publisher { shared: Arc::clone(&shared), policies, clock: Arc::clone(&world.clock) };
         tasks.push(task::spawn("cache", {

@@ -115,6 +115,8 @@ kinds! {
         "Start the voter, or run `graticule voter remove` and add another one.";
     RolloutHalted: "rollout-halted", "rollout-halted",
         "Correct the change or roll it back.";
+    WebhookFailing: "webhook-failing", "webhooks-fail",
+        "Restore the receiver or correct the destination, then run `graticule webhooks test`.";
     TrafficDropped: "traffic-dropped", "unusual-traffic",
         "Check the tenant's DNS records and certificate, and the load balancers.";
     TrafficSurged: "traffic-surged", "unusual-traffic",

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use graticule_node_api::{Budget, Domain, DomainActor, Finding, Pool, PoolBackend, PoolSource, Reload};
+use graticule_node_api::{
+    Budget, Domain, DomainActor, Finding, Pool, PoolBackend, PoolSource, Reload, WebhookStatus,
+};
 
 use crate::kind::{Kind, NAMES_MAX, Severity};
 use crate::words::{format_duration, listed};
@@ -256,6 +258,14 @@ pub fn withheld_files(withheld: &[(String, String)]) -> Option<Finding> {
         tenants,
         ..Kind::SecretFilesWithheld.finding(Severity::Warning, "secret files", summary, cause.clone())
     })
+}
+
+/// Returns the problem of a destination whose events have failed for more than a moment.
+pub fn webhook(status: &WebhookStatus, now_s: u64) -> Option<Finding> {
+    let is_lasting = status.failing_since_s?.abs_diff(now_s) >= 5;
+    let summary = format!("webhooks to {} fail", status.destination);
+    let cause = format!("{}; events that wait: {}", status.error.as_ref()?, status.pending);
+    is_lasting.then(|| Kind::WebhookFailing.finding(Severity::Warning, &status.destination, summary, cause))
 }
 
 /// Returns the problem of a node that refuses `tenants` because of their `unconfirmed_max`.

@@ -21,6 +21,7 @@ use graticule_node_tls::identity::Identity;
 use tokio::sync::watch;
 
 use super::LogCounts;
+use crate::WebhookReports;
 use crate::problem_metrics::ProblemMetrics;
 
 mod accounting;
@@ -76,6 +77,7 @@ pub struct ExportCounters {
 pub struct Metrics {
     sources: MetricsSources,
     pub problems: Arc<ProblemMetrics>,
+    pub webhooks: Arc<WebhookReports>,
     /// Only the collection of metrics takes the lock, and no request.
     series: Mutex<Series>,
 }
@@ -94,6 +96,7 @@ impl Metrics {
         Self {
             sources,
             problems: Arc::default(),
+            webhooks: Arc::default(),
             series: Mutex::new(Series { tenants, pools: PoolCounters::default() }),
         }
     }
@@ -163,6 +166,7 @@ impl Metrics {
         certificates::write(self.sources.certificates.as_ref(), page);
         graticule_node_acme::metrics::write(self.sources.acme.as_deref(), page);
         graticule_node_dns::metrics::write(&self.sources.name_server, page);
+        self.webhooks.write(page);
         reloads::write(&shared.reloads, page);
         issuers::write(&shared.issuers, clock.now(), page);
         let has_successor = |id: &TenantId, life: &Life| {

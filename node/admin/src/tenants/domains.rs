@@ -57,7 +57,7 @@ pub(super) async fn get(
 ) -> Result<Response, Refusal> {
     let listing = Listing::read(state, history, call, None).await?;
     let found = listing.look_up().await;
-    listing.respond(found, None).await
+    listing.respond(call, found, None).await
 }
 
 pub(super) async fn check(
@@ -65,7 +65,7 @@ pub(super) async fn check(
     history: &HistoryHandle,
     call: &Call,
 ) -> Result<Response, Refusal> {
-    prove(Listing::read(state, history, call, None).await?, None).await
+    prove(Listing::read(state, history, call, None).await?, call, None).await
 }
 
 /// Responds to the call that has added a domain with `change`, or would have.
@@ -85,14 +85,27 @@ pub(super) async fn added(
     let listing = Listing::read(state, history, call, written).await?;
     if call.options.dry_run {
         let found = listing.look_up().await;
-        return listing.respond(found, Some(rollout)).await;
+        return listing.respond(call, found, Some(rollout)).await;
     }
-    prove(listing, Some(rollout)).await
+    prove(listing, call, Some(rollout)).await
+}
+
+/// Returns the domains whose records the customer of a tenant sets, as the API would show them now.
+pub(crate) async fn statuses(
+    state: &AdminState,
+    history: &HistoryHandle,
+    tenant: &TenantId,
+) -> Option<Vec<Domain>> {
+    let mut listing = Listing::of(state, history, tenant, None).await.ok()?;
+    listing.hosts.retain(|claimed| listing.claimant.has_records_for(claimed));
+    let found = listing.look_up().await;
+    let all = collect(state, Some(tenant.to_string())).await.ok()?;
+    Some(listing.describe(all, found).await.ok()?.domains)
 }
 
 /// Records the proof of one domain if DNS has it, and responds with the result.
-async fn prove(listing: Listing<'_>, rollout: Option<Rollout>) -> Result<Response, Refusal> {
-    let Listing { state, history, call, tenant, version, .. } = listing;
+async fn prove(listing: Listing<'_>, call: &Call, rollout: Option<Rollout>) -> Result<Response, Refusal> {
+    let Listing { state, history, tenant, version, .. } = listing;
     let found = listing.look_up().await;
     let proof = listing.hosts.first().and_then(|claimed| claimed.proof.as_ref());
     if let (Some(proof), Some(Some(records))) = (proof, found.hosts.first())
@@ -101,22 +114,23 @@ async fn prove(listing: Listing<'_>, rollout: Option<Rollout>) -> Result<Respons
         let fleet = [&fleet_addresses(state).await[..], &found.addresses].concat();
         let records = records.clone().with_addresses(records.addresses.clone(), &fleet);
         if proofs::record(state, history, tenant, &proof.host, &records).await.is_err() {
-            return listing.respond(found, rollout).await;
+            return listing.respond(call, found, rollout).await;
         }
         let listing = Listing::read(state, history, call, None).await?;
         if listing.is_settled && listing.version != version {
             serving::until_served(state, tenant, listing.version).await;
         }
-        return listing.respond(found, rollout).await;
+        return listing.respond(call, found, rollout).await;
     }
-    listing.respond(found, rollout).await
+    listing.respond(call, found, rollout).await
 }
 
 /// The hosts that a call is about.
 struct Listing<'l> {
     state: &'l AdminState,
     history: &'l HistoryHandle,
-    call: &'l Call,
+    /// Whether records are looked up.
+    checks: bool,
     tenant: &'l TenantId,
     version: u64,
     /// Whether that version is not being rolled out.
@@ -141,7 +155,21 @@ impl<'l> Listing<'l> {
         call: &'l Call,
         written: Option<Latest>,
     ) -> Result<Self, Refusal> {
-        let tenant = call.tenant()?;
+        let mut listing = Self::of(state, history, call.tenant()?, written).await?;
+        listing.checks = call.options.check != Some(false);
+        if let Target::Domain { host, .. } = &call.target {
+            listing.hosts.retain(|claimed| claimed.host == *host);
+        }
+        Ok(listing)
+    }
+
+    /// Reads all hosts of a tenant.
+    async fn of(
+        state: &'l AdminState,
+        history: &'l HistoryHandle,
+        tenant: &'l TenantId,
+        written: Option<Latest>,
+    ) -> Result<Self, Refusal> {
         let known = history.state();
         let latest = written.unwrap_or_else(|| Latest::of(&known.catalogue, tenant));
         let version = latest.version;
@@ -154,20 +182,15 @@ impl<'l> Listing<'l> {
             document
                 .map(|document| (Claimant::of(&document, &life, policy.fleet.dns.as_ref()), document.hosts()))
         });
-        let (claimant, mut hosts) = reading.await.ok_or_else(panicked)??;
-        if let Target::Domain { host, .. } = &call.target {
-            hosts.retain(|claimed| claimed.host == *host);
-        }
-        Ok(Self { state, history, call, tenant, version, is_settled, claimant, hosts })
+        let (claimant, hosts) = reading.await.ok_or_else(panicked)??;
+        Ok(Self { state, history, checks: true, tenant, version, is_settled, claimant, hosts })
     }
 
     async fn look_up(&self) -> Found {
         let zone = self.state.shared.snapshot().policy.fleet.dns.clone();
         let deadline = Instant::now() + LOOKUP_TIME_MAX;
         let lookups = Lookups { names: &*self.state.world.names, zone: zone.as_ref(), deadline };
-        let is_looked_up = |claimed: &ClaimedHost| {
-            self.call.options.check != Some(false) && self.claimant.has_records_for(claimed)
-        };
+        let is_looked_up = |claimed: &ClaimedHost| self.checks && self.claimant.has_records_for(claimed);
         let hosts = stream::iter(0..self.hosts.len()).map(|at| async move {
             let claimed = &self.hosts[at];
             if is_looked_up(claimed) { Some(lookups.all(&claimed.host).await) } else { None }
@@ -183,8 +206,8 @@ impl<'l> Listing<'l> {
     }
 
     /// Responds with the one domain of the call.
-    async fn respond(self, found: Found, rollout: Option<Rollout>) -> Result<Response, Refusal> {
-        let Self { state, call, tenant, version, .. } = self;
+    async fn respond(self, call: &Call, found: Found, rollout: Option<Rollout>) -> Result<Response, Refusal> {
+        let Self { state, tenant, version, .. } = self;
         let all = collect(state, Some(tenant.to_string())).await?;
         let domain = self.describe(all, found).await?.domains.pop();
         let mut domain = domain.ok_or_else(|| Refusal::not_found(tenant, &call.target))?;

@@ -87,6 +87,11 @@ fn every_response_matches_api_description() {
                 assert_eq!((status, &problem["title"]), (409, &"No usage records".into()), "{path}");
                 continue;
             }
+            if path.starts_with("/v1/webhooks") {
+                let (status, problem) = server.ask(&method.to_uppercase(), path).await;
+                assert_eq!((status, &problem["title"]), (409, &"No webhooks".into()), "{path}");
+                continue;
+            }
             if path == "/v1/disconnect" {
                 let (status, problem) =
                     server.ask("POST", &format!("{path}?tenant=acme&consumer=none")).await;

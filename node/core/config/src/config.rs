@@ -33,6 +33,7 @@ mod overrides;
 mod setting_locations;
 mod usage;
 mod waf;
+mod webhooks;
 
 pub use acme::{AcmeAuthority, AcmeConfig, ExternalAccount};
 pub use admin::{AdminConfig, AdminRole, AdminToken};
@@ -50,6 +51,7 @@ pub use otlp::{HeaderError, OtlpConfig, OtlpProtocol, OtlpTable, OtlpTarget, Sig
 pub use setting_locations::SettingLocations;
 pub use usage::UsageConfig;
 pub use waf::WafConfig;
+pub use webhooks::{EventType, WebhookDestination, WebhooksConfig};
 
 settings! {
     /// The configuration of one node.
@@ -102,6 +104,8 @@ settings! {
         metrics: MetricsConfig = section(MetricsConfig::read);
         /// The usage records for billing, if they are enabled.
         usage: Option<UsageConfig> = optional(UsageConfig::read);
+        /// Where events about tenants are sent.
+        webhooks: WebhooksConfig = section(WebhooksConfig::read);
         /// The export to a collector, if it is enabled. [`NodeConfig::parse`] reads it, together with its variables.
         otlp: Option<OtlpConfig> = default(None, |_, _| Some(None));
         /// Where each setting was written, for diagnostics.
@@ -190,6 +194,7 @@ impl NodeConfig {
             .chain(log)
             .chain(self.otlp.iter_mut().flat_map(OtlpConfig::paths))
             .chain(self.acme.iter_mut().flat_map(AcmeConfig::paths))
+            .chain(self.webhooks.paths())
             .chain(&mut self.geo.databases)
             .for_each(|path| *path = directory.join(&*path));
         self

@@ -80,6 +80,11 @@ impl Count {
         self.total().saturating_sub(self.forgiven)
     }
 
+    /// Returns a number that grows with each reset.
+    pub fn forgiven(&self) -> u64 {
+        self.forgiven
+    }
+
     pub(crate) fn total(&self) -> u64 {
         self.parts.iter().fold(0, |sum, part| sum.saturating_add(part.spent))
     }

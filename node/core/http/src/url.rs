@@ -29,7 +29,7 @@ pub struct IssuerUrl(HttpUrl);
 pub struct BaseUrl(HttpUrl);
 
 impl HttpUrl {
-    fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let uri = text.parse::<Uri>().ok()?;
         let scheme = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))?;
         let authority = uri.authority()?.clone();
@@ -69,6 +69,11 @@ impl HttpUrl {
 }
 
 impl IssuerUrl {
+    /// Returns `None` for a URL without TLS.
+    pub fn secure(url: &HttpUrl) -> Option<Self> {
+        (!url.is_cleartext).then(|| Self(url.clone()))
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         HttpUrl::parse(text).filter(|url| !url.is_cleartext || url.is_loopback()).map(Self)
     }

@@ -71,6 +71,7 @@ pub(super) fn admin_state(
     let directory =
         graticule_node_control::documents::Documents::new(config.documents.clone(), Arc::clone(&world.disk));
     let node_state = Arc::clone(shared);
+    let reports = Arc::clone(&metrics.webhooks);
     Arc::new(AdminState {
         shared: Arc::clone(shared),
         drain_control: Arc::clone(&setup.drain_control),
@@ -112,6 +113,12 @@ pub(super) fn admin_state(
         watchers: admin::watchers(),
         background,
         usage: setup.usage.clone(),
+        webhooks: admin::Webhooks::new(
+            Some(config.webhooks.clone()),
+            &config.data,
+            setup.resources.threads,
+            reports,
+        ),
         history: fleet.history.clone(),
         tenant_publisher,
         acme: setup.resources.acme.clone(),

@@ -49,6 +49,10 @@ pub struct PermittedCountries {
 }
 
 impl PermittedCountries {
+    pub fn has_all(&self) -> bool {
+        self.is_inverted && self.listed.is_empty()
+    }
+
     pub fn contains(&self, country: Country) -> bool {
         self.listed.contains(&country) != self.is_inverted
     }

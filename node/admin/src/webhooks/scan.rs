@@ -1,0 +1,122 @@
+//! Looks at the quotas, keys and changes of all tenants periodically.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_node_api::{ChangeEvent, KeyEvent};
+use graticule_node_config::config::{EventType, WebhooksConfig};
+use graticule_node_consensus::history::{Catalogue, ChangeState, DocumentKind};
+use graticule_node_policy::policy::{Digest, Policy, Tenant};
+use graticule_node_routing::decide::Snapshot;
+use graticule_node_telemetry::access_log::rfc_3339;
+use tokio::time::sleep;
+
+use super::fact::{Fact, Owner, Subject};
+use super::quotas::{self, QuotaScan};
+use crate::AdminState;
+
+/// Runs until the future is dropped.
+pub(super) async fn run(state: &Arc<AdminState>, config: &WebhooksConfig) {
+    let notice_s = config.key_notice.as_secs();
+    let mut previous: Option<(Arc<Snapshot>, u64)> = None;
+    loop {
+        let own = Arc::clone(state);
+        let before = previous.take();
+        let scanning = state.webhooks.with(state, move |_, now| {
+            let snapshot = own.shared.snapshot();
+            let catalogue = own.history.as_ref().map(|history| Arc::clone(&history.state().catalogue));
+            let catalogue = catalogue.as_deref().filter(|catalogue| catalogue.index() > 0);
+            let before = before.as_ref().map(|(snapshot, time_s)| (&**snapshot, *time_s));
+            let mut scan = QuotaScan::of(&snapshot, before, catalogue, now.wall_s);
+            scan.facts.extend(expiring_keys(&snapshot.policy, notice_s, now.wall_s));
+            if let Some(catalogue) = catalogue {
+                scan.facts.extend(halted_changes(&snapshot.policy, catalogue, now.wall_s));
+            }
+            (scan, snapshot, now.wall_s)
+        });
+        if let Ok((QuotaScan { mut facts, doubts }, snapshot, now_s)) = scanning.await {
+            previous = Some((snapshot, now_s));
+            facts.extend(quotas::resolve(state, doubts).await);
+            // The state of the destinations has the error.
+            drop(state.webhooks.record(state, facts, true).await);
+        }
+        let tenants = state.shared.snapshot().policy.tenants.len() as u32;
+        sleep(INTERVAL_MIN.max(INTERVAL_PER_TENANT * tenants)).await;
+    }
+}
+
+fn expiring_keys(policy: &Policy, notice_s: u64, now_s: u64) -> Vec<Fact> {
+    let mut facts = Vec::new();
+    for tenant in &policy.tenants {
+        for consumer in tenant.gate.iter().flat_map(|gate| gate.consumers.all()) {
+            let soon =
+                consumer.expiries.iter().filter(|(_, at_s)| (now_s + 1..=now_s + notice_s).contains(at_s));
+            for (digest, expires_s) in soon {
+                let owner = Owner::of(tenant);
+                let prefix = Digest(digest.0).prefix();
+                let data = KeyEvent {
+                    tenant: owner.tenant.clone(),
+                    life: owner.life.clone(),
+                    consumer: Some(consumer.name.to_string()),
+                    digest_prefix: format!("{:012x}", prefix >> 16),
+                    expires: rfc_3339(*expires_s),
+                };
+                let subject = Subject::of(format_args!("key {prefix} {expires_s}"));
+                facts.push(Fact::reached(
+                    owner,
+                    subject,
+                    EventType::KeyExpiring,
+                    expires_s + MARGIN_S,
+                    &data,
+                ));
+            }
+        }
+    }
+    facts
+}
+
+/// Returns a fact for each tenant of a failed change, and one for all its other documents. The reason is left out,
+/// because it can quote documents.
+fn halted_changes(policy: &Policy, catalogue: &Catalogue, now_s: u64) -> Vec<Fact> {
+    let mut facts = Vec::new();
+    for change in catalogue.changes() {
+        let state = match change.state {
+            ChangeState::Halted { .. } => "halted",
+            ChangeState::RolledBack { .. } => "rolled-back",
+            ChangeState::Rolling { .. } | ChangeState::Active => continue,
+        };
+        let until_s = change.accepted_ms / 1_000 + CHANGE_AGE_S_MAX;
+        if until_s < now_s {
+            continue;
+        }
+        let subject = Subject::of(format_args!("change {} {}", catalogue.history(), change.index));
+        for document in &change.documents {
+            let owner = if let DocumentKind::Tenant(id) = document.path.kind() {
+                let tenant = policy.tenant_by_id(&id).and_then(|index| policy.tenant(index));
+                let is_own = |tenant: &&Arc<Tenant>| {
+                    tenant.succession.is_none_or(|began| document.version >= began.since_version.0)
+                };
+                let Some(tenant) = tenant.filter(is_own) else { continue };
+                Owner::of(tenant)
+            } else {
+                Owner::default()
+            };
+            let data = ChangeEvent {
+                tenant: (!owner.tenant.is_empty()).then(|| owner.tenant.clone()),
+                life: owner.life.clone(),
+                change: change.index,
+                state: state.to_owned(),
+            };
+            facts.push(Fact::reached(owner, subject, EventType::ChangeHalted, until_s + MARGIN_S, &data));
+        }
+    }
+    facts
+}
+
+const INTERVAL_MIN: Duration = Duration::from_millis(500);
+/// This limits the cost of looking at all tenants.
+const INTERVAL_PER_TENANT: Duration = Duration::from_micros(40);
+/// Older changes are no longer reported.
+const CHANGE_AGE_S_MAX: u64 = 7 * 86_400;
+/// How long a fact is remembered after it has ceased to be true, in case a clock is set back.
+const MARGIN_S: u64 = 3_600;

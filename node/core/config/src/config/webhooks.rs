@@ -1,0 +1,125 @@
+//! `[webhooks]`: where the node sends events about tenants.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use graticule_node_http::url::HttpUrl;
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::settings::{default, optional, required, settings};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{duration, list, one_of, text, values};
+
+use super::path;
+
+settings! {
+    /// The configuration of webhooks.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct WebhooksConfig {
+        /// The receivers, with distinct names. Without any, nothing is watched.
+        destinations: Vec<WebhookDestination> = default(Vec::new(), destinations);
+        /// How long before its expiry a key is reported.
+        key_notice: Duration =
+            default(Duration::from_hours(7 * 24), duration(Duration::from_secs(1)..=Duration::from_hours(365 * 24)));
+        /// How long one attempt may take.
+        timeout: Duration = default(Duration::from_secs(15), duration(Duration::from_secs(1)..=Duration::from_secs(30)));
+    }
+}
+
+settings! {
+    /// One receiver of events.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct WebhookDestination {
+        /// Nodes with the same name for a destination send each event only once between them.
+        name: String = required("\"billing\"", name);
+        url: HttpUrl = required("\"https://app.example/webhooks\"", url);
+        /// The file with one secret on each line.
+        secret_file: PathBuf = required("\"webhook.secret\"", path);
+        /// The trusted certificates; `None` for those that browsers trust.
+        ca: Option<PathBuf> = optional(path);
+        events: Vec<EventType> = default(EventType::all(), values(EVENT_TYPES.len(), one_of(EVENT_TYPES)));
+    }
+}
+
+/// A type of events that a destination can select.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventType {
+    QuotaWarning,
+    QuotaExhausted,
+    DomainReady,
+    DomainFailing,
+    KeyExpiring,
+    ChangeHalted,
+}
+
+impl EventType {
+    pub fn all() -> Vec<Self> {
+        EVENT_TYPES.iter().map(|(_, kind)| *kind).collect()
+    }
+
+    /// Returns the `type` of a payload.
+    pub fn label(self) -> &'static str {
+        EVENT_TYPES[self as usize].0
+    }
+}
+
+impl WebhooksConfig {
+    pub(super) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        self.destinations
+            .iter_mut()
+            .flat_map(|WebhookDestination { secret_file, ca, .. }| ca.iter_mut().chain([secret_file]))
+    }
+}
+
+fn destinations(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<WebhookDestination>> {
+    let listed = list(DESTINATIONS_MAX, WebhookDestination::read)(diagnostics, node)?;
+    let mut names = BTreeSet::new();
+    for destination in &listed {
+        let WebhookDestination { name, url, ca, .. } = &destination.value;
+        if !names.insert(name) {
+            diagnostics.error(destination.location, format!("another destination has the name `{name}`"));
+        }
+        if ca.is_some() && url.is_cleartext {
+            diagnostics.error_with(
+                destination.location,
+                "`ca` for a URL without TLS",
+                "use `https://`, or leave it out",
+            );
+        }
+    }
+    Some(listed.into_iter().map(|destination| destination.value).collect())
+}
+
+fn name(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
+    let name = text(diagnostics, node)?;
+    let is_legal = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
+    let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal);
+    if !is_valid {
+        diagnostics.error(node.location, "expected 1 to 63 of a-z, 0-9, `-` and `_`");
+    }
+    is_valid.then_some(name)
+}
+
+/// The error does not quote the URL, because it may have a password.
+fn url(diagnostics: &Diagnostics, node: &Node) -> Option<HttpUrl> {
+    let url = HttpUrl::parse(&text(diagnostics, node)?);
+    if url.is_none() {
+        diagnostics.error(
+            node.location,
+            "expected a URL with `https://` or `http://`, and without a user or fragment",
+        );
+    }
+    url
+}
+
+/// In the order of [`EventType`].
+const EVENT_TYPES: &[(&str, EventType)] = &[
+    ("quota.warning", EventType::QuotaWarning),
+    ("quota.exhausted", EventType::QuotaExhausted),
+    ("domain.ready", EventType::DomainReady),
+    ("domain.failing", EventType::DomainFailing),
+    ("key.expiring", EventType::KeyExpiring),
+    ("change.halted", EventType::ChangeHalted),
+];
+const DESTINATIONS_MAX: usize = 8;
+const NAME_BYTES_MAX: usize = 63;
