@@ -181,6 +181,7 @@ class Journal:
     key_sightings: list = field(default_factory=list)
     upload_sightings: list = field(default_factory=list)
     quota_readings: list = field(default_factory=list)
+    event_ids: set = field(default_factory=set)
     usage_records: list = field(default_factory=list)
     # The markers of the cache hits in all access logs.
     logged_hits: list = field(default_factory=list)

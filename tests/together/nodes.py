@@ -30,6 +30,7 @@ class Fleet:
         run("graticule", "check", self.documents)
         run("graticule", "ca", "init", directory / "authority", "--mesh", "together")
         self.certificate, _ = self_signed(directory / "certificates", "hosts", "DNS:*.app.test,DNS:*.own.test,DNS:api.test")
+        write_file(directory / "secret", "whsec_" + "A" * 32)
         self.name_server = NameServer(directory)
         self.pebble = Pebble(directory)
         self.nodes = {region: Node(directory, region, root, self.pebble) for region in REGIONS}
@@ -114,6 +115,9 @@ class Node(Process):
             "otlp": {"endpoint": f"http://{server('collector', self.region)}", "signals": ["traces", "metrics", "logs"]},
             # Short periods show when a node has recorded something.
             "usage": {"period": "2s"},
+            "webhooks": {
+                "destinations": [{"name": "all", "url": f"http://{server('receiver', self.region)}", "secret_file": "../secret"}]
+            },
             # With open connections, each restart would otherwise take 25 s.
             "drain": {"delay": "1s", "deadline": "4s"},
         }

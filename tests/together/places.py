@@ -17,7 +17,8 @@ REGIONS = {
     "ap": Region("JP", 35.7, 139.7, node="127.0.0.13", servers="127.0.0.23"),
 }
 ADMIN_PORT = 9901
-SERVER_PORTS = {"backend": 3000, "service": 3001, "authorizer": 3002, "provider": 3003, "engine": 3004, "collector": 3005}
+SERVERS = "backend", "service", "authorizer", "provider", "engine", "collector", "receiver"
+SERVER_PORTS = {kind: 3000 + number for number, kind in enumerate(SERVERS)}
 # Each id of a tenant has a port for the lives in which it is a TCP service.
 SERVICE_PORTS = {f"shop{number}": 5000 + number for number in range(16)}
 # The id and the plan of a tenant that claims the domains of all others.

@@ -1,4 +1,4 @@
-"""What nodes connect to in each region: backends, a TCP service, an authorizer, a provider, a firewall engine and a collector."""
+"""What nodes connect to in each region: backends, a TCP service, an authorizer, a provider, a firewall engine, and receivers."""
 
 import asyncio
 import contextlib
@@ -78,6 +78,11 @@ class Servers:
         place = "exported log" if call.target == "/v1/logs" else "span"
         self.journal.note_sightings(self.region, place, [*traced, *call.arrival.markers, *call.arrival.secrets])
         call.respond(200, {"content-type": "application/json"}, "{}")
+
+    async def receiver(self, call):
+        self.journal.event_ids.update(call.arrival.values("webhook-id"))
+        self.journal.note_sightings(self.region, "event", [*call.arrival.markers, *call.arrival.secrets])
+        call.respond(200, {}, "")
 
     async def provider(self, call):
         """Like a real provider, it lets whoever has the same key continue a conversation by the id of a message."""

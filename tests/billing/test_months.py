@@ -1,0 +1,249 @@
+"""Two months of a customer, from the sign-up to the erasure, with the commands of the guide and a faked clock."""
+
+import hashlib
+import json
+import os
+import re
+import time
+from collections import Counter
+from datetime import UTC, datetime, timedelta, tzinfo
+from pathlib import Path
+from unittest.mock import patch
+
+from harness import Case, eventually, run
+from saas import REGIONS, Node, Saas, new_secret
+from servers import Backend, Metering, Receiver, Resolver
+
+GUIDE = (Path(__file__).parents[2] / "docs/guides/usage.md").read_text()
+# These markers must be in no file after the erasure.
+DOMAIN = "www.marked-shop.example"
+CONSUMER = "marked-consumer"
+PAYMENT_ID = "cus_marked"
+
+
+class Clock:
+    """The wall clock of all programs that the test starts."""
+
+    def __init__(self, directory: Path) -> None:
+        self.file = directory / "clock"
+        self.offset = timedelta()
+        self.set("2031-01-10T09:10:00Z")
+        self.environment = {
+            "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
+            "FAKETIME_TIMESTAMP_FILE": str(self.file),
+            "FAKETIME_NO_CACHE": "1",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        }
+
+    def set(self, when: str) -> None:
+        self.offset = datetime.fromisoformat(when) - datetime.now(UTC)
+        draft = self.file.with_name("next-clock")
+        draft.write_text(f"{int(self.offset.total_seconds()):+d}")
+        draft.replace(self.file)
+
+    def as_datetime(self) -> type[datetime]:
+        clock = self
+
+        class Faked(datetime):
+            @classmethod
+            def now(cls, tz: tzinfo | None = None) -> datetime:
+                return datetime.now(tz) + clock.offset
+
+        return Faked
+
+
+class TwoMonths(Case):
+    def setUp(self) -> None:
+        self.clock = Clock(self.directory)
+        self.enterContext(patch.dict(os.environ, self.clock.environment))
+        self.enterContext(patch("standardwebhooks.webhooks.datetime", self.clock.as_datetime()))
+        self.resolver = self.enterContext(Resolver())
+        self.backends = {region: self.enterContext(Backend(port)) for region, (_, _, port) in REGIONS.items()}
+        self.metering = self.enterContext(Metering(4001))
+        self.receiver = self.enterContext(Receiver(4000, new_secret()))
+        (self.directory / "secret").write_text(self.receiver.secret)
+        destination = '{ name = "billing", url = "http://127.0.0.1:4000/events", secret_file = "../secret" }'
+        self.saas = self.enterContext(Saas(self.directory, f"webhooks.destinations = [{destination}]"))
+        self.saas.start()
+        self.germany, self.ireland, self.america = self.saas.nodes
+        self.keys: dict[str, str] = {}
+
+    def test_invoice_equals_what_the_backends_saw_and_each_event_arrives(self) -> None:
+        steps = self.sign_up, self.exhaust, self.top_up, self.upgrade, self.outage, self.next_month, self.move, self.invoice
+        for step in *steps, self.erase:
+            began = time.monotonic()
+            step()
+            print(f"{step.__name__}: {time.monotonic() - began:.1f} s")
+
+    def sign_up(self) -> None:
+        document = {"plan": "free", "residency": {"allow": ["country:DE"]}, "metadata": {"payments": PAYMENT_ID}}
+        self.api("PUT", "acme", document)
+        self.keys["acme"] = self.api("POST", f"acme/consumers/{CONSUMER}/keys", {"expires": "2031-02-20"})["key"]
+        self.api("PUT", "neighbour", {"plan": "pro", "residency": {"allow": ["any"]}})
+        self.keys["neighbour"] = self.api("POST", "neighbour/consumers/app/keys", {})["key"]
+        self.use("/2031-01/pro", 7, tenant="neighbour")
+
+        self.resolver.aliases[DOMAIN] = "acme.app.test"
+        self.api("PUT", f"acme/domains/{DOMAIN}")
+        self.receiver.until("domain.ready", tenant="acme", host=DOMAIN)
+        self.assertEqual(self.america.send(DOMAIN, "/2031-01/free", self.keys["acme"]), 200)
+
+    def exhaust(self) -> None:
+        self.use("/2031-01/free", 7)
+        warning = self.receiver.until("quota.warning", tenant="acme", limit=10)
+        self.assertEqual((warning["used"], warning["resets"]), (8, "2031-02-01T00:00:00Z"))
+        self.assertEqual(self.receiver.events("quota.exhausted"), [])
+        self.use("/2031-01/free", 2)
+        self.use("/2031-01/free", 3, status=429)
+        self.receiver.until("quota.exhausted", tenant="acme", limit=10)
+
+    def top_up(self) -> None:
+        for _ in range(2):
+            self.api("PUT", "acme/top-ups/payment-1", {"budget": "monthly", "amount": 10})
+        self.use("/2031-01/free", 10)
+        self.use("/2031-01/free", 3, status=429)
+        self.receiver.until("quota.warning", tenant="acme", limit=20)
+        self.receiver.until("quota.exhausted", tenant="acme", limit=20)
+
+    def upgrade(self) -> None:
+        self.clock.set("2031-01-10T09:30:00Z")
+        self.assertEqual(self.api("PATCH", "acme", {"plan": "pro"})["rollout"]["state"], "active")
+        self.use("/2031-01/pro", 9)
+
+    def outage(self) -> None:
+        """The backend is down, and later the receiver and the leader. The quota is 50 and the top-up, of which 29 are used."""
+        self.backends["eu-central"].stop()
+        for node in self.saas.nodes * 15:
+            self.assertIn(node.send("acme.app.test", "/2031-01/pro", self.keys["acme"]), (502, 503))
+        self.backends["eu-central"].start()
+        eventually("the backend is used again", lambda: self.germany.send("acme.app.test", "/2031-01/pro", self.keys["acme"]) == 200)
+        eventually("only what was delivered counts", lambda: self.used() == 30)
+
+        self.receiver.stop()
+        self.use("/2031-01/pro", 18)
+        eventually("all nodes have the event", lambda: all(self.pending(node) for node in self.saas.nodes))
+        # A crash would lose the usage of the last second.
+        eventually("usage is saved", lambda: self.usage("2031-01") == {"free": 20, "pro": 28})
+        eventually("the neighbour's too", lambda: self.usage("2031-01", "neighbour") == {"pro": 7})
+        leader = self.saas.leader()
+        leader.kill()
+        self.receiver.start()
+        self.receiver.until("quota.warning", tenant="acme", limit=60)
+        self.saas.restart(leader)
+
+    def next_month(self) -> None:
+        self.clock.set("2031-02-14T12:10:00Z")
+        digest = hashlib.sha256(self.keys["acme"].encode()).hexdigest()
+        expiring = self.receiver.until("key.expiring", tenant="acme")
+        self.assertEqual((expiring["digest_prefix"], expiring["expires"]), (digest[:12], "2031-02-20T00:00:00Z"))
+        self.first_key = self.keys["acme"]
+        self.keys["acme"] = self.api("POST", f"acme/consumers/{CONSUMER}/keys", {})["key"]
+        self.resolver.aliases[DOMAIN] = "elsewhere.example"
+        self.use("/2031-02/pro", 40)
+        self.receiver.until("quota.warning", tenant="acme", limit=50, resets="2031-03-01T00:00:00Z")
+        self.send_to_metering()
+
+    def move(self) -> None:
+        both = {"residency": {"allow": ["country:DE", "country:IE"]}}
+        change = self.api("PATCH", "acme", both)["rollout"]["change"]
+        self.saas.cli(self.germany, "history", "halt", str(change))
+        self.receiver.until("change.halted", tenant="acme", change=change)
+
+        self.api("PATCH", "acme?wait", {"residency": {"allow": ["country:IE"]}})
+        self.use("/2031-02/pro", 10)
+        self.assertEqual(self.backends["eu-west"].requests["acme", "/2031-02/pro"], 10)
+        self.receiver.until("quota.exhausted", tenant="acme", limit=50)
+        self.assertEqual(self.receiver.until("domain.failing", tenant="acme", host=DOMAIN)["status"], "moved")
+
+        eventually("the new region adds up both", lambda: self.usage("2031-02", node=self.ireland) == {"pro": 50})
+        status, problem = self.saas.call(self.germany, "GET", "/v1/tenants/acme/usage", role="tenants")
+        self.assertEqual((status, self.ireland.name in problem["detail"]), (409, True))
+
+    def invoice(self) -> None:
+        self.clock.set("2031-03-01T00:10:00Z")
+        eventually("the last period has ended", lambda: self.saas.get(self.ireland, "/v1/usage")["unexported"])
+        self.metering.loses_responses = True
+        self.assertRaisesRegex(AssertionError, "502", self.send_to_metering)
+        self.metering.loses_responses = False
+        self.send_to_metering()
+
+        requests = sum((backend.requests for backend in self.backends.values()), Counter())
+        sizes = sum((backend.bytes for backend in self.backends.values()), Counter())
+        expected = {key: (requests[key], sizes[key], (requests[key] + 1) // 2 if "pro" in key[1] else 0) for key in requests}
+        billed = {
+            (line["tenant"], f"/{month}/{line['plan']}"): (line["requests"], line["bytes"], line["cents"])
+            for month in ("2031-01", "2031-02")
+            for line in map(json.loads, self.follow_guide("Write a month's invoice", month=month).splitlines())
+        }
+        self.assertEqual((billed, len(billed)), (expected, 4))
+        records = [event["data"] for event in self.metering.events.values()]
+        self.assertEqual(sum(record["requests"] for record in records), requests.total())
+
+        january = [record for record in records if record["tenant"] == "acme" and record["start"] < "2031-02"]
+        upgraded = max(record["end"] for record in january if record["plan"] == "free")
+        self.assertEqual({record["start"] for record in january if record["plan"] == "pro"}, {upgraded})
+        self.assertTrue("2031-01-10T09:29" < upgraded < "2031-01-10T09:33", upgraded)
+
+        sent = Counter(kind for kind, _ in {(attempt.type, attempt.id) for attempt in self.receiver.attempts})
+        once = dict.fromkeys(("domain.ready", "domain.failing", "key.expiring", "change.halted"), 1)
+        self.assertEqual(sent, once | {"quota.warning": 4, "quota.exhausted": 3})
+        self.assertNotIn(CONSUMER, str(self.receiver.attempts))
+
+    def erase(self) -> None:
+        """One node is away, and an event and a usage record still wait."""
+        self.receiver.stop()
+        self.resolver.aliases[DOMAIN] = "acme.app.test"
+        self.use("/2031-03/pro", 40)
+        eventually("all nodes have an event", lambda: all(self.pending(node) for node in self.saas.nodes))
+        digests = [hashlib.sha256(key.encode()) for key in (self.first_key, self.keys["acme"])]
+        markers = [text.encode() for text in (DOMAIN, CONSUMER, PAYMENT_ID, "acme/monthly", *(one.hexdigest() for one in digests))]
+        self.assertTrue(all(self.america.files_with(marker) for marker in markers))
+        markers += [digest.digest() for digest in digests]
+
+        self.america.stop()
+        self.api("DELETE", "acme")
+        erasure = self.api("DELETE", "acme/texts")
+        self.assertEqual([node["node"] for node in erasure["rollout"]["unconfirmed_nodes"]], [self.america.name])
+        self.saas.restart(self.america)
+        eventually("all nodes have erased", lambda: self.api("GET", "acme/erasure")["complete"])
+        for node in self.saas.nodes:
+            metrics = self.saas.get(node, "/metrics").encode()
+            self.assertEqual([(marker, node.files_with(marker)) for marker in markers if node.files_with(marker)], [])
+            self.assertEqual(([marker for marker in markers if marker in metrics], self.pending(node)), ([], 0))
+
+        self.use("/2031-03/pro", 3, tenant="neighbour")
+        self.assertEqual(self.usage("2031-01", "neighbour"), {"pro": 7})
+        self.send_to_metering()
+        last = [event["data"] for event in self.metering.events.values() if event["time"] > "2031-03" and event["subject"] == "acme"]
+        self.assertEqual((sum(record["requests"] for record in last), {record.get("consumer") for record in last}), (40, {None}))
+        self.api("PUT", "acme", {"plan": "free", "residency": {"allow": ["any"]}})
+        self.assertEqual([self.usage(month) for month in ("2031-01", "2031-03")], [{}, {}])
+
+    def api(self, method: str, path: str, body: object = None) -> dict:
+        return self.saas.api(self.germany, method, path, body)
+
+    def use(self, path: str, count: int, status: int = 200, tenant: str = "acme") -> None:
+        """Sends requests to all nodes in turn. The path tells the backend the month and the plan."""
+        nodes = (self.saas.nodes[number % 3] for number in range(count))
+        statuses = [node.send(f"{tenant}.app.test", path, self.keys[tenant], "x" * size) for size, node in enumerate(nodes, 1)]
+        self.assertEqual(statuses, [status] * count)
+
+    def used(self) -> int:
+        return next(count["used"] for count in self.api("GET", "acme/quotas") if count["budget"] == "monthly")
+
+    def pending(self, node: Node) -> int:
+        return self.saas.get(node, "/v1/webhooks")[0]["pending"]
+
+    def usage(self, month: str, tenant: str = "acme", node: Node | None = None) -> dict[str, int]:
+        usage = self.saas.api(node or self.germany, "GET", f"{tenant}/usage?month={month}")
+        self.assertEqual((usage["complete"], usage["missing_nodes"]), (True, []))
+        return {total["plan"]: total["requests"] for total in usage["totals"]}
+
+    def send_to_metering(self) -> None:
+        nodes = ",".join(node.admin for node in self.saas.nodes)
+        token = self.saas.tokens["operator"]
+        self.follow_guide("Send records to a metering service", nodes=nodes, GRATICULE_TOKEN=token, METERING_URL="127.0.0.1:4001")
+
+    def follow_guide(self, heading: str, **variables: str) -> str:
+        script = re.search(rf"^## {heading}\n.*?^```sh\n(.*?)^```", GUIDE, re.MULTILINE | re.DOTALL)[1]
+        return run("bash", "-c", f'cd "$0"\n{script}', self.directory, **variables)
