@@ -9,6 +9,7 @@ mod catalogue;
 mod claim_index;
 mod document_path;
 mod entry;
+mod erasures;
 mod in_force;
 mod messages;
 mod outcome;
@@ -36,6 +37,7 @@ pub use catalogue::{
 pub use claim_index::ClaimIndex;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
 pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
+pub use erasures::{Erasure, Erasures};
 pub use in_force::DocumentsInForce;
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
 pub use peer_histories::{Offer, PeerHistories};

@@ -218,6 +218,11 @@ impl Replica {
         self.node.role().is_leader()
     }
 
+    /// Returns the index after which the log begins.
+    pub fn start(&self) -> u64 {
+        self.node.log().snapshot_position().index.get()
+    }
+
     /// Returns the position of the last entry.
     pub fn last(&self) -> Position {
         self.node.log().last_position().into()

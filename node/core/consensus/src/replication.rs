@@ -15,6 +15,6 @@ mod tests;
 mod voter_change;
 
 pub use catch_up::{CatchUp, Transfer};
-pub use consensus::{Consensus, LeadershipEvent, Output, Verdict};
+pub use consensus::{Consensus, Discarding, LeadershipEvent, Output, Verdict};
 pub use pending::{Awaited, PendingRequests};
 pub use voter_change::PendingVoterChange;

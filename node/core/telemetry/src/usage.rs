@@ -180,6 +180,16 @@ impl UnsavedUsage {
         fits
     }
 
+    /// Makes the usage with these keys anonymous. Returns whether there is any.
+    pub fn forget_consumers(&mut self, is_erased: impl Fn(&UsageKey) -> bool) -> bool {
+        let erased: Vec<_> = self.0.extract_if(.., |(_, key), _| is_erased(key)).collect();
+        let has_any = !erased.is_empty();
+        for ((period, key), amounts) in erased {
+            *self.0.entry((period, UsageKey { consumer: None, ..key })).or_default() += amounts;
+        }
+        has_any
+    }
+
     /// Returns whether there is no usage.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -11,6 +11,7 @@ use graticule_node_policy::document::Plans;
 
 use super::document_path::DocumentPath;
 use super::entry::Revision;
+use super::erasures::Erasures;
 use super::signature::SignedDocument;
 use crate::codec;
 
@@ -18,6 +19,7 @@ mod change_record;
 mod counts;
 mod document_record;
 mod entries;
+mod erasure;
 mod kept_text;
 mod lineage;
 mod lookup;
@@ -54,6 +56,8 @@ pub struct Catalogue {
     rejected_after: Option<u64>,
     /// The records that have changed since [`Catalogue::take_unsaved`].
     unsaved: BTreeSet<RecordKey>,
+    /// An index of the erasures in the records of documents.
+    erasures: Erasures,
 }
 
 impl Catalogue {
@@ -204,6 +208,11 @@ impl Catalogue {
         if let Some(removed) = self.records.remove(&key) {
             self.checksum = self.checksum.wrapping_sub(removed.checksum());
         }
+        if let RecordKey::Document(path) = &key
+            && let Some(id) = path.tenant_id()
+        {
+            self.erasures.remove(id);
+        }
         self.unsaved.insert(key);
     }
 
@@ -216,7 +225,10 @@ impl Catalogue {
         self.insert(key, record);
     }
 
-    fn insert(&mut self, key: RecordKey, record: Record) {
+    fn insert(&mut self, key: RecordKey, mut record: Record) {
+        if let Record::Document(document) = &mut record {
+            self.track_erasure(document);
+        }
         self.checksum = self.checksum.wrapping_add(record.checksum());
         if let Some(replaced) = self.records.insert(key, Arc::new(record)) {
             self.checksum = self.checksum.wrapping_sub(replaced.checksum());
@@ -225,10 +237,12 @@ impl Catalogue {
 
     /// Returns all records, as keys and values to be stored.
     pub fn encode_all(&self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
-        self.records
-            .iter()
-            .map(|(key, record)| (codec::encode(key), Some(codec::encode(&**record))))
-            .collect()
+        self.encode_each().collect()
+    }
+
+    /// Like [`encode_all`](Self::encode_all), one record at a time.
+    pub fn encode_each(&self) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> {
+        self.records.iter().map(|(key, record)| (codec::encode(key), Some(codec::encode(&**record))))
     }
 
     /// Returns the records that have changed since the last call, as keys and values to be stored. A record
@@ -259,6 +273,7 @@ impl Catalogue {
             let record: Record = codec::decode(record)?;
             catalogue.insert(record.key(), record);
         }
+        catalogue.erase_in_copies(Erasures::default().digest());
         Ok(catalogue)
     }
 }

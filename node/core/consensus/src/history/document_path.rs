@@ -82,6 +82,11 @@ impl DocumentPath {
         self.0.starts_with(TENANTS)
     }
 
+    /// Returns the id of the tenant whose document has this path.
+    pub(super) fn tenant_id(&self) -> Option<&str> {
+        self.0.strip_prefix(TENANTS)?.strip_suffix(EXTENSION)
+    }
+
     /// Returns whether the path leads to a plan.
     pub fn is_plan(&self) -> bool {
         plan_of(&self.0).is_some()

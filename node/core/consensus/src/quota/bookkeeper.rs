@@ -14,7 +14,7 @@ use super::messages::{Answer, Call, Grants, Listing, Report, ReportNumber};
 use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH, take_turn};
 use crate::codec;
 use crate::count::{Count, CountKey};
-use crate::history::Catalogue;
+use crate::history::{Catalogue, Erasures};
 
 mod account;
 
@@ -341,6 +341,12 @@ impl Bookkeeper {
         keys.map(|key| (codec::encode(&key), figures(&key))).collect()
     }
 
+    /// Returns whether the key of a saved account is that of an erased tenant.
+    pub fn is_erased(key: &[u8], erasures: &Erasures) -> bool {
+        !erasures.is_empty()
+            && codec::decode::<CountKey>(key).is_ok_and(|key| erasures.covers_count(&key.name))
+    }
+
     /// Returns what is used of a count, as far as this node knows. Without a history, that is its own part.
     pub fn used(&self, key: &CountKey, surroundings: &Surroundings<'_>) -> u64 {
         let logged = surroundings.catalogue.and_then(|catalogue| catalogue.count(key));
@@ -396,12 +402,16 @@ impl Bookkeeper {
         self.has_news |= account.supply(key, supply) && account.is_wanted();
     }
 
-    /// Returns the allowances of some idle accounts, and drops those that are past or in the log.
+    /// Returns the allowances of some idle accounts, and drops those that are past, erased or in the log.
     fn sweep(&mut self, surroundings: &Surroundings<'_>) {
         let mut obsolete = Vec::new();
         let from = std::mem::replace(&mut self.swept, Bound::Unbounded);
         for (key, account) in self.accounts.range_mut((from, Bound::Unbounded)).take(SWEEP_LENGTH) {
             self.swept = Bound::Excluded(key.clone());
+            if surroundings.catalogue.is_some_and(|catalogue| catalogue.erasures().covers_count(&key.name)) {
+                obsolete.push(key.clone());
+                continue;
+            }
             let is_idle = surroundings.now.since(account.used_at) >= IDLE_TIME;
             let Some(catalogue) =
                 surroundings.catalogue.filter(|_| is_idle && !key.is_past(surroundings.passed_s))

@@ -175,7 +175,8 @@ impl Ledger {
     pub fn poll_checkpoint(&mut self, catalogue: &Catalogue, now_s: u64, now: Moment) -> Option<Checkpoint> {
         self.expire(now);
         self.sweep(catalogue, now_s, now);
-        let keys = self.backlog.take_due(now)?;
+        let mut keys = self.backlog.take_due(now)?;
+        keys.retain(|key| !catalogue.erasures().covers_count(&key.name));
         let take = |key: CountKey| {
             let counter = self.counters.get_mut(&key)?;
             counter.unlogged = None;
@@ -206,7 +207,7 @@ impl Ledger {
         });
     }
 
-    /// Forgets some counters that are past, or that are idle and in the catalogue.
+    /// Forgets some counters that are past or erased, or that are idle and in the catalogue.
     fn sweep(&mut self, catalogue: &Catalogue, now_s: u64, now: Moment) {
         let next = self.counters.range((self.swept.clone(), Bound::Unbounded)).take(SWEEP_LENGTH);
         self.swept = next.clone().last().map_or(Bound::Unbounded, |(key, _)| Bound::Excluded(key.clone()));
@@ -214,6 +215,7 @@ impl Ledger {
             let is_logged =
                 || catalogue.count(key).map_or(counter.count.total() == 0, |count| *count == counter.count);
             key.is_past(now_s)
+                || catalogue.erasures().covers_count(&key.name)
                 || now.since(counter.listed_at) >= IDLE_TIME
                     && is_logged()
                     && !counter.is_held(&self.sessions)

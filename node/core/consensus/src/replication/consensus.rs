@@ -62,6 +62,17 @@ pub enum LeadershipEvent<'a> {
     Lost(&'a NodeName),
 }
 
+/// What keeps entries in the log that are to be removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Discarding {
+    /// Nothing: the log has none of them, and will not get them.
+    Done,
+    /// This voter has yet to hear that they are committed.
+    NeedsLeader,
+    /// They are from a time in which this node was a voter, and no leader continues them.
+    NeedsNewLog,
+}
+
 /// What comparisons with other nodes have shown.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verdict {
@@ -158,6 +169,25 @@ impl<L> Consensus<L> {
     pub fn finish_applying(&mut self, count: usize) {
         self.committed.drain(..count);
         self.replica.compact(self.catalogue.index().saturating_sub(RETAINED_ENTRIES), RETAINED_BYTES_MAX);
+    }
+
+    /// Removes the applied entries up to `index` from the log, as far as that is possible now.
+    pub fn discard_entries(&mut self, index: u64) -> Discarding {
+        let index = index.min(self.catalogue.index());
+        if self.committed.first().is_none_or(|(first, _)| *first > index) {
+            self.replica.compact(index, usize::MAX);
+        }
+        let id = self.replica.id().0;
+        let is_listed = self.catalogue.voters().any(|voter| voter.id == id && voter.is_voter);
+        if self.replica.start() >= index {
+            Discarding::Done
+        } else if is_listed || self.is_voter() {
+            Discarding::NeedsLeader
+        } else if self.replica.commands_after(0).first().is_some_and(|(first, _)| *first <= index) {
+            Discarding::NeedsNewLog
+        } else {
+            Discarding::Done
+        }
     }
 
     /// Continues with another catalogue, and with another `replica` if the log does not lead to it.

@@ -41,7 +41,19 @@ impl Life {
     pub fn qualify<'n>(&self, name: &'n str) -> Cow<'n, str> {
         let Some(life) = self.name() else { return Cow::Borrowed(name) };
         let digest = Canonical::of("life").text(life).text(name).digest().to_string();
-        Cow::Owned(format!("{name:.54}@{digest:.8}"))
+        Cow::Owned(format!("{name:.QUALIFIED_CHARS_MAX$}@{digest:.8}"))
+    }
+
+    /// Returns `false` if a text certainly does not begin with a result of [`qualify`](Self::qualify) for this life.
+    pub fn may_have_qualified(&self, text: &str) -> bool {
+        match text.split_once('@') {
+            // The digest is that of the whole name, which is lost if it was shortened.
+            Some((name, _)) => {
+                self.name().is_some()
+                    && (name.len() >= QUALIFIED_CHARS_MAX || text.starts_with(&*self.qualify(name)))
+            }
+            None => self.name().is_none(),
+        }
     }
 }
 
@@ -66,6 +78,8 @@ impl fmt::Display for Life {
 }
 
 const FIRST: &str = "first";
+/// The part of a name that remains when it is qualified.
+const QUALIFIED_CHARS_MAX: usize = 54;
 
 #[cfg(test)]
 mod tests {

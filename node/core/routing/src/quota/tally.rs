@@ -261,7 +261,7 @@ impl CountName {
         &self.0
     }
 
-    pub(super) fn tenant(&self) -> &str {
+    pub fn tenant(&self) -> &str {
         self.0.split('/').next().unwrap_or_default()
     }
 

@@ -24,6 +24,10 @@ impl Catalogue {
     pub(super) fn merge_counts(&mut self, checkpoint: &Checkpoint) {
         let mut shards = BTreeMap::new();
         for new in &checkpoint.counts {
+            if self.erasures.covers_count(&new.key.name) {
+                self.note_late_entry(new.key.name.tenant());
+                continue;
+            }
             let shard = shard_of(&new.key);
             let counts = shards.entry(shard).or_insert_with(|| self.shard(shard).to_vec());
             let at = counts.binary_search_by(|count| count.key.cmp(&new.key)).unwrap_or_else(|at| {

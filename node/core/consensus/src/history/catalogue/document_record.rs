@@ -7,6 +7,7 @@ use super::kept_text::Texts;
 use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
+use crate::history::erasures::Erasure;
 use crate::history::signature::SignedDocument;
 use crate::history::signer_rights::{RecordProblem, RejectedDocument, SignerRights};
 
@@ -36,6 +37,9 @@ pub(in crate::history) struct DocumentRecord {
     /// The texts before the active one; `None` until the document changes.
     #[n(7)]
     pub(super) texts: Option<Box<Texts>>,
+    /// The last erasure of a tenant with this id.
+    #[n(8)]
+    pub(super) erasure: Option<Box<Erasure>>,
 }
 
 /// A version that a halted change has left in force on some nodes, until a later change replaces it on all.
@@ -98,7 +102,17 @@ impl DocumentRecord {
         let active = None;
         let previous = None;
         let candidate = None;
-        Self { path, modified: 0, latest: 0, active, previous, candidate, kept: Vec::new(), texts: None }
+        Self {
+            path,
+            modified: 0,
+            latest: 0,
+            active,
+            previous,
+            candidate,
+            kept: Vec::new(),
+            texts: None,
+            erasure: None,
+        }
     }
 
     /// Returns the record of a document with which a history begins.

@@ -211,6 +211,7 @@ impl Catalogue {
     fn adopt(&mut self, comparison: Comparison, is_other_branch: bool) -> Adoption {
         let Comparison { other, rejected, own_changes, loses_versions, .. } = comparison;
         let is_same_epoch = other.epoch().compare(&self.epoch()) == Some(Ordering::Equal);
+        let erased = self.erasures.digest();
         let is_unchanged = self.is_founding_of(&other) && !loses_versions;
         let is_identified = other.epoch().recovery.random.is_some();
         // The other node may have copied the recovery from one that has dropped its identity.
@@ -228,6 +229,7 @@ impl Catalogue {
             self.put(Arc::unwrap_or_clone(record));
         }
         self.forget_old_changes();
+        self.erase_in_copies(erased);
         Adoption { rejected, discarded: if is_unchanged { Vec::new() } else { own_changes }, is_other_branch }
     }
 }

@@ -46,6 +46,7 @@ impl Catalogue {
         let without_texts = records.iter().filter(|record| record.texts.is_none());
         let mut origins = self.origins(without_texts.filter_map(|record| record.previous.as_ref()));
         let records: Vec<DocumentRecord> = records.into_iter().cloned().collect();
+        let digest = self.erasures.digest();
         for mut record in records {
             let (replaced_origin, mut earlier) = match record.texts.take() {
                 Some(texts) => (Some(texts.origin), texts.earlier),
@@ -57,12 +58,16 @@ impl Catalogue {
             let is_removed_again =
                 record.active.iter().chain(&record.previous).all(|signed| signed.contents.is_none());
             if is_removed_again && origin.note.starts_with(Self::ERASURE_NOTE) {
+                self.erase_tenant(&mut record, &earlier, &origin);
                 earlier.clear();
                 self.erase_summaries(&record.path);
             }
             trim(&mut earlier, Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
             record.texts = Some(Box::new(Texts { origin: origin.clone(), earlier }));
             self.put_document(record);
+        }
+        if self.erasures.digest() != digest {
+            self.erase_traces();
         }
     }
 

@@ -77,6 +77,7 @@ impl Catalogue {
             continued.put(record);
         }
         continued.forget_old_changes();
+        continued.erase_in_copies(self.erasures.digest());
         if continued.checksum().zip(update.checksum).is_some_and(|(own, theirs)| own != theirs) {
             return Err("it does not continue the changes that this node has".to_owned());
         }

@@ -1,0 +1,222 @@
+//! Removes what the catalogue has of an erased tenant, and remembers the erasure in the record of its document.
+//!
+//! Earlier releases erase only texts and summaries, and drop the erasure from the records that they pass on. So it is
+//! also derived from the notes of changes, and everything else is removed wherever records arrive.
+
+use std::collections::BTreeSet;
+
+use graticule_node_policy::document::{check_tenant, written_life};
+use graticule_node_reader::source::Source;
+
+use super::Catalogue;
+use super::change_record::{ChangeRecord, ChangeState};
+use super::document_record::DocumentRecord;
+use super::kept_text::{KeptText, TextOrigin};
+use super::record::{Record, RecordKey};
+use crate::history::document_path::DocumentPath;
+use crate::history::erasures::{Erasure, Erasures};
+
+impl Catalogue {
+    pub fn erasures(&self) -> &Erasures {
+        &self.erasures
+    }
+
+    /// Returns whether an erasure of a removed tenant would erase anything that the last one has not.
+    pub fn has_erasable_data(&self, path: &DocumentPath) -> bool {
+        let Some(record) = self.document(path) else { return false };
+        let Some(erasure) = &record.erasure else { return true };
+        record.active.as_ref().is_some_and(|active| active.version > erasure.version)
+            || self.remaining_files(erasure).count() < erasure.files.len()
+    }
+
+    /// Returns the files that only an erased tenant has named, and that are still published.
+    pub fn remaining_files<'e>(&self, erasure: &'e Erasure) -> impl Iterator<Item = &'e str> {
+        let is_published = |file: &&str| file.parse().is_ok_and(|path| self.active(&path).is_some());
+        erasure.files.iter().map(String::as_str).filter(is_published)
+    }
+
+    /// Records the erasure of a tenant whose `texts` are about to be dropped, and erases the files that only they name.
+    pub(super) fn erase_tenant(
+        &mut self,
+        record: &mut DocumentRecord,
+        texts: &[KeptText],
+        origin: &TextOrigin,
+    ) {
+        if record.path.is_tenant() {
+            let mut files = self.own_files(record, texts);
+            files.retain(|file| !self.erase_earlier_texts(file));
+            let files = files.iter().map(ToString::to_string).collect();
+            let version = record.active.as_ref().map_or(0, |active| active.version);
+            let erasure = Erasure {
+                files,
+                last_entry: self.index,
+                ..erasure(origin.change, origin.accepted_ms, version)
+            };
+            record.erasure = Some(Box::new(erasure));
+        }
+    }
+
+    /// Gives a record that is about to be inserted the last erasure that is known, and notes the lives since then.
+    pub(super) fn track_erasure(&mut self, record: &mut DocumentRecord) {
+        let Some(id) = record.path.tenant_id() else { return };
+        // A recovery can go back to the time before an erasure.
+        let known = self.erasures.get(id).filter(|known| known.version <= record.latest).cloned();
+        let candidates = [last_change_as_erasure(record), known, record.erasure.as_deref().cloned()];
+        let last =
+            candidates.into_iter().flatten().max_by_key(|erasure| (erasure.change, erasure.last_entry));
+        let Some(last) = last else { return self.erasures.remove(id) };
+        let later = contents(record).filter(|(version, _)| *version > last.version);
+        let lives = later.map(|(_, text)| written_life(&String::from_utf8_lossy(text))).collect();
+        self.erasures.set(id, last.clone(), lives);
+        record.erasure = Some(Box::new(last));
+    }
+
+    /// Notes that the current entry has data of an erased tenant.
+    pub(super) fn note_late_entry(&mut self, id: &str) {
+        let record = id.parse().ok().and_then(|id| self.document(&DocumentPath::tenant(&id)));
+        let Some(mut record) = record.cloned() else { return };
+        if let Some(erasure) = &mut record.erasure {
+            erasure.last_entry = self.index;
+        }
+        self.put_document(record);
+    }
+
+    /// Removes the data of erased tenants from records that another node or release has written. `digest` is that of
+    /// the erasures before these arrived.
+    pub(super) fn erase_in_copies(&mut self, digest: u64) {
+        let noted = self.changes().filter(|change| {
+            change.note.starts_with(Self::ERASURE_NOTE) && change.state == ChangeState::Active
+        });
+        let unknown: Vec<_> = noted.flat_map(|change| self.records_without_erasure(change)).collect();
+        for record in unknown {
+            self.put_document(record);
+        }
+        if self.erasures.digest() != digest {
+            self.erase_traces();
+        } else if !self.erasures.is_empty() {
+            let changed = self.unsaved.range(RecordKey::Counts(0)..=RecordKey::Counts(u16::MAX));
+            self.erase_counts(changed.cloned().collect());
+        }
+    }
+
+    /// Removes the counts of all erased tenants, and the words about their changes.
+    pub(super) fn erase_traces(&mut self) {
+        let counts = self.records.range(RecordKey::Counts(0)..=RecordKey::Counts(u16::MAX));
+        self.erase_counts(counts.map(|(key, _)| key.clone()).collect());
+        for change in self.changes().filter_map(|change| self.without_words(change)).collect::<Vec<_>>() {
+            self.put(Record::Change(change));
+        }
+    }
+
+    fn erase_counts(&mut self, shards: Vec<RecordKey>) {
+        for key in shards {
+            let Some(Record::Counts { shard, counts, .. }) = self.records.get(&key).map(AsRef::as_ref) else {
+                continue;
+            };
+            let kept = counts.iter().filter(|count| !self.erasures.covers_count(&count.key.name));
+            if kept.clone().count() < counts.len() {
+                let record =
+                    Record::Counts { modified: self.index, shard: *shard, counts: kept.cloned().collect() };
+                self.put(record);
+            }
+        }
+    }
+
+    /// Returns a change without the note and the reason that may quote an erased tenant, if it still has these.
+    fn without_words(&self, change: &ChangeRecord) -> Option<ChangeRecord> {
+        let is_erased = |path: &DocumentPath| {
+            let erasure = path.tenant_id().and_then(|id| self.erasures.get(id));
+            erasure.is_some_and(|erasure| erasure.change > change.index)
+        };
+        let mut paths = change.documents.iter().map(|document| &document.path);
+        if change.state.is_rolling() || !paths.clone().any(is_erased) {
+            return None;
+        }
+        let mut erased = change.clone();
+        if paths.all(|path| is_erased(path) || path.is_file()) {
+            erased.note.clear();
+        }
+        if let ChangeState::RolledBack { reason } | ChangeState::Halted { reason, .. } = &mut erased.state {
+            ERASED_REASON.clone_into(reason);
+        }
+        (erased != *change).then_some(ChangeRecord { modified: self.index, ..erased })
+    }
+
+    /// Returns the records of the tenants that a change has erased without a trace in them, with that erasure.
+    fn records_without_erasure<'c>(
+        &'c self,
+        change: &'c ChangeRecord,
+    ) -> impl Iterator<Item = DocumentRecord> {
+        change.documents.iter().filter(|changed| changed.is_removed).filter_map(move |changed| {
+            let known = self.erasures.get(changed.path.tenant_id()?);
+            let record = self.document(&changed.path)?;
+            let is_unknown = known.is_none_or(|known| known.change < change.index)
+                && contents(record).all(|(version, _)| version > changed.version);
+            is_unknown.then(|| {
+                let mut record = record.clone();
+                record.erasure = Some(Box::new(erasure(change.index, change.accepted_ms, changed.version)));
+                record
+            })
+        })
+    }
+
+    /// Returns the files that these texts of a tenant or its last erasure name, and no text of another document does.
+    fn own_files(&self, tenant: &DocumentRecord, texts: &[KeptText]) -> BTreeSet<DocumentPath> {
+        let sources = texts.iter().filter_map(|text| text.contents.as_deref());
+        let sources = sources.map(|text| Source::new(tenant.path.as_str(), text.to_vec()));
+        let named =
+            sources.filter_map(|source| check_tenant(&source, None).0).flat_map(|read| read.named_files());
+        let named = named.chain(tenant.erasure.iter().flat_map(|erasure| erasure.files.clone()));
+        let mut files: BTreeSet<_> =
+            named.filter_map(|file| file.parse().ok()).filter(DocumentPath::is_file).collect();
+        // Searching is much faster than reading all documents, and errs on the side of keeping a file.
+        let others = self.documents().filter(|other| other.path != tenant.path && !other.path.is_file());
+        for (_, text) in others.flat_map(contents) {
+            if files.is_empty() {
+                break;
+            }
+            let text = String::from_utf8_lossy(text);
+            files.retain(|file| !text.contains(file.as_str()));
+        }
+        files
+    }
+
+    /// Drops all texts of a file that are not in force. Returns whether none remains.
+    fn erase_earlier_texts(&mut self, path: &DocumentPath) -> bool {
+        let Some(mut record) = self.document(path).cloned() else { return true };
+        record.previous = None;
+        record.modified = self.index;
+        if let Some(texts) = &mut record.texts {
+            texts.earlier.clear();
+            texts.origin.note.clear();
+        }
+        let is_gone = contents(&record).next().is_none();
+        self.put_document(record);
+        is_gone
+    }
+}
+
+fn erasure(change: u64, accepted_ms: u64, version: u64) -> Erasure {
+    Erasure { change, accepted_ms, version, last_entry: change, files: Vec::new() }
+}
+
+/// Returns the last change of a document that has reached all nodes, if it was an erasure.
+fn last_change_as_erasure(record: &DocumentRecord) -> Option<Erasure> {
+    let origin = &record.texts.as_deref()?.origin;
+    let is_erasure = origin.note.starts_with(Catalogue::ERASURE_NOTE) && contents(record).next().is_none();
+    let version = record.active.as_ref()?.version;
+    is_erasure.then(|| erasure(origin.change, origin.accepted_ms, version))
+}
+
+/// Returns all texts in a record, with their versions.
+fn contents(record: &DocumentRecord) -> impl Iterator<Item = (u64, &[u8])> {
+    let signed = record.versions().map(|signed| (signed.version, signed.contents.as_deref()));
+    let earlier = record.texts.iter().flat_map(|texts| &texts.earlier);
+    let all = signed.chain(earlier.map(|text| (text.version, text.contents.as_deref())));
+    all.filter_map(|(version, text)| Some((version, text?)))
+}
+
+const ERASED_REASON: &str = "the reason was erased with a tenant";
+
+#[cfg(test)]
+mod tests;
