@@ -36,6 +36,7 @@ mod demand;
 mod disconnect;
 mod domains;
 mod drain;
+mod eraser;
 mod event_stream;
 mod events;
 mod findings;
@@ -175,6 +176,7 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         lists::sample_rates(&state),
         Box::pin(lists::export_problems(&state)),
         Box::pin(symptoms::keep(&state)),
+        Box::pin(eraser::run(&state)),
         Box::pin(backend_probes::notice_repairs(&state)),
         Box::pin(name_servers::check_delegation(&state)),
         purge::retry(&state)

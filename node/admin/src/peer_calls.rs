@@ -29,6 +29,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let role = if is_change { AdminRole::Operator } else { AdminRole::Viewer };
     let is_about_history = tenants::is_remote_call(&call.path)
         || tenants::is_about_upload(&call.path)
+        || tenants::erasure::is_remote_call(&call.path)
         || history_use::is_remote_call(&call.path)
         || history_position::is_remote_call(&call.path)
         || current_rules::is_remote_call(&call.path);
@@ -67,6 +68,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if tenants::is_about_upload(&call.path) {
         return tenants::answer_about_upload(state, &call.path).await;
+    }
+    if tenants::erasure::is_remote_call(&call.path) {
+        return tenants::erasure::answer_remote(state, &call.path).await;
     }
     if history_use::is_remote_call(&call.path) {
         return history_use::answer_remote(state, &call.path).await;

@@ -14,8 +14,9 @@ use graticule_node_policy::policy::ModelTarget;
 use graticule_node_routing::pool::Member;
 use graticule_node_runtime::task::Threads;
 use graticule_node_shared::Streak;
+use graticule_node_state::ErasureOrder;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 
 use super::{AdminState, models, pools};
 
@@ -74,10 +75,13 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
     let file = StateFile::new(Arc::clone(&state.world.disk), data, FILE, text, *threads);
     let resolved_by = Instant::now() + RESOLUTION_TIME_MAX;
     let mut has_warned = false;
+    let mut erasure: Option<ErasureOrder> = None;
     loop {
         if Instant::now() >= resolved_by {
             pending.clear();
         }
+        let erasures = state.shared.erasure.erasures();
+        pending.retain(|backend| erasure.is_none() || erasures.get(&backend.owner).is_none());
         let own = Arc::clone(state);
         let update = move || {
             let pending = restore_backends(&own, pending);
@@ -86,14 +90,20 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
         };
         let Some((text, entries, rest)) = state.background.run(update).await else { return };
         pending = rest;
-        if let Err(error) = file.save(|| text).await
+        let saved = file.save(|| text).await;
+        if let Some(order) = erasure {
+            order.finish(saved.as_ref().copied().map_err(|error| format!("{FILE}: {error}")));
+        }
+        if let Err(error) = saved
             && !std::mem::replace(&mut has_warned, true)
         {
             let path = file.path().display();
             tracing::warn!(%path, %error, "cannot save the symptoms of problems; a restart may hide some");
         }
         let tenants = state.shared.snapshot().policy.tenants.len() as u32;
-        sleep(INTERVAL_MIN.max(INTERVAL_PER_ENTRY * entries as u32).max(INTERVAL_PER_TENANT * tenants)).await;
+        let interval =
+            INTERVAL_MIN.max(INTERVAL_PER_ENTRY * entries as u32).max(INTERVAL_PER_TENANT * tenants);
+        erasure = timeout(interval, state.shared.erasure.symptoms.next()).await.ok();
     }
 }
 
@@ -158,13 +168,18 @@ fn restore_backends(state: &AdminState, backends: Vec<FailingBackend>) -> Vec<Fa
 
 impl Symptoms {
     fn now(state: &AdminState, pending: &[FailingBackend]) -> Self {
-        let tenants = state.own_lists.with_monitor(|monitor| {
+        let mut tenants: Vec<Baseline> = state.own_lists.with_monitor(|monitor| {
             let baseline = |(id, life, usual): (&str, Option<&str>, _)| Baseline {
                 tenant: id.to_owned(),
                 life: life.map(str::to_owned),
                 usual,
             };
             monitor.baselines(ENTRIES_MAX).into_iter().map(baseline).collect()
+        });
+        // The monitor forgets a removed tenant only with its next sample.
+        let erased = state.shared.erased_lives();
+        tenants.retain(|Baseline { tenant, life, .. }| {
+            !erased.covers(tenant, &life.as_deref().and_then(|life| life.parse().ok()).unwrap_or_default())
         });
         let snapshot = state.shared.snapshot();
         let backends = pools::of_backends(&snapshot).flat_map(|pool| {

@@ -21,6 +21,7 @@ mod call;
 mod certificate;
 mod domains;
 mod draft;
+pub(super) mod erasure;
 mod lookups;
 mod new_hosts;
 mod proof_draft;
@@ -105,6 +106,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         TenantRoute::ListKeys => return read(reads::keys).await,
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
+        TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,
         TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,
         TenantRoute::ListQuotas | TenantRoute::ResetQuota => {
             let tenant = call.tenant()?.as_str();

@@ -3,12 +3,14 @@
 mod calls;
 mod certificate;
 mod description;
+mod erasure;
 mod routes;
 mod types;
 
 pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;
+pub use erasure::ErasureResource;
 pub use routes::{Parameter, TenantRoute};
 pub use types::{
     ConsumerPage, ConsumerResource, DomainResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey,

@@ -86,7 +86,7 @@ enum HistoryCommand {
         #[command(flatten)]
         admin: AdminOptions,
     },
-    /// Erase the earlier texts of a removed tenant
+    /// Erase a removed tenant from all nodes
     Erase {
         /// The tenant
         #[arg(value_name = "TENANT")]
@@ -138,7 +138,8 @@ pub(super) fn run(options: &HistoryOptions) -> Result<(), Failure> {
         }
         HistoryCommand::Show { tenant, admin, .. } => show(tenant.as_ref(), admin),
         HistoryCommand::Erase { tenant, key, confirmation, admin } => {
-            confirmation.after(admin.at(), block_on(texts::erase(tenant, key, admin))?)
+            block_on(texts::erase(tenant, key, admin))??;
+            super::erasure::follow(tenant, *confirmation, admin)
         }
         HistoryCommand::Rollback { tenant, publish, admin } => {
             publish.confirmation.after(admin.at(), block_on(rollback(tenant, publish, admin))?)

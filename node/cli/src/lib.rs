@@ -28,6 +28,7 @@ mod domains;
 mod drain;
 mod drift;
 mod environment;
+mod erasure;
 mod export_base;
 mod forget;
 mod help;

@@ -83,9 +83,19 @@ pub(super) enum TenantCommand {
     Remove {
         #[command(flatten)]
         tenant: TenantChange,
-        /// Also reset its quotas, and erase its earlier texts from the history
+        /// Also erase its texts, keys, counts and metrics on all nodes
         #[arg(long)]
         erase: bool,
+    },
+    /// Show which nodes have not erased a tenant yet
+    Erasure {
+        /// The tenant
+        id: TenantId,
+        /// Wait up to 20 s for the live nodes
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        admin: AdminOptions,
     },
     /// Upload, show and remove the certificate for a tenant's own hosts
     #[command(subcommand)]
@@ -147,6 +157,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         TenantCommand::Disconnect(options) => disconnect::run(options),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
+        TenantCommand::Erasure { id, wait, admin } => super::erasure::show(id, *wait, admin),
         TenantCommand::Certificate(command) => certificate::run(command),
         TenantCommand::Domain(command) => domains::run(command),
         TenantCommand::Consumer(command) => consumers::run_consumer(command),
@@ -233,7 +244,10 @@ fn remove(id: &TenantId, erase: bool, change: &ChangeOptions) -> Result<(), Fail
     if removal.existed {
         change.report_step(id, &removal)?;
     }
-    change.send(id, call(TenantRoute::EraseTexts))
+    let erasure = change.request(call(TenantRoute::EraseTexts))?;
+    change.report(id, &erasure)?;
+    // The only warnings of an erasure are about files that remain.
+    if erasure.rollout.warnings.is_empty() { Ok(()) } else { Err(Failure::Found) }
 }
 
 /// Sets all counts of a tenant to 0, because nodes of earlier releases would go on with them for the next tenant with its id.

@@ -35,16 +35,17 @@ pub struct QuotaSetup {
 
 /// Counts quotas, and keeps their ledger whenever this node leads, until the future is dropped.
 pub async fn run(mesh: Rc<Mesh>, setup: QuotaSetup) {
-    tokio::join!(leader::run(&mesh, &setup.world), keep_books(&mesh, &setup));
+    let saver = Saver::new(&setup, mesh.shared().snapshot().here.node.clone());
+    tokio::join!(leader::run(&mesh, &setup.world), keep_books(&mesh, &setup, &saver), saver.erase(&mesh));
 }
 
-async fn keep_books(mesh: &Rc<Mesh>, setup: &QuotaSetup) {
+async fn keep_books(mesh: &Rc<Mesh>, setup: &QuotaSetup, saver: &Saver) {
     let control = &mesh.shared().quotas;
     let Some(inbox) = control.take_inbox() else { return };
     // The sender outlives the receiver, so this cannot fail.
     let _ = mesh.shared().published().wait_for(|_| !mesh.shared().snapshot().budgets.quotas.is_empty()).await;
     control.contact.send_replace(Some(Contact::Sought));
-    let (saver, bookkeeper) = Saver::open(setup, mesh.shared().snapshot().here.node.clone()).await;
+    let bookkeeper = saver.restore(setup, mesh.shared().snapshot().here.node.clone()).await;
     mesh.quotas.bookkeeper.replace(Some(bookkeeper));
     let driver = Driver { mesh, world: &setup.world, inbox, exchange: None, next_tick: Moment::default() };
     tokio::select! {

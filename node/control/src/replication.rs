@@ -24,6 +24,7 @@ mod consensus;
 mod context;
 mod documents;
 mod driver;
+mod erasure;
 mod fetcher;
 mod founding;
 mod publisher;
@@ -101,6 +102,7 @@ pub async fn run(
         biased;
         () = context.consensus.run(channels.consensus_calls, &*clock) => {}
         () = context.consensus.run_saves(file, &disk_thread, &*clock) => {}
+        () = Box::pin(erasure::run(&context)) => {}
         () = Box::pin(driver.run(channels.calls)) => {}
     }
 }

@@ -11,6 +11,7 @@ use graticule_node_state::UsageQueue;
 use graticule_node_storage::usage::{Origin, UsageError, UsageStore};
 use tokio::time::timeout;
 
+mod erasure;
 mod writer;
 
 use writer::Writer;

@@ -53,7 +53,7 @@ impl BucketFile {
     /// Empties the file if it has contents, so that they do not outlast the rules that permitted them.
     pub(super) fn clear(&self) {
         if self.disk.read(&self.path, 0).is_err_and(|error| error.kind() == io::ErrorKind::FileTooLarge)
-            && let Err(error) = self.disk.replace(&self.path, &[])
+            && let Err(error) = self.disk.replace(&self.path, &[]).or_else(|_| self.disk.remove(&self.path))
         {
             tracing::warn!(path = %self.path.display(), %error, "cannot empty the file of saved rate limits");
         }

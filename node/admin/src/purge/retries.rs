@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use graticule_gossip_core::NodeName;
 use graticule_node_cache_core::Purge;
+use graticule_node_policy::policy::TenantId;
 use graticule_node_shared::Moment;
 use tokio::sync::Notify;
 
@@ -41,6 +42,13 @@ impl PurgeRetries {
     pub(super) fn add(&self, node: &NodeName, order: Order, expires: Moment) {
         self.queues().entry(node.clone()).or_default().push(Pending { order, expires });
         self.added.notify_one();
+    }
+
+    /// Drops the purges of erased tenants. A node drops their responses when it learns of their removal.
+    pub(crate) fn forget(&self, is_erased: impl Fn(&TenantId) -> bool) {
+        for queue in self.queues().values_mut() {
+            queue.0.retain(|pending| !is_erased(&pending.order.tenant));
+        }
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<NodeName, Queue>> {

@@ -102,6 +102,7 @@ impl Metrics {
     /// so it must not run on the control runtime.
     pub fn now(&self) -> Exposition {
         let snapshot = self.sources.shared.snapshot();
+        self.forget_erased();
         let mut page = Exposition::default();
         self.node(&snapshot, &mut page);
         self.process(&mut page);
@@ -120,6 +121,15 @@ impl Metrics {
         self.mesh(&snapshot, &mut page);
         self.components(&snapshot, &mut page);
         page
+    }
+
+    /// Requests of an erased tenant can end after its erasure, and then create series again.
+    fn forget_erased(&self) {
+        let shared = &self.sources.shared;
+        let erased = shared.erased_lives();
+        shared.accounting.consumers().forget_replaced(|id, life| erased.covers(id.as_str(), life));
+        shared.models.meters.forget(|tenant| erased.covers_id(tenant.as_str()));
+        shared.firewall.forget(|tenant| erased.covers_id(tenant.as_str()));
     }
 
     /// Adds the metrics that are labelled by tenant.

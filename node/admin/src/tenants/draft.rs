@@ -218,7 +218,7 @@ impl Proposal<'_> {
         }
         let texts = self.history.catalogue.texts(&DocumentPath::tenant(tenant));
         self.check_managed(tenant, texts.iter().rev().find_map(|text| text.contents.as_ref()))?;
-        Ok(!texts.is_empty())
+        Ok(self.history.catalogue.has_erasable_data(&DocumentPath::tenant(tenant)))
     }
 
     /// Checks that the fleet can take another tenant.

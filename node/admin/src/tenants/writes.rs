@@ -139,6 +139,9 @@ impl<'w> Write<'w> {
         if !options.dry_run {
             rollout = rollouts::follow(self.state, self.history, tenant, rollout, options.wait).await;
         }
+        if !options.dry_run && self.call.route == TenantRoute::EraseTexts {
+            Box::pin(super::erasure::follow(self.state, self.history, tenant, &mut rollout)).await;
+        }
         rollouts::check_not_failed(&rollout)?;
         let unconfirmed =
             rollout.unconfirmed_nodes.clone().map(|nodes| requirement::with_left(nodes, &rollout.left_nodes));

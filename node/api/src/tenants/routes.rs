@@ -4,6 +4,7 @@ use http::Method;
 use schemars::{Schema, SchemaGenerator};
 
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
+use super::erasure::ErasureResource;
 use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
     MergePatch, NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
@@ -87,8 +88,10 @@ routes! {
         &[Parameter::Wait, Parameter::RequireAll], => Rollout;
     ListTexts: GET "/v1/tenants/{id}/texts", "The last 100 texts of a tenant's document, also after its removal",
         &[], => DocumentTexts;
-    EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases the texts of a removed tenant",
+    EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases a removed tenant from all nodes; `rollout.unconfirmed_nodes` names those that have not erased yet",
         &[Parameter::DryRun, Parameter::Adopt, Parameter::RequireAll], => Removal;
+    GetErasure: GET "/v1/tenants/{id}/erasure", "The last erasure of an id, and the nodes that have not erased yet; `wait` waits up to 20 s for the live ones",
+        &[Parameter::Wait], => ErasureResource;
     GetCertificate: GET "/v1/tenants/{id}/certificate", "The certificate that was uploaded for a tenant, without its key",
         &[], => CertificateResource;
     PutCertificate: PUT "/v1/tenants/{id}/certificate", "Uploads or replaces the certificate for a tenant's own hosts; the node must be in its receiving regions",

@@ -8,7 +8,7 @@ use graticule_gossip_core::NodeName;
 use graticule_node_consensus::history::DocumentPath;
 use graticule_node_consensus::raft::SavedLog;
 use graticule_node_runtime::world::Disk;
-use graticule_node_storage::history::{Contents, Store, StoreError, StoreProblem, Transaction};
+use graticule_node_storage::history::{Contents, Store, StoreCopy, StoreError, StoreProblem, Transaction};
 
 use super::saved::{self, SavedHistory};
 
@@ -19,6 +19,8 @@ pub(crate) struct HistoryFile {
     path: PathBuf,
     /// `None` after an error, until everything is written again.
     store: Option<Store>,
+    /// What was written since a copy began, while that copy can still replace the file.
+    journal: Option<Vec<Transaction>>,
 }
 
 impl HistoryFile {
@@ -29,7 +31,7 @@ impl HistoryFile {
         node: &NodeName,
     ) -> Result<(Self, SavedHistory), String> {
         disk.create_directory(data).map_err(|error| format!("cannot create {}: {error}", data.display()))?;
-        let mut file = Self { disk, path: data.join(saved::FILE), store: None };
+        let mut file = Self { disk, path: data.join(saved::FILE), store: None, journal: None };
         let is_missing = file
             .disk
             .read(&file.path, 0)
@@ -68,6 +70,10 @@ impl HistoryFile {
     pub(crate) fn write(&mut self, transactions: Vec<Transaction>) -> Result<(), StoreError> {
         let closed = || StoreProblem::Io(std::io::Error::other("an earlier write has failed"));
         let mut store = self.store.take().ok_or_else(|| self.error(closed()))?;
+        self.journal.take_if(|journal| journal.len() >= JOURNAL_TRANSACTIONS_MAX);
+        if let Some(journal) = &mut self.journal {
+            journal.extend(transactions.iter().cloned());
+        }
         store.write_all(transactions)?;
         // Writing to a deleted file succeeds.
         self.disk.stamp(&self.path).map_err(|error| self.error(StoreProblem::Io(error)))?;
@@ -78,9 +84,43 @@ impl HistoryFile {
     /// Makes the file contain exactly `whole`, whatever it contains now.
     pub(crate) fn rewrite(&mut self, whole: Transaction) -> Result<(), StoreError> {
         self.store = None;
+        self.journal = None;
         let (store, contents) = self.reopen()?;
         self.store = Some(store);
         self.write(vec![contents.changes_to(whole)])
+    }
+
+    /// Begins to remember all writes for a copy of the present contents. Returns where the file is.
+    pub(crate) fn begin_copy(&mut self) -> Result<(Arc<dyn Disk>, PathBuf), StoreError> {
+        if self.store.is_none() {
+            return Err(self.other_error("it cannot be saved; see the log of the node"));
+        }
+        self.journal = Some(Vec::new());
+        Ok((Arc::clone(&self.disk), self.path.clone()))
+    }
+
+    /// Continues in the file of a copy, if that was written, and deletes any that was put aside. Returns the former
+    /// store, which takes long to close.
+    pub(crate) fn finish_copy(
+        &mut self,
+        copy: Result<StoreCopy, StoreError>,
+    ) -> Result<Option<Store>, StoreError> {
+        let journal = self.journal.take();
+        let mut copy = copy?;
+        let (Some(journal), Some(_)) = (journal, &self.store) else {
+            return Err(self.other_error("it has changed too much while it was copied"));
+        };
+        copy.catch_up(journal)?;
+        let former = self.store.take();
+        self.store = Some(copy.install()?);
+        if let Some(damaged) = self.damaged() {
+            self.disk.remove(&damaged).map_err(|error| self.error(StoreProblem::Io(error)))?;
+        }
+        Ok(former)
+    }
+
+    fn other_error(&self, problem: &str) -> StoreError {
+        self.error(StoreProblem::Io(std::io::Error::other(problem)))
     }
 
     fn reopen(&self) -> Result<(Store, Contents), StoreError> {
@@ -137,6 +177,8 @@ fn owned_by(saved: SavedHistory, node: &NodeName) -> SavedHistory {
     }
     SavedHistory { catalogue: saved.catalogue, ..SavedHistory::default() }
 }
+
+const JOURNAL_TRANSACTIONS_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests;

@@ -49,8 +49,18 @@ impl SavedHistory {
 
 /// Returns the transaction that writes everything to an empty store of `node`.
 pub(crate) fn save_whole(node: &NodeName, id: VoterId, log: SavedLog, catalogue: &Catalogue) -> Transaction {
+    Transaction { records: catalogue.encode_all(), ..save_without_records(node, id, log, catalogue) }
+}
+
+/// Like [`save_whole`], without the records of the catalogue.
+pub(crate) fn save_without_records(
+    node: &NodeName,
+    id: VoterId,
+    log: SavedLog,
+    catalogue: &Catalogue,
+) -> Transaction {
     let meta = vec![(ID, id.0.to_be_bytes().to_vec()), (NODE, node.as_str().into())];
-    let mut transaction = Transaction { meta, records: catalogue.encode_all(), ..Transaction::default() };
+    let mut transaction = Transaction { meta, ..Transaction::default() };
     let append = Some((log.snapshot.position.index + 1, log.entries));
     save_log(&mut transaction, Save { ballot: Some(log.ballot), snapshot: Some(log.snapshot), append });
     save_position(&mut transaction, catalogue);

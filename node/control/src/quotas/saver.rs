@@ -1,5 +1,6 @@
 //! Saves the accounts of quotas on a thread of its own, and keeps them in memory while the disk fails.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -7,8 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
+use graticule_node_consensus::history::Erasures;
 use graticule_node_consensus::quota::{Bookkeeper, SavedAccount};
-use graticule_node_runtime::task::Background;
+use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::Disk;
 use graticule_node_storage::quotas::{QuotaStore, QuotaStoreError, StoredAccounts};
 use tokio::time::{sleep, timeout};
@@ -17,8 +19,9 @@ use super::QuotaSetup;
 use crate::peers::Mesh;
 
 pub(super) struct Saver {
-    /// `None` if the thread cannot be started.
-    thread: Option<Background>,
+    threads: Threads,
+    /// Started by the first job; `None` if that fails.
+    thread: OnceCell<Option<Background>>,
     /// Only jobs of `thread` take the lock.
     writer: Arc<Mutex<Writer>>,
 }
@@ -33,34 +36,47 @@ struct Writer {
 }
 
 impl Saver {
-    /// Returns the saver, and a bookkeeper with the saved accounts; without them if they cannot be read in time.
-    pub(super) async fn open(setup: &QuotaSetup, node: NodeName) -> (Self, Bookkeeper) {
-        let thread = Background::start_urgent("quotas", setup.threads);
-        let thread = thread
-            .inspect_err(|error| tracing::error!(%error, "cannot start the thread that saves quotas"))
-            .ok();
+    pub(super) fn new(setup: &QuotaSetup, node: NodeName) -> Self {
         let writer = Writer {
             disk: Arc::clone(&setup.world.disk),
             data: setup.data.clone(),
-            node: node.clone(),
+            node,
             store: None,
             unwritten: BTreeMap::new(),
         };
-        let saver = Self { thread, writer: Arc::new(Mutex::new(writer)) };
+        Self { threads: setup.threads, thread: OnceCell::new(), writer: Arc::new(Mutex::new(writer)) }
+    }
+
+    /// Returns a bookkeeper with the saved accounts; without them if they cannot be read in time.
+    pub(super) async fn restore(&self, setup: &QuotaSetup, node: NodeName) -> Bookkeeper {
         let generation = setup.generation;
         let now = setup.world.clock.now();
-        let restoring = saver.with_writer(move |writer| {
+        let restoring = self.with_writer(move |writer| {
+            writer.store = None;
             let (store, accounts) = writer.open()?;
             writer.store = Some(store);
             Ok(Bookkeeper::new(writer.node.clone(), generation, &accounts, now))
         });
         let restored = timeout(OPEN_TIMEOUT, restoring).await;
-        let bookkeeper = restored.unwrap_or_else(|_| Err("the disk does not respond".to_owned())).unwrap_or_else(|error| {
+        restored.unwrap_or_else(|_| Err("the disk does not respond".to_owned())).unwrap_or_else(|error| {
             let path = setup.data.join(QuotaStore::FILE);
             tracing::error!(path = %path.display(), error, "cannot read the counts of quotas; continuing without them");
             Bookkeeper::new(node, generation, &[], now)
-        });
-        (saver, bookkeeper)
+        })
+    }
+
+    /// Removes erased tenants from the file when the node asks for that, also if no document has a quota. Never returns.
+    pub(super) async fn erase(&self, mesh: &Mesh) {
+        let control = &mesh.shared().erasure;
+        loop {
+            let order = control.quotas.next().await;
+            let known = control.known.subscribe();
+            let erased = self.with_writer(move |writer| {
+                let erasures = known.borrow().clone();
+                writer.erase(&erasures)
+            });
+            order.finish(erased.await.map_err(|error| format!("{}: {error}", QuotaStore::FILE)));
+        }
     }
 
     /// Saves periodically. Never returns.
@@ -76,12 +92,20 @@ impl Saver {
         let is_failing = &mesh.shared().quotas.is_store_failing;
         loop {
             let take = |bookkeeper: &mut Bookkeeper| bookkeeper.take_unsaved(ACCOUNTS_PER_WRITE_MAX);
-            let accounts = mesh.quotas.bookkeeper.borrow_mut().as_mut().map(take).unwrap_or_default();
+            let mut accounts = mesh.quotas.bookkeeper.borrow_mut().as_mut().map(take).unwrap_or_default();
             if accounts.is_empty() && !is_failing.load(Ordering::Relaxed) {
                 return;
             }
             let is_last = accounts.len() < ACCOUNTS_PER_WRITE_MAX;
-            let written = self.with_writer(|writer| writer.write(accounts)).await;
+            let erasures = mesh.shared().erasure.erasures();
+            let writing = self.with_writer(move |writer| {
+                // A node that was away may still be counting.
+                for (key, figures) in &mut accounts {
+                    figures.take_if(|_| Bookkeeper::is_erased(key, &erasures));
+                }
+                writer.write(accounts)
+            });
+            let written = writing.await;
             match (&written, is_failing.swap(written.is_err(), Ordering::Relaxed)) {
                 (Err(error), false) => tracing::error!(
                     file = QuotaStore::FILE,
@@ -101,7 +125,13 @@ impl Saver {
         &self,
         job: impl FnOnce(&mut Writer) -> Result<T, QuotaStoreError> + Send + 'static,
     ) -> Result<T, String> {
-        let thread = self.thread.as_ref().ok_or("there is no thread for it")?;
+        let thread = self.thread.get_or_init(|| {
+            let started = Background::start_urgent("quotas", self.threads);
+            started
+                .inspect_err(|error| tracing::error!(%error, "cannot start the thread that saves quotas"))
+                .ok()
+        });
+        let thread = thread.as_ref().ok_or("there is no thread for it")?;
         let writer = Arc::clone(&self.writer);
         let result =
             thread.run(move || job(&mut writer.lock().unwrap_or_else(PoisonError::into_inner))).await;
@@ -116,11 +146,29 @@ impl Writer {
 
     fn write(&mut self, accounts: Vec<SavedAccount>) -> Result<(), QuotaStoreError> {
         self.unwritten.extend(accounts);
-        let mut store = self.store.take().map_or_else(|| self.open().map(|(store, _)| store), Ok)?;
+        let mut store = self.take_store()?;
         store.write(&self.unwritten)?;
         self.unwritten.clear();
         self.store = Some(store);
         Ok(())
+    }
+
+    fn erase(&mut self, erasures: &Erasures) -> Result<(), QuotaStoreError> {
+        let is_erased = |key: &[u8]| Bookkeeper::is_erased(key, erasures);
+        self.unwritten.retain(|key, _| !is_erased(key));
+        let stamp = self.disk.stamp(&self.data.join(QuotaStore::FILE));
+        if stamp.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+            return Ok(());
+        }
+        let store = self.take_store()?;
+        self.store =
+            Some(store.without(Arc::clone(&self.disk), &self.data, self.node.as_str(), is_erased)?);
+        Ok(())
+    }
+
+    /// Takes the store, so that an error closes it.
+    fn take_store(&mut self) -> Result<QuotaStore, QuotaStoreError> {
+        self.store.take().map_or_else(|| self.open().map(|(store, _)| store), Ok)
     }
 }
 

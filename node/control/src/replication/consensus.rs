@@ -25,6 +25,8 @@ use crate::peers::Mesh;
 pub(super) struct SharedConsensus {
     consensus: RefCell<Consensus<LeaseReply>>,
     saves: RefCell<SaveQueue>,
+    /// Prepares a job that follows the next save.
+    after_save: RefCell<Option<Preparation>>,
     mesh: Rc<Mesh>,
     /// Wakes the loop of the consensus.
     changed: Notify,
@@ -46,12 +48,15 @@ pub(super) struct SaveQueue {
 
 pub(super) type LeaseReply = oneshot::Sender<Answer>;
 type SaveJob = Box<dyn FnOnce(&mut HistoryFile) -> Result<(), StoreError> + Send>;
+type FileJob = Box<dyn FnOnce(&mut HistoryFile) + Send>;
+type Preparation = Box<dyn FnOnce(&Consensus<LeaseReply>) -> FileJob>;
 
 impl SharedConsensus {
     pub(super) fn new(consensus: Consensus<LeaseReply>, saves: SaveQueue, mesh: Rc<Mesh>) -> Self {
         Self {
             consensus: RefCell::new(consensus),
             saves: RefCell::new(saves),
+            after_save: RefCell::default(),
             mesh,
             changed: Notify::new(),
             unsaved: Notify::new(),
@@ -103,6 +108,25 @@ impl SharedConsensus {
         saves.rewrite();
         saves.waiting.push(sender);
         is_saved
+    }
+
+    /// Runs a job with the file after the next save. `prepare` sees the consensus as that save writes it. Only one call
+    /// may be in progress.
+    pub(super) async fn after_save<T, J>(
+        &self,
+        prepare: impl FnOnce(&Consensus<LeaseReply>) -> J + 'static,
+    ) -> Option<T>
+    where
+        T: Send + 'static,
+        J: FnOnce(&mut HistoryFile) -> T + Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        self.after_save.replace(Some(Box::new(move |consensus: &Consensus<LeaseReply>| -> FileJob {
+            let job = prepare(consensus);
+            Box::new(move |file: &mut HistoryFile| drop(sender.send(job(file))))
+        })));
+        self.unsaved.notify_one();
+        result.await.ok()
     }
 
     /// Runs until the handles are dropped.
@@ -182,7 +206,15 @@ impl SharedConsensus {
             }
             let job = self.change(|consensus| self.saves.borrow_mut().begin_save(consensus, clock.now()));
             let waiting = std::mem::take(&mut self.saves.borrow_mut().waiting);
-            let Some((result, returned)) = thread.run(move || (job(&mut file), file)).await else { return };
+            let next_job = self.after_save.take().map(|prepare| self.read(prepare));
+            let saving = thread.run(move || {
+                let result = job(&mut file);
+                if let Some(next_job) = next_job {
+                    next_job(&mut file);
+                }
+                (result, file)
+            });
+            let Some((result, returned)) = saving.await else { return };
             file = returned;
             self.change(|consensus| self.saves.borrow_mut().finish_save(consensus, &result, clock.now()));
             for sender in waiting {
@@ -198,6 +230,7 @@ impl SharedConsensus {
         let saves = self.saves.borrow();
         saves.needs_rewrite
             || !saves.transactions.is_empty()
+            || self.after_save.borrow().is_some()
             || self.consensus.borrow().replica().has_unsaved()
     }
 }

@@ -45,6 +45,7 @@ impl Documents {
         disk: Arc<DocumentsDisk>,
         reload: mpsc::Sender<oneshot::Sender<()>>,
     ) -> Self {
+        share_erasures(&context, &catalogue);
         Self { context, catalogue, in_force, disk, reload, replaced: DropQueue::default() }
     }
 
@@ -119,6 +120,7 @@ impl Documents {
         let Updated { catalogue, in_force, transaction } = updated;
         let now = self.context.now();
         self.context.consensus.set_catalogue(Arc::clone(&catalogue), replica, transaction, now);
+        share_erasures(&self.context, &catalogue);
         let before = std::mem::replace(&mut self.catalogue, catalogue);
         self.replaced.push(before);
         if Arc::ptr_eq(&in_force, &self.in_force) {
@@ -139,6 +141,14 @@ impl Documents {
         // If the queue is full, the documents are about to be read in any case.
         let _ = self.reload.try_send(oneshot::channel().0);
     }
+}
+
+/// This precedes the presentation of the documents, so that nothing takes the data of a successor for erased.
+fn share_erasures(context: &Context, catalogue: &Catalogue) {
+    context.mesh.shared().erasure.known.send_if_modified(|known| {
+        let new = catalogue.erasures();
+        std::mem::replace(known, new.clone()).digest() != new.digest()
+    });
 }
 
 pub(super) fn apply_entry(catalogue: &mut Catalogue, index: u64, payload: &[u8]) -> Result<(), Rejection> {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::{fmt, io};
 
 use graticule_node_runtime::world::{Disk, World};
-use graticule_node_state::UsageQueue;
+use graticule_node_state::{NodeState, UsageQueue};
 use graticule_node_storage::usage::{Batch, Origin, UsageError, UsageStore};
 use graticule_node_telemetry::usage::Amounts;
 use rand::Rng;
@@ -30,6 +30,10 @@ pub(super) struct Writer {
     is_full: bool,
     /// The lost amounts that the log already mentions.
     logged_loss: Amounts,
+    /// Knows which tenants are erased. It is set by the first erasure.
+    pub(super) shared: Option<Arc<NodeState>>,
+    /// Whether an erased tenant has got usage since the last erasure began.
+    pub(super) has_late_usage: bool,
 }
 
 impl Writer {
@@ -52,13 +56,19 @@ impl Writer {
             has_recovered: false,
             is_full: false,
             logged_loss: Amounts::default(),
+            shared: None,
+            has_late_usage: false,
         }
     }
 
     /// Writes all queued usage, and completes the records of periods that have ended.
     pub(super) fn save(&mut self) {
         let saved = self.write_unconfirmed().and_then(|()| {
-            let (usage, now_s) = self.queue.take();
+            let (mut usage, now_s) = self.queue.take();
+            if let Some(erased) = self.shared.as_deref().map(NodeState::erased_lives) {
+                self.has_late_usage |=
+                    usage.forget_consumers(|key| erased.covers(key.tenant.as_str(), &key.life));
+            }
             self.unconfirmed = Some(Batch { id: self.random.next_u64(), usage, now_s });
             self.write_unconfirmed()
         });

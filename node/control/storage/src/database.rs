@@ -7,8 +7,10 @@ use redb::{Builder, Database, WriteTransaction};
 use graticule_node_runtime::world::Disk;
 
 mod backend;
+mod replacement;
 
 use backend::{Backend, FileCopy};
+pub(crate) use replacement::Replacement;
 
 /// Opens the database at `path`, and returns it with the result of `read`. If the file is missing or
 /// empty, `create` writes its first tables. If `read` fails, the file is not changed.

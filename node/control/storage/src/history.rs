@@ -8,8 +8,10 @@ use redb::{Database, ReadableDatabase, ReadableTable, StorageError, TableDefinit
 use crate::database;
 use graticule_node_runtime::world::Disk;
 
+mod copy;
 mod error;
 
+pub use copy::StoreCopy;
 pub use error::{StoreError, StoreProblem};
 
 /// The history on disk. Calls block until the disk responds: use it on a background thread.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use graticule_node_runtime::world::Disk;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 
-use crate::database;
+use crate::database::{self, Replacement};
 
 /// The accounts of one node on disk. After an error, open the store again to continue.
 #[derive(Debug)]
@@ -63,6 +64,28 @@ impl QuotaStore {
         drop(accounts);
         Ok(writing.commit()?)
     }
+
+    /// Continues in a new file that has never had the accounts with erased keys.
+    pub fn without(
+        self,
+        disk: Arc<dyn Disk>,
+        data: &Path,
+        node: &str,
+        is_erased: impl Fn(&[u8]) -> bool,
+    ) -> Result<Self, QuotaStoreError> {
+        let replacement = Replacement::create(disk, &data.join(Self::FILE), |writing| create(writing, node))?;
+        let writing = database::begin_write(&replacement.database)?;
+        let mut kept = writing.open_table(ACCOUNTS)?;
+        for entry in self.0.begin_read()?.open_table(ACCOUNTS)?.iter()? {
+            let (key, value) = entry?;
+            if !is_erased(key.value()) {
+                kept.insert(key.value(), value.value())?;
+            }
+        }
+        drop(kept);
+        writing.commit()?;
+        Ok(Self(replacement.install()?))
+    }
 }
 
 fn create(writing: &WriteTransaction, node: &str) -> Result<(), redb::Error> {
@@ -111,6 +134,21 @@ mod tests {
         for node in ["clone", "eu-1"] {
             assert!(open(node).1.is_empty());
         }
+    }
+
+    #[test]
+    fn erased_account_is_nowhere_in_the_file_and_later_writes_last() {
+        let data = tempfile::tempdir().unwrap();
+        let disk = World::system().disk;
+        let (mut store, _) = QuotaStore::open(&*disk, data.path(), "eu-1").unwrap();
+        store.write(&[(b"alice".to_vec(), Some(vec![7])), (b"bob".to_vec(), Some(vec![8]))].into()).unwrap();
+        let mut store = store.without(Arc::clone(&disk), data.path(), "eu-1", |key| key == b"alice").unwrap();
+        store.write(&[(b"carol".to_vec(), Some(vec![9]))].into()).unwrap();
+        drop(store);
+        let file = std::fs::read(data.path().join(QuotaStore::FILE)).unwrap();
+        assert!(!String::from_utf8_lossy(&file).contains("alice"));
+        let (_, accounts) = QuotaStore::open(&*disk, data.path(), "eu-1").unwrap();
+        assert_eq!(accounts, [(b"bob".to_vec(), vec![8]), (b"carol".to_vec(), vec![9])]);
     }
 
     #[test]

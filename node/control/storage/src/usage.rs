@@ -12,11 +12,13 @@ use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, Tab
 use crate::database;
 
 mod cursor;
+mod erasure;
 mod error;
 mod format;
 mod tables;
 
 pub use cursor::Cursor;
+pub use erasure::{ErasureCursor, IsErased, UsageCopy, UsageSnapshot};
 pub use error::UsageError;
 use format::{COMPLETE, FORMAT, FORMAT_KEY, NODE_KEY, OPEN, OWNER, STORE, StoredRecord, TOTALS};
 use tables::Tables;

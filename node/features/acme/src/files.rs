@@ -77,6 +77,16 @@ impl Files {
         written
     }
 
+    /// Deletes the files of all other hosts, including those that cannot be read.
+    pub(super) fn retain<'h>(&self, hosts: impl Iterator<Item = &'h String>) -> io::Result<()> {
+        let kept: std::collections::BTreeSet<_> = hosts.map(|host| self.path(host)).collect();
+        let paths = match self.disk.list(&self.directory.join(CERTIFICATES)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            listed => listed?,
+        };
+        paths.iter().filter(|path| !kept.contains(*path)).try_for_each(|path| self.remove(path))
+    }
+
     /// Reads the accounts. Those of another region, from a disk that was cloned, are deleted.
     pub(super) fn accounts(&self) -> Accounts {
         let path = self.directory.join(ACCOUNTS);

@@ -10,6 +10,7 @@ use graticule_node_acme_core::{
     Account, Accounts, FileNames, Hosts, Inventory, Leaders, Queue, Record, Registration, Survey, Trouble,
 };
 use graticule_node_policy::policy::Policy;
+use graticule_node_state::ErasedLives;
 use graticule_node_tls::certificates::{Certificates, WildcardExceptions};
 
 use super::files::{Files, certified};
@@ -134,6 +135,13 @@ impl State {
             tracing::error!(%error, "cannot save certificates in the data directory; serving them from memory");
         }
         self.is_disk_failing = result.is_err();
+    }
+
+    /// Removes the records of erased tenants, and the keys of their hosts that others have claimed since.
+    pub(super) fn erase(&mut self, erased: &ErasedLives) -> io::Result<()> {
+        self.inventory.erase(|id, life| erased.covers(id, life));
+        self.publish();
+        self.files.retain(self.inventory.records().map(|record| &record.host))
     }
 
     fn save_batch(&mut self) -> io::Result<()> {

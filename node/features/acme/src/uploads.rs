@@ -149,6 +149,16 @@ impl Uploads {
         is_used && self.with(move |state, _| state.has(&tenant, counter)).await == Some(true)
     }
 
+    /// Returns when no file has an upload of these erased tenants.
+    pub async fn erase(self: &Arc<Self>, tenants: Arc<[TenantId]>) -> io::Result<()> {
+        if !*self.is_used.borrow() {
+            return Ok(());
+        }
+        let erasing =
+            self.with(move |state, _| tenants.iter().try_for_each(|tenant| state.save_one(tenant.as_str())));
+        erasing.await.unwrap_or_else(|| Err(io::Error::other("the thread for uploads has failed")))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.served.borrow().by_tenant.is_empty()
     }

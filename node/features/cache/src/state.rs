@@ -44,10 +44,15 @@ impl ResponseCache {
         self.first_use.notified().await;
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            let mut sweep = Sweep::default();
-            while self.write().sweep(&mut sweep, &newest().policy, clock.now()) {
-                tokio::task::yield_now().await;
-            }
+            self.sweep_once(clock, &newest).await;
+        }
+    }
+
+    /// Like [`sweep`](Self::sweep), but looks at each entry only once, and at once.
+    pub async fn sweep_once(&self, clock: &dyn Clock, newest: impl Fn() -> Arc<Snapshot>) {
+        let mut sweep = Sweep::default();
+        while self.write().sweep(&mut sweep, &newest().policy, clock.now()) {
+            tokio::task::yield_now().await;
         }
     }
 }

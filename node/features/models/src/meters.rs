@@ -65,6 +65,18 @@ impl ModelMeters {
         self.0.load().get(&(Some(tenant.clone()), target.clone()))?.failing(now)
     }
 
+    /// Drops the meters of erased tenants.
+    pub fn forget(&self, is_erased: impl Fn(&TenantId) -> bool) {
+        let is_erased = |(tenant, _): &MeterKey| tenant.as_ref().is_some_and(&is_erased);
+        if self.0.load().keys().any(is_erased) {
+            self.0.rcu(|meters| {
+                let mut meters = BTreeMap::clone(meters);
+                meters.retain(|key, _| !is_erased(key));
+                meters
+            });
+        }
+    }
+
     /// Calls `visit` with the tenant and target of each meter.
     pub fn for_each(&self, mut visit: impl FnMut(&str, &ModelTarget, &ModelMeter)) {
         for ((tenant, target), meter) in &*self.0.load_full() {

@@ -135,6 +135,15 @@ impl Firewall {
         self.state().tally.count(tenant, outcome);
     }
 
+    /// Drops the counters of erased tenants without showing them again.
+    pub fn forget(&self, is_erased: impl Fn(&TenantId) -> bool) {
+        let erased: Vec<_> =
+            self.state().tally.tenants.keys().filter(|tenant| is_erased(tenant)).cloned().collect();
+        for tenant in &erased {
+            self.state().tally.remove(tenant);
+        }
+    }
+
     /// Returns the counters, for the last time those of tenants that `policy` lacks.
     pub fn tally(&self, policy: &Policy) -> Tally {
         let tally = self.state().tally.clone();

@@ -21,6 +21,7 @@ mod accounting;
 mod capacity;
 mod documents_in_use;
 mod drain_control;
+mod erasure_control;
 mod export_queue;
 pub mod fair_queue;
 mod fleet_time;
@@ -43,6 +44,7 @@ pub use accounting::{Accounting, UsageQueue};
 pub use capacity::Capacity;
 pub use documents_in_use::DocumentsInUse;
 pub use drain_control::DrainControl;
+pub use erasure_control::{ErasedLives, ErasureControl, ErasureOrder, ErasureOrders, ErasureProgress};
 pub use export_queue::{ExportCounts, ExportQueue};
 pub use fleet_time::FleetTime;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
@@ -80,6 +82,7 @@ pub struct NodeState {
     pub confirmations: RuleConfirmations,
     /// The tenants whose secret files may be those of a predecessor, each with what the operator can do.
     pub withheld_files: ArcSwap<Vec<(String, String)>>,
+    pub erasure: ErasureControl,
     /// The subscriptions of operators to finished requests.
     pub request_tails: RequestTails,
     /// The counts by tenant and consumer.
@@ -165,6 +168,7 @@ impl NodeState {
             documents_in_use: DocumentsInUse::default(),
             confirmations: RuleConfirmations::default(),
             withheld_files: ArcSwap::default(),
+            erasure: ErasureControl::default(),
             request_tails: RequestTails::default(),
             accounting: Accounting::default(),
             leases: LeaseControl::default(),

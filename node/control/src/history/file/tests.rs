@@ -105,3 +105,30 @@ fn rewritten_file_has_nothing_of_what_it_contained() {
         assert_eq!((saved.log, saved.catalogue.all_active().count()), (log(terms), 1));
     }
 }
+
+#[test]
+fn copy_has_later_writes_and_nothing_that_was_deleted() {
+    let data = written(whole(&["fleet.toml", "tenants/gone.toml"], &[1]));
+    fs::write(data.path().join("history.redb.damaged"), "gone").unwrap();
+    let (mut file, _) = open(&data, "eu-1");
+    let copy_of = |file: &mut HistoryFile| {
+        let (disk, path) = file.begin_copy().unwrap();
+        StoreCopy::write(disk, &path, whole(&["fleet.toml"], &[1]), std::iter::empty())
+    };
+    let outdated = copy_of(&mut file);
+    file.rewrite(whole(&["fleet.toml"], &[1])).unwrap();
+    assert!(file.finish_copy(outdated).is_err());
+
+    let append = |index: usize| Transaction {
+        log: vec![whole(&[], &[1, 2, 3]).log.remove(index)],
+        ..Transaction::default()
+    };
+    let copy = copy_of(&mut file);
+    file.write(vec![append(1)]).unwrap();
+    file.finish_copy(copy).unwrap();
+    file.write(vec![append(2)]).unwrap();
+    drop(file);
+    assert_eq!(open(&data, "eu-1").1.log, log(&[1, 2, 3]));
+    assert_eq!(fs::read_dir(data.path()).unwrap().count(), 1);
+    assert!(!String::from_utf8_lossy(&fs::read(data.path().join(saved::FILE)).unwrap()).contains("gone"));
+}

@@ -20,7 +20,11 @@ pub(super) const OPEN: TableDefinition<&str, &[u8]> = TableDefinition::new("open
 pub(super) const COMPLETE: TableDefinition<u64, &[u8]> = TableDefinition::new("complete");
 /// [`Amounts`] by [`total_key`].
 pub(super) const TOTALS: TableDefinition<&str, &[u8]> = TableDefinition::new("totals");
+/// The sequence numbers of the complete records of erased tenants. Earlier releases ignore this table.
+pub(super) const ERASED: TableDefinition<u64, ()> = TableDefinition::new("erased");
 
+/// Rises with each export of records of erased tenants, until the file is replaced.
+pub(super) const RESIDUE_KEY: &str = "residue";
 pub(super) const FORMAT_KEY: &str = "format";
 pub(super) const NODE_KEY: &str = "node";
 /// The id of the last batch that was added.

@@ -5,11 +5,13 @@ use rand::Rng;
 use redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
 
 use super::format::{
-    BATCH_KEY, COMPLETE, FORMAT, FORMAT_KEY, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode, encode,
-    open_key, total_key,
+    BATCH_KEY, COMPLETE, ERASED, FORMAT, FORMAT_KEY, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode,
+    encode, open_key, total_key,
 };
 use super::{Batch, Origin, UsageError};
 use crate::usage::Cursor;
+
+mod erased;
 
 /// The tables in a transaction.
 pub(super) struct Tables<'t> {
@@ -17,6 +19,7 @@ pub(super) struct Tables<'t> {
     open: Table<'t, &'static str, &'static [u8]>,
     complete: Table<'t, u64, &'static [u8]>,
     totals: Table<'t, &'static str, &'static [u8]>,
+    erased: Table<'t, u64, ()>,
     records_max: u64,
 }
 
@@ -27,6 +30,7 @@ impl<'t> Tables<'t> {
             open: writing.open_table(OPEN)?,
             complete: writing.open_table(COMPLETE)?,
             totals: writing.open_table(TOTALS)?,
+            erased: writing.open_table(ERASED)?,
             records_max,
         })
     }
@@ -95,6 +99,7 @@ impl<'t> Tables<'t> {
         let before = self.complete.len()?;
         if contains(&self.complete, cursor)? {
             self.complete.retain_in(..=cursor.sequence, |_, _| false)?;
+            self.note_export(cursor.sequence)?;
         } else if cursor.sequence > self.last_sequence()? {
             return Err(UsageError::UnknownCursor);
         }

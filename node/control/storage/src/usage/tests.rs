@@ -222,3 +222,61 @@ fn file_of_release_0_2_0_stays_whole_and_keeps_its_format_until_a_model_is_used(
     assert_eq!(totals.totals, [records[0].usage.clone()]);
     assert!(totals.models.iter().map(|total| &total.usage).eq(models));
 }
+
+fn file_mentions(data: &TempDir, text: &str) -> bool {
+    String::from_utf8_lossy(&fs::read(data.path().join(UsageStore::FILE)).unwrap()).contains(text)
+}
+
+fn erase_rows(store: &mut UsageStore, tenant: &str) {
+    let mut next = Some(ErasureCursor::default());
+    while let Some(cursor) = next {
+        next = store.erase_some(cursor, &|id, _| id == tenant).unwrap();
+    }
+}
+
+#[test]
+fn erased_usage_stays_without_consumers_until_it_is_exported() {
+    let (mut store, data) = store(100);
+    let copy =
+        |store: &UsageStore| store.snapshot().unwrap().copy(World::system().disk, data.path()).unwrap();
+    write(&mut store, START_S, &["gone/alice", "gone2/bob"]);
+    write(&mut store, START_S + HOUR_S, &["gone/alice"]);
+    let first_id = store.page(None).unwrap().records[0].id.clone();
+    erase_rows(&mut store, "gone");
+    let copied = copy(&store);
+    write(&mut store, START_S + HOUR_S, &["gone2/bob", "other/carol"]);
+    store.replace_file(copied).unwrap();
+    assert!(!file_mentions(&data, "alice") && file_mentions(&data, "carol"));
+
+    let totals = store.totals("2026-12", None).unwrap().totals;
+    let totals: Vec<_> = totals.iter().map(|total| (&*total.tenant, total.requests)).collect();
+    assert_eq!(totals, [("gone2", 2), ("other", 1)]);
+    let page = store.page(None).unwrap();
+    let records: Vec<_> =
+        page.records.iter().map(|record| (&*record.usage.tenant, record.usage.consumer.as_deref())).collect();
+    assert_eq!(records, [("gone", None), ("gone2", Some("bob")), ("gone", None)]);
+    assert_eq!(page.records[0].id, first_id);
+
+    // An export during a copy leaves the records in the free pages of that.
+    let copied = copy(&store);
+    assert!(!store.has_residue().unwrap());
+    store.acknowledge(&cursor(&page)).unwrap();
+    store.replace_file(copied).unwrap();
+    assert!(store.has_residue().unwrap() && store.page(None).unwrap().records.is_empty());
+    store.replace_file(copy(&store)).unwrap();
+    assert!(!store.has_residue().unwrap() && !file_mentions(&data, "\"gone\""));
+    assert_eq!(fs::read_dir(data.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn erasure_of_a_large_store_keeps_all_other_rows() {
+    let (mut store, data) = store(100_000);
+    let names: Vec<_> = (0..21_000).map(|at| format!("t{at}/app")).chain(["zoo/alice".to_owned()]).collect();
+    write(&mut store, START_S, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    store.complete_all().unwrap();
+    drop(store);
+    UsageStore::erase_unused(World::system().disk, data.path(), &|id, _| id == "zoo").unwrap();
+    assert!(!file_mentions(&data, "alice"));
+    let store = UsageStore::open(&*World::system().disk, data.path(), 100_000).unwrap();
+    assert_eq!((store.unexported(), store.totals("2026-12", None).unwrap().totals.len()), (21_001, 21_000));
+}

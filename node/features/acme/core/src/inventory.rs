@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
+use graticule_node_policy::policy::Life;
 
 use crate::hosts::Hosts;
 use crate::record::{Record, Request};
@@ -127,8 +128,19 @@ impl Inventory {
         self.changed.extend(self.entries.extract_if(.., is_obsolete).map(|(host, _)| host));
     }
 
-    /// Changes a record as its orderer.
+    /// Removes the records of former hosts that may be those of an erased tenant.
+    pub fn erase(&mut self, is_erased: impl Fn(&str, &Life) -> bool) {
+        let is_gone = |host: &String, entry: &mut Entry| {
+            !self.hosts.wanted.contains_key(host) && entry.record.may_belong_to(&is_erased)
+        };
+        self.changed.extend(self.entries.extract_if(.., is_gone).map(|(host, _)| host));
+    }
+
+    /// Changes a record as its orderer. A job that ends after the erasure of its host changes nothing.
     pub fn update(&mut self, host: &str, change: impl FnOnce(&mut Record)) {
+        if !self.entries.contains_key(host) && !self.hosts.wanted.contains_key(host) {
+            return;
+        }
         let before = self.copy(host);
         let mut record = before.clone();
         change(&mut record);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_policy::policy::Life;
 use serde::{Deserialize, Serialize};
 
 use crate::cause::{Cause, Trouble};
@@ -156,6 +157,13 @@ pub enum Request {
 }
 
 impl Record {
+    /// Returns `false` if its certificate is known to be that of one tenant, which is not among these.
+    pub fn may_belong_to(&self, tenants: impl Fn(&str, &Life) -> bool) -> bool {
+        let owner =
+            self.certificate.as_ref().and_then(|certificate| certificate.owner.as_deref()?.split_once('@'));
+        owner.is_none_or(|(id, life)| life.parse().is_ok_and(|life| tenants(id, &life)))
+    }
+
     /// Returns the certificate unless it has expired.
     pub fn valid(&self, now: u64) -> Option<&Certificate> {
         self.certificate.as_ref().filter(|certificate| now < certificate.expires)

@@ -355,3 +355,20 @@ fn successor_gets_no_key_of_its_predecessor_from_a_peer_or_a_disk() {
     copy(&restarted, &mut joined);
     assert_eq!(key(&joined), Some("new"));
 }
+
+#[test]
+fn erasure_removes_the_record_of_a_former_host_for_good() {
+    let mut inventory = node("de", "allow = ['any']");
+    issue(&mut inventory, "key", 90);
+    inventory.erase(|_, _| true);
+    assert_eq!(key(&inventory), Some("key"), "a host in use keeps its certificate");
+    inventory.set_hosts(Hosts::of(Arc::new(loaded(&[]).policy)));
+    inventory.erase(|id, _| id == "other");
+    assert_eq!(key(&inventory), Some("key"), "a removed tenant may return");
+
+    inventory.take_changed();
+    inventory.erase(|id, _| id == "shop");
+    assert!(inventory.take_changed().contains(HOST));
+    issue(&mut inventory, "late", 90);
+    assert_eq!(inventory.get(HOST), None);
+}

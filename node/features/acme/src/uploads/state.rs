@@ -150,7 +150,7 @@ impl State {
         Some((served, presented))
     }
 
-    fn save_one(&self, tenant: &str) -> io::Result<()> {
+    pub(super) fn save_one(&self, tenant: &str) -> io::Result<()> {
         let Some(upload) = self.store.stored(tenant) else { return self.files.remove(tenant) };
         let written = self.files.write(upload);
         // A full disk must not keep a forbidden key.

@@ -1,0 +1,193 @@
+//! Finds out which nodes have erased a tenant.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use graticule_gossip_core::NodeName;
+use graticule_node_api::UnconfirmedNode;
+use graticule_node_api::tenants::{ErasureResource, FieldError, Rollout};
+use graticule_node_consensus::history::DocumentPath;
+use graticule_node_control::history::{HistoryHandle, HistoryState};
+use graticule_node_mesh::framing::AdminAnswer;
+use graticule_node_policy::document::DocumentFormat;
+use graticule_node_policy::policy::TenantId;
+use graticule_node_state::ErasureProgress;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::call::Call;
+use super::refusal::Refusal;
+use crate::AdminState;
+use crate::confirmation::{self, ANSWER_DELAY_MAX, Answers};
+
+/// What a node says about an erasure.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Verdict {
+    Erased,
+    Erasing,
+    /// It tries again by itself.
+    Failing(String),
+    /// It does not try before an operator has changed it.
+    Unable(String),
+}
+
+/// Responds with the last erasure of the id in the path.
+pub(super) async fn respond(
+    state: &AdminState,
+    history: &HistoryHandle,
+    call: &Call,
+) -> Result<Response, Refusal> {
+    let tenant = call.tenant()?;
+    let mut known = history.state();
+    if known.catalogue.erasures().get(tenant.as_str()).is_none() {
+        known = history.confirmed_state().await?;
+    }
+    let erasure = ask_nodes(state, &known, tenant, call.options.wait).await.ok_or_else(|| {
+        let detail =
+            format!("`{tenant}` was never erased; remove it, and call `DELETE /v1/tenants/{tenant}/texts`");
+        Refusal::new(404, "not-erased", "Not erased", detail)
+    })?;
+    Ok(Json(erasure).into_response())
+}
+
+/// Waits until the live nodes have erased a tenant, and names all others in the rollout of its erasure.
+pub(super) async fn follow(
+    state: &AdminState,
+    history: &HistoryHandle,
+    tenant: &TenantId,
+    rollout: &mut Rollout,
+) {
+    let known = history.state();
+    // A node that lacks the change would ask about an earlier erasure.
+    if rollout.change.is_some_and(|change| change > known.catalogue.index()) {
+        rollout.pending_nodes = vec![state.node.to_string()];
+        rollout.unconfirmed_nodes = Some(confirmation::during_rollout(state));
+        return;
+    }
+    let Some(erasure) = ask_nodes(state, &known, tenant, true).await else { return };
+    rollout.pending_nodes = erasure.pending_nodes;
+    rollout.unconfirmed_nodes = Some(erasure.unconfirmed_nodes);
+    rollout.left_nodes.clear();
+    rollout.warnings.extend(erasure.remaining_files.iter().map(|file| FieldError {
+        pointer: String::new(),
+        detail: format!("the file {file}, which only `{tenant}` has named, is still published"),
+        help: Some("remove it with `graticule apply --prune`, and erase again".to_owned()),
+    }));
+}
+
+/// Responds to another node. The call needs no token, because every node may copy the history.
+pub(crate) async fn answer_remote(state: &AdminState, path: &str) -> AdminAnswer {
+    let asked = path.strip_prefix(PATH).and_then(|rest| rest.split_once('/'));
+    let verdict = match asked.and_then(|(tenant, change)| Some((tenant, change.parse().ok()?))) {
+        Some((tenant, change)) => verdict_here(state, tenant, change).await,
+        None => Verdict::Unable("it cannot read the question".to_owned()),
+    };
+    AdminAnswer { status: ANSWERED, body: serde_json::to_vec(&verdict).unwrap_or_default().into() }
+}
+
+/// Returns whether a call of another node is one for [`answer_remote`].
+pub(crate) fn is_remote_call(path: &str) -> bool {
+    path.starts_with(PATH)
+}
+
+/// Returns `None` if the id was never erased.
+async fn ask_nodes(
+    state: &AdminState,
+    known: &HistoryState,
+    tenant: &TenantId,
+    waits: bool,
+) -> Option<ErasureResource> {
+    let catalogue = &known.catalogue;
+    let erasure = catalogue.erasures().get(tenant.as_str())?;
+    let ask = |node: NodeName| async move {
+        loop {
+            let verdict = verdict_of(state, &node, tenant, erasure.change).await;
+            if !waits || verdict != Verdict::Erasing {
+                return Ok(verdict);
+            }
+        }
+    };
+    let time = if waits { confirmation::WAIT_MAX } else { ANSWER_TIME_MAX };
+    let Answers { confirmed, mut unconfirmed, late: mut pending } =
+        confirmation::ask_all(state, time, ask).await;
+    for silent in &mut unconfirmed {
+        let cause = if pending.contains(&silent.node) { SLOW } else { DOWN };
+        cause.clone_into(&mut silent.error);
+    }
+    for (node, verdict) in confirmed {
+        let (error, is_pending) = match verdict {
+            Verdict::Erased => continue,
+            Verdict::Erasing => ("it is still erasing".to_owned(), true),
+            Verdict::Failing(error) => (format!("it cannot erase, and goes on trying: {error}"), true),
+            Verdict::Unable(error) => (error, false),
+        };
+        pending.extend(is_pending.then(|| node.clone()));
+        unconfirmed.push(UnconfirmedNode { node, error });
+    }
+    let left = confirmation::left_nodes(state).into_iter();
+    unconfirmed.extend(left.map(|node| UnconfirmedNode { node, error: LEFT.to_owned() }));
+    unconfirmed.sort_by(|one, other| one.node.cmp(&other.node));
+    pending.sort();
+    let remaining_files: Vec<_> = catalogue.remaining_files(erasure).map(str::to_owned).collect();
+    let versions = catalogue.versions_of(&DocumentPath::tenant(tenant));
+    Some(ErasureResource {
+        change: erasure.change,
+        accepted_ms: erasure.accepted_ms,
+        complete: unconfirmed.is_empty() && remaining_files.is_empty(),
+        has_successor: versions
+            .and_then(|versions| versions.active)
+            .is_some_and(|active| active.version > erasure.version),
+        unconfirmed_nodes: unconfirmed,
+        pending_nodes: pending.iter().map(ToString::to_string).collect(),
+        remaining_files,
+    })
+}
+
+async fn verdict_of(state: &AdminState, node: &NodeName, tenant: &TenantId, change: u64) -> Verdict {
+    if *node == state.node {
+        return verdict_here(state, tenant.as_str(), change).await;
+    }
+    let format = state.view.borrow().member(node).map(|member| member.announcement.document_format);
+    if format.is_some_and(|format| format < FIRST_FORMAT.0) {
+        return Verdict::Unable("it runs an earlier release, and erases once it is upgraded".to_owned());
+    }
+    let read = |answer: AdminAnswer| {
+        if answer.status == ANSWERED { serde_json::from_slice(&answer.body).ok() } else { None }
+    };
+    confirmation::call_until(state, node, &format!("{PATH}{tenant}/{change}"), read).await
+}
+
+/// Waits a little for this node to complete an erasure. A failure may be from before its cause was mended, so the node
+/// gets that time then too.
+async fn verdict_here(state: &AdminState, tenant: &str, change: u64) -> Verdict {
+    if state.history.is_none() {
+        return Verdict::Unable(
+            "it takes no part in the history; add `[history]` to its node.toml".to_owned(),
+        );
+    }
+    let control = &state.shared.erasure;
+    let is_erased = |progress: &ErasureProgress| {
+        let last_entry = control.known.borrow().get(tenant).map_or(0, |known| known.last_entry);
+        progress.done.get(tenant).is_some_and(|done| done.change >= change && done.last_entry >= last_entry)
+    };
+    let mut progress = control.progress.subscribe();
+    let has_erased = timeout(ANSWER_DELAY_MAX, progress.wait_for(is_erased)).await.is_ok();
+    if has_erased {
+        return Verdict::Erased;
+    }
+    progress.borrow().failure.clone().map_or(Verdict::Erasing, Verdict::Failing)
+}
+
+/// The path between nodes, which the id and the number of the change follow.
+const PATH: &str = "/v1/erased/";
+const ANSWERED: u16 = 200;
+/// The document format of the first release that erases more than texts.
+const FIRST_FORMAT: DocumentFormat = DocumentFormat(6);
+/// Calls between nodes may take 3 s.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+
+const SLOW: &str = "it is still erasing, or cannot be reached";
+const DOWN: &str = "it is down or cut off, and erases when it returns";
+const LEFT: &str = "it has left, and erases when it returns; if it is gone for good, wipe its disk and run `graticule forget`";

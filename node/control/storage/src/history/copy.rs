@@ -1,0 +1,62 @@
+//! Writes the history to a new file while the store is in use.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use graticule_node_runtime::world::Disk;
+
+use super::{Store, StoreError, StoreProblem, Transaction, create, write};
+use crate::database::Replacement;
+
+/// A file with nothing but the given contents, which is to replace a store.
+#[derive(Debug)]
+pub struct StoreCopy {
+    /// The path of that store.
+    path: PathBuf,
+    replacement: Replacement,
+}
+
+impl StoreCopy {
+    /// Writes `first` and then `records` to a file beside the store at `path`.
+    pub fn write(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        first: Transaction,
+        records: impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
+    ) -> Result<Self, StoreError> {
+        let writing = || -> Result<_, StoreProblem> {
+            let replacement = Replacement::create(disk, path, create)?;
+            let mut transaction = first;
+            let mut bytes = 0;
+            for (key, value) in records {
+                bytes += key.len() + value.as_ref().map_or(0, Vec::len);
+                transaction.records.push((key, value));
+                if bytes >= TRANSACTION_BYTES_MAX {
+                    write(&replacement.database, [std::mem::take(&mut transaction)])?;
+                    bytes = 0;
+                }
+            }
+            write(&replacement.database, [transaction])?;
+            Ok(replacement)
+        };
+        let replacement = writing().map_err(|problem| StoreError { path: path.to_owned(), problem })?;
+        Ok(Self { path: path.to_owned(), replacement })
+    }
+
+    /// Adds what the store has got in the meantime.
+    pub fn catch_up(&mut self, transactions: Vec<Transaction>) -> Result<(), StoreError> {
+        let written = write(&self.replacement.database, transactions);
+        written.map_err(|problem| StoreError { path: self.path.clone(), problem })
+    }
+
+    /// Takes the place of the store, which must not be used any more, even after an error.
+    pub fn install(self) -> Result<Store, StoreError> {
+        match self.replacement.install() {
+            Ok(database) => Ok(Store { path: self.path, database }),
+            Err(error) => Err(StoreError { path: self.path, problem: error.into() }),
+        }
+    }
+}
+
+/// A large sync would delay those of the store.
+const TRANSACTION_BYTES_MAX: usize = 2 << 20;
