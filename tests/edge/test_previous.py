@@ -1,4 +1,4 @@
-"""Orders, uploads and domains in a fleet with nodes of the previous release."""
+"""Orders, uploads, domains and erasures in a fleet with nodes of the previous release."""
 
 import json
 import shutil
@@ -6,6 +6,7 @@ import unittest
 from typing import Any
 
 from clients import serial
+from customers import Customer, erase, prepare_history, start_history, until_erased
 from faulty_case import HOST, FaultyCase, restart
 from fleet import RESTRICTED, Node, backend
 from harness import eventually, run, self_signed
@@ -93,6 +94,29 @@ class Previous(FaultyCase):
         self.names.replace_text(record["name"], record["value"])
         for host in HOSTS[:2]:
             ca.until_served(nodes, host)
+
+    def test_previous_release_is_named_until_it_is_upgraded_and_has_erased(self) -> None:
+        self.enterContext(backend())
+        old, new, _ = nodes = self.prepare(self.ca().authority(), regions=("eu-central", "eu-west", "us-east"))
+        old.command = (PREVIOUS, *old.command[1:])
+        prepare_history(self.fleet)
+        start_history(self.fleet)
+        customer, successor = Customer("shop"), Customer("shop")
+        customer.sign_up(new)
+        for node in nodes:
+            node.until("it serves the customer", lambda node=node: customer.visit(node) == 200)
+        eventually("the log has its counts", lambda: "count in history.redb" in customer.traces(new))
+
+        unconfirmed = erase(new, "shop")
+        self.assertEqual(list(unconfirmed), [old.name])
+        self.assertIn("earlier release", unconfirmed[old.name])
+        self.assertEqual([bool(customer.traces(node)) for node in nodes], [True, False, False])
+        successor.sign_up(new)
+        switch(old, "graticule")
+        until_erased(new, "shop")
+        for node in nodes:
+            self.assertEqual(customer.traces(node), set())
+            self.assertEqual(successor.visit(node), 200)
 
 
 def switch(node: Node, program: str) -> None:

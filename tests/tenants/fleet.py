@@ -99,6 +99,8 @@ class Fleet:
         self.backend = BackendServer(("127.0.0.1", port), Backend)
         self.nodes = [Node(directory, region, port + 10 * (at + 1)) for at, region in enumerate(REGIONS)][:regions]
         self.tokens = {}
+        # Further lines of node.toml, before its first table.
+        self.settings = ""
 
     def prepare(self, existing):
         """Starts the backend, and writes all files, with `existing` tenants."""
@@ -178,6 +180,7 @@ data = "data"
 workers = 1
 ingress.http = "127.0.0.1:{node.http}"
 history.root = ["{root}"]
+{self.settings}
 [mesh]
 listen = "127.0.0.1:{node.mesh}"
 seeds = {json.dumps(seeds)}

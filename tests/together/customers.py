@@ -148,7 +148,17 @@ class Customers:
         await self.publish("removal", "with erasure" if is_erased else "", "DELETE", "")
         life.removed = now()
         if is_erased:
-            await self.call("DELETE", "/texts")
+            await self.erase(life)
+
+    async def erase(self, life):
+        lives = [life]
+        while lives[-1].predecessor:
+            lives.append(lives[-1].predecessor)
+        for one in lives:
+            one.is_erased = True
+        answer = await self.call("DELETE", "/texts")
+        for one in lives:
+            one.is_erased_everywhere |= answer["rollout"]["unconfirmed_nodes"] == []
 
     async def publish(self, kind, detail, method, path, body=None):
         change = Change(kind, str(detail), self.rules, now())

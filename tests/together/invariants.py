@@ -207,9 +207,21 @@ def usage_equals_responses(journal, possible):
     for record in journal.usage_records:
         recorded[record["tenant"], record.get("life"), record.get("consumer", ANONYMOUS)] += record["requests"]
     least, most = usage_bounds(journal, possible)
+    # An erasure keeps the requests, without their consumers.
+    erased = {(life.tenant, life.name) for life in journal.lives if life.is_erased}
+    for counts in recorded, least, most:
+        for account in [account for account in counts if account[:2] in erased and account[2] != ANONYMOUS]:
+            counts[*account[:2], ANONYMOUS] += counts.pop(account)
     for account in recorded.keys() | most.keys():
         if not least[account] <= recorded[account] <= most[account]:
             yield account[0], f"{account} has {recorded[account]} requests, but got {least[account]} to {most[account]} responses"
+
+
+def erased_lives_leave_no_consumers(journal, _):
+    erased = {(life.tenant, life.name) for life in journal.lives if life.is_erased_everywhere and life.exchanges}
+    for record in journal.usage_records:
+        if record.get("consumer") and (record["tenant"], record.get("life")) in erased:
+            yield record["tenant"], f"a usage record has outlasted the erasure with its consumer: {record}"
 
 
 def usage_bounds(journal, possible):
@@ -257,6 +269,7 @@ INVARIANTS = (
     successors_inherit_no_counts,
     lives_have_distinct_names,
     usage_equals_responses,
+    erased_lives_leave_no_consumers,
 )
 
 

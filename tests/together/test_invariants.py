@@ -182,6 +182,17 @@ class Invariants(unittest.TestCase):
         self.change(MOVED)
         self.expect()
 
+    def test_erasure_keeps_the_requests_and_not_the_consumer(self):
+        self.send(5)
+        self.life.is_erased = True
+        self.expect()
+        self.life.is_erased_everywhere = True
+        self.expect("erased_lives_leave_no_consumers")
+        del self.journal.usage_records[0]["consumer"]
+        self.expect()
+        self.journal.usage_records.clear()
+        self.expect("usage_equals_responses")
+
     def test_second_count_needs_a_second_response(self):
         exchange = self.send(5, Request("/account", response_headers=BY_KEY))
         self.record("eu", 5, requests=1)

@@ -1,0 +1,138 @@
+"""A fleet with the tenant API, and customers whose data can be recognised in any file."""
+
+import base64
+import hashlib
+import json
+import secrets
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from fleet import Fleet, Node
+from harness import eventually, run
+from residue import search
+from test_ownership import request
+
+PLAN = """pools = "app"
+match = [{ host = "{id}.app.test" }]
+residency.allow = ["any"]
+access = "consumers"
+cache = { per = "caller", default_ttl = "1h" }
+budgets.monthly = { quota = "1000/month", per = "consumer" }
+budgets.hourly = { rate = "1000/h", per = "consumer" }
+"""
+
+
+@dataclass
+class Customer:
+    """Its consumer and its hosts contain `marker`."""
+
+    id: str
+    marker: str = field(default_factory=lambda: f"m{secrets.token_hex(8)}")
+    key: str = field(default_factory=lambda: secrets.token_hex(24))
+    private_keys: list[bytes] = field(default_factory=list)
+
+    @property
+    def hosts(self) -> list[str]:
+        return [f"www.{self.marker}.test", f"shop.{self.marker}.test"]
+
+    def sign_up(self, node: Node) -> None:
+        consumers = {self.marker: {"keys": [hashlib.sha256(self.key.encode()).hexdigest()]}}
+        document = {"plan": "pro", "match": [{"hosts": self.hosts}], "consumers": consumers}
+        status, answer = call(node, "PUT", self.id, document)
+        assert status == 201, answer
+
+    def visit(self, node: Node, path: str = "/") -> int:
+        return request(node.address, 80, "GET", path, host=self.hosts[0], **{"x-api-key": self.key})[0]
+
+    def used(self, node: Node) -> int:
+        return sum(count["used"] for count in call(node, "GET", f"{self.id}/quotas?consumer={self.marker}")[1])
+
+    def traces(self, node: Node) -> set[str]:
+        """Returns what the node's data directory has of this customer, each with the name of its file."""
+        digest = hashlib.sha256(self.key.encode()).digest()
+        needles = {
+            "marker": [self.marker.encode()],
+            "digest": [digest, digest.hex()[:12].encode(), base64.b64encode(digest)],
+            "key": self.private_keys,
+            "count": [f"{self.id}/monthly/{self.marker}".encode()],
+        }
+        return {f"{found} in {path.name}" for path, data in data_files(node) for found in search(needles, [data])}
+
+
+def data_files(node: Node) -> list[tuple[Path, bytes]]:
+    """Returns each file with its path and its contents as one text."""
+    while True:
+        try:
+            return [(path, bytes(path) + path.read_bytes()) for path in (node.home / "data").rglob("*") if path.is_file()]
+        except FileNotFoundError:
+            continue
+
+
+def prepare_history(fleet: Fleet) -> None:
+    """Gives all nodes a history, usage records and a key for the plan `pro`."""
+    directory = fleet.documents.parent
+    root, signup = (run("graticule", "signer", "new", directory / f"{name}.key").strip() for name in ("root", "signup"))
+    for node in fleet.nodes:
+        config = node.home / "node.toml"
+        settings = f'admin.signing_key = "../signup.key"\nhistory.root = ["{root}"]\nusage.period = "2s"\n'
+        config.write_text(settings + config.read_text())
+    with (fleet.documents / "fleet.toml").open("a") as text:
+        text.writelines(f'pools.app.{node.region}.backends = ["127.0.0.1:3000"]\n' for node in fleet.nodes)
+        text.write(f'signers.signup = {{ key = "{signup}", plans = ["pro"] }}\n')
+    (fleet.documents / "plans").mkdir()
+    (fleet.documents / "plans/pro.toml").write_text(PLAN)
+
+
+def start_history(fleet: Fleet) -> None:
+    """Starts all nodes as voters. The first one leads."""
+    first, *others = fleet.nodes
+    for node in fleet.nodes:
+        node.start()
+    for node in fleet.nodes:
+        node.until("the nodes meet", lambda node=node: node.usable_peers() == len(others))
+    first.admin("history", "init", fleet.documents, "--key", fleet.documents.parent / "root.key")
+    for node in fleet.nodes:
+        node.until("it has the history", lambda node=node: json.loads(node.get("/v1/history"))["index"])
+        node.until_ready()
+    for node in others:
+        add_voter(first, node)
+
+
+def add_voter(at: Node, node: Node) -> None:
+    def votes() -> bool:
+        if node.name not in json.loads(at.get("/v1/history"))["voters"]:
+            at.admin("voter", "add", node.name)
+        return True
+
+    eventually(f"{node.name} votes", votes)
+
+
+def call(node: Node, method: str, path: str, body: object = None) -> tuple[int, Any]:
+    status, text = request(node.address, 9901, method, f"/v1/tenants/{path}", body)
+    return status, json.loads(text)
+
+
+def erase(node: Node, tenant: str) -> dict[str, str]:
+    """Removes and erases a tenant. Returns the nodes that have not erased it, with their reasons."""
+
+    def attempt(path: str) -> Any:
+        status, answer = call(node, "DELETE", path)
+        assert status == 200, answer
+        return answer
+
+    eventually(f"{tenant} is removed", lambda: attempt(tenant))
+    return reasons(eventually(f"the live nodes have erased {tenant}", lambda: attempt(f"{tenant}/texts"))["rollout"])
+
+
+def reasons(erasure: Any) -> dict[str, str]:
+    return {entry["node"]: entry["error"] for entry in erasure["unconfirmed_nodes"]}
+
+
+def until_erased(node: Node, tenant: str) -> None:
+    def is_complete() -> bool:
+        erasure = call(node, "GET", f"{tenant}/erasure?wait")[1]
+        assert erasure.get("complete"), erasure
+        return True
+
+    eventually(f"all nodes have erased {tenant}", is_complete)
