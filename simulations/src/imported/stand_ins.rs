@@ -142,6 +142,13 @@ impl Rewriter<'_> {
         for (_, budget) in named(&mut tenant, "budgets").filter(|_| self.limits == Limits::Lifted) {
             lift(budget);
         }
+        for key in ["values", "adjustable"] {
+            if self.limits == Limits::Lifted
+                && let Some(sizes) = table(&mut tenant, key)
+            {
+                sizes.remove("budgets");
+            }
+        }
         for matched in listed(&mut tenant, "match") {
             if let Some(port) =
                 matched.get("port").and_then(Value::as_integer).and_then(|port| port.try_into().ok())

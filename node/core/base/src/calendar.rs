@@ -16,6 +16,24 @@ pub enum Period {
         /// From 1 to 31. In a month that is too short, the period begins on the last day.
         first_day: u8,
     },
+    /// One window, which never ends.
+    Lifetime,
+}
+
+/// A period whose first day may have changed. The window that was current then keeps its start and its count, and ends
+/// on the new day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Schedule {
+    pub period: Period,
+    pub changed: Option<ChangedWindow>,
+}
+
+/// A window whose end has moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChangedWindow {
+    /// The window as it was, by which its count is known.
+    pub original: Window,
+    pub end_s: u64,
 }
 
 /// One occurrence of a period, in seconds since 1970. It includes its start, but not its end.
@@ -26,7 +44,7 @@ pub struct Window {
 }
 
 impl Period {
-    /// All periods, with the default of their first day.
+    /// All periods that repeat, with the default of their first day.
     pub const ALL: [Self; 5] =
         [Self::Minute, Self::Hour, Self::Day, Self::Week { first_day: 0 }, Self::Month { first_day: 1 }];
     pub const WEEKDAYS: [&str; 7] =
@@ -40,6 +58,7 @@ impl Period {
             Self::Day => "day",
             Self::Week { .. } => "week",
             Self::Month { .. } => "month",
+            Self::Lifetime => "lifetime",
         }
     }
 
@@ -57,7 +76,49 @@ impl Period {
             // 1970 began on a Thursday.
             Self::Week { first_day } => repeating(7 * DAY_S, (10 - u64::from(first_day % 7)) * DAY_S),
             Self::Month { first_day } => month_window(time_s / DAY_S + DAYS_BEFORE_1970, first_day.into()),
+            Self::Lifetime => Window { start_s: 0, end_s: TIME_S_MAX + 1 },
         }
+    }
+}
+
+impl Schedule {
+    /// Returns the window that contains a time in seconds since 1970.
+    pub fn window(self, time_s: u64) -> Window {
+        let regular = self.period.window(time_s);
+        match self.changed {
+            Some(changed) if changed.contains(time_s) => Window { end_s: changed.end_s, ..changed.original },
+            Some(ChangedWindow { end_s, .. }) if time_s >= end_s => {
+                Window { start_s: regular.start_s.max(end_s), ..regular }
+            }
+            _ => regular,
+        }
+    }
+
+    /// Returns the window by which the count for a time is known.
+    pub fn counted_window(self, time_s: u64) -> Window {
+        match self.changed {
+            Some(changed) if changed.contains(time_s) => changed.original,
+            _ => self.period.window(time_s),
+        }
+    }
+
+    /// Returns when the count that is known by a window ends.
+    pub fn end_s(self, counted: Window) -> u64 {
+        match self.changed {
+            Some(changed) if changed.original == counted => changed.end_s,
+            _ => counted.end_s,
+        }
+    }
+}
+
+impl ChangedWindow {
+    /// Lets `original` end with the window of `period` that contains `at_s`, the time of the change.
+    pub fn new(original: Window, period: Period, at_s: u64) -> Self {
+        Self { original, end_s: period.window(at_s).end_s.min(original.latest_end_s()) }
+    }
+
+    pub fn contains(self, time_s: u64) -> bool {
+        (self.original.start_s..self.end_s).contains(&time_s)
     }
 }
 
@@ -82,6 +143,11 @@ fn month_start(month: u64) -> u64 {
 impl Window {
     pub fn length_s(self) -> u64 {
         self.end_s.saturating_sub(self.start_s)
+    }
+
+    /// Returns how far a change of the first day can move its end. Only months have such changes.
+    pub fn latest_end_s(self) -> u64 {
+        self.end_s.saturating_add(if self.length_s() >= 28 * DAY_S { 31 * DAY_S } else { 0 })
     }
 }
 
@@ -126,6 +192,31 @@ mod tests {
         ] {
             assert_eq!(Period::Month { first_day }.window(time_s), Window { start_s, end_s });
         }
+    }
+
+    #[test]
+    fn month_with_a_new_first_day_keeps_its_start_and_count_until_that_day() {
+        let original = Window { start_s: date(2027, 3, 1), end_s: date(2027, 4, 1) };
+        let at_s = date(2027, 3, 10);
+        for (first_day, end_s) in [(20, date(2027, 3, 20)), (5, date(2027, 4, 5))] {
+            let period = Period::Month { first_day };
+            let schedule = Schedule { period, changed: Some(ChangedWindow::new(original, period, at_s)) };
+            for time_s in [original.start_s, at_s, end_s - 1] {
+                assert_eq!(schedule.window(time_s), Window { start_s: original.start_s, end_s });
+                assert_eq!(schedule.counted_window(time_s), original);
+            }
+            assert_eq!(schedule.end_s(original), end_s);
+            assert_eq!(schedule.counted_window(end_s).start_s, end_s);
+        }
+    }
+
+    #[test]
+    fn repeated_changes_extend_a_month_by_at_most_31_days() {
+        let original = Window { start_s: date(2027, 3, 1), end_s: date(2027, 4, 1) };
+        let period = Period::Month { first_day: 8 };
+        let changed = ChangedWindow::new(original, period, date(2027, 4, 9));
+        let rest = Window { start_s: date(2027, 5, 2), end_s: date(2027, 5, 8) };
+        assert_eq!(Schedule { period, changed: Some(changed) }.window(date(2027, 5, 2)), rest);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod consumer;
 pub(crate) mod host;
 mod life;
+mod owner;
 mod plan;
 mod pool;
 mod tenant;
@@ -10,6 +11,7 @@ mod tenant;
 pub use consumer::{ConsumerName, ConsumerNameError};
 pub use host::{HostPattern, HostPatternError};
 pub use life::{Life, LifeError};
+pub use owner::{OwnerName, OwnerNameError};
 pub use plan::{PlanName, PlanNameError};
 pub use pool::{PoolIndex, PoolName, PoolNameError};
 pub(crate) use tenant::is_id;

@@ -29,7 +29,7 @@ mod tenant_matcher;
 pub mod testing;
 
 pub use address_mask::AddressMask;
-pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted};
+pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted, QuotaTerms, TopUp};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, MisplacedKey, PresentedCertificate, certificate_faults,
     misplaced_keys,
@@ -59,8 +59,8 @@ pub use tenant_matcher::{
 
 pub use crate::digest::Digest;
 pub use crate::names::{
-    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, PlanName, PlanNameError,
-    TenantId, TenantIdError,
+    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, OwnerName,
+    OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
 };
 pub use crate::rules::{
     Access, AccessRule, ApiKeyDigest, Ask, Cache, CertificateAuthorities, ClaimCondition, ClaimName,

@@ -295,7 +295,7 @@ impl Proposal<'_> {
             plans_after: &plans,
         };
         let is_limited =
-            |signed: &&SignedDocument| self.rights.listed(&signed.key).is_some() || plans.has_binding();
+            |signed: &&SignedDocument| self.rights.listed(&signed.key).is_some() || plans.has_limits();
         for signed in self.tenants().filter(is_limited) {
             let Some(source) = signed.source() else { continue };
             let tenant = valid(plans.check_tenant(&source, Some(&fleet)))?;
@@ -402,8 +402,10 @@ impl Proposal<'_> {
             return Err(ChangeRefusal::Conflict(format!("{problem}; make them more specific")));
         };
         pairs.retain(|(to, from)| {
-            !(self.manages_both(to, from)
-                && loaded.is_some_and(|(old, new)| gains_only_proven_hosts(to, old, new)))
+            !loaded.is_some_and(|(old, new)| {
+                are_siblings(to, from, new)
+                    || self.manages_both(to, from) && gains_only_proven_hosts(to, old, new)
+            })
         });
         let is_refused = |id| {
             is_immediate
@@ -515,6 +517,13 @@ impl Proposal<'_> {
     fn tenants(&self) -> impl Iterator<Item = &SignedDocument> {
         self.change.documents().filter(|new| new.path.is_tenant())
     }
+}
+
+/// Returns whether two tenants have the same owner and plan.
+fn are_siblings(one: &TenantId, other: &TenantId, loaded: &LoadedDocuments) -> bool {
+    let [one, other] =
+        [one, other].map(|id| loaded.documents.tenants.iter().find(|tenant| tenant.id() == id));
+    one.zip(other).is_some_and(|(one, other)| one.is_sibling_of(other))
 }
 
 /// Returns whether DNS has proven the hosts of all claims that a tenant gains.

@@ -34,7 +34,7 @@ impl Admissions<'_> {
 
     /// Checks the version to return to. The signer chooses its text too, and can make a rollout fail.
     pub(super) fn check_fallback(&self, fallback: &SignedDocument) -> Result<(), String> {
-        let has_limits = self.rights.listed(&fallback.key).is_some() || self.plans_before.has_binding();
+        let has_limits = self.rights.listed(&fallback.key).is_some() || self.plans_before.has_limits();
         if !has_limits || !fallback.path.is_tenant() {
             return Ok(());
         }

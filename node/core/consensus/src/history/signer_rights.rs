@@ -258,8 +258,8 @@ impl SignerRights {
     /// Returns an error for everything in a tenant's document that the holder of `key` may not write, if it is limited
     /// to plans.
     pub(super) fn exceeded_plan_limits(&self, key: &SignerKey, source: &Source) -> Vec<Diagnostic> {
-        let plans = self.listed(key).and_then(|signer| signer.plans.as_ref());
-        plans.map_or_else(Vec::new, |plans| exceeded_plan_limits(source, plans))
+        let limits = self.listed(key).and_then(|signer| Some((signer.plans.as_ref()?, signer.may_route)));
+        limits.map_or_else(Vec::new, |(plans, may_route)| exceeded_plan_limits(source, plans, may_route))
     }
 
     fn first_exceeded_limit(&self, key: &SignerKey, document: &SignedDocument) -> Option<Diagnostic> {

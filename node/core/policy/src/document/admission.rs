@@ -1,9 +1,10 @@
 //! Decides what a new version of a tenant's document may add: the files that it names, the requests that it claims,
-//! and residency beyond that of its plan.
+//! residency and values beyond those of its plan, and a plan that is closed.
 //!
 //! This applies when a version is published, and never when it is loaded. So a document stays valid when these limits
 //! narrow, and later versions may keep what it has.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
@@ -11,6 +12,7 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics};
 use super::fleet::FleetDocument;
 use super::plans::Plans;
 use super::tenant::TenantDocument;
+use super::tenant::values::OwnValue;
 use super::weakening::Weakening;
 use crate::policy::{Life, Signer};
 
@@ -37,6 +39,11 @@ impl Admission<'_> {
             claims::check(signer, self.plans, document, &held, &diagnostics);
         }
         self.check_residency(document, &held, &diagnostics);
+        // An operator can still give a plan or a value to a tenant by hand.
+        if document.is_managed || self.signer.is_some_and(|signer| signer.plans.is_some()) {
+            check_closed(document, &held, &diagnostics);
+            check_values(document, &held, &diagnostics);
+        }
         diagnostics.into_diagnostics()
     }
 
@@ -60,6 +67,27 @@ impl Admission<'_> {
 /// life when they edit a document.
 fn continues(new: &TenantDocument, old: &TenantDocument) -> bool {
     new.life.as_ref().is_none_or(|life| life == old.life.as_ref().unwrap_or(&Life::UNNAMED))
+}
+
+fn check_closed(document: &TenantDocument, held: &[&TenantDocument], diagnostics: &Diagnostics) {
+    if let Some(plan) = &document.body.plan
+        && let Some(location) = plan.closed
+        && held.iter().all(|old| old.plan() != document.plan())
+    {
+        let message = format!("plan `{}` is closed: it keeps its tenants, and takes no others", plan.name);
+        diagnostics.error_with(location, message, "choose another plan");
+    }
+}
+
+fn check_values(document: &TenantDocument, held: &[&TenantDocument], diagnostics: &Diagnostics) {
+    let kept: BTreeSet<_> = held.iter().flat_map(|old| &old.values).map(|value| value.digest).collect();
+    for OwnValue { digest, location, excess } in &document.values {
+        if let Some(message) = excess
+            && !kept.contains(digest)
+        {
+            diagnostics.error_with(*location, message.clone(), OwnValue::HELP);
+        }
+    }
 }
 
 /// Reports the files that are not the tenant's own. Those of its plan are the choice of the plan's signer.

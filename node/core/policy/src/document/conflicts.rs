@@ -7,7 +7,7 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
 use super::Documents;
-use super::tenant::{ExclusiveHosts, TenantDocument};
+use super::tenant::{ExclusiveHosts, Family, TenantDocument};
 use crate::digest::Canonical;
 use crate::policy::{
     ClientAuthorities, CredentialMatch, Digest, HostPattern, MatchConflict, Policy, Tenant, TenantId,
@@ -26,6 +26,8 @@ pub(super) struct Claimant<'d> {
     pub(super) exclusive_hosts: Option<ExclusiveHosts>,
     /// Whether it has no plan and is not managed by the tenant API, so that its wildcards are the platform's.
     pub(super) is_platform: bool,
+    /// Tenants with the same owner and plan are fallbacks for each other.
+    pub(super) family: Option<Family<'d>>,
 }
 
 /// A conflict between two tenants, which are given as positions in the checked list.
@@ -150,16 +152,15 @@ fn shared_host(
             });
         };
         // A fallback gets none of the requests for a host that is claimed as a whole.
-        let is_whole = |own: &Located<TenantMatch>| {
-            let TenantMatch { host: own, path_prefix, header, credential, .. } = &own.value;
-            let has_all_paths = path_prefix.as_ref().is_none_or(|prefix| prefix.as_path() == "/");
-            own.as_ref() == Some(host) && has_all_paths && header.is_none() && credential.is_none()
-        };
+        let is_sibling = |other: usize| tenant.family.is_some() && tenant.family == tenants[other].family;
         let is_fallback = |other: usize| {
-            (is_decrypted && tenants[other].is_platform || claim.location.is_inherited())
-                && tenant.claims.iter().any(is_whole)
+            (is_decrypted && tenants[other].is_platform || claim.location.is_inherited() || is_sibling(other))
+                && tenant.claims_whole(host)
         };
-        let (first, other_host) = overlapping(hosts, host, at, is_fallback)?;
+        let is_exception = |other: usize, below: &TenantMatch| {
+            is_sibling(other) && below.host.as_ref().is_some_and(|host| tenants[other].claims_whole(host))
+        };
+        let (first, other_host) = overlapping(hosts, host, at, is_fallback, is_exception)?;
         let other = &tenants[first].id.value;
         let own = &tenant.id.value;
         let message = format!("`{setting}`, but tenant `{other}` shares the host `{host}` of tenant `{own}`");
@@ -169,12 +170,13 @@ fn shared_host(
 }
 
 /// Returns a claim of a tenant other than `at` that matches some of the hosts that `host` matches. The wildcards of
-/// fallbacks above it do not count.
+/// fallbacks above it do not count, and neither do the exceptions below it.
 fn overlapping<'d>(
     hosts: &Hosts<'d>,
     host: &HostPattern,
     at: usize,
     is_fallback: impl Fn(usize) -> bool,
+    is_exception: impl Fn(usize, &TenantMatch) -> bool,
 ) -> Option<(usize, &'d Located<TenantMatch>)> {
     let other = |claims: &Vec<(usize, &'d Located<TenantMatch>)>| {
         claims.iter().find(|(tenant, _)| *tenant != at).copied()
@@ -186,7 +188,9 @@ fn overlapping<'d>(
         hosts
             .range::<String, _>(&name..)
             .take_while(|(key, _)| key.starts_with(&name))
-            .find_map(|(_, claims)| other(claims))
+            .flat_map(|(_, claims)| claims)
+            .find(|(tenant, claim)| *tenant != at && !is_exception(*tenant, &claim.value))
+            .copied()
     };
     let above = || {
         let ends = name.match_indices('.').map(|(dot, _)| dot + 1);
@@ -206,6 +210,15 @@ fn reversed_labels(host: &HostPattern) -> String {
 }
 
 impl Claimant<'_> {
+    /// Returns whether it claims all requests for a host.
+    fn claims_whole(&self, host: &HostPattern) -> bool {
+        self.claims.iter().any(|own| {
+            let TenantMatch { host: own, path_prefix, header, credential, .. } = &own.value;
+            let has_all_paths = path_prefix.as_ref().is_none_or(|prefix| prefix.as_path() == "/");
+            own.as_ref() == Some(host) && has_all_paths && header.is_none() && credential.is_none()
+        })
+    }
+
     fn error(&self, location: Location, message: String, help: String) -> Diagnostic {
         // The plan is not to blame for the ids of its tenants.
         let location = if location.is_inherited() { self.id.location } else { location };

@@ -79,6 +79,17 @@ impl DocumentFormat {
             {
                 Some(key.to_owned())
             }
+            // Format 6 has added quotas that never renew.
+            Value::Table(_)
+                if self.0 < 6
+                    && table == "budget"
+                    && node
+                        .get("quota")
+                        .and_then(Node::as_text)
+                        .is_some_and(|quota| quota.contains("lifetime")) =>
+            {
+                Some("quota".to_owned())
+            }
             // Format 6 has permitted this key for TLS services.
             Value::Table(_) if self.0 < 6 && table == "tenant" && is_redirecting_service(node) => {
                 Some("redirect_http".to_owned())
@@ -230,7 +241,12 @@ const KEYS: &[FormatRow] = &[
     (6, "tenant", "forward_http"),
     (6, "fleet", "detours:detours"),
     (6, "detours", "enabled exclude_regions mbit_max"),
-    (6, "signer", "files may_claim"),
+    (6, "signer", "files may_claim may_route"),
+    (
+        6,
+        "tenant",
+        "owner metadata:free within_plan closed adjustable:free values:free top_ups:free billing_change:free",
+    ),
     (6, "residency", "binding"),
     (6, "tenant", "domains proofs:proofs prove_domains"),
     (6, "proofs", "*:proof"),

@@ -215,6 +215,7 @@ impl ParsedTenant {
             exclusive_hosts: self.reading.exclusive_hosts,
             is_platform: self.reading.plan.is_none()
                 && self.reading.document.as_ref().is_none_or(|document| !document.is_managed),
+            family: self.reading.document.as_ref().and_then(|document| document.family()),
         })
     }
 

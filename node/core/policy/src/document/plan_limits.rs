@@ -1,4 +1,5 @@
-//! The keys that a signer who is limited to plans may write. None of them can name a backend, a file or a URL.
+//! The keys that a signer who is limited to plans may write. Without `may_route`, none of them can name a backend, a
+//! file or a URL.
 
 use std::collections::BTreeSet;
 
@@ -7,20 +8,44 @@ use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Entry, Node, parse};
 
+use super::tenant::within_plan;
 use crate::policy::PlanName;
 use crate::rules::shared::is_file;
 
 /// Returns an error for everything in a tenant's document that a signer who is limited to `plans` may not write.
-pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>) -> Vec<Diagnostic> {
+pub fn exceeded_plan_limits(source: &Source, plans: &BTreeSet<PlanName>, may_route: bool) -> Vec<Diagnostic> {
     let diagnostics = Diagnostics::new(&source.name);
     if let Some(tree) = Text::of(source, &diagnostics).and_then(|text| parse(&text, &diagnostics)) {
         check_plan(tree.get("plan"), plans, &diagnostics);
-        check_keys(entries(Some(&tree)), TENANT_KEYS, &diagnostics);
+        let mut tenant_keys = TENANT_KEYS.to_vec();
+        let mut consumer_keys = CONSUMER_KEYS.to_vec();
+        if may_route {
+            tenant_keys.extend(ROUTING_KEYS.split(' '));
+            consumer_keys.extend(PASSWORD_KEYS);
+            check_routing(&tree, &diagnostics);
+        }
+        check_keys(entries(Some(&tree)), &tenant_keys, &diagnostics);
         for consumer in entries(tree.get("consumers")) {
-            check_consumer(&consumer.node, &diagnostics);
+            check_consumer(&consumer.node, &consumer_keys, &diagnostics);
         }
     }
     diagnostics.into_diagnostics()
+}
+
+/// Checks that the plan confines a document with routing keys or consumers, and that it uses no shared pool.
+fn check_routing(tree: &Node, diagnostics: &Diagnostics) {
+    let needs_bounds =
+        |key: &str| ROUTING_KEYS.split(' ').chain(["consumers", "residency"]).any(|own| own == key);
+    if !within_plan::is_set(tree)
+        && let Some(entry) = entries(Some(tree)).iter().find(|entry| needs_bounds(&entry.key))
+    {
+        let message = format!("this signer can set `{}` only within the plan", entry.key);
+        diagnostics.error_with(entry.location, message, "add `within_plan = true`");
+    }
+    if let Some(shared) = tree.get("pools").filter(|pools| pools.as_table().is_none()) {
+        let message = "a signer that is limited to plans cannot choose a shared pool";
+        diagnostics.error_with(shared.location, message, "list the backends, or put the pool into the plan");
+    }
 }
 
 fn check_plan(written: Option<&Node>, plans: &BTreeSet<PlanName>, diagnostics: &Diagnostics) {
@@ -41,8 +66,8 @@ fn check_plan(written: Option<&Node>, plans: &BTreeSet<PlanName>, diagnostics: &
     }
 }
 
-fn check_consumer(consumer: &Node, diagnostics: &Diagnostics) {
-    check_keys(entries(Some(consumer)), CONSUMER_KEYS, diagnostics);
+fn check_consumer(consumer: &Node, permitted: &[&str], diagnostics: &Diagnostics) {
+    check_keys(entries(Some(consumer)), permitted, diagnostics);
     let keys = consumer.get("keys").and_then(Node::as_list).unwrap_or_default();
     for file in keys.iter().filter(|key| is_file(key)) {
         diagnostics.error_with(
@@ -76,5 +101,14 @@ const TENANT_KEYS: &[&str] = &[
     "unconfirmed_max",
     "domains",
     "proofs",
+    "values",
+    "top_ups",
+    "billing_change",
+    "metadata",
+    "owner",
 ];
+/// The further keys of a signer with `may_route`.
+const ROUTING_KEYS: &str = "within_plan content route pools named_pools mode forward_http redirect_http informational \
+    access networks ask waf limits cors headers respond compression budgets";
+const PASSWORD_KEYS: [&str; 2] = ["users", "realm"];
 const CONSUMER_KEYS: &[&str] = &["keys", "scopes", "header", "pending"];

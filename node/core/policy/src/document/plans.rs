@@ -13,6 +13,7 @@ use graticule_node_reader::value_readers::{boolean, integer};
 use super::fleet::FleetNames;
 use super::resolve::check_names;
 use super::tenant::TenantDocument;
+use super::tenant::adjustable::Adjustable;
 use super::tenant::plan::{ID_PLACEHOLDER, PlanText, merge};
 use super::tenant::reading::{self, Origin};
 use crate::digest::Canonical;
@@ -65,9 +66,13 @@ impl Plans {
         })
     }
 
-    /// Returns whether the residency of any plan is binding.
-    pub fn has_binding(&self) -> bool {
-        self.by_name.values().any(|plan| plan.text.is_binding)
+    /// Returns whether any plan is closed, or has a binding residency or bounds for values.
+    pub fn has_limits(&self) -> bool {
+        self.by_name.values().any(|plan| {
+            plan.text.is_binding
+                || plan.text.closed.is_some()
+                || plan.text.adjustable != Adjustable::default()
+        })
     }
 
     pub(super) fn template(&self, key: &Canonical) -> Option<Arc<Template>> {
@@ -164,6 +169,9 @@ pub(super) fn read(
         warn_about_placeholders(&tree, &diagnostics);
         let origin = Origin { plan: Some(&text), is_part: true, ..Origin::default() };
         let specimen = reading::read(&tree, &origin, &diagnostics, files).document?;
+        if !diagnostics.has_errors() {
+            text.adjustable.check(&specimen.budgets, &diagnostics);
+        }
         if let Some(names) = names {
             check_names(&specimen, names, &diagnostics);
         }
@@ -189,16 +197,25 @@ fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
         let help = match entry.key.as_str() {
             "id" => "each tenant has its own; write `{id}` where a host, path or header needs it",
             "domains" | "proofs" => "they belong to one tenant; give the plan its hosts in `[[match]]`",
+            key if TENANT_KEYS.contains(&key) => {
+                "it belongs to one tenant; `[adjustable]` says which values it may have"
+            }
             "plan" => "plans do not inherit; repeat the keys of the other plan",
             _ => continue,
         };
         diagnostics.error_with(entry.location, format!("a plan cannot have `{}`", entry.key), help);
     }
     entries.retain(|entry| !matches!(entry.key.as_str(), "id" | "plan" | "version" | "domains" | "proofs"));
+    entries.retain(|entry| !TENANT_KEYS.contains(&entry.key.as_str()));
     let version = DocumentVersion(version?.unsigned_abs());
     let mut entries = entries.clone();
     let is_binding = take_binding(&mut entries, diagnostics);
-    let demand = entries.iter().position(|entry| entry.key == "prove_domains").map(|at| entries.remove(at));
+    let [demand, closed, adjustable] = ["prove_domains", "closed", "adjustable"]
+        .map(|key| entries.iter().position(|entry| entry.key == key).map(|at| entries.remove(at)));
+    let closed =
+        closed.filter(|entry| boolean(diagnostics, &entry.node) == Some(true)).map(|entry| entry.location);
+    let adjustable =
+        adjustable.and_then(|entry| Adjustable::read(diagnostics, &entry.node)).unwrap_or_default();
     let demands_proof = demand.and_then(|entry| boolean(diagnostics, &entry.node)).unwrap_or_default();
     Some(PlanText {
         name: name?,
@@ -207,6 +224,8 @@ fn read_text(source: &Source, diagnostics: &Diagnostics) -> Option<PlanText> {
         entries,
         is_binding,
         demands_proof,
+        closed,
+        adjustable,
         digest: Canonical::of("plan/1").number(version.0).list([canonical_text(&tree)]).digest(),
         source_digest: Canonical::of(&source.name).bytes(&source.text).digest(),
     })
@@ -262,6 +281,7 @@ fn warn_about_placeholders(node: &Node, diagnostics: &Diagnostics) {
 
 /// An id that is valid wherever `{id}` is replaced, and that operators do not write.
 pub(super) const SPECIMEN_ID: &str = "0id0";
+const TENANT_KEYS: [&str; 6] = ["owner", "metadata", "within_plan", "values", "top_ups", "billing_change"];
 const TEMPLATES_MAX: usize = 1_024;
 
 #[cfg(test)]

@@ -270,6 +270,7 @@ fn claimant(document: &TenantDocument) -> Claimant<'_> {
         claims: &document.claims,
         exclusive_hosts: document.exclusive_hosts(),
         is_platform: document.plan().is_none() && !document.is_managed,
+        family: document.family(),
     }
 }
 

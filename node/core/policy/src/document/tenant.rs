@@ -5,13 +5,16 @@ use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
+use graticule_node_reader::toml_tree::Node;
 
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, BudgetLimit, Digest, DocumentVersion, HostPattern, HostProof, Life, Mode, PlanName, Pool,
-    PoolName, TenantId, TenantMatch,
+    AddressMask, Budget, BudgetLimit, Digest, DocumentVersion, HostPattern, HostProof, Life, Mode, OwnerName,
+    PlanName, Pool, PoolName, TenantId, TenantMatch,
 };
 
+pub(super) mod adjustable;
+mod amount;
 mod authority_file;
 mod body;
 mod budgets;
@@ -19,6 +22,7 @@ mod claim;
 mod content;
 mod destinations;
 mod gate;
+mod metadata;
 mod mode;
 pub(super) mod models;
 pub(super) mod place;
@@ -29,6 +33,8 @@ pub(super) mod reading;
 pub(super) mod residency_rules;
 mod route;
 mod unconfirmed;
+pub(super) mod values;
+pub(super) mod within_plan;
 
 pub use authority_file::AuthorityFile;
 pub use body::TenantBody;
@@ -59,6 +65,10 @@ pub struct TenantDocument {
     pub(super) life: Option<Life>,
     /// Whether the tenant API manages it.
     pub(super) is_managed: bool,
+    /// Whose tokens manage it.
+    pub(super) owner: Option<OwnerName>,
+    /// A hash of its `metadata`.
+    pub(super) metadata: Option<u64>,
     /// A hash of the keys that the tenant has written itself, without `version`, `id` and `plan`.
     pub(super) own_keys: u64,
     digest: Digest,
@@ -133,6 +143,21 @@ impl TenantDocument {
         self.body.plan.as_ref().map(|plan| &plan.name)
     }
 
+    /// Returns whether both have an owner, the same one, and the same plan or none. Such tenants may take requests from
+    /// each other.
+    pub fn is_sibling_of(&self, other: &Self) -> bool {
+        self.family().is_some() && self.family() == other.family()
+    }
+
+    pub(super) fn family(&self) -> Option<Family<'_>> {
+        Some((self.owner.as_ref()?, self.plan()))
+    }
+
+    /// Returns its quotas, with its values and top-ups.
+    pub fn quotas(&self) -> impl Iterator<Item = &Budget> {
+        self.budgets.iter().filter(|budget| budget.is_quota())
+    }
+
     /// Returns the name of the shared pool that it uses.
     pub fn shared_pool(&self) -> Option<&PoolName> {
         self.body.shared_pool.as_ref().map(|name| &name.value)
@@ -181,11 +206,11 @@ impl TenantDocument {
         paths.into_iter().collect()
     }
 
-    /// Returns whether both documents claim the same requests.
+    /// Returns whether both documents claim the same requests, and have the same siblings.
     pub fn has_claims_of(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|document| document.claims.iter().map(|claim| &claim.value));
         let is_exclusive = |document: &Self| document.exclusive_hosts().is_some();
-        own.eq(others) && is_exclusive(self) == is_exclusive(other)
+        own.eq(others) && is_exclusive(self) == is_exclusive(other) && self.family() == other.family()
     }
 
     /// Returns the files of certificate authorities that the pools name.
@@ -274,12 +299,29 @@ impl TenantDocument {
     }
 
     fn identity(&self) -> Canonical {
-        let canonical = Canonical::of("tenant/2")
+        let mut canonical = Canonical::of("tenant/2")
             .text(self.id.value.as_str())
             .number(self.version.value.0)
             .set(self.claims.iter().map(|claim| claim::canonical(&claim.value)));
+        if let Some(owner) = &self.owner {
+            canonical = canonical.text("owner").text(owner.as_str());
+        }
+        if let Some(hash) = self.metadata {
+            canonical = canonical.text("metadata").number(hash);
+        }
         self.append_proofs(canonical)
     }
+}
+
+/// The owner and the plan of a tenant.
+pub(super) type Family<'d> = (&'d OwnerName, Option<&'d PlanName>);
+
+/// Merges all keys of a tenant into those of its plan, with its `values`. Reports what `within_plan` forbids.
+pub(super) fn merge_with_plan(text: &plan::PlanText, own: &Node, diagnostics: &Diagnostics) -> plan::Merged {
+    let confined = within_plan::is_set(own).then(|| within_plan::confined(text, own, diagnostics));
+    let mut merged = plan::merge(&text.entries, confined.as_ref().unwrap_or(own), |_| true);
+    values::add_to_policies(&mut merged.tree, &text.adjustable);
+    merged
 }
 
 /// A setting by which a server name alone must identify the tenant.

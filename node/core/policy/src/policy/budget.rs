@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use graticule_node_base::calendar::Period;
+use graticule_node_base::calendar::{ChangedWindow, Period, Schedule};
 use graticule_node_base::cost::Cost;
 use graticule_node_base::network_set::NetworkSet;
 use graticule_node_shared::Quota;
@@ -33,6 +34,26 @@ pub struct Budget {
     pub shadow: bool,
     /// Whether the responses to admitted requests say how many remain.
     pub expose: bool,
+    /// What only one tenant has of a quota; `None` if there is nothing.
+    pub terms: Option<Arc<QuotaTerms>>,
+}
+
+/// The top-ups of a quota, and the effect of a new billing day.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct QuotaTerms {
+    pub changed: Option<ChangedWindow>,
+    /// Ordered by time.
+    pub top_ups: Vec<TopUp>,
+}
+
+/// An amount that is added to the limit of a quota, in the window that contains `at_s`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopUp {
+    /// In seconds since 1970.
+    pub at_s: u64,
+    pub amount: u64,
+    /// The consumer whose count gets it; `None` for every count.
+    pub consumer: Option<ConsumerName>,
 }
 
 /// What a budget counts. Edges charge requests; the node that calls a model charges the others.
@@ -87,6 +108,16 @@ pub enum BudgetLimit {
     },
 }
 
+impl TopUp {
+    /// What an id consists of. Those of payment services have capitals.
+    pub const EXPECTED_ID: &str = "expected 1 to 128 letters, digits, `-`, `_` and `.`";
+
+    pub fn is_id(text: &str) -> bool {
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        (1..=128).contains(&text.len()) && text.bytes().all(is_legal)
+    }
+}
+
 impl Budget {
     /// Returns whether it counts the tokens or the cost of models, and not requests.
     #[inline]
@@ -113,9 +144,34 @@ impl Budget {
                     BudgetUnit::Tokens => format!("{limit} tokens"),
                     BudgetUnit::Cost => format!("{} in cost", Cost(limit)),
                 };
-                format!("quota {amount}/{period}{}", if is_per_consumer { " per consumer" } else { "" })
+                let per = if is_per_consumer { " per consumer" } else { "" };
+                let more = if self.top_ups().is_empty() { "" } else { " and top-ups" };
+                format!("quota {amount}/{period}{per}{more}")
             }
         }
+    }
+
+    /// Returns the windows of a quota.
+    pub fn schedule(&self) -> Option<Schedule> {
+        let BudgetLimit::Calendar { period, .. } = self.limit else { return None };
+        Some(Schedule { period, changed: self.changed_window() })
+    }
+
+    /// Returns the top-ups of all windows, ordered by time.
+    pub fn top_ups(&self) -> &[TopUp] {
+        self.terms.as_ref().map_or(&[], |terms| &terms.top_ups)
+    }
+
+    pub(crate) fn changed_window(&self) -> Option<ChangedWindow> {
+        self.terms.as_ref()?.changed
+    }
+
+    /// Returns the top-ups that `other` lacks.
+    pub(crate) fn top_ups_beyond<'b>(&'b self, other: &'b Self) -> impl Iterator<Item = &'b TopUp> {
+        let mut unmatched: Vec<_> = other.top_ups().iter().collect();
+        self.top_ups().iter().filter(move |own| {
+            unmatched.iter().position(|other| other == own).map(|at| unmatched.remove(at)).is_none()
+        })
     }
 
     pub fn is_quota(&self) -> bool {
@@ -176,6 +232,8 @@ impl Budget {
             (Calendar { limit, period, is_per_consumer }, Calendar { limit: other_limit, .. }) => {
                 limit <= other_limit
                     && other.limit == Calendar { limit: other_limit, period, is_per_consumer }
+                    && self.changed_window() == other.changed_window()
+                    && self.top_ups_beyond(other).next().is_none()
             }
             _ => false,
         };

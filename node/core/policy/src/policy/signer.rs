@@ -27,6 +27,8 @@ pub struct Signer {
     pub files: BTreeSet<Box<str>>,
     /// The claims that it may make although it is limited to plans.
     pub may_claim: BTreeSet<BroadClaim>,
+    /// Whether it may write the rules and pools of tenants with `within_plan`, although it is limited to plans.
+    pub may_route: bool,
     /// Whether the signer can no longer publish documents. Existing ones stay valid.
     pub retired: bool,
 }

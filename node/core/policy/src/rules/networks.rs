@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
 use graticule_node_reader::table_reader::{Key, Table, keys};
-use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{list, text};
 use ipnet::{IpNet, Ipv4Net};
 
@@ -45,8 +45,14 @@ impl RoutePolicy for Networks {
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         // A route adds to the networks above it, and cannot turn them off.
-        let networks = section.table.optional(Self::KEY, |_, node| read(section.reader, node));
-        route.networks.extend(networks.map(|networks| section.written(networks.value)));
+        let tables = match section.table.entry(Self::KEY).map(|entry| &entry.node) {
+            None => &[],
+            // The table of a plan, and those that its tenant adds.
+            Some(Node { location: Location::Document, value: Value::List(tables) }) => &tables[..],
+            Some(table) => std::slice::from_ref(table),
+        };
+        let all = tables.iter().filter_map(|table| read(section.reader, table));
+        route.networks.extend(all.map(|networks| section.written(networks)));
     }
 
     fn effect(change: Comparison<'_>) -> Effect {

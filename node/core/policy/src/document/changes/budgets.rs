@@ -1,9 +1,11 @@
 //! Compares two versions of a tenant's budgets.
 
+use graticule_node_base::cost::Cost;
+
 use super::Effect;
 use super::differences::Difference;
 use super::versions::{Versions, paired};
-use crate::policy::Budget;
+use crate::policy::{Budget, BudgetUnit, TopUp};
 
 /// Returns one difference for each budget that was added, removed or changed.
 pub(super) fn differences(before: &[Budget], after: &[Budget]) -> Vec<Difference> {
@@ -41,7 +43,18 @@ fn change(old: &Budget, new: &Budget) -> String {
     let count = (old.count != new.count).then(|| format!("counts {} requests", new.count.label()));
     let expose = (old.expose != new.expose)
         .then(|| format!("{} tells clients what remains", if new.expose { "now" } else { "no longer" }));
-    [requests, except, count, limits, expose].into_iter().flatten().collect::<Vec<_>>().join(" and ")
+    let period = (old.changed_window() != new.changed_window())
+        .then(|| "keeps the current count until the new billing day".to_owned());
+    let gained = top_ups("gets", new.top_ups_beyond(old), new.unit);
+    let lost = top_ups("loses", old.top_ups_beyond(new), old.unit);
+    let all = [requests, except, count, limits, period, gained, lost, expose];
+    all.into_iter().flatten().collect::<Vec<_>>().join(" and ")
+}
+
+fn top_ups<'t>(verb: &str, top_ups: impl Iterator<Item = &'t TopUp>, unit: BudgetUnit) -> Option<String> {
+    let sum = top_ups.map(|top_up| top_up.amount).reduce(u64::saturating_add)?;
+    let sum = if unit == BudgetUnit::Cost { Cost(sum).to_string() } else { sum.to_string() };
+    Some(format!("{verb} top-ups of {sum}"))
 }
 
 fn limit(budget: &Budget) -> String {

@@ -102,8 +102,18 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
 }
 
 fn signer(signer: &Signer) -> Part {
-    let Signer { name: _, key, tenants, plans, backend_networks: _, backends, files, may_claim, retired } =
-        signer;
+    let Signer {
+        name: _,
+        key,
+        tenants,
+        plans,
+        backend_networks: _,
+        backends,
+        files,
+        may_claim,
+        may_route,
+        retired,
+    } = signer;
     let tenants = tenants.as_ref().map_or_else(
         || vec!["all tenants".to_owned()],
         |tenants| tenants.iter().map(|tenant| format!("tenant {tenant}")).collect(),
@@ -115,6 +125,7 @@ fn signer(signer: &Signer) -> Part {
         .with_all(backends.iter().flatten().map(|pattern| (format!("backend {pattern}"), Part::default())))
         .with_all(files.iter().map(|path| (format!("file {path}"), Part::default())))
         .with_all(may_claim.iter().map(|kind| (format!("claim of {}", kind.name()), Part::default())))
+        .with("right to route", may_route.then(Part::default))
         .with("limit to plans", plans.as_ref().map(|_| Part::default()))
         .with_all(plans.iter().flatten().map(|plan| (format!("plan {plan}"), Part::default())))
         .with_all(tenants.into_iter().map(|tenant| (tenant, Part::default())))

@@ -79,6 +79,16 @@ fn written_differences(
         [true, false] => others.push(Difference::new(Effect::Neutral, "new domains no longer need proof")),
         _ => {}
     }
+    match plans.map(|plan| plan.text.closed.is_some()) {
+        [false, true] => others.push(Difference::new(Effect::Neutral, "now closed to new tenants")),
+        [true, false] => others.push(Difference::new(Effect::Neutral, "open to new tenants again")),
+        _ => {}
+    }
+    let [old, new] = plans.map(|plan| plan.text.adjustable.described());
+    if old != new {
+        let all = if new.is_empty() { "nothing".to_owned() } else { new.join(", ") };
+        others.push(Difference::new(Effect::Neutral, format!("adjustable for each tenant: {all}")));
+    }
     WrittenDifferences { residency, others }
 }
 

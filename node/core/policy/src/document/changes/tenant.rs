@@ -44,6 +44,9 @@ fn written_differences(old: &TenantDocument, new: &TenantDocument) -> Difference
         (true, false) => found.add(Effect::Widens, "requests", "no longer suspended"),
         (false, false) | (true, true) => {}
     }
+    if old.metadata != new.metadata {
+        found.add(Effect::Neutral, "metadata", "changed");
+    }
     if old.unconfirmed_max != new.unconfirmed_max {
         let limits = [old.unconfirmed_max, new.unconfirmed_max];
         let [before, after] = limits.map(|limit| limit.unwrap_or(Duration::MAX));
@@ -119,6 +122,7 @@ fn description(document: &TenantDocument) -> Part {
         .with_all(models)
         .with("pools", document.shared_pool().map(value))
         .with("plan", document.plan().map(value))
+        .with("owner", document.owner.as_ref().map(value))
         .with("acme", value(&document.acme))
         .with("weight", value(&document.weight))
         .with("expose_region", value(&document.expose_region))

@@ -36,6 +36,13 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
         let files = distinct(diagnostics, files, |path| &**path);
         let may_claim = table.or("may_claim", Vec::new(), list(BROAD_CLAIMS.len(), one_of(&BROAD_CLAIMS)));
         let may_claim = distinct(diagnostics, may_claim, |kind| kind.name());
+        let may_route = table.optional("may_route", boolean).filter(|flag| flag.value);
+        if let Some(flag) = &may_route
+            && (table.entry("plans").is_none() || table.entry("backends").is_none())
+        {
+            let help = "add them, such as `plans = [\"default\"]` and `backends = [\"kubernetes:*\"]`";
+            diagnostics.error_with(flag.location, "`may_route` needs `plans` and `backends`", help);
+        }
         let retired = table.or("retired", false, boolean);
         if !keys.insert(key.value) {
             diagnostics.error(key.location, "another signer has the same key");
@@ -49,6 +56,7 @@ pub(super) fn read(table: &Table<'_>) -> Vec<Signer> {
             backends,
             files,
             may_claim,
+            may_route: may_route.is_some(),
             retired,
         })
     };
@@ -86,14 +94,19 @@ pub(super) fn canonical(signer: &Signer) -> Canonical {
         canonical =
             canonical.text("may_claim").set(signer.may_claim.iter().map(|kind| Canonical::of(kind.name())));
     }
+    if signer.may_route {
+        canonical = canonical.text("may_route");
+    }
     match &signer.backend_networks {
         Some(networks) => canonical.text("backend_networks").text(&networks.to_string()),
         None => canonical,
     }
 }
 
-const KEYS: &[Key] =
-    &[key("key", "\"ed25519:..\""), keys("tenants plans backend_networks backends files may_claim retired")];
+const KEYS: &[Key] = &[
+    key("key", "\"ed25519:..\""),
+    keys("tenants plans backend_networks backends files may_claim may_route retired"),
+];
 const BROAD_CLAIMS: [(&str, BroadClaim); 4] = [
     (BroadClaim::OtherIds.name(), BroadClaim::OtherIds),
     (BroadClaim::PublicSuffixes.name(), BroadClaim::PublicSuffixes),
@@ -143,6 +156,7 @@ mod tests {
             ("a = { key = $1, backend_networks = ['a.example'] }", "expected a network"),
             ("a = { key = $1, files = ['ca/../'] }", "without `..`"),
             ("a = { key = $1, may_claim = ['all'] }", "other-ids"),
+            ("a = { key = $1, plans = ['p'], may_route = true }", "needs `plans` and `backends`"),
             ("Alice.key = $1", "`Alice` is no name"),
         ] {
             let errors = fleet(signers).unwrap_err();
@@ -163,6 +177,8 @@ mod tests {
             "a = { key = $1, files = ['ca'] }",
             "a = { key = $1, files = ['ca/'] }",
             "a = { key = $1, may_claim = ['ports'] }",
+            "a = { key = $1, plans = ['p'], backends = ['kubernetes:*'] }",
+            "a = { key = $1, plans = ['p'], backends = ['kubernetes:*'], may_route = true }",
             "a = { key = $1, backend_networks = [] }",
             "a = { key = $1, backend_networks = ['10.1.0.0/16'] }",
             "a = { key = $1, backend_networks = ['10.2.0.0/16'] }",

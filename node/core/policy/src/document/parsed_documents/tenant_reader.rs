@@ -15,9 +15,9 @@ use crate::document::life_text;
 use crate::document::plans::{PlanDocument, Plans, Template};
 use crate::document::resolve::{check_names, resolve};
 use crate::document::spellings::parse;
-use crate::document::tenant::TenantParseResult;
 use crate::document::tenant::plan::merge;
 use crate::document::tenant::reading::{self, Origin, is_identity};
+use crate::document::tenant::{TenantParseResult, merge_with_plan, within_plan};
 use crate::document::weakening::Weakening;
 use crate::policy::{PlanName, Tenant};
 use crate::rules::shared::canonical_text;
@@ -101,17 +101,25 @@ impl TenantReader<'_> {
         let entries = own.as_table().unwrap_or_default();
         let plan_budgets = Arc::clone(&plan.specimen.budgets);
         let origin = Origin { plan: Some(&plan.text), plan_budgets, ..*origin };
-        // No two tenants have the same consumers.
-        let key = own.get("consumers").is_none().then(|| self.template_key(entries, plan, &origin));
+        // No two tenants have the same consumers or their own routes.
+        let is_unique = own.get("consumers").is_some() || within_plan::is_set(own);
+        let key = (!is_unique).then(|| self.template_key(entries, plan, &origin));
         let template = key.as_ref().and_then(|key| plans.template(key));
         if let Some(template) = template.filter(|template| self.files.are_unchanged(&template.files)) {
             let identity = merge(&plan.text.entries, own, is_identity).tree;
             let read = from_template(&identity, &template, &origin, diagnostics);
             return with_warning(read, template.weakening.clone());
         }
-        let merged = merge(&plan.text.entries, own, |_| true);
+        let merged = merge_with_plan(&plan.text, own, &diagnostics);
         let origin = Origin { plan_headers: &merged.plan_headers, ..origin };
         let reading = reading::read(&merged.tree, &origin, &diagnostics, self.files);
+        if within_plan::is_set(own)
+            && !diagnostics.has_errors()
+            && let Some((document, fleet)) = reading.document.as_ref().zip(self.fleet)
+            && let Some(Weakening { location, message }) = Weakening::find(document, plan, &[], fleet)
+        {
+            diagnostics.error_with(location, message, Weakening::HELP_IF_BINDING);
+        }
         let read = self.resolved(reading, diagnostics);
         let weakening = match (&read.reading.document, self.fleet) {
             (Some(document), Some(fleet)) if !read.has_errors() => Weakening::warning(document, plan, fleet),

@@ -7,7 +7,7 @@ use graticule_node_reader::toml_tree::{Node, Value, parse};
 use graticule_node_reader::value_readers::parsed;
 
 use super::{PlanDocument, Plans};
-use crate::document::tenant::plan::merge;
+use crate::document::tenant::merge_with_plan;
 use crate::policy::PlanName;
 
 /// A value of a tenant's document after its plan is merged into it.
@@ -32,7 +32,7 @@ impl Plans {
         if let Some(mut tree) = Text::of(source, &diagnostics).and_then(|text| parse(&text, &diagnostics)) {
             if let Some(plan) = tree.get("plan").and_then(|node| self.named_by(node, &diagnostics)) {
                 diagnostics.inherit_from(&plan.text.file);
-                tree = merge(&plan.text.entries, &tree, |_| true).tree;
+                tree = merge_with_plan(&plan.text, &tree, &Diagnostics::new("")).tree;
             }
             flatten("", &tree, &diagnostics, &mut keys);
         }

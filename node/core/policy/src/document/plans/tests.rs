@@ -380,7 +380,7 @@ fn tenant_can_shorten_but_not_lengthen_the_time_without_confirmation() {
         policy.tenants.iter().map(|tenant| tenant.unconfirmed_max.unwrap().as_secs()).collect();
     assert_eq!((limits, policy.needs_confirmations), (vec![60, 10, 60], true));
     assert!(!loaded(&[plan(PRO), tenant("a", "")]).policy.needs_confirmations);
-    assert!(exceeded_plan_limits(&tenants[1], &["pro".parse().unwrap()].into()).is_empty());
+    assert!(exceeded_plan_limits(&tenants[1], &["pro".parse().unwrap()].into(), false).is_empty());
     assert!(errors(&[plan(PRO), tenant("a", &limit(4))]).contains("a duration from \"5s\""));
 
     let effects = |before: &str, after: &str| {
@@ -400,7 +400,7 @@ fn tenant_can_shorten_but_not_lengthen_the_time_without_confirmation() {
 #[test]
 fn signer_with_plans_names_no_backend_file_or_issuer() {
     let plans = ["pro".parse().unwrap()].into();
-    let exceeded = |source: &Source| exceeded_plan_limits(source, &plans).len();
+    let exceeded = |source: &Source| exceeded_plan_limits(source, &plans, false).len();
     assert_eq!(
         exceeded(&tenant("a", &format!("suspended = true\nresidency.allow = ['any']\n{}", with_key("k")))),
         0

@@ -10,6 +10,7 @@ use graticule_node_reader::diagnostics::{Located, Location};
 
 use super::models::ModelsDocument;
 use super::plan::PlanText;
+use super::values::OwnValue;
 use super::{ByRegion, GateDocument, RawContentRule, RouteRules, Rules, budgets, pool};
 use crate::digest::Canonical;
 use crate::policy::{
@@ -17,7 +18,7 @@ use crate::policy::{
 };
 use crate::rules::limits;
 
-/// All keys of a tenant and its plan apart from `id`, `version`, `match`, `domains` and `proofs`.
+/// All keys of a tenant and its plan apart from `id`, `version`, `match`, `domains`, `proofs`, `owner` and `metadata`.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
 pub struct TenantBody {
@@ -44,6 +45,8 @@ pub struct TenantBody {
     pub(in crate::document) budgets: Arc<[Budget]>,
     /// Where each of `budgets` is written.
     pub(in crate::document) budget_locations: Box<[Location]>,
+    /// Its values and top-ups. Only their effects are part of the digest.
+    pub(in crate::document) values: Box<[OwnValue]>,
     pub(in crate::document) addresses: AddressMask,
     pub(in crate::document) gate: Option<GateDocument>,
     pub(in crate::document) models: Option<ModelsDocument>,

@@ -11,7 +11,8 @@ use graticule_node_reader::value_readers::{
 };
 use graticule_node_shared::{Quota, Rate};
 
-use super::{TenantDocument, content};
+use super::amount::IN_FLIGHT_MAX;
+use super::{TenantDocument, content, values};
 use crate::digest::Canonical;
 use crate::policy::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate};
 
@@ -98,6 +99,7 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
         limit: limit?,
         shadow,
         expose,
+        terms: None,
     })
 }
 
@@ -173,7 +175,7 @@ fn calendar_limit(table: &Table<'_>, unit: BudgetUnit) -> Option<BudgetLimit> {
     match &mut period {
         Period::Month { first_day } => *first_day = table.or("first_day", *first_day, count(1..=31)),
         Period::Week { first_day } => *first_day = table.or("first_day", *first_day, weekday),
-        Period::Minute | Period::Hour | Period::Day => {
+        Period::Minute | Period::Hour | Period::Day | Period::Lifetime => {
             if let Some(entry) = table.entry("first_day") {
                 let message = "`first_day` applies only to a quota per week or month";
                 diagnostics.error_with(entry.location, message, "remove it; days begin at 00:00 UTC");
@@ -187,12 +189,16 @@ fn calendar_quota(diagnostics: &Diagnostics, node: &Node, unit: BudgetUnit) -> O
     let parse = |text: &str| {
         let (limit, name) = text.split_once('/')?;
         let limit = limit.trim().replace('_', "");
+        let period =
+            Period::ALL.into_iter().chain([Period::Lifetime]).find(|period| period.name() == name.trim())?;
+        // Credits may consist of top-ups alone.
+        let least = u64::from(period != Period::Lifetime);
         let limit = if unit == BudgetUnit::Cost {
-            limit.parse::<Cost>().ok().filter(|cost| (Cost(1)..=BudgetLimit::COST_MAX).contains(cost))?.0
+            limit.parse::<Cost>().ok().filter(|cost| (Cost(least)..=BudgetLimit::COST_MAX).contains(cost))?.0
         } else {
-            limit.parse().ok().filter(|limit| (1..=BudgetLimit::QUOTA_MAX).contains(limit))?
+            limit.parse().ok().filter(|limit| (least..=BudgetLimit::QUOTA_MAX).contains(limit))?
         };
-        Some((limit, Period::ALL.into_iter().find(|period| period.name() == name.trim())?))
+        Some((limit, period))
     };
     let quota = node.as_text().and_then(parse);
     if quota.is_none() {
@@ -207,7 +213,7 @@ fn calendar_quota(diagnostics: &Diagnostics, node: &Node, unit: BudgetUnit) -> O
         let help = if unit == BudgetUnit::Requests && node.as_text().is_some_and(|text| text.contains('.')) {
             "for an amount of money, add `unit = \"cost\"`"
         } else {
-            "the periods are `minute`, `hour`, `day`, `week` and `month`; for others, use `rate`"
+            "the periods are `minute`, `hour`, `day`, `week`, `month` and `lifetime`; for others, use `rate`"
         };
         mismatch_with(diagnostics, node, &expected, Some(help.to_owned()));
     }
@@ -336,6 +342,10 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
         }
     };
     let limit = if budget.is_for_models() { Canonical::of(budget.unit.label()).list([limit]) } else { limit };
+    let limit = match &budget.terms {
+        Some(terms) => Canonical::of("terms").list([limit, values::canonical(terms)]),
+        None => limit,
+    };
     let canonical = content::canonical_condition(&budget.condition)
         .text(&budget.name)
         .list([limit])
@@ -375,7 +385,6 @@ const COUNT: &[(&str, Counted)] =
 const LONG_PERIOD_SECONDS: u32 = 3_600;
 const EXCEPTED_CONSUMERS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 63;
-const IN_FLIGHT_MAX: u32 = 1_000_000;
 
 #[cfg(test)]
 mod tests {

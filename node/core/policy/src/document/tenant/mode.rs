@@ -95,7 +95,7 @@ fn report_http_keys(document: &Table<'_>, mode: Mode) {
         (Mode::Tls, None) => "redirect_http",
         (Mode::Http | Mode::Tcp, _) => "",
     };
-    permit(document.entries(), &format!("{TENANT_KEYS} {cleartext_keys}"));
+    permit(document.entries(), &format!("{TENANT_KEYS} {CUSTOMER_KEYS} {cleartext_keys}"));
     for (table, keys) in [("pools", POOL_KEYS), ("budgets", BUDGET_KEYS)] {
         for named in document.entry(table).into_iter().flat_map(|entry| entries(&entry.node)) {
             permit(entries(&named.node), keys);
@@ -114,6 +114,7 @@ const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp
 const TENANT_KEYS: &str = "version id mode plan suspended unconfirmed_max match domains proofs residency networks pools budgets record";
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
+const CUSTOMER_KEYS: &str = "owner metadata within_plan values top_ups billing_change";
 const BUDGET_KEYS: &str = "rate burst per strict shadow in_flight_max except quota first_day";
 
 #[cfg(test)]

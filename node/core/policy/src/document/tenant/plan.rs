@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use graticule_node_reader::diagnostics::Location;
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
 
+use super::adjustable::Adjustable;
 use crate::policy::{Digest, DocumentVersion, PlanName};
 
 /// A plan as it is written.
@@ -19,6 +21,10 @@ pub(in crate::document) struct PlanText {
     pub(in crate::document) is_binding: bool,
     /// Whether the new hosts of its tenants need a proof of ownership. `entries` lack that key.
     pub(in crate::document) demands_proof: bool,
+    /// Where it has `closed = true`, if it takes no further tenants. `entries` lack that key.
+    pub(in crate::document) closed: Option<Location>,
+    /// `entries` lack that key.
+    pub(in crate::document) adjustable: Adjustable,
     /// The digest of its keys and version, whatever their layout is.
     pub(in crate::document) digest: Digest,
     /// The digest of its bytes.
@@ -142,7 +148,31 @@ fn merge_routes(routes: &mut Vec<Node>, own: Vec<Node>) {
     }
 }
 
-fn path(route: &Node) -> Option<&str> {
+/// Sets a key of a table.
+pub(super) fn set(table: &mut Node, key: &str, node: Node) {
+    if let Value::Table(entries) = &mut table.value {
+        merge_entries(entries, vec![Entry { key: key.to_owned(), location: node.location, node }], replace);
+    }
+}
+
+pub(super) fn table_of(key: &str, node: Node) -> Node {
+    let mut table = Node::empty_table(node.location);
+    set(&mut table, key, node);
+    table
+}
+
+/// Returns a value of `networks` with which clients must pass both tables. That is a list without a location, which no
+/// document can write.
+pub(super) fn add_networks(kept: Option<&Node>, added: Node) -> Node {
+    let tables = match kept {
+        None => return added,
+        Some(Node { location: Location::Document, value: Value::List(tables) }) => &tables[..],
+        Some(table) => std::slice::from_ref(table),
+    };
+    Node { location: Location::Document, value: Value::List(tables.iter().cloned().chain([added]).collect()) }
+}
+
+pub(super) fn path(route: &Node) -> Option<&str> {
     Some(route.get("path_prefix")?.as_text()?.trim_end_matches('/'))
 }
 

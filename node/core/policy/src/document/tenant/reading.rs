@@ -13,12 +13,13 @@ use graticule_node_reader::value_readers::{boolean, count, integer, one_of, pars
 use super::plan::{PlanHeaders, PlanText};
 use super::{
     ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
-    content, exclusive_hosts, gate, mode, models, pool, proofs, residency_rules, route, unconfirmed,
+    content, exclusive_hosts, gate, metadata, mode, models, pool, proofs, residency_rules, route,
+    unconfirmed, values,
 };
 use crate::digest::Canonical;
 use crate::policy::{
-    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, PlanName, PoolName, RequestLimits,
-    Tenant, TenantId, TenantMatch,
+    AddressMask, Budget, Digest, DocumentVersion, Gate, HostProof, Life, OwnerName, PlanName, PoolName,
+    RequestLimits, Tenant, TenantId, TenantMatch,
 };
 use crate::rules::shared::files::{Files, UsedFiles};
 use crate::rules::shared::{GateReader, TenantParts};
@@ -90,7 +91,11 @@ pub(in crate::document) fn read(
     if !diagnostics.has_errors() && !origin.is_part {
         pools.warn_about_unused(diagnostics, policies);
     }
-    let settings = Settings::read(&table, policies);
+    let mut settings = Settings::read(&table, policies);
+    let values = values::read(&table, origin.plan.map(Arc::as_ref), origin.is_part, &mut settings.budgets);
+    if table.or("within_plan", false, boolean) && table.entry("plan").is_none() {
+        diagnostics.missing(table.location, "plan", "\"default\"");
+    }
     let unconfirmed_max = unconfirmed::read(&table, origin.plan.map_or(&[], |plan| &plan.entries));
     let mode = mode::read(&table);
     #[cfg(test)]
@@ -119,6 +124,7 @@ pub(in crate::document) fn read(
             limits: settings.limits,
             budget_locations: settings.budgets.iter().map(|budget| budget.location).collect(),
             budgets: shared_budgets(settings.budgets, &origin.plan_budgets),
+            values,
             addresses: settings.addresses,
             gate,
             models,
@@ -154,7 +160,7 @@ pub(in crate::document) fn read_id(tree: &Node, diagnostics: &Diagnostics) -> Op
 
 /// Returns whether a key belongs to one tenant, and not to its [`TenantBody`].
 pub(in crate::document) fn is_identity(key: &str) -> bool {
-    matches!(key, "id" | "version" | "match" | "domains" | "proofs")
+    matches!(key, "id" | "version" | "match" | "domains" | "proofs" | "owner" | "metadata")
 }
 
 fn shared_budgets(budgets: Vec<Located<Budget>>, of_plan: &Arc<[Budget]>) -> Arc<[Budget]> {
@@ -170,6 +176,8 @@ struct Identity {
     id: Option<Located<TenantId>>,
     claims: Vec<Located<TenantMatch>>,
     proofs: Arc<[HostProof]>,
+    owner: Option<OwnerName>,
+    metadata: Option<u64>,
 }
 
 /// The pools of a tenant, with the rules that select them.
@@ -203,6 +211,8 @@ impl Identity {
             id: table.required("id", parsed),
             claims: if reads_claims { claim::read(table) } else { Vec::new() },
             proofs: proofs::read(table, origin.plan.is_some_and(|plan| plan.demands_proof)),
+            owner: table.optional("owner", parsed).map(|owner| owner.value),
+            metadata: table.optional("metadata", metadata::read).map(|hash| hash.value),
         }
     }
 
@@ -233,6 +243,8 @@ impl Identity {
                 body,
                 life: origin.life.cloned(),
                 is_managed: origin.is_managed,
+                owner: self.owner,
+                metadata: self.metadata,
                 own_keys: origin.own_keys,
                 digest: Digest([0; 32]),
             });
@@ -331,6 +343,7 @@ static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         ),
         keys("forward_http"),
         keys("domains proofs"),
+        keys("owner metadata within_plan values top_ups billing_change"),
         keys("unconfirmed_max"),
         keys("idempotency_keys"),
     ];

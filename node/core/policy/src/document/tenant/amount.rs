@@ -1,0 +1,78 @@
+//! The size of a budget or a top-up as it is written, before its unit is known.
+
+use std::fmt;
+
+use graticule_node_base::cost::Cost;
+use graticule_node_reader::diagnostics::Diagnostics;
+use graticule_node_reader::toml_tree::{Node, Value};
+use graticule_node_reader::value_readers::mismatch;
+use graticule_node_shared::{Quota, Rate};
+
+use crate::policy::{Budget, BudgetLimit, BudgetUnit};
+
+/// A number in billionths.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Amount(pub(super) u128);
+
+impl Amount {
+    /// Reads a number, or a string with one, which keeps the decimal places of cost exact.
+    pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
+        let written = match &node.value {
+            Value::Float(number) => Some(number.to_string()),
+            Value::Integer(number) => number.map(|number| number.to_string()),
+            _ => node.as_text().map(str::to_owned),
+        };
+        let amount = written.and_then(|written| match written.parse::<u64>() {
+            Ok(whole) => Some(Self(u128::from(whole) * ONE)),
+            Err(_) => written.parse::<Cost>().ok().map(|cost| Self(cost.0.into())),
+        });
+        if amount.is_none() {
+            mismatch(diagnostics, node, "an amount such as 5000, or \"25.50\" for cost");
+        }
+        amount
+    }
+
+    /// Returns it as budgets count it; `None` if it is too large, or a fraction of a request or token.
+    pub(super) fn in_unit(self, unit: BudgetUnit) -> Option<u64> {
+        let (step, max) = match unit {
+            BudgetUnit::Cost => (1, BudgetLimit::COST_MAX.0),
+            BudgetUnit::Requests | BudgetUnit::Tokens => (ONE, BudgetLimit::QUOTA_MAX),
+        };
+        let number = u64::try_from(self.0 / step).ok()?;
+        (self.0.is_multiple_of(step) && number <= max).then_some(number)
+    }
+
+    /// Returns the limit of `budget` with this size; `None` if it cannot have that. A rate keeps its period, and its
+    /// burst grows with it.
+    pub(super) fn as_limit_of(self, budget: &Budget) -> Option<BudgetLimit> {
+        let size = self.in_unit(budget.unit)?;
+        let resized = |Quota { rate: old, burst }| {
+            let max = if budget.is_for_models() { Rate::TOKENS_MAX } else { Rate::REQUESTS_MAX };
+            let rate = Rate::parse(&format!("{size}/{}s", old.seconds()), max).ok()?;
+            let burst = (u64::from(burst) * u64::from(rate.requests())).div_ceil(old.requests().into());
+            Some(Quota { rate, burst: burst.min(max.into()) as u32 })
+        };
+        Some(match budget.limit {
+            BudgetLimit::Fleet { quota, strict } => BudgetLimit::Fleet { quota: resized(quota)?, strict },
+            BudgetLimit::PerAddress(quota) => BudgetLimit::PerAddress(resized(quota)?),
+            BudgetLimit::PerConsumer(quota) => BudgetLimit::PerConsumer(resized(quota)?),
+            BudgetLimit::PerSubject(quota) => BudgetLimit::PerSubject(resized(quota)?),
+            BudgetLimit::InFlight(_) => {
+                (1..=IN_FLIGHT_MAX.into()).contains(&size).then_some(BudgetLimit::InFlight(size as u32))?
+            }
+            BudgetLimit::Calendar { period, is_per_consumer, .. } => {
+                BudgetLimit::Calendar { limit: size, period, is_per_consumer }
+            }
+        })
+    }
+}
+
+impl fmt::Display for Amount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = format!("{}.{:09}", self.0 / ONE, self.0 % ONE);
+        f.write_str(text.trim_end_matches('0').trim_end_matches('.'))
+    }
+}
+
+pub(super) const ONE: u128 = 1_000_000_000;
+pub(super) const IN_FLIGHT_MAX: u32 = 1_000_000;

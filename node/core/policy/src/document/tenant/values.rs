@@ -1,0 +1,358 @@
+//! `values`, `billing_change` and `top_ups`: what one tenant has in addition to its plan.
+//!
+//! A value beyond the bounds of the plan leaves the document valid, so that no tenant keeps a plan from changing. It has as
+//! much effect as the plan permits, and is refused when it is new.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use graticule_node_base::calendar::{ChangedWindow, Period};
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
+use graticule_node_reader::toml_tree::{Entry, Node, Value};
+use graticule_node_reader::value_readers::{count, integer, list, non_empty, parsed, text};
+
+use super::adjustable::Adjustable;
+use super::amount::Amount;
+use super::plan::{PlanText, add_networks, set, table_of};
+use crate::digest::Canonical;
+use crate::policy::{Budget, BudgetLimit, ConsumerName, Digest, QuotaTerms, TopUp};
+use crate::rules::OriginPattern;
+use crate::rules::shared::{canonical_text, is_file};
+
+/// One value or top-up of a tenant.
+#[derive(Debug)]
+pub(in crate::document) struct OwnValue {
+    /// The same in all versions of the document that have this value.
+    pub(in crate::document) digest: Digest,
+    pub(in crate::document) location: Location,
+    /// Why a tenant cannot get it now.
+    pub(in crate::document) excess: Option<String>,
+}
+
+impl OwnValue {
+    pub(in crate::document) const HELP: &str = "keep to `[adjustable]` of the plan, or choose another plan";
+}
+
+/// Reads the keys of this module, and applies them to `budgets`. If the document `is_part`, its plan is not known.
+pub(super) fn read(
+    document: &Table<'_>,
+    plan: Option<&PlanText>,
+    is_part: bool,
+    budgets: &mut [Located<Budget>],
+) -> Box<[OwnValue]> {
+    let diagnostics = document.diagnostics();
+    let mut reader = Reader { diagnostics, plan, found: Vec::new() };
+    let values = document.entry("values").and_then(|entry| Table::open(diagnostics, &entry.node, KEYS));
+    if let Some(values) = &values {
+        if plan.is_none() && !is_part {
+            diagnostics.error_with(
+                values.location,
+                "`values` need a plan",
+                "set `plan`, or write the keys themselves",
+            );
+        }
+        reader.sizes(values, budgets);
+        reader.lists(values);
+    }
+    let day = values.and_then(|values| reader.billing_day(&values));
+    let change = document.optional("billing_change", BillingChange::read).map(|change| change.value);
+    for budget in budgets.iter_mut() {
+        move_first_day(&mut budget.value, day, change);
+    }
+    reader.top_ups(document.or("top_ups", &[][..], entries), budgets);
+    reader.found.into()
+}
+
+/// Adds the origins and networks among the `values` of a merged document to its `cors` and `networks`.
+pub(super) fn add_to_policies(document: &mut Node, adjustable: &Adjustable) {
+    let Some(values) = document.get("values").cloned() else { return };
+    // A list that the plan no longer permits still keeps others out.
+    if let Some(allow) = values.get("networks").filter(|node| matches!(node.value, Value::List(_))) {
+        let networks = add_networks(document.get("networks"), table_of("allow", allow.clone()));
+        set(document, "networks", networks);
+    }
+    let Some(written) = values.get("cors_origins") else { return };
+    let own = written.as_list().unwrap_or_default();
+    let own = own.iter().filter(|node| origin(&Diagnostics::new(""), node).is_some());
+    let own: Vec<_> = own.take(adjustable.cors_origins_max as usize).cloned().collect();
+    if own.is_empty() {
+        return;
+    }
+    let cors = document.get("cors").filter(|cors| cors.as_table().is_some()).cloned();
+    let mut cors = cors.unwrap_or_else(|| Node::empty_table(written.location));
+    let mut origins = cors.get("origins").and_then(Node::as_list).unwrap_or_default().into_owned();
+    origins.extend(own);
+    set(&mut cors, "origins", Node { location: written.location, value: Value::List(origins) });
+    set(document, "cors", cors);
+}
+
+pub(super) fn canonical(QuotaTerms { changed, top_ups }: &QuotaTerms) -> Canonical {
+    let changed = changed.map(|ChangedWindow { original, end_s }| {
+        Canonical::default().number(original.start_s).number(original.end_s).number(end_s)
+    });
+    Canonical::default().maybe(changed).list(top_ups.iter().map(|TopUp { at_s, amount, consumer }| {
+        Canonical::of(consumer.as_ref().map_or("", ConsumerName::as_str)).number(*at_s).number(*amount)
+    }))
+}
+
+struct Reader<'r> {
+    diagnostics: &'r Diagnostics,
+    plan: Option<&'r PlanText>,
+    found: Vec<OwnValue>,
+}
+
+impl Reader<'_> {
+    fn sizes(&mut self, values: &Table<'_>, budgets: &mut [Located<Budget>]) {
+        let written = values.or("budgets", &[][..], entries);
+        for entry in at_most(self.diagnostics, written, Adjustable::BUDGETS_MAX, "sizes") {
+            let Some((size, plan)) = Amount::read(self.diagnostics, &entry.node).zip(self.plan) else {
+                continue;
+            };
+            let name = shortened(&entry.key);
+            let bounds = plan.adjustable.budgets.get(&entry.key).and_then(|bounds| bounds.size);
+            let of_plan = budgets
+                .iter_mut()
+                .find(|budget| *budget.value.name == *entry.key && budget.location.is_inherited());
+            let excess = match bounds.zip(of_plan) {
+                None => Some((
+                    format!("has no budget `{name}` whose size is adjustable"),
+                    "it has no effect".to_owned(),
+                )),
+                Some(([min, max], Located { value: budget, .. })) => {
+                    let nearest = size.clamp(min, max);
+                    match nearest.as_limit_of(budget) {
+                        Some(limit) => {
+                            budget.limit = limit;
+                            let permitted = format!("permits {min} to {max} for budget `{name}`, not {size}");
+                            (nearest != size).then(|| (permitted, format!("{nearest} applies")))
+                        }
+                        None => Some((
+                            format!("needs a whole number for budget `{name}`"),
+                            "it has no effect".to_owned(),
+                        )),
+                    }
+                }
+            };
+            // The same number is another choice in another plan.
+            self.add(Canonical::of("size").text(plan.name.as_str()), entry, excess);
+        }
+    }
+
+    fn lists(&mut self, values: &Table<'_>) {
+        let origins = values.optional("cors_origins", list(Adjustable::ORIGINS_MAX as usize, origin));
+        let networks =
+            values.optional("networks", non_empty(list(Adjustable::NETWORKS_MAX as usize, network)));
+        let Some(Adjustable { cors_origins_max, networks_max, .. }) = self.plan.map(|plan| &plan.adjustable)
+        else {
+            return;
+        };
+        for (key, length, max, effect) in [
+            (
+                "cors_origins",
+                origins.map(|list| list.value.len()),
+                *cors_origins_max,
+                "the others have no effect",
+            ),
+            ("networks", networks.map(|list| list.value.len()), *networks_max, "all of them still apply"),
+        ] {
+            if let Some((entry, length)) = values.entry(key).zip(length) {
+                let excess = (length > max as usize)
+                    .then(|| (format!("permits {max} items in `{key}`, not {length}"), effect.to_owned()));
+                self.add(Canonical::of("list"), entry, excess);
+            }
+        }
+    }
+
+    fn billing_day(&mut self, values: &Table<'_>) -> Option<u8> {
+        let day = values.optional("billing_day", count(1..=31_u8))?.value;
+        let excess = (!self.plan?.adjustable.billing_day)
+            .then(|| ("has no adjustable billing day".to_owned(), "the tenant keeps this one".to_owned()));
+        self.add(Canonical::of("day"), values.entry("billing_day")?, excess);
+        Some(day)
+    }
+
+    /// Records a value. `excess` says what the plan permits instead, and what becomes of the value.
+    fn add(&mut self, kind: Canonical, entry: &Entry, excess: Option<(String, String)>) {
+        let location = entry.node.location;
+        let excess = excess.zip(self.plan).map(|((permitted, effect), plan)| {
+            let message = format!("plan `{}` {permitted}", plan.name);
+            self.diagnostics.warn(location, format!("{message}; {effect}"), OwnValue::HELP);
+            message
+        });
+        self.found.push(OwnValue { digest: digest(kind, entry), location, excess });
+    }
+
+    /// Top-ups are paid for, so they count whatever the plan permits now.
+    fn top_ups(&mut self, written: &[Entry], budgets: &mut [Located<Budget>]) {
+        let written = at_most(self.diagnostics, written, TOP_UPS_MAX, "top-ups");
+        let mut all: Vec<_> =
+            written.iter().filter_map(|entry| WrittenTopUp::read(self.diagnostics, entry)).collect();
+        all.sort_by_key(|top_up| top_up.at_s);
+        let mut sums = BTreeMap::<_, u128>::new();
+        for top_up in &all {
+            if let Some(period) = top_up.period(budgets) {
+                *sums.entry(period).or_default() += top_up.amount.value.0;
+            }
+        }
+        for top_up in &all {
+            let sum = top_up.period(budgets).and_then(|period| sums.get(&period).copied());
+            let added = top_up.add_to(budgets).and_then(|()| self.check_bound(top_up, sum.map(Amount)));
+            let (location, excess) = match added {
+                Ok(()) => (top_up.entry.location, None),
+                Err(Located { value, location }) => (location, Some(value)),
+            };
+            self.found.push(OwnValue {
+                digest: digest(Canonical::of("top-up"), top_up.entry),
+                location,
+                excess,
+            });
+        }
+    }
+
+    /// `sum` is that of all top-ups in its period, if that has an end.
+    fn check_bound(&self, top_up: &WrittenTopUp<'_>, sum: Option<Amount>) -> Result<(), Located<String>> {
+        let Some(PlanText { name: plan, adjustable, .. }) = self.plan else { return Ok(()) };
+        let Located { value: name, location } = &top_up.budget;
+        let Some(max) = adjustable.budgets.get(name).and_then(|bounds| bounds.top_up_max) else {
+            return Err(Located {
+                value: format!("plan `{plan}` permits no top-ups of `{name}`"),
+                location: *location,
+            });
+        };
+        let (asked, unit) = sum.map_or((top_up.amount.value, "each"), |sum| (sum, "in a period"));
+        if asked <= max {
+            return Ok(());
+        }
+        let value = format!("plan `{plan}` permits top-ups of `{name}` up to {max} {unit}, not {asked}");
+        Err(Located { value, location: top_up.amount.location })
+    }
+}
+
+struct WrittenTopUp<'d> {
+    entry: &'d Entry,
+    budget: Located<String>,
+    amount: Located<Amount>,
+    consumer: Option<Located<ConsumerName>>,
+    at_s: u64,
+}
+
+impl<'d> WrittenTopUp<'d> {
+    fn read(diagnostics: &Diagnostics, entry: &'d Entry) -> Option<Self> {
+        if !TopUp::is_id(&entry.key) {
+            diagnostics.error(entry.location, TopUp::EXPECTED_ID);
+        }
+        let table = Table::open(diagnostics, &entry.node, TOP_UP_KEYS)?;
+        let budget = table.required("budget", text);
+        let amount = table.required("amount", Amount::read);
+        let consumer = table.optional("consumer", parsed);
+        let at_s = table.required("at_s", seconds)?.value;
+        Some(Self { entry, budget: budget?, amount: amount?, consumer, at_s })
+    }
+
+    /// Returns the name of its quota and the end of its period, if it has one.
+    fn period(&self, budgets: &[Located<Budget>]) -> Option<(&str, u64)> {
+        let schedule =
+            budgets.iter().find(|budget| *budget.value.name == *self.budget.value)?.value.schedule()?;
+        (schedule.period != Period::Lifetime)
+            .then(|| (self.budget.value.as_str(), schedule.window(self.at_s).end_s))
+    }
+
+    fn add_to(&self, budgets: &mut [Located<Budget>]) -> Result<(), Located<String>> {
+        let name = shortened(&self.budget.value);
+        let mut quotas =
+            budgets.iter_mut().map(|budget| &mut budget.value).filter(|budget| budget.is_quota());
+        let Some(quota) = quotas.find(|quota| *quota.name == *self.budget.value) else {
+            return Err(Located {
+                value: format!("the tenant has no quota `{name}`"),
+                location: self.budget.location,
+            });
+        };
+        let Some(amount) = self.amount.value.in_unit(quota.unit).filter(|amount| *amount > 0) else {
+            let value =
+                format!("{} is no amount of {} that `{name}` can get", self.amount.value, quota.unit.label());
+            return Err(Located { value, location: self.amount.location });
+        };
+        if let Some(Located { location, .. }) = &self.consumer
+            && !matches!(quota.limit, BudgetLimit::Calendar { is_per_consumer: true, .. })
+        {
+            return Err(Located {
+                value: format!("`{name}` has no count for each consumer"),
+                location: *location,
+            });
+        }
+        let consumer = self.consumer.as_ref().map(|consumer| consumer.value.clone());
+        Arc::make_mut(quota.terms.get_or_insert_default()).top_ups.push(TopUp {
+            at_s: self.at_s,
+            amount,
+            consumer,
+        });
+        Ok(())
+    }
+}
+
+/// The last change of the billing day.
+#[derive(Clone, Copy)]
+struct BillingChange {
+    /// The billing day with which the period began; `None` for the `first_day` of each quota.
+    from_day: Option<u8>,
+    /// A time in that period, as it was.
+    from_s: u64,
+    at_s: u64,
+}
+
+impl BillingChange {
+    fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Self> {
+        let table = Table::open(diagnostics, node, CHANGE_KEYS)?;
+        let from_day = table.optional("from_day", count(1..=31_u8)).map(|day| day.value);
+        let at_s = table.required("at_s", seconds)?.value;
+        Some(Self { from_day, from_s: table.or("from_s", at_s, seconds), at_s })
+    }
+}
+
+/// Lets a monthly quota begin on the billing `day`.
+fn move_first_day(budget: &mut Budget, day: Option<u8>, change: Option<BillingChange>) {
+    let BudgetLimit::Calendar { period, .. } = &mut budget.limit else { return };
+    let Period::Month { first_day: own_day } = *period else { return };
+    *period = Period::Month { first_day: day.unwrap_or(own_day) };
+    if let Some(BillingChange { from_day, from_s, at_s }) = change {
+        let original = Period::Month { first_day: from_day.unwrap_or(own_day) }.window(from_s);
+        let changed = Some(ChangedWindow::new(original, *period, at_s));
+        budget.terms = Some(Arc::new(QuotaTerms { changed, top_ups: Vec::new() }));
+    }
+}
+
+fn origin(diagnostics: &Diagnostics, node: &Node) -> Option<()> {
+    let pattern: OriginPattern = parsed(diagnostics, node)?;
+    if pattern == OriginPattern::Any || node.as_text().is_some_and(|text| text.ends_with("**")) {
+        diagnostics.error_with(node.location, "only a plan can permit all origins", "list the tenant's own");
+        return None;
+    }
+    Some(())
+}
+
+/// The reader of `networks` checks the rest.
+fn network(diagnostics: &Diagnostics, node: &Node) -> Option<()> {
+    if is_file(node) {
+        diagnostics.error_with(node.location, "`values` cannot name files", "list the networks");
+        return None;
+    }
+    Some(())
+}
+
+fn seconds(diagnostics: &Diagnostics, node: &Node) -> Option<u64> {
+    integer(0..=i64::MAX)(diagnostics, node).map(i64::unsigned_abs)
+}
+
+fn digest(kind: Canonical, entry: &Entry) -> Digest {
+    kind.text(&entry.key).list([canonical_text(&entry.node)]).digest()
+}
+
+const KEYS: &[Key] = &[keys("budgets billing_day cors_origins networks")];
+const TOP_UP_KEYS: &[Key] =
+    &[key("budget", "\"monthly\""), key("amount", "1000"), key("at_s", "1800000000"), keys("consumer")];
+const CHANGE_KEYS: &[Key] = &[key("at_s", "1800000000"), keys("from_day from_s")];
+const TOP_UPS_MAX: usize = 2_000;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,159 @@
+//! `within_plan`: lets a tenant add restrictions to those of its plan, and neither lift nor replace any.
+//!
+//! This is part of reading the document, so it also holds for later versions of the plan. The policies of `[[content]]`
+//! need no care here, because they apply in addition to all others.
+
+use graticule_node_reader::diagnostics::{Diagnostics, shortened};
+use graticule_node_reader::toml_tree::{Entry, Node, Value};
+use graticule_node_reader::value_readers::parse_duration;
+
+use super::plan::{ID_PLACEHOLDER, PlanText, add_networks, path, set};
+use crate::rules::shared::canonical_text;
+
+pub(in crate::document) fn is_set(tenant: &Node) -> bool {
+    tenant.get("within_plan").and_then(Node::as_boolean) == Some(true)
+}
+
+/// Returns the tenant's keys with the `networks` and `limits` of its plan in each table that would replace them. Reports
+/// all other keys that would weaken the plan.
+pub(super) fn confined(plan: &PlanText, own: &Node, diagnostics: &Diagnostics) -> Node {
+    let id = own.get("id").and_then(Node::as_text).unwrap_or_default();
+    let path = |route: &Node| Some(path(route)?.replace(ID_PLACEHOLDER, id));
+    let general = Node { location: own.location, value: Value::Table(plan.entries.clone()) };
+    let routes = general.get("route").and_then(Node::as_list).unwrap_or_default();
+    let check = Check { plan, diagnostics };
+    check.names(&general, &routes, own);
+    let mut own = own.clone();
+    check.confine(&mut own, Some(&general), &[&general]);
+    if let Some(Node { location, value: Value::List(mut own_routes) }) = own.get("route").cloned() {
+        for route in &mut own_routes {
+            let Some(own_path) = path(route) else { continue };
+            let same = routes.iter().find(|other| path(other).as_ref() == Some(&own_path));
+            let above =
+                routes.iter().filter(|other| path(other).is_none_or(|outer| may_include(&outer, &own_path)));
+            let above: Vec<_> = above.chain([&general]).collect();
+            check.confine(route, same, &above);
+        }
+        set(&mut own, "route", Node { location, value: Value::List(own_routes) });
+    }
+    own
+}
+
+struct Check<'c> {
+    plan: &'c PlanText,
+    diagnostics: &'c Diagnostics,
+}
+
+impl Check<'_> {
+    /// `same` is the plan's table that `own` is merged into, and `above` are all whose keys it would replace.
+    fn confine(&self, own: &mut Node, same: Option<&Node>, above: &[&Node]) {
+        let of_plan = |key: &str| above.iter().filter_map(|table| table.get(key)).collect::<Vec<_>>();
+        for entry in own.as_table().unwrap_or_default().to_vec() {
+            let inherited = of_plan(&entry.key);
+            match entry.key.as_str() {
+                "networks" => {
+                    set(
+                        own,
+                        "networks",
+                        add_networks(same.and_then(|same| same.get("networks")), entry.node),
+                    );
+                }
+                "limits" => set(own, "limits", lowest_limits(entry.node, &inherited)),
+                // Another fixed response keeps requests from the backends too.
+                "respond" if entry.node.as_table().is_some() && entry.node.get("except").is_none() => {}
+                key if OWN_KEYS.split(' ').any(|own| own == key) => {}
+                _ => {
+                    let differs = |node: &Node| canonical_text(node) != canonical_text(&entry.node);
+                    if inherited.into_iter().any(|node| !is_open(node) && differs(node)) {
+                        let help = "leave it out; the policies of a rule in `content` apply in addition to the plan's";
+                        self.report(&entry, &format!("replace `{}`", entry.key), help);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reports the tables that would take the place of the plan's, or that its restrictions would exempt.
+    fn names(&self, general: &Node, routes: &[Node], own: &Node) {
+        for key in ["budgets", "consumers", "named_pools", "models"] {
+            let is_taken =
+                |entry: &&Entry| general.get(key).is_some_and(|named| named.get(&entry.key).is_some());
+            for entry in entries(own, key).iter().filter(is_taken) {
+                self.report(
+                    entry,
+                    &format!("replace `{key}.{}`", shortened(&entry.key)),
+                    "choose another name",
+                );
+            }
+        }
+        let rules = general.get("content").and_then(Node::as_list).unwrap_or_default();
+        let tables = [general].into_iter().chain(routes).chain(rules.iter());
+        let restricts = tables.filter_map(|table| table.get("access")).any(|access| !is_open(access));
+        let excepted = entries(general, "budgets")
+            .iter()
+            .filter_map(|budget| budget.node.get("except")?.get("consumers"));
+        let excepted: Vec<_> = excepted.filter_map(Node::as_list).collect();
+        for consumer in entries(own, "consumers") {
+            if restricts {
+                self.report(
+                    consumer,
+                    "add consumers to the `access`",
+                    "leave them out, or choose another plan",
+                );
+            } else if excepted
+                .iter()
+                .flat_map(|names| names.iter())
+                .any(|name| name.as_text() == Some(&consumer.key))
+            {
+                self.report(consumer, "use an exception of the budgets", "choose another name");
+            }
+        }
+    }
+
+    fn report(&self, entry: &Entry, what: &str, help: &str) {
+        let message = format!("a tenant with `within_plan` cannot {what} of plan `{}`", self.plan.name);
+        self.diagnostics.error_with(entry.location, message, help);
+    }
+}
+
+/// Returns `own` with the lowest value that it or any of the `inherited` tables has for each key.
+fn lowest_limits(mut own: Node, inherited: &[&Node]) -> Node {
+    let size = |node: &Node| match node.as_integer() {
+        Some(bytes) => u128::try_from(bytes).ok(),
+        None => Some(parse_duration(node.as_text()?)?.as_millis()),
+    };
+    for Entry { key, node, .. } in inherited.iter().flat_map(|limits| limits.as_table().unwrap_or_default()) {
+        if own.as_boolean() == Some(false) {
+            own = Node::empty_table(own.location);
+        }
+        // A value that cannot be read stays, so that it is reported.
+        if own.get(key).is_none_or(|written| size(written).is_some_and(|written| Some(written) > size(node)))
+        {
+            set(&mut own, key, node.clone());
+        }
+    }
+    own
+}
+
+fn is_open(policy: &Node) -> bool {
+    policy.as_boolean() == Some(false) || policy.as_text() == Some("anyone")
+}
+
+/// Returns whether the route `outer` may apply to the requests of `inner`, in any spelling.
+fn may_include(outer: &str, inner: &str) -> bool {
+    let is_plain = |path: &str| {
+        !path.contains("//")
+            && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_".contains(&byte))
+    };
+    let below = inner.to_ascii_lowercase().strip_prefix(&outer.to_ascii_lowercase()).map(str::to_owned);
+    !is_plain(outer) || !is_plain(inner) || below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+fn entries<'n>(table: &'n Node, key: &str) -> &'n [Entry] {
+    table.get(key).and_then(Node::as_table).unwrap_or_default()
+}
+
+/// The keys that are merged with the plan's, that are compared later, or that restrict nothing. Every other key of the plan
+/// is kept, so that a new policy is safe without being listed.
+const OWN_KEYS: &str = "match route path_prefix budgets consumers named_pools models residency unconfirmed_max \
+    pools forward_http cors headers compression error_pages rewrite rewrite_responses informational";
