@@ -28,7 +28,7 @@ pub struct Count {
     /// Ordered by node.
     #[n(1)]
     parts: Vec<Part>,
-    /// The sum of the parts at the last reset.
+    /// What the parts have kept at the last reset.
     #[n(2)]
     pub(crate) forgiven: u64,
     /// Under limits up to this one, so little is left that nodes have no slack.
@@ -42,6 +42,9 @@ struct Part {
     node: NodeName,
     #[n(1)]
     spent: u64,
+    /// How much of that the node has given back. Earlier releases lack it.
+    #[n(2)]
+    refunded: Option<u64>,
 }
 
 /// The entry of the log with counts that have changed.
@@ -61,12 +64,16 @@ impl CountKey {
 
     /// Returns the key of the count that a tally adds to at a time.
     pub fn of(tally: &Tally, time_s: u64) -> Self {
-        Self::new(tally.name.clone(), tally.period.window(time_s))
+        Self::new(tally.name.clone(), tally.schedule().counted_window(time_s))
     }
 
-    /// Returns whether the window has ended also on the clocks of other nodes.
+    pub(crate) fn window(&self) -> Window {
+        Window { start_s: self.start_s, end_s: self.end_s }
+    }
+
+    /// Returns whether the window has ended also on the clocks of other nodes, and with any new billing day.
     pub(crate) fn is_past(&self, now_s: u64) -> bool {
-        now_s >= self.end_s.saturating_add(CLOCK_SKEW_S_MAX)
+        now_s >= self.window().latest_end_s().saturating_add(CLOCK_SKEW_S_MAX)
     }
 }
 
@@ -80,13 +87,32 @@ impl Count {
         self.total().saturating_sub(self.forgiven)
     }
 
+    /// Returns what the nodes have spent and not given back.
     pub(crate) fn total(&self) -> u64 {
-        self.parts.iter().fold(0, |sum, part| sum.saturating_add(part.spent))
+        let kept = self.parts.iter().map(|part| part.spent.saturating_sub(part.refunded.unwrap_or(0)));
+        kept.fold(0, u64::saturating_add)
     }
 
-    /// Returns how many nodes have spent something.
+    /// Returns how many nodes have spent something. Those with refunds count twice, because they take more room.
     pub(crate) fn nodes(&self) -> usize {
-        self.parts.len()
+        self.parts.len() + self.parts.iter().filter(|part| part.refunded.is_some()).count()
+    }
+
+    pub(crate) fn refunded_by(&self, node: &NodeName) -> u64 {
+        let part = self.parts.binary_search_by(|part| part.node.cmp(node)).ok();
+        part.and_then(|at| self.parts[at].refunded).unwrap_or(0)
+    }
+
+    /// Records that a node has given back at least this much of what it has spent. Returns how much of it is new.
+    pub(crate) fn record_refunds(&mut self, node: &NodeName, refunded: u64) -> u64 {
+        let Ok(at) = self.parts.binary_search_by(|part| part.node.cmp(node)) else { return 0 };
+        let part = &mut self.parts[at];
+        let refunded = refunded.min(part.spent);
+        let new = refunded.saturating_sub(part.refunded.unwrap_or(0));
+        if new > 0 {
+            part.refunded = Some(refunded);
+        }
+        new
     }
 
     pub(crate) fn spent_by(&self, node: &NodeName) -> u64 {
@@ -99,7 +125,7 @@ impl Count {
         match self.parts.binary_search_by(|part| part.node.cmp(node)) {
             _ if new == 0 => {}
             Ok(at) => self.parts[at].spent = spent,
-            Err(at) => self.parts.insert(at, Part { node: node.clone(), spent }),
+            Err(at) => self.parts.insert(at, Part { node: node.clone(), spent, refunded: None }),
         }
         new
     }
@@ -107,6 +133,7 @@ impl Count {
     pub(crate) fn merge(&mut self, other: &Self) {
         for part in &other.parts {
             self.record(&part.node, part.spent);
+            self.record_refunds(&part.node, part.refunded.unwrap_or(0));
         }
         self.forgiven = self.forgiven.max(other.forgiven);
         self.tight_limit = self.tight_limit.max(other.tight_limit);

@@ -3,8 +3,10 @@
 //! Their allowances are set by the bookkeeper of `graticule-node-consensus`.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use graticule_node_base::calendar::Schedule;
 use graticule_node_policy::policy::{Budget, BudgetLimit, ConsumerName, Policy, Tenant, TenantIndex};
 
 mod tally;
@@ -79,6 +81,7 @@ fn owner(quotas: &[QuotaTallies]) -> Option<&str> {
 fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Arc<[QuotaTallies]> {
     let next = |(at, budget): (usize, &Budget)| {
         let BudgetLimit::Calendar { limit, period, is_per_consumer } = budget.limit else { return None };
+        let schedule = budget.schedule()?;
         // Amounts of another unit must not continue the count.
         let name = tenant.life.qualify(&budget.name);
         let counted_as =
@@ -88,15 +91,18 @@ fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Arc<[QuotaTallies
             common.name.budget() == Some(&*counted_as)
                 && common.regions == regions
                 && common.limit == limit
-                && common.period == period
+                && common.schedule() == schedule
         });
         let tally = |consumer: Option<&ConsumerName>| {
             let name = consumer.map(ConsumerName::as_str);
+            let top_ups = top_ups(budget, schedule, consumer);
             match previous.map(|tallies| tallies.of(consumer)) {
-                Some(tally) if tally.name.consumer() == name => Arc::clone(tally),
+                Some(tally) if tally.name.consumer() == name && tally.top_ups == top_ups => Arc::clone(tally),
                 _ => {
                     let mut tally =
                         Tally::new(CountName::new(tenant.id.as_str(), &counted_as, name), limit, period);
+                    tally.changed = schedule.changed;
+                    tally.top_ups = top_ups;
                     tally.regions.clone_from(&regions);
                     Arc::new(tally)
                 }
@@ -112,6 +118,18 @@ fn next_tallies(tenant: &Tenant, previous: &[QuotaTallies]) -> Arc<[QuotaTallies
         })
     };
     tenant.budgets.iter().enumerate().filter_map(next).collect()
+}
+
+/// Returns the sums of the top-ups for the count of `consumer`, by the ends of their windows.
+fn top_ups(budget: &Budget, schedule: Schedule, consumer: Option<&ConsumerName>) -> Box<[(u64, u64)]> {
+    let mut sums = BTreeMap::<u64, u64>::new();
+    for top_up in budget.top_ups() {
+        if top_up.consumer.as_ref().is_none_or(|only| Some(only) == consumer) {
+            let sum = sums.entry(schedule.window(top_up.at_s).end_s).or_default();
+            *sum = sum.saturating_add(top_up.amount);
+        }
+    }
+    sums.into_iter().collect()
 }
 
 impl QuotaTallies {
@@ -179,6 +197,18 @@ mod tests {
             let next = quotas.follow(&after, &[]);
             assert_eq!(Arc::ptr_eq(&first(&quotas, &before).common, &first(&next, &after).common), is_kept);
         }
+    }
+
+    #[test]
+    fn top_ups_raise_the_limit_until_their_period_ends() {
+        let mut source = tenant_with_budgets("a", "m = { quota = '5/day' }");
+        let top_ups = "top_ups.x = { budget = 'm', amount = 2, at_s = 10 }\n\
+            top_ups.y = { budget = 'm', amount = 4, at_s = 86399 }\n";
+        source.text.splice(..0, top_ups.bytes());
+        let policy = loaded(&[source]).policy;
+        let quotas = Quotas::default().follow(&policy, &[]);
+        let tally = &first(&quotas, &policy).common;
+        assert_eq!([0, 86_399, 86_400].map(|time_s| tally.limit_at(time_s)), [11, 11, 5]);
     }
 
     #[test]

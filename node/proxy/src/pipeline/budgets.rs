@@ -12,16 +12,19 @@ use graticule_node_routing::quota::{CountName, Tally};
 use graticule_node_state::QuotaControl;
 use tokio::time::Instant;
 
+use super::failover::Failover;
 use super::parse::RequestFacts;
 use crate::gateway::{Gateway, RequestRecord};
 
 pub(super) mod quotas;
+mod receipt;
 
 use quotas::{EdgeQuotas, QuotaStop, ask_for_allowance};
+use receipt::Receipt;
 
-/// The headers that budgets add to the response of one request; usually none.
+/// The headers that budgets add to the response of one request, usually none, and what it has paid.
 #[derive(Default)]
-pub(super) struct EdgeBudgets(pub(super) Option<Box<Headers>>);
+pub(super) struct EdgeBudgets(pub(super) Option<Box<Headers>>, Receipt);
 
 /// The request that is charged. `record` holds its permits until it has ended.
 pub(super) struct Charging<'r> {
@@ -140,7 +143,7 @@ impl EdgeBudgets {
         let permits = (!paid.rates).then(|| self.charge_rates(&snapshot.budgets, index, &request));
         let permits = permits.transpose().map_err(QuotaStop::Refused)?;
         paid.rates = true;
-        let taken = quotas.take(&mut paid.quotas).inspect(|()| quotas.expose(&mut self.0));
+        let taken = quotas.take(&mut paid.quotas, &mut self.1).inspect(|()| quotas.expose(&mut self.0));
         drop(quotas);
         record.permits.extend(permits.into_iter().flatten());
         taken
@@ -176,6 +179,14 @@ impl EdgeBudgets {
         match budgets.charge_refused(tenant, &budget_request(gateway, facts, record, None)) {
             Ok(()) => reason,
             Err(exceeded) => self.reject(&exceeded),
+        }
+    }
+
+    /// Gives back the units of quotas if a request has failed for `reason` before any backend could get it.
+    #[cold]
+    pub(super) fn refund(&mut self, gateway: &Gateway, failover: &Failover, reason: Reason) {
+        if !failover.is_in_doubt() {
+            self.1.refund(&gateway.shared.quotas, reason);
         }
     }
 

@@ -75,7 +75,10 @@ fn serve(
     pinned_in_place(move || async move {
         let mut response = match eviction.unless_evicted(respond(&mut edge)).await {
             Some(Ok(response)) => response,
-            Some(Err(reason)) => refuse(&mut edge, error_format, reason),
+            Some(Err(reason)) => {
+                edge.budgets.refund(&edge.gateway, &edge.failover, reason);
+                refuse(&mut edge, error_format, reason)
+            }
             None => {
                 let reason =
                     edge.record.slot().revocation().map_or(Reason::RequestTimeout, Revocation::reason);

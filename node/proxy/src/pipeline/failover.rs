@@ -4,7 +4,9 @@ use graticule_node_base::{Reason, RegionIndex, RegionSet};
 use graticule_node_mesh::mesh::{SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Request, Snapshot, awaited_until, decide};
-use graticule_node_routing::retry::{Alternative, Attempt, Cost, Outcome, Replay, Retries, Step, Target};
+use graticule_node_routing::retry::{
+    Alternative, Attempt, Cost, Failure, Outcome, Replay, Retries, Step, Target,
+};
 use graticule_node_shared::PeerId;
 use smallvec::SmallVec;
 use tokio::time::Instant;
@@ -148,6 +150,14 @@ impl Failover {
     /// Records that a node which has failed for `reason` may have forwarded the request.
     pub(super) fn note_doubt(&mut self, reason: Reason) {
         self.retries.note_doubt(reason);
+    }
+
+    /// Records how far an attempt has come that no step follows, and returns why it has failed.
+    pub(super) fn note_failure(&mut self, failure: Failure) -> Reason {
+        if !failure.is_unprocessed() {
+            self.note_doubt(failure.reason);
+        }
+        failure.reason
     }
 
     /// Returns whether a backend may have processed the request.

@@ -37,13 +37,15 @@ pub(super) async fn forward(edge: &mut EdgeRequest, routed: &mut Routed, caching
             attempt(edge, routed, caching, None).await
         };
         if caching == Caching::InOutage {
-            return result.map_err(|failure| failure.reason);
+            return result.map_err(|failure| edge.failover.note_failure(failure));
         }
 
         let step = next_step(edge, routed, &result);
         let pause = match (result, step) {
             (Ok(mut response), _) => {
-                edge.body.complete_upgrade(edge.facts.upgrade.as_ref(), &mut response)?;
+                edge.body
+                    .complete_upgrade(edge.facts.upgrade.as_ref(), &mut response)
+                    .inspect_err(|reason| edge.failover.note_doubt(*reason))?;
                 return Ok(response);
             }
             (Err(failure), Step::Stop) => return Err(edge.refusal(failure.reason)),

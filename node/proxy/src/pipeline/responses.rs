@@ -191,6 +191,16 @@ pub(super) fn marked_provider(response: &Headers) -> Option<ProviderName> {
     str::from_utf8(response.get(REGION.name())?).ok()?.strip_prefix(PROVIDER_MARK)?.parse().ok()
 }
 
+/// Tells the edge that no provider has had a request that gets an error. The mark is in the same header as
+/// that of a rejection.
+pub(super) fn mark_as_undelivered(response: &mut Headers) {
+    response.insert_known(REGION, UNDELIVERED_MARK);
+}
+
+pub(super) fn is_marked_as_undelivered(response: &Headers) -> bool {
+    response.get(REGION.name()) == Some(UNDELIVERED_MARK)
+}
+
 /// Returns whether a response from a tunnel has any mark.
 pub(super) fn is_marked(response: &Headers) -> bool {
     response.contains(REGION.name())
@@ -219,6 +229,7 @@ const PROBLEM_BYTES_USUAL: usize = 384;
 const PROBLEM_HEADERS_USUAL: usize = 8;
 const REJECTION_MARK: &[u8] = b"(authorizer)";
 const SKEW_MARK: &[u8] = b"(skew)";
+const UNDELIVERED_MARK: &[u8] = b"(undelivered)";
 const PROVIDER_MARK: &str = "(provider) ";
 const PROXY_STATUS: &str = "proxy-status";
 const REGION: KnownName = KnownName::new("x-graticule-region: ");

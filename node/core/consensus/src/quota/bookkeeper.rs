@@ -139,7 +139,8 @@ impl Bookkeeper {
     pub fn attend(&mut self, tally: &Arc<Tally>, surroundings: &Surroundings<'_>) {
         tally.dequeue();
         let key = CountKey::of(tally, surroundings.now_s);
-        if ![0, key.end_s].contains(&tally.until_s())
+        let end_s = tally.schedule().end_s(key.window());
+        if ![0, end_s].contains(&tally.until_s())
             && let Some(former) = self.accounts.get_mut(&CountKey::of(tally, tally.until_s() - 1))
             && former.is_bound_to(tally)
         {
@@ -155,10 +156,12 @@ impl Bookkeeper {
                 account.collect(tally);
             }
         }
+        let refunds = tally.take_refunds(end_s);
+        account.refund(refunds);
         self.supply(&key, surroundings);
         let Some(account) = self.accounts.get(&key) else { return };
         let (listed_spent, listed_at) = account.listed;
-        let unlisted = account.spent().saturating_sub(listed_spent);
+        let unlisted = account.spent().saturating_sub(listed_spent).saturating_add(refunds);
         if unlisted > 0 {
             self.unsaved.insert(key.clone());
         }
@@ -319,7 +322,8 @@ impl Bookkeeper {
             return true;
         };
         let is_logged = |(key, account): (&CountKey, &Account)| {
-            key.end_s <= surroundings.now_s || account.is_logged(catalogue.count(key), &self.node)
+            key.window().latest_end_s() <= surroundings.now_s
+                || account.is_logged(catalogue.count(key), &self.node)
         };
         self.agenda.unlisted.is_none() && self.accounts.iter().all(is_logged)
     }
@@ -472,6 +476,25 @@ mod tests {
             assert_eq!(bookkeeper.used(&CountKey::of(&tally, now_s), &alone(now_s)), used);
         }
         assert_eq!(tally.remaining(61), Some(9));
+    }
+
+    #[test]
+    fn refund_makes_room_for_one_request_also_after_a_restart() {
+        let mut bookkeeper = Bookkeeper::new("n".parse().unwrap(), Generation(1), &[], Moment::default());
+        let new_tally = || Arc::new(Tally::new(CountName::new("acme", "all", None), 10, Period::Minute));
+        let admit = |bookkeeper: &mut Bookkeeper, tally: &Arc<Tally>| {
+            bookkeeper.attend(tally, &alone(1));
+            (0..20).filter(|_| tally.take(1, 1).is_ok()).count()
+        };
+        let tally = new_tally();
+        assert_eq!(admit(&mut bookkeeper, &tally), 10);
+        (0..3).for_each(|_| tally.refund(1));
+        bookkeeper.attend(&tally, &alone(1));
+        assert_eq!(bookkeeper.used(&CountKey::of(&tally, 1), &alone(1)), 7);
+        let saved = bookkeeper.take_unsaved(9).into_iter().map(|(key, figures)| (key, figures.unwrap()));
+        let saved: Vec<_> = saved.collect();
+        let mut restarted = Bookkeeper::new("n".parse().unwrap(), Generation(2), &saved, Moment::default());
+        assert_eq!(admit(&mut restarted, &new_tally()), 3);
     }
 
     #[test]

@@ -118,6 +118,8 @@ impl Ledger {
         let counter = counter(&mut self.counters, &listing.key, catalogue, now);
         let tight_limit = counter.count.tight_limit;
         let new = counter.record(node, session, listing);
+        let (refunds, is_reopened) = counter.record_refunds(node, listing, &mut self.sessions);
+        let new = new.saturating_add(refunds);
         counter.count.tight_limit = tight_limit.max(listing.tight_limit);
         if let Some(session) = self.sessions.get_mut(node) {
             // If the node still holds too much, the next one that is short recalls it again.
@@ -128,7 +130,8 @@ impl Ledger {
         let is_tighter = counter.count.tight_limit > tight_limit;
         if new > 0 || is_tighter {
             let unlogged = self.backlog.add(counter, new);
-            if is_tighter || unlogged > listing.demand.map_or(0, |demand| slack(demand.limit)) {
+            if is_tighter || is_reopened || unlogged > listing.demand.map_or(0, |demand| slack(demand.limit))
+            {
                 self.backlog.hurry(&listing.key);
             }
         }
@@ -212,7 +215,7 @@ impl Ledger {
         self.swept = next.clone().last().map_or(Bound::Unbounded, |(key, _)| Bound::Excluded(key.clone()));
         let is_obsolete = |(key, counter): &(&CountKey, &Counter)| {
             let is_logged =
-                || catalogue.count(key).map_or(counter.count.total() == 0, |count| *count == counter.count);
+                || catalogue.count(key).map_or(counter.count.nodes() == 0, |count| *count == counter.count);
             key.is_past(now_s)
                 || now.since(counter.listed_at) >= IDLE_TIME
                     && is_logged()

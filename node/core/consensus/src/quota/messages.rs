@@ -62,6 +62,9 @@ pub(super) struct Listing {
     /// `None` if the node has no use for an allowance.
     #[n(4)]
     pub(super) demand: Option<Demand>,
+    /// How much of `spent` it has given back. Earlier releases lack it.
+    #[n(5)]
+    pub(super) refunded: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
@@ -122,6 +125,9 @@ pub(super) struct Grant {
     pub(super) used: u64,
     #[n(3)]
     pub(super) tight_limit: u64,
+    /// The refunds of the node that `used` allows for. A leader of an earlier release ignores them.
+    #[n(4)]
+    pub(super) refunded: Option<u64>,
 }
 
 /// Tells a node to give up an allowance, and to list the account.
@@ -179,7 +185,14 @@ mod tests {
     #[test]
     fn largest_messages_fit_the_limit() {
         let demand = Some(Demand { limit: MAX, wanted: MAX, step: MAX });
-        let listing = Listing { key: longest_key(), spent: MAX, ceiling: MAX, tight_limit: MAX, demand };
+        let listing = Listing {
+            key: longest_key(),
+            spent: MAX,
+            ceiling: MAX,
+            tight_limit: MAX,
+            demand,
+            refunded: Some(MAX),
+        };
         let call = Call::Report(Report {
             number: ReportNumber { generation: MAX, sequence: MAX },
             session: Some(MAX),
@@ -188,7 +201,10 @@ mod tests {
             listings: vec![listing; Call::KEYS_MAX],
         });
         let answer = Answer::Grants(Grants {
-            grants: vec![Grant { spent: MAX, ceiling: MAX, used: MAX, tight_limit: MAX }; Call::KEYS_MAX],
+            grants: vec![
+                Grant { spent: MAX, ceiling: MAX, used: MAX, tight_limit: MAX, refunded: Some(MAX) };
+                Call::KEYS_MAX
+            ],
             recalls: vec![Recall { key: longest_key(), tight_limit: MAX }; Call::KEYS_MAX],
             nodes: u32::MAX,
         });

@@ -1,5 +1,6 @@
 //! What a node may still spend of one quota, which workers and the control runtime share.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use graticule_node_base::RegionSet;
-use graticule_node_base::calendar::Period;
+use graticule_node_base::calendar::{ChangedWindow, Period, Schedule, Window};
 use graticule_node_policy::policy::BudgetLimit;
 
 /// The allowance of a node for one quota of a tenant or a consumer. Workers spend it. The bookkeeper of the node
@@ -17,9 +18,13 @@ use graticule_node_policy::policy::BudgetLimit;
 #[derive(Debug)]
 pub struct Tally {
     pub name: CountName,
-    /// The amount that all nodes together may spend in a window.
+    /// The amount that all nodes together may spend in a window, without top-ups.
     pub limit: u64,
     pub period: Period,
+    /// The window that a new billing day has changed.
+    pub changed: Option<ChangedWindow>,
+    /// The ends of the windows that have top-ups, in order, each with their sum.
+    pub top_ups: Box<[(u64, u64)]>,
     /// The regions whose nodes charge it; `None` for all.
     pub regions: Option<Arc<RegionSet>>,
     /// Negative after a [`charge`](Self::charge) beyond the allowance.
@@ -34,6 +39,9 @@ pub struct Tally {
     step: AtomicU64,
     /// The sum of all [`Hold`]s.
     held: AtomicU64,
+    /// What was given back since the bookkeeper has looked: the minute at which its window ends, and in the lower half,
+    /// the number of requests.
+    refunds: AtomicU64,
     is_queued: AtomicBool,
     admitted: AtomicU64,
     exceeded: AtomicU64,
@@ -87,6 +95,8 @@ impl Tally {
             name,
             limit,
             period,
+            changed: None,
+            top_ups: Box::default(),
             regions: None,
             balance: AtomicI64::new(0),
             until_s: AtomicU64::new(0),
@@ -95,10 +105,31 @@ impl Tally {
             wanted: AtomicU64::new(0),
             step: AtomicU64::new(0),
             held: AtomicU64::new(0),
+            refunds: AtomicU64::new(0),
             is_queued: AtomicBool::new(false),
             admitted: AtomicU64::new(0),
             exceeded: AtomicU64::new(0),
         }
+    }
+
+    pub fn schedule(&self) -> Schedule {
+        Schedule { period: self.period, changed: self.changed }
+    }
+
+    /// Returns the window that contains a time.
+    pub fn window(&self, time_s: u64) -> Window {
+        self.schedule().window(time_s)
+    }
+
+    /// Returns the amount that all nodes together may spend in the window that contains a time.
+    pub fn limit_at(&self, time_s: u64) -> u64 {
+        if self.top_ups.is_empty() { self.limit } else { self.limit_until(self.window(time_s).end_s) }
+    }
+
+    /// Like [`limit_at`](Self::limit_at), for the window with this end.
+    pub fn limit_until(&self, end_s: u64) -> u64 {
+        let found = self.top_ups.binary_search_by_key(&end_s, |(end_s, _)| *end_s);
+        self.limit.saturating_add(found.map_or(0, |at| self.top_ups[at].1)).min(BudgetLimit::COST_MAX.0)
     }
 
     /// Returns whether [`take`](Self::take) would succeed.
@@ -111,6 +142,8 @@ impl Tally {
         let balance = self.balance();
         if balance >= signed(amount) {
             Ok(())
+        } else if self.refunds.load(SeqCst) != 0 {
+            Err(Shortage::Pending)
         } else if elsewhere.max(self.elsewhere.load(SeqCst)).saturating_add_signed(balance) < amount {
             Err(Shortage::Exhausted)
         } else if self.is_cut_off.load(SeqCst) {
@@ -132,17 +165,40 @@ impl Tally {
         let _ = self.balance.fetch_update(SeqCst, SeqCst, |balance| balance.checked_sub(signed(amount)));
     }
 
+    /// Gives back one request that was charged at `charged_s`. The bookkeeper turns that into an allowance.
+    pub fn refund(&self, charged_s: u64) {
+        let minute = self.window(charged_s).end_s / 60;
+        let _ = self.refunds.fetch_update(SeqCst, SeqCst, |refunds| match (refunds >> 32).cmp(&minute) {
+            Ordering::Less => Some((minute << 32) | 1),
+            Ordering::Equal => Some(refunds + 1),
+            Ordering::Greater => None,
+        });
+    }
+
+    /// Removes all refunds, and returns the number of those for the window with this end.
+    pub fn take_refunds(&self, end_s: u64) -> u64 {
+        if self.refunds.load(SeqCst) == 0 {
+            return 0;
+        }
+        // Until the next outlook has them, the quota must not look used up.
+        self.elsewhere.fetch_add(1, SeqCst);
+        let refunds = self.refunds.swap(0, SeqCst);
+        if refunds >> 32 == end_s / 60 { refunds & u64::from(u32::MAX) } else { 0 }
+    }
+
     /// Returns how much is left in the whole fleet, as far as this node knows; `None` if it knows nothing.
     pub fn remaining(&self, now_s: u64) -> Option<u64> {
         let remaining = self.elsewhere.load(SeqCst).saturating_add_signed(self.balance());
-        (now_s < self.until_s()).then_some(remaining.min(self.limit))
+        let until_s = self.until_s();
+        (now_s < until_s).then(|| remaining.min(self.limit_until(until_s)))
     }
 
     /// Sets an amount aside, unless others have set aside all that this node can still get.
     pub fn hold(self: &Arc<Self>, amount: u64) -> Option<Hold> {
         let elsewhere = if self.is_cut_off() { 0 } else { self.elsewhere.load(SeqCst) };
-        let left = elsewhere.saturating_add_signed(self.balance()).clamp(1, self.limit.max(1));
-        let amount = amount.min(self.limit);
+        let limit = self.limit_until(self.until_s());
+        let left = elsewhere.saturating_add_signed(self.balance()).clamp(1, limit.max(1));
+        let amount = amount.min(limit);
         self.held.fetch_update(SeqCst, SeqCst, |held| (held < left).then(|| held + amount)).ok()?;
         Some(Hold { tally: Arc::clone(self), amount })
     }
@@ -306,6 +362,24 @@ mod tests {
         assert_eq!(tally(5, 1, false).take(6, 0), Err(Shortage::Pending));
         assert_eq!(tally(5, 1, true).take(6, 0), Err(Shortage::Unavailable));
         assert_eq!(tally(5, 1, true).take(7, 0), Err(Shortage::Exhausted));
+    }
+
+    #[test]
+    fn refund_counts_only_in_its_own_window_and_makes_requests_wait_for_it() {
+        let tally = tally(0, 0, false);
+        assert_eq!(tally.check(1, 0), Err(Shortage::Exhausted));
+        for charged_s in [5, 59] {
+            tally.refund(charged_s);
+        }
+        assert_eq!(tally.check(1, 0), Err(Shortage::Pending));
+        assert_eq!([tally.take_refunds(60), tally.take_refunds(60)], [2, 0]);
+        assert_eq!(tally.check(1, 0), Err(Shortage::Pending));
+        for charged_s in [59, 60, 59] {
+            tally.refund(charged_s);
+        }
+        assert_eq!(tally.take_refunds(120), 1);
+        tally.refund(59);
+        assert_eq!(tally.take_refunds(120), 0);
     }
 
     #[test]

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::Reason;
+use graticule_node_base::calendar::Period;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::policy::{Budget, BudgetUnit};
 use graticule_node_routing::budget::BudgetRequest;
 use graticule_node_routing::quota::{CountName, Hold, QuotaTallies, Shortage, Tally, Wish};
 use graticule_node_state::QuotaControl;
 use tokio::time::timeout;
+
+use super::receipt::Receipt;
 
 /// The quotas of a tenant, as they apply to one request.
 pub(in crate::pipeline) struct EdgeQuotas<'a, Q> {
@@ -123,7 +126,11 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
 
     /// Charges the quotas that are not `paid` yet. If another worker has just emptied one, those before it are added
     /// to `paid`.
-    pub(in crate::pipeline) fn take(&self, paid: &mut Vec<CountName>) -> Result<(), QuotaStop> {
+    pub(in crate::pipeline) fn take(
+        &self,
+        paid: &mut Vec<CountName>,
+        receipt: &mut Receipt,
+    ) -> Result<(), QuotaStop> {
         for (at, Charge { budget, tallies, tally }) in self.charges().enumerate() {
             if paid.contains(&tally.name) {
                 continue;
@@ -137,6 +144,7 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
                 *paid = self.charges().take(at).map(|charge| charge.tally.name.clone()).collect();
                 return Err(QuotaStop::Pending(vec![Arc::clone(tally)]));
             }
+            receipt.add(tally, self.now_s);
             self.control.note_use(tally);
         }
         Ok(())
@@ -159,7 +167,9 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
     fn refuse(&self, charge: Charge<'_>, seconds: u64, headers: &mut Headers) {
         self.control.note_use(charge.tally);
         charge.tallies.common.count(false);
-        headers.append("retry-after", seconds.to_string());
+        if !self.is_endless(charge.tally, seconds) {
+            headers.append("retry-after", seconds.to_string());
+        }
         self.describe(charge, 0, seconds, headers);
     }
 
@@ -170,7 +180,12 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
     }
 
     fn seconds_left(&self, tally: &Tally) -> u64 {
-        tally.period.window(self.now_s).end_s.saturating_sub(self.now_s)
+        tally.window(self.now_s).end_s.saturating_sub(self.now_s)
+    }
+
+    /// Returns whether `seconds` stands for the end of a quota that never renews.
+    fn is_endless(&self, tally: &Tally, seconds: u64) -> bool {
+        tally.period == Period::Lifetime && seconds == self.seconds_left(tally)
     }
 
     /// Describes a quota as in draft-ietf-httpapi-ratelimit-headers.
@@ -182,14 +197,20 @@ impl<'a, Q: Iterator<Item = (&'a Budget, &'a QuotaTallies)> + Clone> EdgeQuotas<
         headers: &mut Headers,
     ) {
         let name = &budget.name;
-        let window_s = tally.period.window(self.now_s).length_s();
+        let window_s = tally.window(self.now_s).length_s();
         // The headers have integers of at most 15 digits.
         let (divisor, unit) = match budget.unit {
             BudgetUnit::Requests => (1, ""),
             BudgetUnit::Tokens => (1, ";qu=\"tokens\""),
             BudgetUnit::Cost => (1_000, ";qu=\"cost-millionths\""),
         };
-        let [limit, remaining] = [tally.limit, remaining].map(|amount| amount.div_ceil(divisor));
+        let [limit, remaining] =
+            [tally.limit_at(self.now_s), remaining].map(|amount| amount.div_ceil(divisor));
+        if tally.period == Period::Lifetime {
+            headers.append("ratelimit", format!("\"{name}\";r={remaining}"));
+            headers.append("ratelimit-policy", format!("\"{name}\";q={limit}{unit}"));
+            return;
+        }
         headers.append("ratelimit", format!("\"{name}\";r={remaining};t={seconds}"));
         headers.append("ratelimit-policy", format!("\"{name}\";q={limit};w={window_s}{unit}"));
     }

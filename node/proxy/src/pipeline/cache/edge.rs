@@ -137,7 +137,8 @@ async fn miss(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) 
     let EdgeRequest { gateway, facts, gate, record, deadline, .. } = edge;
     let origin = EdgeOrigin { gateway, facts, gate, deadline: *deadline, forward };
     let served = lookup::serve(request, origin, routed.region(), *deadline, record).await;
-    Ok(finish(edge, routed, served.map_err(|failure| failure.reason)?))
+    let served = served.map_err(|failure| edge.failover.note_failure(failure))?;
+    Ok(finish(edge, routed, served))
 }
 
 /// Forwards a request that bypasses caches, or that the serving node caches.
@@ -180,7 +181,8 @@ impl<F: Forwarder> Origin for EdgeOrigin<'_, F> {
                 forward(&mut fetch, routed, Caching::Fetch(purpose)).await
             };
             let result = fetching.await.inspect_err(|reason| fetch.record.refused(*reason));
-            (result.map_err(Failure::sent), fetch.record)
+            let failure = if fetch.failover.is_in_doubt() { Failure::sent } else { Failure::not_sent };
+            (result.map_err(failure), fetch.record)
         })
     }
 }

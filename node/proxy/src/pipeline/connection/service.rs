@@ -33,11 +33,15 @@ pub(super) async fn serve_at_edge(gateway: &Gateway, connection: OpaqueConnectio
         parse::connection(gateway, connection.addresses, connection.port, connection.server_name.as_deref());
     let Ok((facts, record)) = begin_record(gateway, Protocol::Tcp, facts).await else { return };
     let failover = Failover::new(gateway.random.next_u32());
-    let mut edge = EdgeConnection { gateway, connection, facts, failover, record };
+    let mut edge =
+        EdgeConnection { gateway, connection, facts, failover, record, budgets: EdgeBudgets::default() };
     let revocable = edge.record.slot().revocable();
     let upstream = match Box::pin(revocable.unless_revoked(edge.dispatch())).await {
         Ok(established) => established,
-        Err(reason) => return edge.record.refused(edge.failover.refusal(reason)),
+        Err(reason) => {
+            edge.budgets.refund(gateway, &edge.failover, reason);
+            return edge.record.refused(edge.failover.refusal(reason));
+        }
     };
     let EdgeConnection { connection, record, .. } = edge;
     let client = Socket::new(connection.stream, Some(connection.close_mode));
@@ -110,6 +114,7 @@ struct EdgeConnection<'g> {
     facts: RequestFacts,
     failover: Failover,
     record: Box<RequestRecord>,
+    budgets: EdgeBudgets,
 }
 
 enum Upstream {
@@ -176,9 +181,8 @@ impl EdgeConnection<'_> {
     }
 
     async fn admit(&mut self, snapshot: &Snapshot, tenant: TenantIndex) -> Result<(), Reason> {
-        let Self { gateway, facts, record, .. } = self;
+        let Self { gateway, facts, record, budgets, .. } = self;
         record.slot().assign(snapshot, tenant)?;
-        let mut budgets = EdgeBudgets::default();
         match budgets.charge(Charging { gateway, facts, subject: None, record }, snapshot, tenant) {
             Ok(()) => Ok(()),
             Err(BudgetStop::Refuse(reason)) => Err(reason),

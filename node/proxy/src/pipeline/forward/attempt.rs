@@ -64,6 +64,9 @@ pub(super) async fn attempt(
             .await?
         }
     };
+    if response.status().as_u16() >= 429 && responses::is_marked_as_undelivered(response.headers()) {
+        edge.budgets.refund(&edge.gateway, &edge.failover, Reason::ProviderUnavailable);
+    }
     // The cache adds these headers for each client.
     if !matches!(caching, Caching::Fetch(_))
         && let Some(tenant) = routed.tenant()

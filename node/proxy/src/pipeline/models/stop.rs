@@ -21,6 +21,8 @@ pub(super) enum Stop {
     Budget(TokenRefusal),
     /// With the time after which a retry may succeed.
     Error(ApiError, Option<Duration>),
+    /// All targets are avoided for this long, so that none has had the request.
+    Resting(ApiError, Duration),
 }
 
 impl From<Reason> for Stop {
@@ -54,6 +56,12 @@ impl Stop {
                 );
                 response.headers_mut().append_all(&headers);
                 set_refusal_body(&mut response, reason, api);
+                responses::mark_as_undelivered(response.headers_mut());
+                Ok(response)
+            }
+            Self::Resting(error, wait) => {
+                let mut response = Self::Error(error, Some(wait)).into_result(settings, api, head)?;
+                responses::mark_as_undelivered(response.headers_mut());
                 Ok(response)
             }
             Self::Error(error, retry_after) => {

@@ -59,8 +59,14 @@ impl Targets<'_> {
         let mut misses = Misses::default();
         permitted.sort_by_key(|permitted| self.is_silent(*permitted));
         for permitted in permitted {
-            if let Some(answer) = self.try_one(permitted, &mut bill, &mut misses).await? {
-                return Ok(self.response(permitted, answer, bill));
+            match self.try_one(permitted, &mut bill, &mut misses).await {
+                Ok(Some(answer)) => return Ok(self.response(permitted, answer, bill)),
+                Ok(None) => {}
+                // An earlier target may have had the prompt, which this failure would deny.
+                Err(Stop::Failed(failure)) if failure.is_unprocessed() => {
+                    return Err(misses.failure.unwrap_or(Stop::Failed(failure)));
+                }
+                Err(stop) => return Err(stop),
             }
         }
         let resting = misses.rest.map(|Rest { until, cause }| {
@@ -73,7 +79,7 @@ impl Targets<'_> {
             } else {
                 ApiError::from_reason(Reason::ProviderUnavailable)
             };
-            Stop::Error(error, Some(until.since(self.scope.gateway.world.clock.now())))
+            Stop::Resting(error, until.since(self.scope.gateway.world.clock.now()))
         });
         let unreachable = misses.is_unreachable.then(|| Reason::ProviderUnavailable.into());
         let stop = misses.failure.or(resting).or(unreachable).or(misses.unsupported.map(Stop::from));

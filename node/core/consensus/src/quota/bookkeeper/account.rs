@@ -22,6 +22,11 @@ pub(super) struct Account {
     anchor: u64,
     used: u64,
     tight_limit: u64,
+    /// How much of what it has spent the node has given back, and how much of that `used` allows for.
+    refunded: u64,
+    settled: u64,
+    /// The limit in the account's window, as of the last supply.
+    limit: u64,
     /// What the last listing has said was spent, and when.
     pub(super) listed: (u64, Moment),
     pub(super) used_at: Moment,
@@ -38,6 +43,11 @@ pub(super) struct Figures {
     used: u64,
     #[n(3)]
     tight_limit: u64,
+    /// Earlier releases lack these two.
+    #[n(4)]
+    refunded: Option<u64>,
+    #[n(5)]
+    settled: Option<u64>,
 }
 
 /// Where allowances come from.
@@ -60,12 +70,28 @@ pub(super) enum Supply {
 }
 
 impl Account {
-    pub(super) fn new(Figures { spent, anchor, used, tight_limit }: Figures, now: Moment) -> Self {
-        Self { tally: None, ceiling: spent, anchor, used, tight_limit, listed: (anchor, now), used_at: now }
+    pub(super) fn new(
+        Figures { spent, anchor, used, tight_limit, refunded, settled }: Figures,
+        now: Moment,
+    ) -> Self {
+        Self {
+            tally: None,
+            ceiling: spent,
+            anchor,
+            used,
+            tight_limit,
+            refunded: refunded.unwrap_or(0),
+            settled: settled.unwrap_or(0),
+            limit: 0,
+            listed: (anchor, now),
+            used_at: now,
+        }
     }
 
     pub(super) fn figures(&self) -> Figures {
-        Figures { spent: self.spent(), anchor: self.anchor, used: self.used, tight_limit: self.tight_limit }
+        let [refunded, settled] = [self.refunded, self.settled].map(|amount| (amount > 0).then_some(amount));
+        let Self { anchor, used, tight_limit, .. } = *self;
+        Figures { spent: self.spent(), anchor, used, tight_limit, refunded, settled }
     }
 
     pub(super) fn spent(&self) -> u64 {
@@ -75,7 +101,17 @@ impl Account {
 
     /// Returns what the fleet has used, as far as this node knows.
     pub(super) fn used(&self) -> u64 {
-        self.used.saturating_add(self.spent().saturating_sub(self.anchor))
+        self.used.saturating_add(self.spent().saturating_sub(self.anchor)).saturating_sub(self.unsettled())
+    }
+
+    /// Gives back a part of what is spent.
+    pub(super) fn refund(&mut self, amount: u64) {
+        self.refunded = self.refunded.max(self.refunded.saturating_add(amount).min(self.spent()));
+    }
+
+    /// Returns the refunds that only this node knows of.
+    fn unsettled(&self) -> u64 {
+        self.refunded.saturating_sub(self.settled)
     }
 
     pub(super) fn tally(&self) -> Option<&Arc<Tally>> {
@@ -99,8 +135,11 @@ impl Account {
         let logged = count.spent_by(node);
         self.ceiling = self.ceiling.saturating_add(logged.saturating_sub(self.spent()));
         self.tight_limit = self.tight_limit.max(count.tight_limit);
+        let settled = count.refunded_by(node);
+        self.refunded = self.refunded.max(settled);
         if logged >= self.anchor && count.used() > self.used || logged > self.anchor {
             self.anchor = logged;
+            self.settled = settled;
             self.used = count.used();
         }
     }
@@ -108,6 +147,7 @@ impl Account {
     /// Returns whether nothing is lost if the account is dropped.
     pub(super) fn is_logged(&self, count: Option<&Count>, node: &NodeName) -> bool {
         self.spent() <= count.map_or(0, |count| count.spent_by(node))
+            && self.refunded <= count.map_or(0, |count| count.refunded_by(node))
             && self.tight_limit <= count.map_or(0, |count| count.tight_limit)
     }
 
@@ -136,43 +176,46 @@ impl Account {
     /// Gives the tally what it may have without an answer. Returns whether waiting requests should look again.
     pub(super) fn supply(&mut self, key: &CountKey, supply: Supply) -> bool {
         let Some(tally) = self.tally.clone() else { return false };
-        let limit = tally.limit;
+        let until_s = tally.schedule().end_s(key.window());
+        let limit = tally.limit_until(until_s);
+        self.limit = limit;
         let left = limit.saturating_sub(self.used);
+        // What the node has given back since then, it may spend again.
+        let base = self.anchor.saturating_add(self.unsettled());
         let before = self.ceiling;
         match supply {
             Supply::Share { position, nodes } => {
-                self.set_ceiling(
-                    self.anchor.saturating_add(limit / nodes + u64::from(position < limit % nodes)),
-                );
+                self.set_ceiling(base.saturating_add(limit / nodes + u64::from(position < limit % nodes)));
             }
             Supply::Leader { nodes } if self.tight_limit < limit && !is_tight(limit, left, nodes) => {
                 self.set_ceiling(self.ceiling.max(self.anchor.saturating_add(slack(limit))));
             }
             Supply::Leader { .. } => {}
-            Supply::Remainder { nodes } => self.set_ceiling(self.anchor.saturating_add(left / nodes)),
+            Supply::Remainder { nodes } => self.set_ceiling(base.saturating_add(left / nodes)),
             Supply::Nothing => self.set_ceiling(0),
         }
         // A debt that stayed in the tally would count again in the next window.
         self.collect(&tally);
         let elsewhere = match supply {
             Supply::Share { .. } => 0,
-            _ => left.saturating_add(self.anchor).saturating_sub(self.ceiling),
+            _ => left.saturating_add(base).saturating_sub(self.ceiling),
         };
         let is_cut_off = matches!(supply, Supply::Remainder { .. } | Supply::Nothing);
-        tally.publish(Outlook { until_s: key.end_s, elsewhere, is_cut_off }) || self.ceiling > before
+        tally.publish(Outlook { until_s, elsewhere, is_cut_off }) || self.ceiling > before
     }
 
     pub(super) fn list(&mut self, key: &CountKey, now: Moment) -> Listing {
         let spent = self.spent();
         self.listed = (spent, now);
         let demand =
-            |tally: &Arc<Tally>| Demand { limit: tally.limit, wanted: tally.wanted(), step: tally.step() };
+            |tally: &Arc<Tally>| Demand { limit: self.limit, wanted: tally.wanted(), step: tally.step() };
         Listing {
             key: key.clone(),
             spent,
             ceiling: self.ceiling,
             tight_limit: self.tight_limit,
             demand: self.tally.as_ref().map(demand),
+            refunded: (self.refunded > 0).then_some(self.refunded),
         }
     }
 
@@ -181,8 +224,11 @@ impl Account {
         self.ceiling = self.ceiling.saturating_add(grant.spent.saturating_sub(self.spent()));
         self.anchor = grant.spent;
         self.used = grant.used;
+        // A leader of an earlier release keeps no refunds.
+        self.settled = grant.refunded.unwrap_or(0);
+        self.refunded = grant.refunded.map_or(0, |settled| self.refunded.max(settled));
         self.tight_limit = self.tight_limit.max(grant.tight_limit);
-        if listing.demand.map(|demand| demand.limit) == self.tally.as_ref().map(|tally| tally.limit) {
+        if listing.demand.map(|demand| demand.limit) == self.tally.is_some().then_some(self.limit) {
             self.set_ceiling(grant.ceiling);
         }
     }
@@ -195,6 +241,7 @@ impl Account {
     /// Forgives what this node has spent, in a fleet without a history.
     pub(super) fn reset(&mut self) {
         self.anchor = self.spent();
+        self.settled = self.refunded;
         self.used = 0;
     }
 
@@ -202,7 +249,7 @@ impl Account {
     fn set_ceiling(&mut self, target: u64) {
         let Some(tally) = &self.tally else { return };
         if target > self.ceiling {
-            let more = (target - self.ceiling).min(tally.limit);
+            let more = (target - self.ceiling).min(self.limit);
             tally.raise(more);
             self.ceiling += more;
         } else {

@@ -46,6 +46,26 @@ impl Counter {
         self.count.record(node, listing.spent)
     }
 
+    /// Takes the refunds of a node's listing. Returns how many are new, and whether the quota was used up without them.
+    /// The other nodes then have to ask again, because they refuse requests.
+    pub(super) fn record_refunds(
+        &mut self,
+        node: &NodeName,
+        listing: &Listing,
+        sessions: &mut BTreeMap<NodeName, Session>,
+    ) -> (u64, bool) {
+        let Some(refunded) = listing.refunded else { return (0, false) };
+        let was_used_up = listing.demand.is_none_or(|demand| self.count.used() >= demand.limit);
+        let new = self.count.record_refunds(node, refunded);
+        let is_reopened = new > 0 && was_used_up;
+        if is_reopened {
+            for (_, session) in sessions.iter_mut().filter(|(other, _)| *other != node) {
+                session.recalls.insert(self.count.key.clone());
+            }
+        }
+        (new, is_reopened)
+    }
+
     /// Decides the allowance of the node that was recorded last, and recalls those of others if they are in the way.
     /// A node that `is_idle` gets no more than it holds.
     pub(super) fn grant(
@@ -62,7 +82,8 @@ impl Counter {
             holding.ceiling = holding.ceiling.max(ceiling);
         }
         self.holdings.retain(|(id, _)| sessions.values().any(|session| session.id == *id));
-        Grant { spent, ceiling, used: self.count.used(), tight_limit: self.count.tight_limit }
+        let refunded = Some(self.count.refunded_by(node));
+        Grant { spent, ceiling, used: self.count.used(), tight_limit: self.count.tight_limit, refunded }
     }
 
     fn allowance(

@@ -189,6 +189,14 @@ impl Fleet {
         }
     }
 
+    /// Gives back one request that a node has admitted in this period.
+    pub(super) fn refund(&mut self, node: usize) {
+        self.with_process(node, |process, surroundings| {
+            process.tally.refund(surroundings.now_s);
+            process.bookkeeper.attend(&process.tally, surroundings);
+        });
+    }
+
     pub(super) fn run(&mut self, millis: u64) {
         for _ in 0..millis / STEP {
             self.time += STEP;

@@ -40,6 +40,40 @@ fn ten_admit_exactly_ten_at_any_nodes() {
 }
 
 #[test]
+fn refunds_reopen_a_used_up_quota_at_every_node_exactly_once() {
+    for (limit, spender) in [(10, 0), (10, 1), (1_000, 0), (1_000, 2)] {
+        let mut fleet = monthly(limit);
+        send(&mut fleet, &[0, 1, 2], limit as usize + 6);
+        (0..3).for_each(|_| fleet.refund(0));
+        fleet.run(1_000);
+        send(&mut fleet, &[spender], 2);
+        assert_eq!(fleet.admitted(), limit + 2);
+        fleet.run(12_000);
+        for node in 0..3 {
+            fleet.crash(node);
+            fleet.lose_disk(node);
+            fleet.start(node);
+            fleet.run(6_000);
+        }
+        send(&mut fleet, &[0, 1, 2], 9);
+        assert_eq!(fleet.admitted(), limit + 3, "{limit} at {spender}");
+    }
+}
+
+#[test]
+fn requests_that_are_all_refunded_never_use_up_a_quota() {
+    let mut fleet = monthly(5);
+    for node in [0, 1, 2].into_iter().cycle().take(60) {
+        send(&mut fleet, &[node], 1);
+        fleet.refund(node);
+    }
+    assert_eq!(fleet.admitted(), 60);
+    fleet.run(1_000);
+    send(&mut fleet, &[0, 1, 2], 12);
+    assert_eq!(fleet.admitted(), 65);
+}
+
+#[test]
 fn large_quota_waits_for_no_message_and_rarely_adds_to_the_log() {
     let mut fleet = monthly(1_000_000);
     for _ in 0..2_000 {
