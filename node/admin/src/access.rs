@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::{List, Problem, Route, Session};
 use graticule_node_config::config::{AdminRole, AdminToken};
 use graticule_node_http::headers::gateway_mark;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{OwnerName, TenantId};
 use graticule_node_shared::Moment;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -50,6 +50,7 @@ pub(super) struct Caller {
     pub(super) role: AdminRole,
     /// The tenants to which the token is limited.
     pub(super) tenants: Option<Vec<TenantId>>,
+    pub(super) owner: Option<OwnerName>,
 }
 
 /// Counts a call of the tenant API as in progress until it is dropped.
@@ -58,6 +59,20 @@ pub(super) type Admission<'a> = [SemaphorePermit<'a>; 2];
 impl Caller {
     pub(super) fn may_access(&self, tenant: &TenantId) -> bool {
         self.tenants.as_ref().is_none_or(|listed| listed.contains(tenant))
+    }
+
+    /// Returns whether it may use a tenant of this owner, given that it [may access](Self::may_access) the id.
+    pub(super) fn acts_for(&self, owner: Option<&str>) -> bool {
+        self.may_hand_over() || self.owner_name() == owner || self.owner.is_none() && self.tenants.is_some()
+    }
+
+    /// Returns whether it stands above all owners.
+    pub(super) fn may_hand_over(&self) -> bool {
+        self.role > AdminRole::Tenants
+    }
+
+    pub(super) fn owner_name(&self) -> Option<&str> {
+        self.owner.as_ref().map(OwnerName::as_str)
     }
 }
 
@@ -181,6 +196,7 @@ impl Access {
             name: token.map(|token| token.name.clone()),
             role: token.map_or(AdminRole::Operator, |token| token.role),
             tenants: token.and_then(|token| token.tenants.clone()),
+            owner: token.and_then(|token| token.owner.clone()),
         };
         Ok((caller, [own, shared]))
     }
@@ -337,7 +353,7 @@ mod tests {
     fn access() -> Access {
         let token = |name: &str, role, token: &str| {
             let sha256 = digest(&SHA256, token.as_bytes()).as_ref().try_into().unwrap();
-            AdminToken { name: name.to_owned(), role, sha256, tenants: None }
+            AdminToken { name: name.to_owned(), role, sha256, tenants: None, owner: None }
         };
         Access::new(
             vec![token("eve", AdminRole::Viewer, "see"), token("olga", AdminRole::Operator, "do")],

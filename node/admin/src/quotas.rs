@@ -134,11 +134,12 @@ async fn inquire(
         let used = state.shared.quotas.inquire(call(keys)).await;
         let used = used.map_err(|detail| problem(503, "quotas-unavailable", "Quotas unavailable", detail))?;
         for (at, (budget, unit, tally)) in part.iter().enumerate() {
-            let window = tally.period.window(now_s);
+            let window = tally.window(now_s);
+            let limit = tally.limit_at(now_s);
             let amount = used.amounts.get(at).copied().unwrap_or_default();
-            let remaining = tally.limit.saturating_sub(amount);
+            let remaining = limit.saturating_sub(amount);
             let cost = (*unit == BudgetUnit::Cost).then(|| QuotaCost {
-                limit: Cost(tally.limit).to_string(),
+                limit: Cost(limit).to_string(),
                 used: Cost(amount).to_string(),
                 remaining: Cost(remaining).to_string(),
             });
@@ -146,7 +147,8 @@ async fn inquire(
                 tenant: tenant.to_owned(),
                 budget: budget.to_string(),
                 consumer: tally.name.consumer().map(str::to_owned),
-                limit: tally.limit,
+                limit,
+                top_ups: limit.saturating_sub(tally.limit),
                 period: tally.period.to_string(),
                 used: amount,
                 remaining,

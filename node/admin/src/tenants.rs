@@ -23,6 +23,7 @@ mod domains;
 mod draft;
 mod lookups;
 mod new_hosts;
+mod owners;
 mod proof_draft;
 mod proofs;
 mod reads;
@@ -30,6 +31,7 @@ mod refusal;
 mod resources;
 mod rollouts;
 mod serving;
+mod values;
 mod writes;
 
 use batches::Batches;
@@ -83,7 +85,8 @@ pub(super) async fn publish(state: &AdminState) {
 async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -> Result<Response, Refusal> {
     let (mut head, body) = request.into_parts();
     let (caller, _admission) = state.access.admit_to_tenants(&head, state.clock.now())?;
-    let call = Call::read(route, caller, &mut head).await?;
+    let call = Call::read(route, caller, &mut head, state.shared.time.now_s(&*state.clock)).await?;
+    owners::authorize(&state, &call).await?;
     if certificate::ROUTES.contains(&route) {
         return Box::pin(certificate::respond(&state, &call, body)).await;
     }
@@ -95,7 +98,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         TenantRoute::GetDomain => return domains::get(&state, history, &call).await,
         TenantRoute::CheckDomain => return domains::check(&state, history, &call).await,
         TenantRoute::PutDomain => Action::Put(Object::new()),
-        TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey => {
+        TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey | TenantRoute::GetTopUp => {
             return read(reads::one).await;
         }
         TenantRoute::GetCertificate | TenantRoute::PutCertificate | TenantRoute::DeleteCertificate => {
@@ -125,11 +128,13 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         TenantRoute::PutTenant | TenantRoute::PutConsumer | TenantRoute::PutKey => {
             Action::Put(call::body(&state, body, b"").await?)
         }
+        TenantRoute::PutTopUp => Action::Create(call::body(&state, body, b"").await?),
         TenantRoute::PatchTenant | TenantRoute::PatchConsumer | TenantRoute::PatchKey => {
             Action::Patch(call::body(&state, body, b"").await?)
         }
         TenantRoute::DeleteTenant
         | TenantRoute::DeleteDomain
+        | TenantRoute::DeleteTopUp
         | TenantRoute::DeleteConsumer
         | TenantRoute::DeleteKey
         | TenantRoute::EraseTexts => Action::Delete,

@@ -83,9 +83,12 @@ pub struct QuotaUsage {
     pub budget: String,
     /// The consumer, if each has its own count. The count without one is then that of anonymous requests.
     pub consumer: Option<String>,
-    /// How much may be used in a period.
+    /// How much may be used in this period.
     pub limit: u64,
-    /// The period in words, such as `month` or `month from day 15`.
+    /// How much of `limit` comes from top-ups.
+    #[serde(default)]
+    pub top_ups: u64,
+    /// The period in words, such as `month`, `month from day 15` or `lifetime`.
     pub period: String,
     /// What was used since the period began, or since the last reset.
     pub used: u64,
@@ -93,7 +96,7 @@ pub struct QuotaUsage {
     pub remaining: u64,
     /// When the period began, in seconds since 1970.
     pub began_s: u64,
-    /// When the next period begins, in seconds since 1970.
+    /// When the next period begins, in seconds since 1970; for `lifetime`, in the year 10000.
     pub resets_s: u64,
     /// False if more may be used, because the leader or a node has not answered.
     pub complete: bool,

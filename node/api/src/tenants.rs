@@ -5,6 +5,7 @@ mod certificate;
 mod description;
 mod routes;
 mod types;
+mod values;
 
 pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
@@ -14,3 +15,4 @@ pub use types::{
     ConsumerPage, ConsumerResource, DomainResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey,
     ResolvedTenant, Rollout, RolloutState, TenantPage, TenantProblem, TenantResource,
 };
+pub use values::TopUpResource;

@@ -21,6 +21,7 @@ mod consumers;
 mod disconnect;
 mod domains;
 mod settings;
+mod top_up;
 
 use change::{ChangeOptions, all_pages, find, get};
 use consumers::{ConsumerCommand, KeyCommand};
@@ -34,6 +35,12 @@ pub(super) enum TenantCommand {
         /// Only tenants of this plan
         #[arg(long)]
         plan: Option<String>,
+        /// Only tenants of this owner
+        #[arg(long, value_name = "NAME")]
+        owner: Option<String>,
+        /// Only tenants with this metadata
+        #[arg(long, value_name = "KEY=VALUE")]
+        metadata: Option<String>,
         #[command(flatten)]
         admin: AdminOptions,
     },
@@ -87,6 +94,9 @@ pub(super) enum TenantCommand {
         #[arg(long)]
         erase: bool,
     },
+    /// Add amounts to quotas, and take them back
+    #[command(subcommand)]
+    TopUp(top_up::TopUpCommand),
     /// Upload, show and remove the certificate for a tenant's own hosts
     #[command(subcommand)]
     Certificate(certificate::CertificateCommand),
@@ -128,7 +138,13 @@ pub(super) struct Deprecation {
 
 pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
     match command {
-        TenantCommand::List { plan, admin } => list(plan.as_deref(), admin),
+        TenantCommand::List { plan, owner, metadata, admin } => {
+            let call = TenantCall::new(TenantRoute::ListTenants, &[])
+                .with(Parameter::Plan, plan.as_deref())
+                .with(Parameter::Owner, owner.as_deref())
+                .with(Parameter::Metadata, metadata.as_deref());
+            list(&call, admin)
+        }
         TenantCommand::Show { id, resolved: false, admin } => show(id, admin),
         TenantCommand::Show { id, resolved: true, admin } => show_resolved(id, admin),
         TenantCommand::Add { id, file, settings, change } => {
@@ -147,6 +163,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         TenantCommand::Disconnect(options) => disconnect::run(options),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
+        TenantCommand::TopUp(command) => top_up::run(command),
         TenantCommand::Certificate(command) => certificate::run(command),
         TenantCommand::Domain(command) => domains::run(command),
         TenantCommand::Consumer(command) => consumers::run_consumer(command),
@@ -154,9 +171,8 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
     }
 }
 
-fn list(plan: Option<&str>, admin: &AdminOptions) -> Result<(), Failure> {
-    let call = TenantCall::new(TenantRoute::ListTenants, &[]).with(Parameter::Plan, plan);
-    let tenants = all_pages(admin, &call, |page: TenantPage| (page.items, page.next))?;
+fn list(call: &TenantCall<TenantPage>, admin: &AdminOptions) -> Result<(), Failure> {
+    let tenants = all_pages(admin, call, |page: TenantPage| (page.items, page.next))?;
     if admin.json {
         return print_json(&tenants);
     }
@@ -168,8 +184,9 @@ fn list(plan: Option<&str>, admin: &AdminOptions) -> Result<(), Failure> {
             None => "active",
         };
         let manager = if tenant.managed { "API" } else { "apply" };
+        let manager = tenant.owner.map_or_else(|| manager.to_owned(), |owner| format!("{manager} ({owner})"));
         let plan = tenant.plan.unwrap_or_else(|| "-".to_owned());
-        vec![tenant.id, plan, state.to_owned(), tenant.version.to_string(), manager.to_owned()]
+        vec![tenant.id, plan, state.to_owned(), tenant.version.to_string(), manager]
     };
     let rows: Vec<_> = tenants.into_iter().map(row).collect();
     print(table(&["TENANT", "PLAN", "STATE", "VERSION", "MANAGED BY"], &rows));
@@ -206,8 +223,9 @@ fn add(id: &TenantId, document: &Object, change: &ChangeOptions) -> Result<(), F
     let existing: Option<TenantResource> = find(&change.admin, &call)?;
     let differs = |mut known: Object| {
         known.retain(|key, _| {
-            !matches!(key.as_str(), "consumers" | "domains" | "proofs" | "suspended")
-                || document.contains_key(key)
+            let is_kept = matches!(key.as_str(), "consumers" | "domains" | "proofs" | "suspended")
+                || matches!(key.as_str(), "owner" | "metadata" | "values" | "top_ups" | "billing_change");
+            !is_kept || document.contains_key(key)
         });
         known != *document
     };

@@ -2,14 +2,14 @@
 
 use aws_lc_rs::rand;
 use graticule_node_base::text::Hex;
-use graticule_node_policy::policy::{Digest, TenantId};
+use graticule_node_policy::policy::{Digest, OwnerName, TenantId};
 
 use super::{Failure, output};
 
 /// Generate a token for the admin API.
 #[derive(Debug, clap::Args)]
 pub(super) struct TokenOptions {
-    /// Name of the token's owner
+    /// Name of the token's holder
     #[arg(long)]
     name: String,
     /// Role of the token
@@ -18,6 +18,9 @@ pub(super) struct TokenOptions {
     /// Limit a token of the role `tenants` or `purger` to this tenant; can be repeated
     #[arg(long, value_name = "ID")]
     tenant: Vec<TenantId>,
+    /// Let a token of the role `tenants` manage only the tenants of this owner
+    #[arg(long, value_name = "NAME")]
+    owner: Option<OwnerName>,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -41,6 +44,9 @@ pub(super) fn run(options: &TokenOptions) -> Result<(), Failure> {
     if options.tenant.is_empty() && matches!(options.role, Role::Purger) {
         return Err(Failure::Failed("`--role purger` needs at least one --tenant".to_owned()));
     }
+    if options.owner.is_some() && !matches!(options.role, Role::Tenants) {
+        return Err(Failure::Failed("--owner needs `--role tenants`".to_owned()));
+    }
     let Secret { text: token, sha256 } = Secret::generate::<TOKEN_BYTES>("graticule_")?;
     output::print_error(format_args!("the token, which is shown only once: {token}"));
     output::print(options.entry(&sha256));
@@ -58,7 +64,11 @@ impl TokenOptions {
         };
         let ids: Vec<_> = self.tenant.iter().map(TenantId::as_str).collect();
         let tenants = if ids.is_empty() { String::new() } else { format!("\ntenants = {ids:?}") };
-        format!("[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{sha256}\"{tenants}", self.name)
+        let owner = self.owner.as_ref().map(|owner| format!("\nowner = \"{owner}\"")).unwrap_or_default();
+        format!(
+            "[[admin.tokens]]\nname = {:?}\nrole = \"{role}\"\nsha256 = \"{sha256}\"{tenants}{owner}",
+            self.name
+        )
     }
 }
 
@@ -93,8 +103,8 @@ mod tests {
         let node = "name = 'n'\ndata = 'd'\ndocuments = '.'\n[mesh]\nlisten = '127.0.0.1:7400'\ncertificate = 'c'\nkey = 'k'\nauthorities = 'a'\n";
         for (role, expected) in [(Role::Viewer, AdminRole::Viewer), (Role::Operator, AdminRole::Operator)] {
             let secret = Secret::generate::<TOKEN_BYTES>("graticule_").unwrap();
-            let entry =
-                TokenOptions { name: "olga".to_owned(), role, tenant: Vec::new() }.entry(&secret.sha256);
+            let entry = TokenOptions { name: "olga".to_owned(), role, tenant: Vec::new(), owner: None }
+                .entry(&secret.sha256);
             let (config, found) = NodeConfig::parse(&Source::new("node.toml", format!("{node}{entry}")), &[]);
             let token = config.unwrap_or_else(|| panic!("{found:?}")).admin.tokens.remove(0);
             assert_eq!((token.name.as_str(), token.role), ("olga", expected));

@@ -6,6 +6,7 @@ use serde_json::Value;
 use crate::domains::{self, DOMAINS, HOST, PROOFS};
 use crate::json::{InvalidValue, Object, merge, without_nulls};
 use crate::pointer::child;
+use crate::values;
 
 /// A change of a tenant, of one of its domains or consumers, or of one of their keys.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,13 +29,15 @@ pub enum Target {
         id: String,
         host: HostPattern,
     },
+    /// The top-up with this id.
+    TopUp(String),
 }
 
 /// What happens to a target.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
-    /// Creates or replaces it. A tenant keeps `consumers`, `domains` and `suspended`, and a consumer `keys` and `pending`,
-    /// unless the object has them.
+    /// Creates or replaces it. A tenant keeps `consumers`, `domains`, `suspended`, `owner`, `metadata` and `values`, and a
+    /// consumer `keys` and `pending`, unless the object has them.
     Put(Object),
     /// Creates it, and fails if it exists with other contents.
     Create(Object),
@@ -64,7 +67,7 @@ impl Edit {
             (Action::Delete, Some(_)) => None,
             (Action::Patch(_), None) => return Err(EditError::NotFound),
             (Action::Patch(patch), Some(old)) => {
-                let mut new = old.clone();
+                let mut new = values::for_plan_of(patch, old);
                 merge(&mut new, patch);
                 Some(new)
             }
@@ -73,6 +76,7 @@ impl Edit {
         let new = new.map(|new| self.target.identified(id, new)).transpose().map_err(EditError::Invalid)?;
         let new = match new {
             Some(new) if self.target == Target::Tenant => {
+                let new = values::with_records_of(current, new).map_err(EditError::Invalid)?;
                 Some(with_proofs_of(current, new).map_err(EditError::Invalid)?)
             }
             other => other,
@@ -105,6 +109,7 @@ impl Target {
                 keys(consumer(document, owner)?).find(|key| is_named(key, name))
             }
             Self::Domain { id, host } => domains::claims(document, id, host).then(|| named_domain(host)),
+            Self::TopUp(id) => values::top_up(document, id).cloned(),
         }
     }
 
@@ -117,6 +122,7 @@ impl Target {
                 let at = position(consumer(document, owner)?.get(KEYS)?.as_array()?, name)?;
                 format!("{}/{KEYS}/{at}", child("/consumers", owner))
             }
+            Self::TopUp(id) => child("/top_ups", id),
             Self::Domain { .. } => return pointer.starts_with("/domains/").then_some(""),
         };
         pointer.strip_prefix(&prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -128,8 +134,14 @@ impl Target {
         let block = match self {
             Self::Tenant => SUSPENDED,
             Self::Consumer(_) => PENDING,
+            Self::TopUp(_) => return values::repeated_top_up(new, old),
             Self::Key { .. } | Self::Domain { .. } => return new,
         };
+        for (key, kept) in old.map(|old| values::for_plan_of(&new, old)).unwrap_or_default() {
+            if values::KEPT.contains(&key.as_str()) {
+                new.entry(key).or_insert(kept);
+            }
+        }
         if let Some(kept) = old.and_then(|old| old.get(DOMAINS)) {
             new.entry(DOMAINS).or_insert_with(|| kept.clone());
         }
@@ -139,7 +151,7 @@ impl Target {
         let children = match self {
             Self::Tenant => CONSUMERS,
             Self::Consumer(_) if OTHER_CREDENTIALS.iter().all(|key| !new.contains_key(*key)) => KEYS,
-            Self::Consumer(_) | Self::Key { .. } | Self::Domain { .. } => return new,
+            Self::Consumer(_) | Self::Key { .. } | Self::Domain { .. } | Self::TopUp(_) => return new,
         };
         let none_yet = (children == KEYS).then(|| Value::Array(Vec::new()));
         if let Some(kept) = old.and_then(|old| old.get(children)).cloned().or(none_yet) {
@@ -156,7 +168,7 @@ impl Target {
                 return Err(error.with_help("leave it out; to change only a known version, send If-Match"));
             }
             Self::Tenant => ("id", id),
-            Self::Consumer(_) => return Ok(new),
+            Self::Consumer(_) | Self::TopUp(_) => return Ok(new),
             Self::Domain { host, .. } => return Ok(named_domain(host)),
             Self::Key { name, .. } => (NAME, name.as_str()),
         };
@@ -181,6 +193,9 @@ impl Target {
                     None => domains::remove(&mut document, id, host),
                 }
                 return Ok(Some(document));
+            }
+            Self::TopUp(id) => {
+                return Ok(Some(values::with_top_up(current.ok_or(EditError::NotFound)?.clone(), id, new)));
             }
             Self::Consumer(name) => (name, new),
             Self::Key { consumer: owner, name } => {

@@ -1,6 +1,6 @@
 //! Edits the documents of tenants as JSON, for the tenant API.
 //!
-//! Apart from consumers, their keys and domains, the crate knows no key of a document. The policy crate validates the result.
+//! Apart from consumers, their keys, domains and values, the crate knows no key of a document. The policy crate validates the result.
 
 mod domains;
 mod edit;
@@ -8,6 +8,7 @@ mod json;
 mod pointer;
 mod precondition;
 mod text;
+mod values;
 
 pub use domains::{PROOFS, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
@@ -15,3 +16,4 @@ pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;
 pub use precondition::{Precondition, entity_tag};
 pub use text::{from_toml, is_managed, to_toml, unmanaged};
+pub use values::{METADATA, OWNER, date_billing_day, date_top_ups};

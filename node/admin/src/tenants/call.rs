@@ -13,7 +13,7 @@ use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
 use graticule_node_editing::{Object, Precondition, Target, parse_object};
 use graticule_node_ownership::parse_domain;
-use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId};
+use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId, TopUp};
 use graticule_node_reader::source::Source;
 use tokio::time::timeout;
 
@@ -42,6 +42,8 @@ pub(super) struct Call {
     pub(super) new_life: Life,
     /// Random bytes for the TXT values of the hosts that it adds.
     pub(super) seed: [u8; 16],
+    /// The time of the fleet when it has arrived, in seconds since 1970.
+    pub(super) now_s: u64,
 }
 
 /// The parameters of a query.
@@ -51,6 +53,9 @@ pub(super) struct Options {
     pub(super) after: Option<String>,
     pub(super) limit: Option<usize>,
     pub(super) plan: Option<String>,
+    pub(super) owner: Option<String>,
+    /// A key and its value.
+    pub(super) metadata: Option<(String, String)>,
     pub(super) consumer: Option<String>,
     pub(super) check: Option<bool>,
     pub(super) dry_run: bool,
@@ -68,7 +73,12 @@ pub(super) fn random<const BYTES: usize>() -> Result<[u8; BYTES], Refusal> {
 }
 
 impl Call {
-    pub(super) async fn read(route: TenantRoute, caller: Caller, head: &mut Parts) -> Result<Self, Refusal> {
+    pub(super) async fn read(
+        route: TenantRoute,
+        caller: Caller,
+        head: &mut Parts,
+        now_s: u64,
+    ) -> Result<Self, Refusal> {
         let names = Path::<BTreeMap<String, String>>::from_request_parts(head, &()).await;
         let Path(names) = names.map_err(|_| Refusal::parameter("path", "expected UTF-8"))?;
         let tenant = names.get("id").map(|id| id.parse::<TenantId>()).transpose();
@@ -84,7 +94,7 @@ impl Call {
             (Some(consumer), None) => Target::Consumer(consumer),
             (None, _) => match tenant.as_ref().zip(names.get("host")) {
                 Some((id, typed)) => Target::Domain { id: id.to_string(), host: host(route, typed)? },
-                None => Target::Tenant,
+                None => names.get("top_up").map_or(Ok(Target::Tenant), |id| top_up(id))?,
             },
         };
         let change = names.get("change").map(|change| change.parse()).transpose();
@@ -114,6 +124,7 @@ impl Call {
             nonce,
             new_life,
             seed,
+            now_s,
         })
     }
 
@@ -141,6 +152,12 @@ impl Options {
             match parameter {
                 Parameter::After => options.after = Some(name(key, value)?),
                 Parameter::Plan => options.plan = Some(name(key, value)?),
+                Parameter::Owner => options.owner = Some(name(key, value)?),
+                Parameter::Metadata => {
+                    let pair =
+                        value.split_once('=').ok_or_else(|| Refusal::parameter(key, "expected KEY=VALUE"))?;
+                    options.metadata = Some((pair.0.to_owned(), pair.1.to_owned()));
+                }
                 Parameter::Consumer => options.consumer = Some(name(key, value)?),
                 Parameter::Limit => options.limit = Some(limit(key, value)?),
                 Parameter::Check => options.check = Some(flag(key, value)?),
@@ -187,6 +204,12 @@ pub(super) fn is_name(text: &str) -> bool {
 
 fn name(parameter: &str, value: &str) -> Result<String, Refusal> {
     is_name(value).then(|| value.to_owned()).ok_or_else(|| Refusal::parameter(parameter, EXPECTED_NAME))
+}
+
+fn top_up(id: &str) -> Result<Target, Refusal> {
+    TopUp::is_id(id)
+        .then(|| Target::TopUp(id.to_owned()))
+        .ok_or_else(|| Refusal::parameter("top_up", TopUp::EXPECTED_ID))
 }
 
 /// A match can have hosts that are no domains, such as addresses. They can be read and removed, but not added.

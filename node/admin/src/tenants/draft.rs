@@ -21,6 +21,7 @@ use super::call::Call;
 use super::new_hosts::NewHosts;
 use super::refusal::{Refusal, field_error};
 use super::resources::Latest;
+use super::{owners, values};
 
 /// Signs on behalf of callers.
 pub(super) struct Signer {
@@ -139,6 +140,10 @@ impl Proposal<'_> {
         self.check_access(tenant, &latest, if is_posted { old.is_some() } else { existed })?;
         let new = self.edit.apply(tenant.as_str(), old.as_ref());
         let mut new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
+        owners::check_change(&self.call.caller, tenant, old.as_ref(), &mut new)?;
+        if let Some((old, new)) = old.as_ref().zip(new.as_mut()) {
+            values::date(&self.history.catalogue, tenant, old, new, self.call.now_s);
+        }
         if let Some(new) = &mut new {
             let zone = self.policy.fleet.dns.as_ref();
             let hosts = NewHosts { catalogue: &self.history.catalogue, zone, tenant, latest: &latest };
@@ -193,6 +198,7 @@ impl Proposal<'_> {
                 }
                 Target::Tenant => format!("the tenant `{tenant}` exists already"),
                 Target::Domain { host, .. } => format!("the domain `{host}` exists already"),
+                Target::TopUp(id) => format!("the top-up `{id}` exists already"),
                 Target::Consumer(name) => format!("the consumer `{name}` exists already"),
                 Target::Key { name, .. } => format!("the key `{name}` exists already"),
             };
@@ -235,6 +241,7 @@ impl Proposal<'_> {
             EditError::NotFound if has_tenant => Refusal::not_found(tenant, &self.edit.target),
             EditError::NotFound => Refusal::not_found(tenant, &Target::Tenant),
             EditError::Invalid(error) => Refusal::invalid(vec![field_error(error)]),
+            EditError::Exists if matches!(self.edit.target, Target::TopUp(_)) => values::other_top_up(),
             EditError::Exists => {
                 Refusal::new(409, "key-exists", "Key exists", "").with_errors(vec![FieldError {
                     pointer: "/name".to_owned(),

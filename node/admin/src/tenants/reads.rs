@@ -7,12 +7,13 @@ use graticule_node_api::tenants::{
 };
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_editing::{self as editing, Object, Target};
+use graticule_node_editing::{self as editing, METADATA, Object, Target};
 use graticule_node_policy::policy::{PlanName, TenantId};
 use graticule_node_reader::source::Source;
 
 use super::call::{Call, Options};
 use super::draft::NOTE_PREFIX;
+use super::owners;
 use super::refusal::Refusal;
 use super::resources::{self, Latest, Shown};
 use crate::AdminState;
@@ -37,12 +38,14 @@ pub(super) fn one(history: &HistoryState, call: &Call) -> Result<Response, Refus
     let tenant = call.tenant()?;
     let latest = Latest::of(&history.catalogue, tenant);
     let found = find(&latest, call)?;
-    Ok(shown(tenant, latest).respond(&call.target, found, None))
+    let is_foreign = call.target == Target::Tenant && !owners::shows(&call.caller, &found);
+    let shown = Shown { is_foreign, ..shown(tenant, latest) };
+    Ok(shown.respond(&call.target, found, None))
 }
 
 /// Returns a page of tenants. It ends early once it has read too much.
 pub(super) fn tenants(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
-    let Options { after, limit, plan, .. } = &call.options;
+    let Options { after, limit, plan, owner, metadata, .. } = &call.options;
     let start = after.as_ref().map_or_else(|| "tenants".to_owned(), |after| format!("tenants/{after}.toml"));
     let start: DocumentPath = start.parse().map_err(|error| Refusal::parameter("after", error))?;
     let catalogue = &history.catalogue;
@@ -74,11 +77,24 @@ pub(super) fn tenants(history: &HistoryState, call: &Call) -> Result<Response, R
             page.next = last.as_ref().map(TenantId::to_string);
             break;
         }
+        // Comparing bytes is much cheaper than parsing. An escape can hide any text.
+        let wanted =
+            [owner.as_deref(), call.caller.owner_name(), metadata.as_ref().map(|(_, value)| &**value)];
+        let text = String::from_utf8_lossy(contents);
+        if !text.contains('\\') && wanted.into_iter().flatten().any(|wanted| !text.contains(wanted)) {
+            bytes += contents.len().div_ceil(UNPARSED_DISCOUNT);
+            last = Some(tenant);
+            continue;
+        }
         bytes += contents.len();
         // One unreadable document must not hide the others.
         let document = latest.document().ok().flatten().unwrap_or_default();
+        let has =
+            |(key, value): &(String, String)| document.get(METADATA).is_some_and(|all| all[key] == *value);
+        let is_selected = owners::shows(&call.caller, &document) && metadata.as_ref().is_none_or(has);
         let item = shown(&tenant, latest).tenant(document);
-        if plan.is_none() || item.plan == *plan {
+        if is_selected && (plan.is_none() || item.plan == *plan) && (owner.is_none() || item.owner == *owner)
+        {
             page.items.push(item);
         }
         last = Some(tenant);
@@ -122,6 +138,7 @@ pub(super) fn resolved(history: &HistoryState, call: &Call) -> Result<Response, 
 pub(super) fn texts(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
     let tenant = call.tenant()?;
     let mut texts = document_texts(history, &DocumentPath::tenant(tenant));
+    texts.texts.retain(|old| old.text.as_ref().is_none_or(|text| owners::shows_text(&call.caller, text)));
     if texts.texts.is_empty() {
         return Err(Refusal::not_found(tenant, &Target::Tenant));
     }
@@ -146,6 +163,7 @@ fn shown(tenant: &TenantId, latest: Latest) -> Shown {
         life: latest.life().unwrap_or_default(),
         version: latest.version,
         is_managed: latest.is_managed(),
+        is_foreign: false,
         rollout: latest.rollout,
     }
 }
@@ -165,3 +183,6 @@ const LIMIT_DEFAULT: usize = 100;
 
 /// The size of the documents after which a page ends, including those of other plans.
 const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// So many bytes of a document that is not parsed count as one.
+const UNPARSED_DISCOUNT: usize = 64;

@@ -47,6 +47,9 @@ impl Refusal {
                 "Unknown domain",
                 format!("`{tenant}` has no domain `{host}`"),
             ),
+            Target::TopUp(id) => {
+                Self::new(404, "unknown-top-up", "Unknown top-up", format!("`{tenant}` has no top-up `{id}`"))
+            }
             Target::Consumer(name) => {
                 let detail = format!("the document of `{tenant}` has no consumer `{name}`");
                 Self::new(404, "unknown-consumer", "Unknown consumer", detail)

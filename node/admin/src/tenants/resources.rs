@@ -5,9 +5,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use graticule_node_api::tenants::{ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource};
+use graticule_node_api::tenants::{
+    ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource, TopUpResource,
+};
 use graticule_node_consensus::history::{Catalogue, Contents, DocumentPath, DocumentVersions};
-use graticule_node_editing::{Object, Target, entity_tag, from_toml, is_managed};
+use graticule_node_editing::{OWNER, Object, Target, entity_tag, from_toml, is_managed};
 use graticule_node_policy::document::{Plans, TenantDocument, written_life};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
 use graticule_node_reader::source::Source;
@@ -98,6 +100,8 @@ pub(super) struct Shown {
     pub(super) life: Life,
     pub(super) version: u64,
     pub(super) is_managed: bool,
+    /// Whether it belongs to another owner than the caller, who then does not get its keys.
+    pub(super) is_foreign: bool,
     pub(super) rollout: Option<Rollout>,
 }
 
@@ -113,6 +117,7 @@ impl Shown {
                 (tag, Json(consumer)).into_response()
             }
             Target::Domain { .. } => (tag, Json(found)).into_response(),
+            Target::TopUp(id) => (tag, Json(top_up(id, &found, self.rollout))).into_response(),
             Target::Key { .. } => {
                 (tag, Json(KeyResource { key: secret, rollout: self.rollout, ..key(&found) })).into_response()
             }
@@ -125,8 +130,9 @@ impl Shown {
             life: self.life.name().map(str::to_owned),
             version: self.version,
             plan: text(&document, "plan"),
+            owner: text(&document, OWNER),
             managed: self.is_managed,
-            document,
+            document: if self.is_foreign { Object::new() } else { document },
             rollout: self.rollout,
         }
     }
@@ -139,6 +145,18 @@ pub(super) fn key(key: &Object) -> KeyResource {
         expires: text(key, "expires"),
         key: None,
         rollout: None,
+    }
+}
+
+fn top_up(id: &str, found: &Object, rollout: Option<Rollout>) -> TopUpResource {
+    let number = || found.get("amount").map(Value::to_string);
+    TopUpResource {
+        id: id.to_owned(),
+        budget: text(found, "budget").unwrap_or_default(),
+        amount: text(found, "amount").or_else(number).unwrap_or_default(),
+        consumer: text(found, "consumer"),
+        at_s: found.get("at_s").and_then(Value::as_u64).unwrap_or_default(),
+        rollout,
     }
 }
 

@@ -20,7 +20,7 @@ use super::call::{Call, EXPECTED_NAME, is_name, random};
 use super::draft::{Draft, Proposal, conflict};
 use super::refusal::{IN_PROGRESS, Refusal};
 use super::resources::Shown;
-use super::{TenantPublisher, domains, rollouts};
+use super::{TenantPublisher, domains, owners, rollouts};
 use crate::problems::panicked;
 use crate::{AdminState, requirement};
 
@@ -163,6 +163,8 @@ impl<'w> Write<'w> {
                     life: life.unwrap_or_default(),
                     version,
                     is_managed: true,
+                    is_foreign: self.edit.target == Target::Tenant
+                        && !owners::shows(&self.call.caller, &found),
                     rollout: Some(rollout),
                 };
                 let target = self.edit.target.clone();

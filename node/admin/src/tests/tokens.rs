@@ -10,6 +10,7 @@ fn access() -> Arc<Access> {
         name: token.to_owned(),
         role,
         sha256: digest(&SHA256, token.as_bytes()).as_ref().try_into().unwrap(),
+        owner: None,
         tenants: (token == "acme").then(|| vec!["acme".parse().unwrap()]),
     };
     Arc::new(Access::new(

@@ -50,6 +50,7 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
     let in_path = in_path.map(|name| {
         let schema = match name {
             "change" => json!({ "type": "integer", "minimum": 0, "maximum": i64::MAX }),
+            "top_up" => json!({ "type": "string", "pattern": "^[A-Za-z0-9._-]{1,128}$" }),
             "host" => json!({ "type": "string", "minLength": 1, "examples": ["www.shop.example"] }),
             _ => json!({ "type": "string", "pattern": NAME_PATTERN }),
         };
@@ -72,6 +73,11 @@ fn in_query(parameter: Parameter) -> Value {
             json!({ "type": "integer", "minimum": 1, "maximum": Parameter::LIMIT_MAX }),
         ),
         Parameter::Plan => ("Only tenants of this plan", name),
+        Parameter::Owner => ("Only tenants of this owner", name),
+        Parameter::Metadata => (
+            "Only tenants with this metadata, as `KEY=VALUE`",
+            json!({ "type": "string", "pattern": "=", "examples": ["stripe=cus_1"] }),
+        ),
         Parameter::Consumer => ("Only the counts of this consumer", name),
         Parameter::Check => {
             ("With `false`, no record is looked up; with `true`, also the delegation of the zone", flag)
@@ -126,7 +132,7 @@ const ERRORS: [(&str, &str); 8] = [
     ("400", "A parameter or the body cannot be read"),
     ("401", "The token is missing or unknown"),
     ("403", "The token or the node's signer may not do this"),
-    ("404", "There is no such tenant, domain, consumer, key, quota or change"),
+    ("404", "There is no such tenant, domain, consumer, key, quota, top-up or change"),
     ("409", "The state of the fleet does not permit this"),
     ("429", "Too many calls; repeat the call later"),
     ("503", "The history has no leader; repeat the call"),

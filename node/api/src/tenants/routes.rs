@@ -6,8 +6,9 @@ use schemars::{Schema, SchemaGenerator};
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
 use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
-    MergePatch, NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
+    NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
 };
+use super::values::{ConsumerPatch, KeyPatch, NewTopUp, TenantPatch, TopUpResource};
 use crate::budgets::QuotaUsage;
 use crate::domains::Domains;
 use crate::history::DocumentTexts;
@@ -72,13 +73,13 @@ macro_rules! routes {
 
 routes! {
     ListTenants: GET "/v1/tenant-documents", "The tenants that the token may see, with their documents, in pages",
-        &[Parameter::After, Parameter::Limit, Parameter::Plan], => TenantPage;
+        &[Parameter::After, Parameter::Limit, Parameter::Plan, Parameter::Owner, Parameter::Metadata], => TenantPage;
     GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
         &[], => TenantResource;
-    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains` and `suspended` unless the body has them",
+    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains`, `suspended`, `owner`, `values` and `metadata` unless the body has them",
         CHANGE, TenantDocument => TenantResource;
     PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
-        CHANGE, MergePatch => TenantResource;
+        CHANGE, TenantPatch => TenantResource;
     DeleteTenant: DELETE "/v1/tenants/{id}", "Removes a tenant",
         CHANGE, => Removal;
     GetResolved: GET "/v1/tenants/{id}/resolved", "A tenant's document merged with its plan, and where each key comes from",
@@ -99,6 +100,12 @@ routes! {
         &[Parameter::Consumer], => Vec<QuotaUsage>;
     ResetQuota: POST "/v1/tenants/{id}/quotas/{budget}/reset", "Sets what is used of a quota to 0",
         &[Parameter::Consumer, Parameter::RequireAll], => Vec<QuotaUsage>;
+    GetTopUp: GET "/v1/tenants/{id}/top-ups/{top_up}", "A top-up",
+        &[], => TopUpResource;
+    PutTopUp: PUT "/v1/tenants/{id}/top-ups/{top_up}", "Adds an amount to a quota until its period ends, once for each id",
+        CHANGE, NewTopUp => TopUpResource;
+    DeleteTopUp: DELETE "/v1/tenants/{id}/top-ups/{top_up}", "Takes a top-up back",
+        CHANGE, => Removal;
     ListDomains: GET "/v1/tenants/{id}/domains", "The hosts of a tenant, their DNS records and the state of their certificates",
         &[Parameter::Check], => Domains;
     GetDomain: GET "/v1/tenants/{id}/domains/{host}", "A domain with its status, and the records that the customer sets",
@@ -116,7 +123,7 @@ routes! {
     PutConsumer: PUT "/v1/tenants/{id}/consumers/{consumer}", "Creates or replaces a consumer; it keeps `keys` and `pending` unless the body has them",
         CHANGE, ConsumerDocument => ConsumerResource;
     PatchConsumer: PATCH "/v1/tenants/{id}/consumers/{consumer}", "Changes some keys of a consumer, for example to approve it",
-        CHANGE, MergePatch => ConsumerResource;
+        CHANGE, ConsumerPatch => ConsumerResource;
     DeleteConsumer: DELETE "/v1/tenants/{id}/consumers/{consumer}", "Removes a consumer with its API keys",
         CHANGE, => Removal;
     ListKeys: GET "/v1/tenants/{id}/consumers/{consumer}/keys", "The API keys of a consumer, in pages",
@@ -128,7 +135,7 @@ routes! {
     PutKey: PUT "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Adds or replaces an API key that the caller has generated",
         CHANGE, KeyDocument => KeyResource;
     PatchKey: PATCH "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Changes the expiry of an API key",
-        CHANGE, MergePatch => KeyResource;
+        CHANGE, KeyPatch => KeyResource;
     DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key",
         CHANGE, => Removal;
 }
@@ -142,6 +149,10 @@ pub enum Parameter {
     Limit,
     /// Only tenants of this plan.
     Plan,
+    /// Only tenants of this owner.
+    Owner,
+    /// Only tenants with this metadata, as `KEY=VALUE`.
+    Metadata,
     /// Only the counts of this consumer.
     Consumer,
     /// Whether to look up DNS records.
@@ -166,6 +177,8 @@ impl Parameter {
             Self::After => "after",
             Self::Limit => "limit",
             Self::Plan => "plan",
+            Self::Owner => "owner",
+            Self::Metadata => "metadata",
             Self::Consumer => "consumer",
             Self::Check => "check",
             Self::DryRun => "dry_run",

@@ -8,6 +8,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::values::TenantValues;
 use crate::confirmation::UnconfirmedNode;
 use crate::domains::Domain;
 use crate::types::Problem;
@@ -24,6 +25,9 @@ pub struct TenantResource {
     pub version: u64,
     /// The plan, if it has one.
     pub plan: Option<String>,
+    /// Whose tokens manage it. Those of other owners get an empty `document`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// Whether the tenant API manages it, and not `graticule apply`.
     pub managed: bool,
     /// Its own keys, without those of its plan. During a rollout, this is the new document.
@@ -236,6 +240,7 @@ macro_rules! schemas {
         }
     )*};
 }
+pub(super) use schemas;
 
 schemas! {
     TenantDocument(schemas): {
@@ -243,6 +248,10 @@ schemas! {
         "type": "object",
         "properties": {
             "plan": { "type": "string", "pattern": NAME_PATTERN },
+            "owner": { "type": "string", "pattern": NAME_PATTERN },
+            "within_plan": { "type": "boolean" },
+            "values": schemas.subschema_for::<TenantValues>(),
+            "metadata": { "type": "object", "additionalProperties": { "type": "string" } },
             "suspended": { "type": "boolean" },
             "unconfirmed_max": { "type": "string", "examples": ["5m"] },
             "residency": {
@@ -284,11 +293,6 @@ schemas! {
             "expires": { "type": "string", "examples": ["2030-01-31T12:00:00Z"] },
         },
         "additionalProperties": false,
-    };
-    MergePatch(_): {
-        "description": "A merge patch (RFC 7396): objects are merged, other values are replaced, and null removes a key.",
-        "type": "object",
-        "additionalProperties": true,
     };
 }
 

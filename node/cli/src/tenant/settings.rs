@@ -1,6 +1,6 @@
 //! The keys of a tenant's document on the command line.
 
-use graticule_node_editing::{Object, from_toml};
+use graticule_node_editing::{METADATA, Object, from_toml};
 use serde_json::{Value, json};
 
 use crate::Failure;
@@ -39,7 +39,11 @@ impl Settings {
             let (key, written) = assignment.split_once('=').ok_or_else(expected)?;
             let parsed = from_toml(&format!("value = {written}")).ok().filter(|parsed| parsed.len() == 1);
             let value = parsed.and_then(|mut parsed| parsed.remove("value"));
-            set(&mut document, &parts(key)?, value.unwrap_or_else(|| written.into()));
+            let parts = parts(key)?;
+            // An id such as 007 or 1e3 must not become a number.
+            let is_text = parts.len() > 1 && parts[0] == METADATA;
+            let value = value.filter(|value| !is_text || value.is_string());
+            set(&mut document, &parts, value.unwrap_or_else(|| written.into()));
         }
         Ok(document)
     }
@@ -102,6 +106,13 @@ mod tests {
             "consumers": { "a.b": { "scopes": ["x"] } },
         });
         assert_eq!(Value::Object(settings.patch(&["residency.deny".to_owned()]).unwrap()), expected);
+    }
+
+    #[test]
+    fn metadata_stays_text() {
+        let keys = ["metadata.a=1e3", "metadata.b=true", "metadata.c='x y'"].map(str::to_owned).into();
+        let patch = Settings { keys, ..Settings::default() }.patch(&[]).unwrap();
+        assert_eq!(patch[METADATA], json!({ "a": "1e3", "b": "true", "c": "x y" }));
     }
 
     #[test]

@@ -48,8 +48,11 @@ pub(super) fn write(
     let help = "The used part of a quota that this node has served lately; of the fullest consumer if each has its own.";
     page.family("graticule_quota_used_ratio", Kind::Gauge, help);
     for (labels, tallies) in &quotas {
-        if let Some(remaining) = tallies.least_remaining(now_s) {
-            page.sample(labels, 1.0 - remaining as f64 / tallies.common.limit as f64);
+        let ratios = tallies.all().filter_map(|tally| {
+            Some(1.0 - tally.remaining(now_s)? as f64 / tally.limit_at(now_s).max(1) as f64)
+        });
+        if let Some(ratio) = ratios.reduce(f64::max) {
+            page.sample(labels, ratio);
         }
     }
 

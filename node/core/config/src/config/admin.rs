@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use graticule_node_base::text::from_hex;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::{OwnerName, TenantId};
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, optional, required, settings};
 use graticule_node_reader::table_reader::tables;
@@ -43,6 +43,8 @@ settings! {
         sha256: [u8; 32] = required("\"..\"", digest);
         /// The tenants to which a token of the role `tenants` or `purger` is limited; `None` for all.
         tenants: Option<Vec<TenantId>> = optional(values(TOKEN_TENANTS_MAX, parsed));
+        /// The owner whose tenants a token of the role `tenants` manages; `None` for those without an owner.
+        owner: Option<OwnerName> = optional(parsed);
     }
 }
 
@@ -130,6 +132,15 @@ fn token(diagnostics: &Diagnostics, node: &Node) -> Option<AdminToken> {
             written.location,
             format!("a token of the role `{}` cannot be limited to tenants", token.role.label()),
             "write `role = \"tenants\"`, or remove `tenants`",
+        );
+    }
+    if token.role != AdminRole::Tenants
+        && let Some(written) = node.get("owner")
+    {
+        diagnostics.error_with(
+            written.location,
+            format!("a token of the role `{}` cannot have an owner", token.role.label()),
+            "write `role = \"tenants\"`, or remove `owner`",
         );
     }
     if token.role == AdminRole::Purger && node.get("tenants").is_none() {

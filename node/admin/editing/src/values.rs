@@ -1,0 +1,186 @@
+//! The owner, the values and the top-ups of a tenant: what a call keeps of them, and what nodes record.
+
+use serde_json::{Value, json};
+
+use crate::json::{InvalidValue, Object};
+
+pub const OWNER: &str = "owner";
+pub const METADATA: &str = "metadata";
+const TOP_UPS: &str = "top_ups";
+const VALUES: &str = "values";
+const BILLING_CHANGE: &str = "billing_change";
+const AT: &str = "at_s";
+
+/// The keys that a tenant keeps unless the body of a `PUT` has them.
+pub(crate) const KEPT: [&str; 3] = [OWNER, METADATA, VALUES];
+
+/// Returns the document without its sizes if `body` names another plan, because they were chosen for the former one.
+pub(crate) fn for_plan_of(body: &Object, old: &Object) -> Object {
+    let mut kept = old.clone();
+    if body.get("plan").is_some_and(|plan| Some(plan) != old.get("plan"))
+        && let Some(Value::Object(values)) = kept.get_mut(VALUES)
+        && values.remove("budgets").is_some()
+        && values.is_empty()
+    {
+        kept.remove(VALUES);
+    }
+    kept
+}
+
+/// Gives `new` what nodes have recorded in `old`. A caller may send back what it has read, even if that has changed since.
+pub(crate) fn with_records_of(old: Option<&Object>, mut new: Object) -> Result<Object, InvalidValue> {
+    let kept = |key: &str| old.and_then(|old| old.get(key));
+    let is_known = |id: &String| kept(TOP_UPS).is_some_and(|kept| kept.get(id).is_some());
+    if new.remove(TOP_UPS).is_some_and(|sent| !sent.as_object().is_some_and(|sent| sent.keys().all(is_known)))
+    {
+        let error = InvalidValue::new("/top_ups", "top-ups have calls of their own");
+        return Err(error.with_help("leave it out, and PUT each to /v1/tenants/ID/top-ups/NAME"));
+    }
+    new.remove(BILLING_CHANGE);
+    for key in [TOP_UPS, BILLING_CHANGE] {
+        new.extend(kept(key).map(|kept| (key.to_owned(), kept.clone())));
+    }
+    // A patch that removes the last value leaves the same document as one that never had any.
+    if new.get(VALUES).and_then(Value::as_object).is_some_and(Object::is_empty) {
+        new.remove(VALUES);
+    }
+    Ok(new)
+}
+
+pub(crate) fn top_up<'d>(document: &'d Object, id: &str) -> Option<&'d Object> {
+    document.get(TOP_UPS)?.get(id)?.as_object()
+}
+
+/// Gives the body of a top-up the time of the one that it repeats.
+pub(crate) fn repeated_top_up(mut new: Object, old: Option<&Object>) -> Object {
+    new.remove(AT);
+    new.extend(old.and_then(|old| old.get(AT)).map(|at_s| (AT.to_owned(), at_s.clone())));
+    new
+}
+
+/// Returns the document with `new` in place of a top-up.
+pub(crate) fn with_top_up(mut document: Object, id: &str, new: Option<Object>) -> Object {
+    let mut all = match document.remove(TOP_UPS) {
+        Some(Value::Object(all)) => all,
+        _ => Object::new(),
+    };
+    match new {
+        Some(new) => all.insert(id.to_owned(), Value::Object(new)),
+        None => all.remove(id),
+    };
+    if !all.is_empty() {
+        document.insert(TOP_UPS.to_owned(), Value::Object(all));
+    }
+    document
+}
+
+/// Gives each new top-up the time `now_s`. If there is one, removes the old ones of the quotas that `renew`.
+pub fn date_top_ups(document: &mut Object, now_s: u64, renews: impl Fn(&str) -> bool) {
+    let Some(Value::Object(all)) = document.get_mut(TOP_UPS) else { return };
+    if all.values().all(|top_up| top_up.get(AT).is_some()) {
+        return;
+    }
+    for top_up in all.values_mut().filter_map(Value::as_object_mut) {
+        top_up.entry(AT).or_insert(now_s.into());
+    }
+    all.retain(|_, top_up| {
+        let is_old = top_up[AT].as_u64().is_some_and(|at_s| now_s.saturating_sub(at_s) > TOP_UP_MEMORY_S);
+        !(is_old && top_up["budget"].as_str().is_some_and(&renews))
+    });
+}
+
+/// Records it if `new` has another billing day than `old`, so that the current period keeps its count. `is_changed` returns
+/// whether an earlier change has moved the end of that period already.
+pub fn date_billing_day(old: &Object, new: &mut Object, now_s: u64, is_changed: impl FnOnce() -> bool) {
+    let day = |document: &Object| document.get(VALUES)?.get("billing_day").cloned();
+    if day(old) == day(new) {
+        return;
+    }
+    let mut change = match old.get(BILLING_CHANGE) {
+        Some(earlier) if earlier.is_object() && is_changed() => earlier.clone(),
+        _ => match day(old) {
+            Some(day) => json!({ "from_day": day, "from_s": now_s }),
+            None => json!({ "from_s": now_s }),
+        },
+    };
+    change[AT] = now_s.into();
+    new.insert(BILLING_CHANGE.to_owned(), change);
+}
+
+/// How long the id of a top-up is known. That is longer than any period.
+const TOP_UP_MEMORY_S: u64 = 93 * 86_400;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Action, Edit, EditError, Target};
+
+    fn object(value: &Value) -> Object {
+        value.as_object().unwrap().clone()
+    }
+
+    fn edited(target: Target, action: Action, old: &Value) -> Result<Value, EditError> {
+        Edit { target, action }.apply("acme", Some(&object(old))).map(|new| Value::Object(new.unwrap()))
+    }
+
+    #[test]
+    fn sizes_end_with_their_plan_and_other_values_stay() {
+        let old =
+            json!({"plan": "pro", "metadata": {"a": "1"}, "values": {"billing_day": 9, "budgets": {"m": 5}}});
+        let moved = json!({"plan": "max", "metadata": {"a": "1"}, "values": {"billing_day": 9}});
+        for action in [Action::Put, Action::Patch] {
+            assert_eq!(
+                edited(Target::Tenant, action(object(&json!({"plan": "pro"}))), &old),
+                Ok(old.clone())
+            );
+            assert_eq!(
+                edited(Target::Tenant, action(object(&json!({"plan": "max"}))), &old),
+                Ok(moved.clone())
+            );
+        }
+        let patch = object(&json!({"plan": "max", "values": {"budgets": {"r": 7}}}));
+        let new = edited(Target::Tenant, Action::Patch(patch), &old).unwrap();
+        assert_eq!(new["values"], json!({"billing_day": 9, "budgets": {"r": 7}}));
+    }
+
+    #[test]
+    fn top_up_is_added_once_and_survives_a_put() {
+        let old = json!({"plan": "pro", "top_ups": {"t": {"budget": "m", "amount": 5, "at_s": 1}}});
+        let add = |amount: u64| {
+            let body = object(&json!({"budget": "m", "amount": amount}));
+            edited(Target::TopUp("t".to_owned()), Action::Create(body), &old)
+        };
+        assert_eq!(add(5), Ok(old.clone()));
+        assert_eq!(add(6), Err(EditError::Exists));
+        assert_eq!(
+            edited(Target::Tenant, Action::Put(object(&json!({"plan": "pro"}))), &old),
+            Ok(old.clone())
+        );
+        let forged = object(&json!({"top_ups": {"u": {"budget": "m", "amount": 5, "at_s": 1}}}));
+        assert!(matches!(edited(Target::Tenant, Action::Patch(forged), &old), Err(EditError::Invalid(_))));
+    }
+
+    #[test]
+    fn old_top_ups_are_forgotten_unless_they_are_credits() {
+        let old = |budget| json!({"budget": budget, "at_s": 1});
+        let mut document =
+            object(&json!({"top_ups": {"a": old("m"), "b": old("credits"), "c": {"budget": "m"}}}));
+        date_top_ups(&mut document, TOP_UP_MEMORY_S + 2, |budget| budget == "m");
+        let new = json!({"budget": "m", "at_s": TOP_UP_MEMORY_S + 2});
+        assert_eq!(document[TOP_UPS], json!({"b": old("credits"), "c": new}));
+    }
+
+    #[test]
+    fn second_change_of_the_billing_day_in_a_period_keeps_its_origin() {
+        let first = json!({"from_s": 10, "at_s": 10});
+        let old = object(&json!({"values": {"billing_day": 9}, "billing_change": first}));
+        for (is_changed, expected) in [
+            (true, json!({"from_s": 10, "at_s": 50})),
+            (false, json!({"from_day": 9, "from_s": 50, "at_s": 50})),
+        ] {
+            let mut new = object(&json!({"values": {"billing_day": 20}}));
+            date_billing_day(&old, &mut new, 50, || is_changed);
+            assert_eq!(new[BILLING_CHANGE], expected);
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Keeps the tenants of each owner from the tokens of other owners.
+
+use graticule_node_api::tenants::{FieldError, TenantRoute};
+use graticule_node_consensus::history::{Catalogue, DocumentPath};
+use graticule_node_editing::{OWNER, Object, from_toml};
+use graticule_node_policy::policy::TenantId;
+use serde_json::Value;
+
+use super::call::Call;
+use super::refusal::Refusal;
+use super::resources::Latest;
+use crate::AdminState;
+use crate::access::Caller;
+use crate::problems::panicked;
+
+fn of(document: &Object) -> Option<&str> {
+    document.get(OWNER)?.as_str()
+}
+
+/// Refuses a call about the tenant of another owner, except those by which its caller learns whose it is, and whether it
+/// is the one that the caller wants.
+pub(super) async fn authorize(state: &AdminState, call: &Call) -> Result<(), Refusal> {
+    let (Some(history), Ok(tenant)) = (&state.history, call.tenant()) else { return Ok(()) };
+    if matches!(call.route, TenantRoute::GetTenant | TenantRoute::PutTenant) {
+        return Ok(());
+    }
+    let may_be_removed = call.route != TenantRoute::DeleteTenant;
+    let Some(text) = last_text(&history.state().catalogue, tenant, may_be_removed) else { return Ok(()) };
+    // Most tenants have no owner, and need not be parsed.
+    let owner = if text.contains(OWNER) {
+        let read = move || of(&from_toml(&text).ok()?).map(str::to_owned);
+        state.background.run(read).await.ok_or_else(panicked)?
+    } else {
+        None
+    };
+    if call.caller.acts_for(owner.as_deref()) {
+        return Ok(());
+    }
+    Err(refusal(if call.route.method().is_safe() { 403 } else { 409 }, tenant, owner.as_deref()))
+}
+
+/// Returns the text of a tenant. A removed one belongs to its last owner until its texts are erased.
+fn last_text(catalogue: &Catalogue, tenant: &TenantId, may_be_removed: bool) -> Option<String> {
+    let mut contents = Latest::of(catalogue, tenant).contents;
+    if contents.is_none() && may_be_removed {
+        contents = catalogue
+            .texts(&DocumentPath::tenant(tenant))
+            .iter()
+            .rev()
+            .find_map(|text| text.contents.clone());
+    }
+    contents.map(|contents| String::from_utf8_lossy(&contents).into_owned())
+}
+
+/// Checks that `caller` may turn `old` into `new`, and makes it the owner of a new tenant.
+pub(super) fn check_change(
+    caller: &Caller,
+    tenant: &TenantId,
+    old: Option<&Object>,
+    new: &mut Option<Object>,
+) -> Result<(), Refusal> {
+    if let Some(old) = old.filter(|old| !caller.acts_for(of(old))) {
+        let differs = |new: &Object| {
+            old.keys().chain(new.keys()).any(|key| key != OWNER && old.get(key) != new.get(key))
+        };
+        if new.as_ref().is_none_or(differs) {
+            return Err(refusal(409, tenant, of(old)));
+        }
+        *new = Some(old.clone());
+        return Ok(());
+    }
+    let Some(new) = new else { return Ok(()) };
+    if let Some(owner) = &caller.owner {
+        new.entry(OWNER).or_insert_with(|| Value::from(owner.as_str()));
+    }
+    if caller.may_hand_over() || of(new) == old.map_or(caller.owner_name(), of) {
+        return Ok(());
+    }
+    Err(Refusal::invalid(vec![FieldError {
+        pointer: "/owner".to_owned(),
+        detail: "only an operator can give a tenant to another owner".to_owned(),
+        help: Some("leave it out; a tenant gets the owner of the token that creates it".to_owned()),
+    }]))
+}
+
+/// Returns whether `caller` may see an earlier text of a tenant, which may have had another owner.
+pub(super) fn shows_text(caller: &Caller, text: &str) -> bool {
+    caller.may_hand_over() || shows(caller, &from_toml(text).unwrap_or_default())
+}
+
+/// Returns whether `caller` may see the document.
+pub(super) fn shows(caller: &Caller, document: &Object) -> bool {
+    caller.acts_for(of(document))
+}
+
+fn refusal(status: u16, tenant: &TenantId, owner: Option<&str>) -> Refusal {
+    let detail = match owner {
+        Some(owner) => {
+            format!("`{tenant}` belongs to the owner `{owner}`; use one of its tokens, or an operator's")
+        }
+        None => format!(
+            "`{tenant}` has no owner, and this token has one; an operator can set `owner` of the tenant"
+        ),
+    };
+    Refusal::new(status, "other-owner", "Other owner", detail)
+}
