@@ -154,6 +154,8 @@ class Fleet:
         for plan, (access, rate, quota) in PLANS.items():
             text = f'version = 1\npools = "app"\naccess = "{access}"\n[[match]]\nhost = "{{id}}.app.test"\n'
             text += f'[budgets.rate]\nrate = "{rate}"\n[budgets.monthly]\nquota = "{quota}"\n'
+            text += "[adjustable]\nbilling_day = true\ncors_origins_max = 3\nnetworks_max = 3\n"
+            text += "budgets.monthly = { max = 1_000_000_000, top_up_max = 1_000_000 }\n"
             (documents / f"plans/{plan}.toml").write_text(text)
         for number in range(existing):
             text = f'version = 1\nid = "old-{number}"\nplan = "{list(PLANS)[number % len(PLANS)]}"\nresidency.allow = ["any"]\n'

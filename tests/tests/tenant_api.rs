@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 mod confirmations;
 mod files;
 mod limits;
+mod values;
 
 const LIMIT: Duration = Duration::from_mins(4);
 const LEADER: &str = "eu-central-1";

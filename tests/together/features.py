@@ -222,6 +222,20 @@ FEATURES = (
         shows=lambda exchange: "monthly" in exchange.headers.get("ratelimit", ""),
     ),
     Feature(
+        "credits",
+        plan={
+            "budgets": {"credits": {"quota": "1000000/lifetime", "expose": True}},
+            "adjustable": {"budgets": {"credits": {"max": 9_000_000}}},
+        },
+        shows=lambda exchange: "credits" in exchange.headers.get("ratelimit", ""),
+    ),
+    Feature(
+        "values of one customer",
+        needs="credits",
+        tenant=lambda _: {"values": {"budgets": {"credits": 7_000_000}}, "metadata": {"billing": "cus_1"}},
+        shows=lambda exchange: '"credits";q=7000000' in exchange.headers.get("ratelimit-policy", ""),
+    ),
+    Feature(
         "own pools with a secret header",
         plan={"pools": pools("backend", secret_headers={"x-backend-key": "backend"})},
         secrets=("backend",),
