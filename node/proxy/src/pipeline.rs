@@ -23,6 +23,7 @@ mod in_region;
 mod relayed;
 
 // Their phases.
+mod affinity;
 mod authenticate;
 mod budgets;
 mod cache;

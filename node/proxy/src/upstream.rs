@@ -10,6 +10,7 @@ mod secrets;
 pub(crate) mod testing;
 mod transport;
 mod trust;
+mod unverified;
 
 pub use client_certificates::ClientCertificateStore;
 pub(crate) use connections::BackendConnection;

@@ -12,10 +12,10 @@ use graticule_node_control::members::MemberStore;
 use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_dns::NameServer;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
-use graticule_node_models::JsonThreads;
 use graticule_node_policy::policy::{Policy, TenantId};
 use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, ProviderKeyFiles, Secrets, Trust};
 use graticule_node_routing::pool::MemberId;
+use graticule_node_runtime::FairThreads;
 use graticule_node_runtime::task::Threads;
 use graticule_node_runtime::world::{Listener, World};
 use graticule_node_shared::{PeerId, StreakEvent};
@@ -110,7 +110,8 @@ impl Resources {
     fn bind(loader: Loader, read: ReadFiles, history: Option<Box<DriverParts>>) -> Result<Self, StartError> {
         let Loader { world, net, config, .. } = &loader;
         let (mut shared, refusals) = NodeState::new(read.snapshot, worker::workers(config));
-        shared.models.json_threads = JsonThreads::new(loader.threads, worker::workers(config));
+        shared.models.json_threads = FairThreads::new("model-json", loader.threads, worker::workers(config));
+        shared.passwords.threads = FairThreads::new("passwords", loader.threads, worker::workers(config));
         shared.cache.write().set_bytes_max(usize::try_from(config.cache.bytes_max).unwrap_or(usize::MAX));
         graticule_node_waf::task::configure(
             &shared.firewall,

@@ -2,6 +2,9 @@
 
 use std::io;
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use graticule_node_policy::policy::{Credential, Mode, Receiving};
 use http::request::Builder;
@@ -91,6 +94,12 @@ impl Call {
                 let token = keys::token(claims, signer)?;
                 self.request.headers.push(("authorization".to_owned(), format!("Bearer {token}")));
             }
+            Credential::Password(_) => {
+                let login = format!("{SUBJECT_PREFIX}{name}:{}", api_key(None, name, presented));
+                self.request
+                    .headers
+                    .push(("authorization".to_owned(), format!("Basic {}", STANDARD.encode(login))));
+            }
             Credential::Certificate(_) => {
                 let (certificate, key) = keys::certificate(&[keys::subject(name)], signer, is_expired)?;
                 self.identity = Some((certificate.der().to_vec(), key.serialize_der()));
@@ -123,4 +132,10 @@ impl Call {
 /// Returns an API key of a consumer in the document of the tenant `owner`, or in a plan.
 pub(super) fn api_key(owner: Option<&str>, consumer: &str, presented: Presented) -> String {
     credentials::api_key(consumer, &format!("{}/{presented:?}", owner.unwrap_or_default()))
+}
+
+/// Returns the one entry of `users` that stands in for those of a consumer.
+pub(super) fn password_user(consumer: &str) -> String {
+    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, api_key(None, consumer, Presented::Valid).as_bytes());
+    format!("{SUBJECT_PREFIX}{consumer}:{{SHA}}{}", STANDARD.encode(hash))
 }

@@ -241,6 +241,7 @@ fn is_usable(consumers: &Consumers, consumer: &Consumer, now_s: u64) -> bool {
         && match &consumer.credential {
             Credential::Key => keys.any(|(key, _)| consumer.expiry(key).is_none_or(|expiry| expiry > now_s)),
             Credential::Token(token) => !matches!(&token.keys, TokenKeys::Fixed(keys) if keys.is_empty()),
+            Credential::Password(passwords) => !passwords.users.is_empty(),
             Credential::Certificate(_) => true,
         }
 }

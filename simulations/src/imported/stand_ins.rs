@@ -13,7 +13,7 @@ use graticule_node_reader::value_readers;
 use graticule_node_runtime::world::Disk;
 use toml::{Table, Value, toml};
 
-use super::call::{Call, Presented, api_key};
+use super::call::{Call, Presented, api_key, password_user};
 use super::keys::{self, BACKEND_NAME, Signer};
 use super::{Directory, read_table};
 use crate::MemoryDisk;
@@ -204,6 +204,8 @@ impl Rewriter<'_> {
                 "keys",
                 vec![Value::from(valid), toml! { digest = expired expires = LONG_AGO }.into()],
             );
+        } else if consumer.contains_key("users") {
+            set(consumer, "users", vec![password_user(name)]);
         } else if consumer.contains_key("issuer") {
             consumer.remove("issuer_ca");
             set(consumer, "issuer", keys::issuer(name));

@@ -7,6 +7,7 @@
 mod attestation;
 mod attested_providers;
 mod authorization;
+mod basic;
 mod challenge;
 mod credential_cache;
 mod fingerprint;
@@ -27,6 +28,7 @@ pub use attested_providers::AttestedProviders;
 pub use authorization::{
     Caller, CertificateRefusal, Credentials, Denial, authorize, authorize_selected, verify_selection,
 };
+pub use basic::PasswordCheck;
 pub use challenge::challenge;
 pub use credential_cache::CredentialCache;
 pub use fingerprint::Fingerprint;

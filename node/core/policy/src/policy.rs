@@ -42,6 +42,7 @@ pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
 pub use fleet::{Fleet, Region};
 pub use mode::Mode;
+pub use pool::{AffinityCookie, BackendAuthorities};
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
     Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
@@ -72,6 +73,7 @@ pub use crate::rules::{
 };
 pub use crate::rules::{FieldKind, Waf, WafField};
 pub use crate::rules::{ModelRoute, Prompt};
+pub use crate::rules::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};
 pub(crate) use crate::rules::{Repeated, granted_names};
 
 // The names of earlier releases, which were easy to confuse with the claims of tokens.

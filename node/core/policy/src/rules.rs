@@ -47,6 +47,7 @@ pub use consumers::{
     CredentialPlace, IssuerName, KeyFault, KeyId, KeyLocation, KeySet, KeySetError, KeySource, PlaceKind,
     SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind,
 };
+pub use consumers::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};
 pub(crate) use consumers::{Repeated, granted_names};
 pub use cors::{Cors, OriginPattern};
 pub use deprecated::Deprecation;

@@ -4,13 +4,14 @@
 
 use std::sync::Arc;
 
-mod json_threads;
+use graticule_node_policy::policy::TenantId;
+use graticule_node_runtime::FairThreads;
+
 mod keys;
 mod meters;
 pub mod metrics;
 mod rests;
 
-pub use json_threads::JsonThreads;
 pub use keys::{KeyTable, MissingKey, ProviderKeys};
 pub use meters::{ModelMeter, ModelMeters};
 pub use rests::{Rest, RestCause, RestId, Rests};
@@ -20,5 +21,6 @@ pub struct ModelState {
     pub keys: Arc<ProviderKeys>,
     pub rests: Rests,
     pub meters: ModelMeters,
-    pub json_threads: JsonThreads,
+    /// They read and write long JSON.
+    pub json_threads: FairThreads<TenantId>,
 }

@@ -4,6 +4,7 @@
 
 pub mod buffers;
 pub mod executor;
+mod fair_threads;
 mod in_place;
 mod stall_timer;
 pub mod task;
@@ -11,5 +12,6 @@ pub mod ticker;
 pub mod turn_queue;
 pub mod world;
 
+pub use fair_threads::FairThreads;
 pub use in_place::{boxed_in_place, pinned_in_place};
 pub use stall_timer::StallTimer;

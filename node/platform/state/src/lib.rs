@@ -28,6 +28,7 @@ mod issuer_keys;
 mod lease_control;
 mod liveness;
 mod log_sender;
+mod password_checks;
 mod peer_reports;
 mod quota_control;
 mod reloads;
@@ -49,6 +50,7 @@ pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use log_sender::LogSender;
+pub use password_checks::{PasswordChecks, PasswordResults};
 pub use peer_reports::{PEERS_MAX, PeerReports, PeerTarget, Refusals};
 pub use quota_control::{QuotaControl, QuotaInbox, QuotaInquiry, UsedAmounts};
 pub use reloads::{ReloadRefusal, Reloadable, Reloads};
@@ -88,6 +90,7 @@ pub struct NodeState {
     pub quotas: QuotaControl,
     pub time: FleetTime,
     pub issuers: IssuerKeys,
+    pub passwords: PasswordChecks,
     pub cache: ResponseCache,
     pub models: ModelState,
     pub firewall: Arc<Firewall>,
@@ -171,6 +174,7 @@ impl NodeState {
             quotas: QuotaControl::default(),
             time: FleetTime::default(),
             issuers: IssuerKeys::default(),
+            passwords: PasswordChecks::default(),
             cache: ResponseCache::default(),
             models: ModelState::default(),
             firewall: Arc::default(),

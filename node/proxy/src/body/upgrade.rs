@@ -3,6 +3,7 @@
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -12,7 +13,14 @@ use super::BodyError;
 
 /// The sender of the client's data, held by the task that has taken over the client's connection.
 #[derive(Debug)]
-pub struct UpgradeInput(mpsc::Sender<Bytes>);
+pub struct UpgradeInput(Box<Input>);
+
+/// Boxed, because every response has room for it.
+#[derive(Debug)]
+struct Input {
+    sender: mpsc::Sender<Bytes>,
+    idle_timeout: Option<Duration>,
+}
 
 /// The client's data as a body, which begins when the connection has been taken over. It fails if the
 /// input is dropped before it is finished.
@@ -37,20 +45,29 @@ impl std::error::Error for BrokenOff {}
 /// Creates an input, and the body that receives its data.
 pub fn upgrade() -> (UpgradeInput, UpgradeBody) {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
-    (UpgradeInput(sender), UpgradeBody { pieces, ended: false })
+    (UpgradeInput(Box::new(Input { sender, idle_timeout: None })), UpgradeBody { pieces, ended: false })
 }
 
 impl UpgradeInput {
+    /// Returns the idle timeout that replaces the node's, if the pool has one.
+    pub(crate) fn idle_timeout(&self) -> Option<Duration> {
+        self.0.idle_timeout
+    }
+
+    pub(crate) fn set_idle_timeout(&mut self, timeout: Option<Duration>) {
+        self.0.idle_timeout = timeout;
+    }
+
     /// Sends data of the client, as soon as there is room. Returns whether the body still exists.
     pub(crate) async fn pass_on(&self, piece: Bytes) -> bool {
-        piece.is_empty() || self.0.send(piece).await.is_ok()
+        piece.is_empty() || self.0.sender.send(piece).await.is_ok()
     }
 
     /// Ends the client's data.
     pub async fn finish(self) {
         // An empty chunk marks the end; a dropped sender means that the client disconnected. The body
         // may be gone.
-        let _ = self.0.send(Bytes::new()).await;
+        let _ = self.0.sender.send(Bytes::new()).await;
     }
 }
 

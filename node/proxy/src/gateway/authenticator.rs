@@ -1,21 +1,24 @@
-//! Verifies the credentials of a request with this node's keys, and waits for a key that is being fetched.
+//! Verifies the credentials of a request with this node's keys, and waits for a key or the check of a password.
 
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use graticule_node_base::Reason;
+use graticule_node_base::client_key::ClientKey;
 use graticule_node_http::headers::Headers;
 use graticule_node_policy::gate::issuer::{IssuerState, MissingKeyOutcome};
 use graticule_node_policy::gate::{
     Caller, CertificateRefusal, CredentialCache, Credentials, Denial, Effort, Fingerprint, MissingKey,
-    TokenError, VerifiedToken, WantedKey, authorize, authorize_selected, verify_selection,
+    PasswordCheck, TokenError, VerifiedToken, WantedKey, authorize, authorize_selected, verify_selection,
     verify_token_within,
 };
 use graticule_node_policy::policy::{
-    CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes, SelectedBy,
+    CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes, SelectedBy, TenantId,
 };
 use graticule_node_runtime::world::Clock;
-use graticule_node_state::{Issuer, NodeState};
+use graticule_node_state::{Issuer, NodeState, PasswordResults};
 use tokio::time::{Instant, timeout_at};
 
 use crate::ingress::ClientCertificate;
@@ -29,6 +32,7 @@ pub(crate) struct Authenticator {
     tokens: RefCell<CredentialCache<Rc<VerifiedToken>>>,
     /// The positions of the consumers of API keys.
     api_keys: RefCell<CredentialCache<usize>>,
+    passwords: RefCell<PasswordResults>,
 }
 
 /// What is known about a client apart from the headers of its request.
@@ -75,7 +79,13 @@ struct Verifier<'a> {
 
 impl Authenticator {
     pub(super) fn new(shared: Arc<NodeState>, clock: Arc<dyn Clock>) -> Self {
-        Self { shared, clock, tokens: RefCell::default(), api_keys: RefCell::default() }
+        Self {
+            shared,
+            clock,
+            tokens: RefCell::default(),
+            api_keys: RefCell::default(),
+            passwords: RefCell::default(),
+        }
     }
 
     /// Identifies the caller of a request and checks the access rules. After `key_deadline`, it does not wait for a key.
@@ -133,6 +143,19 @@ impl Authenticator {
         verify_selection(gate, selected_by, headers, &mut verifier).map_err(|denial| {
             verifier.deny_or_wait(denial, key_deadline.is_none_or(|deadline| Instant::now() < deadline))
         })
+    }
+
+    /// Has a password checked on another thread, so that the next authorization knows the result.
+    pub(crate) async fn check_password(
+        &self,
+        tenant: &TenantId,
+        client: Option<IpAddr>,
+        check: Box<PasswordCheck>,
+    ) -> Result<(), Reason> {
+        let digest = check.digest();
+        let is_right = self.shared.passwords.check(tenant, client.map(ClientKey::of), *check).await;
+        self.passwords.borrow_mut().insert(digest, is_right.ok_or(Reason::Overloaded)?);
+        Ok(())
     }
 
     /// Waits until the issuer of a missing key has changed, or until `deadline`, which the first wait of a request sets.
@@ -219,6 +242,10 @@ impl Credentials for Verifier<'_> {
     fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
         let verify = || gate.consumers.with_key(key).ok_or(());
         self.authenticator.api_keys.borrow_mut().get_or_verify(gate, 0, key, verify).ok()
+    }
+
+    fn password(&mut self, check: &PasswordCheck) -> Option<bool> {
+        self.authenticator.passwords.borrow_mut().get(check.digest())
     }
 
     fn token(

@@ -32,11 +32,12 @@ impl UpgradeTarget {
     /// upstream side.
     ///
     /// The end of the client's data is forwarded, and the response continues. The end of the response
-    /// ends the connection, and so does an idle time of `rest_max`.
+    /// ends the connection, and so does an idle time of `rest_max`, unless the pool has its own.
     pub(super) async fn carry<T>(self, stream: T, opening: Bytes, rest_max: Duration)
     where
         T: AsyncRead + AsyncWrite + Unpin,
     {
+        let rest_max = self.input.idle_timeout().unwrap_or(rest_max);
         let (reader, writer) = tokio::io::split(stream);
         let moved = Cell::new(true);
         let carrying = async {
@@ -94,12 +95,19 @@ async fn send<T: AsyncWrite>(mut body: ResponseBody, mut writer: WriteHalf<T>, m
     }
 }
 
-/// Completes when no data has been transferred for `rest_max`, or up to as long again later.
+/// Completes when no data has been transferred for `rest_max`, or up to a quarter of that later.
 async fn rest(moved: &Cell<bool>, rest_max: Duration) {
-    while moved.replace(false) {
-        tokio::time::sleep(rest_max).await;
+    let mut idle_checks = 0;
+    loop {
+        idle_checks = if moved.replace(false) { 0 } else { idle_checks + 1 };
+        if idle_checks == IDLE_CHECKS {
+            return;
+        }
+        tokio::time::sleep(rest_max / IDLE_CHECKS).await;
     }
 }
 
+/// How often a connection is looked at within its idle timeout.
+const IDLE_CHECKS: u32 = 4;
 /// How long a client may take to close the connection after its last data.
 const LINGER: Duration = Duration::from_secs(1);

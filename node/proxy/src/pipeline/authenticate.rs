@@ -9,7 +9,7 @@ use super::route::route;
 /// Applies the gate of the documents that the request was routed with. Must follow every [`route`].
 ///
 /// Access is checked only if `needs_access` holds, and only once for each version of the documents. A request that has
-/// waited for the key of an issuer is routed again.
+/// waited for the key of an issuer, or for the check of its password, is routed again.
 #[inline]
 pub(super) async fn authenticate(
     edge: &mut EdgeRequest,
@@ -23,6 +23,10 @@ pub(super) async fn authenticate(
             // Boxed, because it would enlarge the future of every request.
             GateStop::AwaitKey(wait) => {
                 Box::pin(edge.gate.await_key(&edge.gateway.authenticator, wait)).await;
+            }
+            GateStop::CheckPassword(check) => {
+                let tenant = &routed.tenant().ok_or(Reason::UnknownTenant)?.id;
+                Box::pin(edge.gateway.authenticator.check_password(tenant, edge.facts.client, check)).await?;
             }
         }
         *routed = route(edge).await;

@@ -171,8 +171,11 @@ impl EdgeBudgets {
         record: &RequestRecord,
         reason: Reason,
     ) -> Reason {
-        // An issuer that is down is not the client's fault.
-        let Some(tenant) = tenant.filter(|_| reason != Reason::IssuerUnavailable) else { return reason };
+        // Neither an issuer that is down nor a password that was not checked is the client's fault.
+        if matches!(reason, Reason::IssuerUnavailable | Reason::Overloaded) {
+            return reason;
+        }
+        let Some(tenant) = tenant else { return reason };
         match budgets.charge_refused(tenant, &budget_request(gateway, facts, record, None)) {
             Ok(()) => reason,
             Err(exceeded) => self.reject(&exceeded),

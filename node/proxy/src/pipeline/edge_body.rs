@@ -20,7 +20,7 @@ pub(super) struct EdgeBody {
     /// What is sent to a backend or a peer.
     pub(super) stream: RequestBody,
     /// The destination of the client's data if the connection is upgraded.
-    upgrade_input: Option<UpgradeInput>,
+    pub(super) upgrade_input: Option<UpgradeInput>,
 }
 
 impl EdgeBody {

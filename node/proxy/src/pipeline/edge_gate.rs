@@ -10,7 +10,7 @@ use graticule_node_base::Reason;
 use graticule_node_http::headers::{self, Headers};
 use graticule_node_policy::compression::{Negotiation, forbids_transformation, restore_entity_tags};
 use graticule_node_policy::gate::{
-    self, Answer, Attestation, Caller, EdgeCaching, HeldCredential, RequestUrl, ask,
+    self, Answer, Attestation, Caller, Denial, EdgeCaching, HeldCredential, PasswordCheck, RequestUrl, ask,
 };
 use graticule_node_policy::policy::{
     Cache, Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, Inherited, MatchedRoutes,
@@ -64,6 +64,7 @@ pub(super) struct AppliedGate<'g> {
 pub(super) enum GateStop {
     Refuse(Reason),
     AwaitKey(Box<KeyWait>),
+    CheckPassword(Box<PasswordCheck>),
 }
 
 impl EdgeGate {
@@ -130,6 +131,9 @@ impl EdgeGate {
             state.key_deadline,
         ) {
             Ok(caller) => state.caller = caller,
+            Err(NotAuthorized::Denied(Denial::UncheckedPassword(check))) => {
+                return Err(GateStop::CheckPassword(check));
+            }
             Err(NotAuthorized::Denied(denial)) => return Err(GateStop::Refuse(record.denied(gate, &denial))),
             Err(NotAuthorized::AwaitsKey(wait)) => return Err(GateStop::AwaitKey(wait)),
         }
@@ -273,7 +277,7 @@ impl<'g> AppliedGate<'g> {
         if is_changed { Cow::Owned(self.identified(request)) } else { Cow::Borrowed(request) }
     }
 
-    /// Returns whether an API key has identified the caller.
+    /// Returns whether an API key or a password has identified the caller.
     pub(super) fn has_key_caller(self) -> bool {
         self.caller.is_some_and(|caller| {
             let credential = &self.gate.consumers.all()[caller.consumer].credential;

@@ -3,6 +3,7 @@
 use graticule_node_policy::gate;
 use graticule_node_routing::retry::Failure;
 
+use super::affinity::NewCookie;
 use super::regional::{RegionalHead, RegionalRequest};
 use super::{AttemptResult, guards, pool, responses};
 use crate::upstream::OutgoingRequest;
@@ -35,8 +36,10 @@ pub(super) async fn serve(
     };
 
     // Enter the pool, and send.
-    let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
     let RegionalRequest { gateway, snapshot, record, ref target, eviction, .. } = *regional;
+    let cookie = NewCookie::of(gateway, target.pool, request);
+    let request = cookie.as_ref().map_or(request, |cookie| &cookie.request);
+    let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
     let mut response =
         pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await?;
 
@@ -44,5 +47,14 @@ pub(super) async fn serve(
     if let Some(route) = route {
         gate::rewrite_response(route, &request.authority, response.headers_mut());
     }
-    Ok(responses::from_backend(response))
+    if let Some(cookie) = &cookie {
+        cookie.add_to(response.headers_mut());
+    }
+    let mut response = responses::from_backend(response);
+    if request.is_upgrade
+        && let Some(timeout) = target.pool.upgrade_timeout
+    {
+        responses::mark_upgrade_timeout(response.headers_mut(), timeout);
+    }
+    Ok(response)
 }

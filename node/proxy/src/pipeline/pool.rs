@@ -73,11 +73,9 @@ async fn send_on_demand(
 ) -> Result<Response<PooledBody>, Failure> {
     let may_wait = LazyCell::new(may_wait);
     let send_to = async |target: &TargetPool<'_>| {
-        let copy = target
-            .pool
-            .headers
-            .as_ref()
-            .map(|headers| gateway.backends.with_pool_headers(outgoing.request, headers));
+        let copy = target.pool.headers.as_ref().map(|headers| {
+            gateway.backends.with_pool_headers(outgoing.request, headers, &gateway.settings.client_address)
+        });
         let copy = copy.transpose().map_err(Failure::not_sent)?;
         let outgoing = OutgoingRequest { request: copy.as_ref().unwrap_or(outgoing.request), ..outgoing };
         send_now(gateway, slot, target, outgoing, || *may_wait, eviction).await

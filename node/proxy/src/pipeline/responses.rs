@@ -1,9 +1,11 @@
 //! Responses to clients: headers for those of backends, and the responses that this node generates.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::{self, Headers, KnownName};
-use graticule_node_policy::policy::{ProviderName, Tenant};
+use graticule_node_policy::policy::{Pool, ProviderName, Tenant};
 use graticule_node_routing::decide::Snapshot;
 use http::StatusCode;
 
@@ -175,9 +177,23 @@ pub(super) fn is_marked_as_rejection(response: &Headers) -> bool {
 }
 
 /// Tells an edge that caches not to store a response, because it was made under other rules. The mark is in the same
-/// header as that of a rejection.
+/// header as that of a rejection. Any other mark has the same effect, and stays.
 pub(super) fn mark_as_skewed(response: &mut Headers) {
-    response.insert_known(REGION, SKEW_MARK);
+    if !is_marked(response) {
+        response.insert_known(REGION, SKEW_MARK);
+    }
+}
+
+/// Tells the edge the `upgrade_timeout` of the pool, because it may not know which one has responded. The mark is in the
+/// same header as that of a rejection.
+pub(super) fn mark_upgrade_timeout(response: &mut Headers, timeout: Duration) {
+    response.insert_known(REGION, format!("{IDLE_MARK}{}", timeout.as_millis()));
+}
+
+/// Returns the `upgrade_timeout` of the pool that has responded, if it has one.
+pub(super) fn marked_upgrade_timeout(response: &Headers) -> Option<Duration> {
+    let millis = str::from_utf8(response.get(REGION.name())?).ok()?.strip_prefix(IDLE_MARK)?.parse().ok()?;
+    Some(Duration::from_millis(millis).min(Pool::UPGRADE_TIMEOUT_MAX))
 }
 
 /// Tells the edge which provider answers, so that changes of the others leave the response alone. The mark is in the same
@@ -220,5 +236,6 @@ const PROBLEM_HEADERS_USUAL: usize = 8;
 const REJECTION_MARK: &[u8] = b"(authorizer)";
 const SKEW_MARK: &[u8] = b"(skew)";
 const PROVIDER_MARK: &str = "(provider) ";
+const IDLE_MARK: &str = "(idle) ";
 const PROXY_STATUS: &str = "proxy-status";
 const REGION: KnownName = KnownName::new("x-graticule-region: ");

@@ -1,12 +1,14 @@
-//! The TLS configurations of pools: which authorities they trust, public ones or those in the file that
-//! `tls.ca` names, and which client certificate and secrets they present.
+//! The TLS configurations of pools: which authorities they trust, public ones or those of
+//! `tls.ca`, and which client certificate and secrets they present.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use graticule_node_policy::policy::{BackendTls, ClientCertificateId, Policy, Protocol, SecretId};
+use graticule_node_policy::policy::{
+    BackendAuthorities, BackendTls, ClientCertificateId, Policy, Protocol, SecretId,
+};
 use graticule_node_runtime::world::{Clock, World};
 use graticule_node_tls::identity::inspection::log_warnings;
 use graticule_node_tls::identity::{CertificateVerifier, Roots, WallClock, read_roots};
@@ -21,6 +23,7 @@ use super::client_certificates::{ClientCertificateStore, KeyPair};
 use super::custody::Custody;
 use super::provider_keys::ProviderKeyFiles;
 use super::secrets::Secrets;
+use super::unverified::AnyCertificate;
 
 /// The TLS configurations of every pool, shared by workers and checks. Cheap to clone; clones are the same.
 #[derive(Debug, Clone, Default)]
@@ -33,8 +36,8 @@ pub struct Trust {
 
 #[derive(Debug, Default)]
 struct Configs {
-    /// Those without a client certificate, by CA file; `None` stands for the public authorities.
-    anonymous: BTreeMap<Option<Box<str>>, Config>,
+    /// Those without a client certificate, by what they trust. Each has its own TLS sessions.
+    anonymous: BTreeMap<BackendAuthorities, Config>,
     /// Those with a client certificate.
     authenticated: BTreeMap<BackendTls, Config>,
     key_pairs: BTreeMap<Arc<ClientCertificateId>, Option<KeyPair>>,
@@ -46,7 +49,7 @@ struct Configs {
 struct Config {
     http1: Arc<ClientConfig>,
     http2: Arc<ClientConfig>,
-    /// The digest of the CA file when it was read; `None` for the public authorities.
+    /// The digest of the CA file when it was read; `None` if there is no file.
     contents: Option<[u8; 32]>,
     client_certificate: Option<Arc<CertifiedKey>>,
 }
@@ -80,14 +83,13 @@ impl Trust {
         let known = self.configs.load_full();
         let mut configs = Configs { custody: known.custody.follow(policies), ..Configs::default() };
         let mut errors = Vec::new();
-        for file in policies.iter().flat_map(|policy| files(policy)).collect::<BTreeSet<_>>() {
-            let path = file.as_deref().map(|file| documents.join(file));
-            let before = known.anonymous.get(&file).cloned();
-            match read(world, path.as_deref(), before.as_ref()) {
-                Ok(config) => drop(configs.anonymous.insert(file, config)),
+        for trusted in policies.iter().flat_map(|policy| authorities(policy)).collect::<BTreeSet<_>>() {
+            let before = known.anonymous.get(trusted).cloned();
+            match read(world, documents, trusted, before.as_ref()) {
+                Ok(config) => drop(configs.anonymous.insert(trusted.clone(), config)),
                 Err(error) => {
                     errors.push(error);
-                    configs.anonymous.extend(before.map(|before| (file, before)));
+                    configs.anonymous.extend(before.map(|before| (trusted.clone(), before)));
                 }
             }
         }
@@ -179,9 +181,15 @@ impl Config {
     }
 }
 
-/// Reads the authorities in the file at `path`, or the public ones without a path. Returns `before` if
-/// its contents are the same.
-fn read(world: &World, path: Option<&Path>, before: Option<&Config>) -> Result<Config, String> {
+/// Returns the configuration for these authorities, which is `before` unless the contents of their file have changed.
+fn read(
+    world: &World,
+    documents: &Path,
+    trusted: &BackendAuthorities,
+    before: Option<&Config>,
+) -> Result<Config, String> {
+    let path = trusted.file().map(|file| documents.join(file));
+    let path = path.as_deref();
     let unusable = |path: &Path, error: String| {
         format!("{} {error}; fix the file, or name another one in `tls.ca`", path.display())
     };
@@ -193,14 +201,17 @@ fn read(world: &World, path: Option<&Path>, before: Option<&Config>) -> Result<C
     if let Some(before) = before.filter(|before| before.contents == contents) {
         return Ok(before.clone());
     }
-    let roots = match path {
-        None => Roots::public(),
-        Some(path) => read_roots(&*world.disk, path).map_err(|error| unusable(path, error))?,
+    let verifier: Arc<dyn ServerCertVerifier> = match trusted {
+        BackendAuthorities::Public => Arc::new(CertificateVerifier::new(Roots::public())),
+        BackendAuthorities::Listed(listed) => Arc::new(CertificateVerifier::new(Roots::of_listed(listed))),
+        BackendAuthorities::Unverified => Arc::new(AnyCertificate::new()),
+        BackendAuthorities::File(file) => {
+            let path = documents.join(&**file);
+            let roots = read_roots(&*world.disk, &path).map_err(|error| unusable(&path, error))?;
+            log_warnings(world, &path);
+            Arc::new(CertificateVerifier::new(roots))
+        }
     };
-    if let Some(path) = path {
-        log_warnings(world, path);
-    }
-    let verifier = Arc::new(CertificateVerifier::new(roots));
     let client =
         |protocol: &[u8]| config(&world.clock, &verifier, protocol).map_err(|error| error.to_string());
     Ok(Config { http1: client(b"http/1.1")?, http2: client(b"h2")?, contents, client_certificate: None })
@@ -208,14 +219,14 @@ fn read(world: &World, path: Option<&Path>, before: Option<&Config>) -> Result<C
 
 fn config(
     clock: &Arc<dyn Clock>,
-    verifier: &Arc<CertificateVerifier>,
+    verifier: &Arc<dyn ServerCertVerifier>,
     protocol: &[u8],
 ) -> Result<Arc<ClientConfig>, rustls::Error> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_details(provider, Arc::new(WallClock(Arc::clone(clock))))
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::clone(verifier) as Arc<dyn ServerCertVerifier>)
+        .with_custom_certificate_verifier(Arc::clone(verifier))
         .with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
     Ok(Arc::new(config))
@@ -223,13 +234,17 @@ fn config(
 
 /// Returns the CA files that the pools of a policy name, as paths in the directory `documents`.
 pub fn authority_files(documents: &Path, policy: &Policy) -> Vec<PathBuf> {
-    files(policy).iter().flatten().map(|file| documents.join(&**file)).collect()
+    authorities(policy)
+        .into_iter()
+        .filter_map(BackendAuthorities::file)
+        .map(|file| documents.join(file))
+        .collect()
 }
 
-/// Returns the CA files that a policy's pools name in all regions, so that a document is valid on all
+/// Returns what a policy's pools trust in all regions, so that a document is valid on all
 /// nodes or none.
-fn files(policy: &Policy) -> BTreeSet<Option<Box<str>>> {
-    policy.all_pools().filter_map(|(_, pool)| pool.tls.as_ref()).map(|tls| tls.authorities.clone()).collect()
+fn authorities(policy: &Policy) -> BTreeSet<&BackendAuthorities> {
+    policy.all_pools().filter_map(|(_, pool)| pool.tls.as_ref()).map(|tls| &tls.authorities).collect()
 }
 
 /// Size limit for the digest of a file. Larger files are rejected when they are read, too.

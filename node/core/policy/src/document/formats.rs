@@ -6,7 +6,7 @@ use graticule_node_reader::source::Source;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value, parse};
 
-use crate::policy::Registry;
+use crate::policy::{BackendAuthorities, Registry};
 use crate::rules::POLICIES;
 use crate::rules::route_policy::{Declaration, FormatRow, Scope};
 
@@ -70,6 +70,10 @@ impl DocumentFormat {
             Value::Text(name) if self.0 < 5 && table == "backend" && Registry::split(name).is_some() => {
                 Some(name.clone())
             }
+            // Format 6 has added certificates in place of their file.
+            Value::Table(_) if self.0 < 6 && table == "tls" && lists_certificates(node) => {
+                Some("ca".to_owned())
+            }
             // Format 4 has added the name of a shared pool in place of a table.
             Value::Text(name) if self.0 < 4 && table == "pools" => Some(name.clone()),
             Value::Table(_)
@@ -120,6 +124,10 @@ pub(super) fn kind_of(tree: &Node) -> &'static str {
 fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
     let (key, url) = ["jwks", "issuer"].into_iter().find_map(|key| Some((key, consumer.get(key)?)))?;
     url.as_text()?.starts_with("http://").then_some(key)
+}
+
+fn lists_certificates(tls: &Node) -> bool {
+    tls.get("ca").and_then(Node::as_text).is_some_and(BackendAuthorities::is_pem)
 }
 
 fn is_redirecting_service(tenant: &Node) -> bool {
@@ -227,6 +235,10 @@ const KEYS: &[FormatRow] = &[
     (5, "pool", "proxy_protocol wait_for_backends host secret_headers:free"),
     (5, "signer", "backends"),
     (6, "tenant", "idempotency_keys"),
+    (6, "consumer", "users realm"),
+    (6, "pool", "affinity_cookie:affinity_cookie upgrade_timeout forwarded_headers"),
+    (6, "affinity_cookie", "path domain max_age same_site secure"),
+    (6, "tls", "verify"),
     (6, "tenant", "forward_http"),
     (6, "fleet", "detours:detours"),
     (6, "detours", "enabled exclude_regions mbit_max"),
@@ -268,6 +280,8 @@ mod tests {
             (3, "budgets.a.except.networks = []", "budgets.a.except"),
             (3, "budgets.a.rate = '60/60s'", "budgets.a.rate"),
             (3, "budgets.a.per = 'subject'", "budgets.a.per"),
+            (5, "consumers.a.users = []", "consumers.a.users"),
+            (5, "pools.eu.tls.ca = '-----BEGIN CERTIFICATE-----'", "pools.eu.tls.ca"),
             (5, "residency.binding = true", "residency.binding"),
             (5, "mode = 'tls'\nredirect_http = true", "redirect_http"),
             (5, "mode = 'tls'\nforward_http = 'web'", "forward_http"),

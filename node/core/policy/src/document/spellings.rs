@@ -130,6 +130,7 @@ const DURATIONS: &[&str] = &[
     "timeout",
     "ttl_max",
     "unconfirmed_max",
+    "upgrade_timeout",
     "wait_for_backends",
 ];
 

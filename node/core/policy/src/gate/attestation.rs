@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use super::authorization::Caller;
 use super::fingerprint::Fingerprint;
-use super::forwarding::{has_key_in_authorization, remove_keys};
+use super::forwarding::{has_key_in_authorization, has_password, remove_keys};
 use crate::policy::{DocumentVersion, Gate, MatchedRoutes};
 
 /// The edge's statement that it has applied a gate, and has replaced the client's identity headers.
@@ -24,14 +24,20 @@ pub struct Attestation {
     guards: Option<Fingerprint>,
     /// Whether `x-api-key` is a credential of the gate.
     has_api_keys: bool,
-    /// Whether `authorization` contains an API key.
-    has_bearer_key: bool,
+    /// What `authorization` contains, if backends must not get it.
+    secret: Option<Secret>,
     /// Whether the caller's credential has selected the tenant, so that no other counts.
     pub is_selected: bool,
     /// The version of the tenant's plan, if it has one.
     pub plan_version: Option<DocumentVersion>,
     /// Set if the edge caches, so that the serving node does not. One cache could refill the other during a purge.
     pub caching: Option<EdgeCaching>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Secret {
+    ApiKey,
+    Password,
 }
 
 /// For whom the cache of an edge sends a request.
@@ -97,7 +103,11 @@ impl Attestation {
             }),
             guards: combined(guards(gate, routes)),
             has_api_keys: gate.consumers.has_key_consumers(),
-            has_bearer_key: has_key_in_authorization(gate, caller, headers),
+            secret: if has_password(gate, caller) {
+                Some(Secret::Password)
+            } else {
+                has_key_in_authorization(gate, caller, headers).then_some(Secret::ApiKey)
+            },
             is_selected: false,
             plan_version: None,
             caching: None,
@@ -113,7 +123,7 @@ impl Attestation {
     pub fn write(self, headers: &mut Headers) {
         let field =
             |part: Option<Fingerprint>| part.map_or_else(|| "-".to_owned(), |part| format!("{:x}", part.0));
-        let keys = if self.has_bearer_key {
+        let keys = if self.secret == Some(Secret::ApiKey) {
             "bearer"
         } else if self.has_api_keys {
             "header"
@@ -121,6 +131,9 @@ impl Attestation {
             "-"
         };
         let mut line = [SCHEME, &field(self.verifier), &field(self.guards), keys].join(" ");
+        if self.secret == Some(Secret::Password) {
+            line.extend([" ", PASSWORD]);
+        }
         if self.is_selected {
             line.extend([" ", SELECTED]);
         }
@@ -197,7 +210,9 @@ impl Attestation {
     pub fn remove_with_keys(self, headers: &mut Headers) {
         headers.remove(HEADER.name());
         if self.has_api_keys {
-            remove_keys(headers, self.has_bearer_key);
+            remove_keys(headers, self.secret.is_some());
+        } else if self.secret.is_some() {
+            headers.remove("authorization");
         }
     }
 
@@ -211,26 +226,24 @@ impl Attestation {
         let verifier = part()?;
         let guards = part()?;
         let keys = fields.next()?;
+        let secret = if keys == "bearer" {
+            Some(Secret::ApiKey)
+        } else {
+            fields.clone().any(|word| word == PASSWORD).then_some(Secret::Password)
+        };
         let is_selected = fields.clone().any(|word| word == SELECTED);
         let caching = fields
             .clone()
             .find_map(|word| EdgeCaching::ALL.into_iter().find(|caching| caching.word() == word));
         let plan_version = fields.find_map(|word| word.strip_prefix(PLAN)?.parse().ok()).map(DocumentVersion);
-        Some(Self {
-            verifier,
-            guards,
-            has_api_keys: keys != "-",
-            has_bearer_key: keys == "bearer",
-            is_selected,
-            plan_version,
-            caching,
-        })
+        Some(Self { verifier, guards, has_api_keys: keys != "-", secret, is_selected, plan_version, caching })
     }
 }
 
 pub(super) const HEADER: KnownName = KnownName::new("proxy-authorization: ");
 const SCHEME: &str = "Graticule";
 const SELECTED: &str = "selected";
+const PASSWORD: &str = "password";
 const PLAN: &str = "plan=";
 const ENCLOSED_KEY: &[u8] = b"Graticule-Key ";
 
@@ -322,9 +335,9 @@ mod tests {
         #![proptest_config(seeded())]
 
         #[test]
-        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, is_selected: bool, plan: Option<u64>) {
+        fn written_attestation_replaces_any_other_and_is_read_back(verifier: Option<u128>, ask: Option<u128>, keys in 0..3, has_password: bool, is_selected: bool, plan: Option<u64>) {
             let [verifier, ask] = [verifier, ask].map(|part| part.map(Fingerprint));
-            let attestation = Attestation { verifier, guards: ask, has_api_keys: keys > 0, has_bearer_key: keys > 1, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
+            let attestation = Attestation { verifier, guards: ask, has_api_keys: keys > 0, secret: if keys > 1 { Some(Secret::ApiKey) } else { has_password.then_some(Secret::Password) }, is_selected, plan_version: plan.map(DocumentVersion), caching: plan.map(|plan| EdgeCaching::ALL[usize::from(plan % 2 == 0)]) };
             let mut headers = lines(&[("proxy-authorization", "Graticule 1 2 bearer")]);
             attestation.write(&mut headers);
             prop_assert_eq!((Attestation::read(&headers), headers.len()), (Some(attestation), 1));

@@ -6,6 +6,7 @@ use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use http::Method;
 
+use super::basic::{Login, NoLogin, PasswordCheck, Realms};
 use super::presented::{Origin, Presented, presented};
 use super::token::{MissingKey, TokenError, VerifiedToken, WantedKey};
 use crate::policy::{
@@ -26,6 +27,9 @@ pub trait Credentials {
     /// Returns the position of the consumer that has an API key.
     fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize>;
 
+    /// Returns the result of a check that has been made, or `None` if it has yet to be.
+    fn password(&mut self, check: &PasswordCheck) -> Option<bool>;
+
     /// Verifies a token, apart from the times at which it is valid. `place` is `None` for `authorization`.
     fn token(
         &mut self,
@@ -43,7 +47,7 @@ pub trait Credentials {
 pub struct Caller {
     /// The position of its consumer among those of the gate.
     pub consumer: usize,
-    /// The subject of its token or certificate, as a header value.
+    /// The subject of its token or certificate, or the name of its user, as a header value.
     pub subject: Option<Rc<str>>,
     /// Whether its key or token is the one in `authorization`.
     pub is_bearer: bool,
@@ -83,10 +87,12 @@ pub enum Denial {
     Retired,
     /// No key that is known here verifies its token.
     MissingKey(MissingKey),
+    /// Its password has yet to be checked.
+    UncheckedPassword(Box<PasswordCheck>),
 }
 
 /// Returns the caller of a request, or `None` for an anonymous one that the rules permit. Where anyone has
-/// access, invalid credentials are ignored, because they may be meant for the backend.
+/// access, invalid credentials are ignored, because they may be meant for the backend, and no password is checked.
 pub fn authorize(
     gate: &Gate,
     routes: &MatchedRoutes,
@@ -110,9 +116,11 @@ pub fn authorize(
         }
     }
     if gate.passes_access(routes, method, AccessRule::is_anyone) {
-        Ok(None)
-    } else {
-        Err(denial.unwrap_or(by_certificate).or_pending(gate))
+        return Ok(None);
+    }
+    match Realms::of(gate, routes, method).and_then(|realms| realms.login(headers)) {
+        Some(login) => by_password(gate, login, credentials),
+        None => Err(denial.unwrap_or(by_certificate).or_pending(gate)),
     }
 }
 
@@ -220,6 +228,26 @@ fn by_presented(
     }
 }
 
+fn by_password(
+    gate: &Gate,
+    login: Result<Login, NoLogin>,
+    credentials: &mut impl Credentials,
+) -> Result<Option<Caller>, Denial> {
+    let Login { consumer, user, check } = login.map_err(|fault| match fault {
+        NoLogin::Malformed => Denial::Unauthenticated(MALFORMED),
+        NoLogin::NoUsers => Denial::Unauthenticated(USER),
+    })?;
+    match (credentials.password(&check), consumer) {
+        (None, _) => Err(Denial::UncheckedPassword(Box::new(check))),
+        (Some(_), None) => Err(Denial::Unauthenticated(USER)),
+        (Some(false), Some(_)) => Err(Denial::Unauthenticated("password")),
+        (Some(true), Some(at)) if gate.consumers.all()[at].is_pending => Err(Denial::Pending(at)),
+        (Some(true), Some(at)) => {
+            Ok(Some(Caller { consumer: at, subject: Some(user), is_bearer: false, place: None }))
+        }
+    }
+}
+
 /// A token can belong to several consumers. The caller is the first one that the rules permit.
 fn by_token(
     gate: &Gate,
@@ -291,6 +319,7 @@ impl Denial {
             Self::Pending(_) => Reason::ConsumerPending,
             Self::Retired => Reason::RouteRetired,
             Self::MissingKey(_) => Reason::IssuerUnavailable,
+            Self::UncheckedPassword(_) => Reason::Overloaded,
         }
     }
 
@@ -300,7 +329,11 @@ impl Denial {
             Self::Unauthenticated(fault) => Some(fault),
             Self::MissingKey(MissingKey { key: WantedKey::Replacement, .. }) => Some("signature"),
             Self::MissingKey(_) => Some("unknown-key"),
-            Self::Expired(_) | Self::NotPermitted(_) | Self::Pending(_) | Self::Retired => None,
+            Self::Expired(_)
+            | Self::NotPermitted(_)
+            | Self::Pending(_)
+            | Self::Retired
+            | Self::UncheckedPassword(_) => None,
         }
     }
 
@@ -315,11 +348,14 @@ impl Denial {
             Self::Expired(consumer) | Self::NotPermitted(consumer) | Self::Pending(consumer) => {
                 Some(*consumer)
             }
-            Self::Unauthenticated(_) | Self::MissingKey(_) | Self::Retired => None,
+            Self::Unauthenticated(_) | Self::MissingKey(_) | Self::UncheckedPassword(_) | Self::Retired => {
+                None
+            }
         }
     }
 }
 
+const USER: &str = "user";
 const PLACE: &str = "place";
 const MISSING: &str = "missing";
 const MALFORMED: &str = "malformed";
@@ -349,6 +385,10 @@ mod tests {
 
         fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
             gate.consumers.with_key(key)
+        }
+
+        fn password(&mut self, check: &PasswordCheck) -> Option<bool> {
+            Some(check.run())
         }
 
         fn token(
@@ -436,6 +476,19 @@ mod tests {
             "consumer-unknown: api-key"
         );
         assert_eq!(outcome("'consumers'", None, &[EXPIRED, KEY]), "app");
+    }
+
+    #[test]
+    fn password_identifies_a_listed_user_only_where_a_consumer_is_needed() {
+        let users = "\nconsumers.team.users = ['ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=']";
+        let with =
+            |access: &str, value| outcome(&format!("{access}{users}"), None, &[("authorization", value)]);
+        let [right, wrong, stranger] = ["Basic YW5uOnNlY3JldA==", "Basic YW5uOng=", "Basic Ym9iOnNlY3JldA=="];
+        assert_eq!(with("'consumers'", right), "team");
+        assert_eq!(with("'consumers'", wrong), "consumer-unknown: password");
+        assert_eq!(with("'consumers'", stranger), "consumer-unknown: user");
+        assert_eq!(with("{ consumers = ['app'] }", right), "consumer-unknown: user");
+        assert_eq!(with("'anyone'", right), "anonymous");
     }
 
     /// RFC 6750, section 2.1.

@@ -1,4 +1,4 @@
-//! The value of `WWW-Authenticate` for a refused request (RFC 6750, section 3).
+//! The value of `WWW-Authenticate` for a refused request (RFC 6750, section 3, and RFC 7617).
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -7,6 +7,7 @@ use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use http::Method;
 
+use super::basic::Realms;
 use super::presented::presented;
 use crate::policy::{AccessRule, Gate, MatchedRoutes};
 
@@ -25,11 +26,20 @@ pub fn challenge(
     };
     match reason {
         Reason::ConsumerExpired => Some(INVALID_TOKEN.into()),
-        Reason::ConsumerUnknown => Some(Cow::Borrowed(match bearer().map(|bearer| bearer.value) {
-            None => "Bearer",
-            Some(Ok(_)) => INVALID_TOKEN,
-            Some(Err(_)) => r#"Bearer error="invalid_request""#,
-        })),
+        Reason::ConsumerUnknown => {
+            let realm = gate.and_then(|(gate, routes)| Realms::of(gate, routes, method)?.name());
+            let takes_bearer = gate.is_some_and(|(gate, _)| {
+                gate.consumers.has_key_consumers() || gate.consumers.with_tokens().next().is_some()
+            });
+            Some(match (bearer().map(|bearer| bearer.value), realm) {
+                (token, Some(realm)) if token.is_none() || !takes_bearer => {
+                    format!(r#"Basic realm="{realm}", charset="UTF-8""#).into()
+                }
+                (None, _) => "Bearer".into(),
+                (Some(Ok(_)), _) => INVALID_TOKEN.into(),
+                (Some(Err(_)), _) => r#"Bearer error="invalid_request""#.into(),
+            })
+        }
         Reason::ConsumerNotPermitted if bearer().is_some() => {
             Some(match gate.and_then(|(gate, routes)| required_scopes(gate, routes, method)) {
                 Some(scopes) => format!(r#"{INSUFFICIENT_SCOPE}, scope="{scopes}""#).into(),

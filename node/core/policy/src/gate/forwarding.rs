@@ -32,14 +32,24 @@ pub fn remove_reserved_headers(gate: &Gate, headers: &mut Headers) {
     }
 }
 
-/// Removes API keys, which neither authorizers nor backends receive. Tokens stay, because backends read them.
+/// Removes API keys and verified passwords, which neither authorizers nor backends receive. Tokens stay, because backends read them.
 pub fn remove_api_keys(gate: &Gate, caller: Option<&Caller>, headers: &mut Headers) {
+    if has_password(gate, caller) {
+        headers.remove("authorization");
+    }
     if !gate.consumers.has_key_consumers() {
         return;
     }
     let is_in_authorization = has_key_in_authorization(gate, caller, headers);
     remove_keys(headers, is_in_authorization);
     gate.consumers.key_headers().for_each(|place| headers.remove_in_any_spelling(&place.name));
+}
+
+/// Returns whether a password has identified the caller.
+#[inline]
+pub(super) fn has_password(gate: &Gate, caller: Option<&Caller>) -> bool {
+    gate.consumers.passwords().is_some()
+        && caller.is_some_and(|caller| gate.consumers.all()[caller.consumer].credential.passwords().is_some())
 }
 
 /// Removes `x-api-key` in every spelling, and optionally `authorization`.

@@ -11,7 +11,7 @@ use super::presented::presented;
 use super::token::{TokenError, verify_token};
 use crate::policy::{
     ApiKeyDigest, CertificateAuthorities, Consumer, ConsumerName, Credential, Digest, DocumentVersion, Gate,
-    Tenant,
+    PasswordHash, Tenant,
 };
 
 /// What has identified the caller of a request.
@@ -25,6 +25,8 @@ pub struct HeldCredential {
     attested_by: Option<DocumentVersion>,
     /// The consumer's keys or authorities at the last review.
     verifier: Option<Digest>,
+    /// The hash of its user at the first review.
+    password: Option<PasswordHash>,
     /// The second since 1970 at which its key expires, as of the last review.
     expiry: Option<u64>,
 }
@@ -40,7 +42,15 @@ impl HeldCredential {
         subject: Option<Rc<str>>,
         attested_by: Option<DocumentVersion>,
     ) -> Self {
-        Self { consumer, subject, secrets: Secrets::default(), attested_by, verifier: None, expiry: None }
+        Self {
+            consumer,
+            subject,
+            secrets: Secrets::default(),
+            attested_by,
+            verifier: None,
+            password: None,
+            expiry: None,
+        }
     }
 
     /// Returns whether it needs another review although the documents are the same.
@@ -103,6 +113,12 @@ impl HeldCredential {
                 let is_invalid =
                     |token| matches!(verify_token(gate, token, None, |_| None), Err(TokenError::Invalid(_)));
                 !has_other_verifier || !secrets.iter().map(Box::as_ref).all(is_invalid)
+            }
+            // An older document may have an earlier password.
+            Credential::Password(_) if self.attested_by.is_some_and(|edge| tenant.version < edge) => false,
+            Credential::Password(passwords) => {
+                let user = self.subject.as_ref().and_then(|name| passwords.user(name));
+                user.is_some_and(|user| *self.password.get_or_insert_with(|| user.hash.clone()) == user.hash)
             }
             Credential::Certificate(authorities) => {
                 self.subject.as_ref().is_some_and(|subject| authorities.accepts(subject))

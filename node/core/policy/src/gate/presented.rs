@@ -90,7 +90,7 @@ fn bearer(value: &[u8]) -> Option<&[u8]> {
 }
 
 #[inline]
-fn without_start<'v>(value: &'v [u8], start: &[u8]) -> Option<&'v [u8]> {
+pub(super) fn without_start<'v>(value: &'v [u8], start: &[u8]) -> Option<&'v [u8]> {
     let (found, rest) = value.split_at_checked(start.len())?;
     found.eq_ignore_ascii_case(start).then(|| rest.trim_ascii())
 }

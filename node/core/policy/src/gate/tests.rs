@@ -116,6 +116,10 @@ impl Credentials for Node {
         gate.consumers.with_key(key)
     }
 
+    fn password(&mut self, check: &super::PasswordCheck) -> Option<bool> {
+        Some(check.run())
+    }
+
     fn token(
         &mut self,
         gate: &Gate,

@@ -9,11 +9,13 @@ use http::HeaderName;
 
 use super::ClientCertificateId;
 
+mod affinity_cookie;
 mod function;
 mod health_check;
 mod service;
 
 pub use crate::names::{PoolIndex, PoolName, PoolNameError};
+pub use affinity_cookie::AffinityCookie;
 pub use function::{PoolHeaders, SecretId};
 pub use health_check::{CheckKind, HealthCheck};
 pub use service::{Registry, Service};
@@ -54,6 +56,10 @@ pub struct Pool {
     pub wait_for_backends: Option<Duration>,
     /// The headers that the pool sets, if there are any.
     pub headers: Option<Arc<PoolHeaders>>,
+    /// The cookie that clients get if they have none.
+    pub affinity_cookie: Option<Arc<AffinityCookie>>,
+    /// Idle timeout of upgraded connections; `None` for that of the edge.
+    pub upgrade_timeout: Option<Duration>,
 }
 
 impl Pool {
@@ -63,6 +69,9 @@ impl Pool {
 
     /// The default of `idle_timeout`.
     pub const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_mins(1);
+
+    /// The longest `upgrade_timeout`.
+    pub const UPGRADE_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
     /// Creates a pool of these backends, with the defaults of documents and without health checks.
     pub fn of(backends: impl IntoIterator<Item = SocketAddr>) -> Self {
@@ -84,6 +93,8 @@ impl Pool {
             proxy_protocol: false,
             wait_for_backends: None,
             headers: None,
+            affinity_cookie: None,
+            upgrade_timeout: None,
         }
     }
 
@@ -227,11 +238,33 @@ pub enum Protocol {
 pub struct BackendTls {
     /// The name that the certificate must contain.
     pub name: Box<str>,
-    /// The file of trusted certificate authorities, relative to the documents; `None` for those that
-    /// browsers trust.
-    pub authorities: Option<Box<str>>,
+    pub authorities: BackendAuthorities,
     /// The certificate that is presented to backends that ask for one.
     pub client_certificate: Option<Arc<ClientCertificateId>>,
+}
+
+/// The certificates that a pool trusts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum BackendAuthorities {
+    /// The certificate authorities that browsers trust.
+    Public,
+    /// Those in a file, relative to the documents.
+    File(Box<str>),
+    /// Those in the document itself, in DER.
+    Listed(Arc<[Vec<u8>]>),
+    /// Any certificate, with any name.
+    Unverified,
+}
+
+impl BackendAuthorities {
+    /// Returns whether the value of `ca` is not the name of a file.
+    pub fn is_pem(written: &str) -> bool {
+        written.contains("-----BEGIN")
+    }
+
+    pub fn file(&self) -> Option<&str> {
+        if let Self::File(file) = self { Some(file) } else { None }
+    }
 }
 
 /// The conditions under which failed requests eject a backend temporarily.

@@ -231,7 +231,7 @@ fn rule(diagnostics: &Diagnostics, node: &Node, consumers: &Consumers) -> Option
         && !node.location.is_inherited()
         && !diagnostics.has_errors()
     {
-        let help = "add `[consumers.NAME]` with `keys`, `issuer` or `ca`";
+        let help = "add `[consumers.NAME]` with `keys`, `users`, `issuer` or `ca`";
         diagnostics.error_with(node.location, "this rule needs a consumer, but the tenant has none", help);
     }
     Some(rule)

@@ -16,6 +16,8 @@ mod effort;
 pub(super) mod grants;
 mod issuer_name;
 mod key_set;
+mod password_hash;
+mod passwords;
 mod reading;
 mod subject;
 
@@ -25,6 +27,8 @@ pub use credential_place::{CredentialPlace, PlaceKind};
 pub use effort::Effort;
 pub use issuer_name::IssuerName;
 pub use key_set::{KeyFault, KeyId, KeySet, KeySetError, SignatureFault, SkippedKey};
+pub use password_hash::{PasswordError, PasswordHash};
+pub use passwords::{PasswordIndex, PasswordUser, Passwords};
 pub(crate) use reading::read;
 pub use subject::encode_subject;
 
@@ -39,6 +43,9 @@ pub struct Consumers {
     with_tokens: Vec<u32>,
     /// The positions of consumers with certificates, those that name subjects first.
     with_certificates: Vec<u32>,
+    /// `None` if no consumer has passwords.
+    passwords: Option<Arc<PasswordIndex>>,
+    has_key_consumers: bool,
     /// The places that any consumer names, ordered by kind and name.
     places: Vec<CredentialPlace>,
 }
@@ -67,6 +74,8 @@ pub enum Credential {
     Token(Box<TokenIssuer>),
     /// A TLS client certificate.
     Certificate(CertificateAuthorities),
+    /// The name and password of a user.
+    Password(Passwords),
 }
 
 /// The tokens of a consumer.
@@ -161,7 +170,11 @@ impl Consumers {
         let mut places: Vec<_> = all.iter().flat_map(|consumer| consumer.places.iter().cloned()).collect();
         places.sort_unstable();
         places.dedup();
-        Self { all, keys: keys.into(), with_tokens, with_certificates, places }
+        let passwords = PasswordIndex::new(
+            all.iter().enumerate().filter_map(|(at, one)| Some((at, one.credential.passwords()?))),
+        );
+        let has_key_consumers = all.iter().any(|one| matches!(one.credential, Credential::Key));
+        Self { all, keys: keys.into(), with_tokens, with_certificates, passwords, has_key_consumers, places }
     }
 
     /// Returns all consumers, ordered by name.
@@ -185,7 +198,12 @@ impl Consumers {
 
     /// Returns whether any consumer is identified by API keys, even if all of them are revoked.
     pub fn has_key_consumers(&self) -> bool {
-        self.all.len() > self.with_tokens.len() + self.with_certificates.len()
+        self.has_key_consumers
+    }
+
+    /// Returns the users, if any consumer has passwords.
+    pub fn passwords(&self) -> Option<&PasswordIndex> {
+        self.passwords.as_deref()
     }
 
     /// Returns the places that consumers name for their credentials, the headers before the cookies.
@@ -261,6 +279,11 @@ impl Credential {
     /// Returns the issuer, if the credential is a token.
     pub fn token(&self) -> Option<&TokenIssuer> {
         if let Self::Token(issuer) = self { Some(issuer) } else { None }
+    }
+
+    /// Returns the users, if the credential is a password.
+    pub fn passwords(&self) -> Option<&Passwords> {
+        if let Self::Password(passwords) = self { Some(passwords) } else { None }
     }
 
     /// Returns the authorities, if the credential is a certificate.

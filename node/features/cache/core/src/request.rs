@@ -102,12 +102,14 @@ impl Request<'_> {
         let credentials = self.credentials(caller, secret);
         let mut is_personal = false;
         if self.settings.is_per_caller {
-            // A later consumer with the same name has other keys. Tokens and certificates have a subject instead.
+            // A later consumer with the same name has other keys or passwords. Tokens and certificates have a subject instead.
             let consumer = self
                 .headers
                 .get(CONSUMER.name())
                 .and_then(|name| caller.consumers.named(str::from_utf8(name).ok()?));
-            if consumer.is_some_and(|consumer| matches!(consumer.credential, Credential::Key)) {
+            if consumer.is_some_and(|consumer| {
+                matches!(consumer.credential, Credential::Key | Credential::Password(_))
+            }) {
                 parts.push_digest(credentials);
             }
             let identity = [CONSUMER.name(), SUBJECT.name()].into_iter().filter(|_| caller.is_consumer);

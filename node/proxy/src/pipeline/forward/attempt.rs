@@ -64,6 +64,9 @@ pub(super) async fn attempt(
             .await?
         }
     };
+    if let Some(input) = &mut edge.body.upgrade_input {
+        input.set_idle_timeout(responses::marked_upgrade_timeout(response.headers()));
+    }
     // The cache adds these headers for each client.
     if !matches!(caching, Caching::Fetch(_))
         && let Some(tenant) = routed.tenant()

@@ -13,7 +13,7 @@ use graticule_node_policy::gate::{
     Secrets, must_authorize_again,
 };
 use graticule_node_policy::policy::{
-    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, TenantIndex, Waf,
+    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, TenantId, TenantIndex, Waf,
 };
 use graticule_node_routing::decide::Snapshot;
 
@@ -155,8 +155,9 @@ impl RelayedGate {
         match self.own(snapshot) {
             Some((gate, routes)) if self.must_authorize => {
                 Attestation::restore_keys(gate, &mut request.headers);
+                let tenant = &snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?.id;
                 let authorized =
-                    authorize_again(authenticator, gate, routes, self.attestation, request).await;
+                    authorize_again(authenticator, tenant, gate, routes, self.attestation, request).await;
                 let caller = authorized.map_err(|denial| refusal(record, gate, &denial))?;
                 gate::add_identity(gate, caller.as_ref(), &mut request.headers);
                 gate::remove_api_keys(gate, caller.as_ref(), &mut request.headers);
@@ -250,6 +251,7 @@ impl RelayedGate {
 
 async fn authorize_again(
     authenticator: &Authenticator,
+    tenant: &TenantId,
     gate: &Gate,
     routes: &MatchedRoutes,
     attestation: Option<Attestation>,
@@ -268,6 +270,12 @@ async fn authorize_again(
     loop {
         match authenticator.authorize(gate, routes, request, evidence, deadline) {
             Ok(caller) => return Ok(caller),
+            // The edge has refused most guesses, so clients need not take turns.
+            Err(NotAuthorized::Denied(Denial::UncheckedPassword(check))) => {
+                // Boxed, because it would enlarge the future of every request.
+                let checking = Box::pin(authenticator.check_password(tenant, None, check.clone()));
+                checking.await.map_err(|_| Denial::UncheckedPassword(check))?;
+            }
             Err(NotAuthorized::Denied(denial)) => return Err(denial),
             Err(NotAuthorized::AwaitsKey(wait)) => authenticator.await_key(wait, &mut deadline).await,
         }

@@ -1,6 +1,7 @@
-//! Sets the `host` and the `secret_headers` of a pool in a request.
+//! Sets the `host`, the `forwarded_headers` and the `secret_headers` of a pool in a request.
 
 use graticule_node_base::Reason;
+use graticule_node_http::headers::{self, ClientAddressRule, HTTP_PORT, HTTPS_PORT};
 use graticule_node_policy::policy::PoolHeaders;
 use http::Method;
 
@@ -14,6 +15,7 @@ impl Connections {
         &self,
         original: &UpstreamRequest,
         pool: &PoolHeaders,
+        rule: &ClientAddressRule,
     ) -> Result<UpstreamRequest, Reason> {
         // A backend would return the secrets in its response.
         if !pool.secrets.is_empty()
@@ -24,8 +26,11 @@ impl Connections {
             return Err(Reason::NotSupported);
         }
         let mut request = original.clone();
+        if pool.is_forwarded {
+            describe_original(&mut request, rule);
+        }
         if let Some(host) = &pool.host {
-            // One that is present comes from a trusted proxy.
+            // One that is present comes from a trusted proxy, or from this node.
             if !request.headers.contains("x-forwarded-host") {
                 request.headers.insert("x-forwarded-host", original.authority.as_str());
             }
@@ -37,5 +42,27 @@ impl Connections {
             request.headers.insert(name, self.trust.secret(secret).ok_or(Reason::BackendUnreachable)?);
         }
         Ok(request)
+    }
+}
+
+/// Sets the headers that applications behind nginx expect. Those that have arrived are replaced even if a trusted proxy
+/// has sent them, because many pass on what clients send.
+fn describe_original(request: &mut UpstreamRequest, rule: &ClientAddressRule) {
+    let UpstreamRequest { authority, headers, .. } = request;
+    let (scheme, default_port) =
+        if headers::forwarded_proto_is_tls(headers) { ("https", HTTPS_PORT) } else { ("http", HTTP_PORT) };
+    let client = headers::forwarded_client_address(headers, rule).map(|address| address.to_string());
+    let port = authority.port_u16().unwrap_or(default_port).to_string();
+    for (name, value) in [
+        ("x-forwarded-host", Some(authority.as_str())),
+        ("x-forwarded-port", Some(port.as_str())),
+        (headers::X_FORWARDED_PROTO, Some(scheme)),
+        ("x-forwarded-scheme", Some(scheme)),
+        ("x-real-ip", client.as_deref()),
+    ] {
+        headers.remove_in_any_spelling(name);
+        if let Some(value) = value {
+            headers.append(name, value);
+        }
     }
 }

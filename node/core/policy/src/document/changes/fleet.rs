@@ -89,7 +89,7 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
         .with("key", key.as_ref().map(value))
         .with("legacy_chat", provider.legacy_chat.as_ref().map(value))
         .with("key_header", value(key_header))
-        .with("ca", pool.value.tls.as_ref().and_then(|tls| tls.authorities.as_ref()).map(value))
+        .with("ca", pool.value.tls.as_ref().and_then(|tls| tls.authorities.file()).map(value))
         .with("response_timeout", duration(pool.value.response_timeout()))
         .with("any country", countries.is_none().then(Part::default))
         .with_all(countries.iter().flatten().map(|country| (country.to_string(), Part::default())))

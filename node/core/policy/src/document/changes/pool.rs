@@ -4,8 +4,8 @@ use std::mem::discriminant;
 
 use super::part::{Part, duration, value};
 use crate::policy::{
-    Backend, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck, Pool,
-    PoolLimits, Protocol, RetryRule,
+    Backend, BackendAuthorities, BackendTls, Balance, CheckKind, Digest, EjectionRule, HashKey, HeaderCase,
+    HealthCheck, Pool, PoolLimits, Protocol, RetryRule,
 };
 
 pub(super) fn description(pool: &Pool) -> Part {
@@ -27,6 +27,8 @@ pub(super) fn description(pool: &Pool) -> Part {
         proxy_protocol,
         wait_for_backends,
         headers,
+        affinity_cookie,
+        upgrade_timeout,
     } = pool;
     let secrets = headers.iter().flat_map(|headers| &headers.secrets);
     Part::default()
@@ -43,6 +45,15 @@ pub(super) fn description(pool: &Pool) -> Part {
         .with("wait_for_backends", wait_for_backends.map(duration))
         .with("host", headers.as_ref().and_then(|headers| headers.host.as_ref()).map(value))
         .with_all(secrets.map(|(header, secret)| (format!("secret header {header}"), value(secret.name()))))
+        .with(
+            "forwarded_headers",
+            headers.as_ref().is_some_and(|headers| headers.is_forwarded).then(|| value("true")),
+        )
+        .with(
+            "affinity_cookie",
+            affinity_cookie.as_ref().map(|cookie| value(&cookie.line(&cookie.name, false))),
+        )
+        .with("upgrade_timeout", upgrade_timeout.map(duration))
         .with("idle_timeout", duration(*idle_timeout))
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))
         .with("ejection", ejection.map(self::ejection))
@@ -70,9 +81,17 @@ fn hash(key: &HashKey) -> Part {
 
 fn tls(tls: &BackendTls) -> Part {
     let BackendTls { name, authorities, client_certificate } = tls;
+    let ca = match authorities {
+        BackendAuthorities::File(file) => Some(value(file)),
+        BackendAuthorities::Listed(all) => {
+            Some(value(&format!("certificates {:016x}", Digest::of(all.concat()).prefix())))
+        }
+        BackendAuthorities::Public | BackendAuthorities::Unverified => None,
+    };
     Part::default()
         .with("name", value(name))
-        .with("ca", authorities.as_ref().map(value))
+        .with("ca", ca)
+        .with("verify", (*authorities == BackendAuthorities::Unverified).then(|| value("false").permission()))
         .with("client_certificate", client_certificate.as_ref().map(|id| value(id.name())))
 }
 

@@ -20,8 +20,8 @@ use crate::digest::Canonical;
 use crate::document::tenant::TenantDocument;
 use crate::document::tenant::place::{ANYWHERE, place};
 use crate::policy::{
-    Backend, BackendHost, BackendTls, Digest, HostPattern, Pool, PoolLimits, Provider, ProviderName,
-    SecretId, TenantId,
+    Backend, BackendAuthorities, BackendHost, BackendTls, Digest, HostPattern, Pool, PoolLimits, Provider,
+    ProviderName, SecretId, TenantId,
 };
 use crate::rules::headers::header_name;
 use crate::rules::shared::canonical_text;
@@ -155,7 +155,8 @@ impl Url {
                 "use `https://`, or leave it out",
             );
         }
-        let tls = |name| BackendTls { name, authorities: ca.map(|at| at.value), client_certificate: None };
+        let authorities = ca.map_or(BackendAuthorities::Public, |at| BackendAuthorities::File(at.value));
+        let tls = |name| BackendTls { name, authorities, client_certificate: None };
         let timeouts = Duration::from_millis(1)..=Duration::from_hours(1);
         Pool {
             backends: vec![self.backend.clone()],

@@ -18,7 +18,7 @@ pub struct AuthorityFile {
 impl AuthorityFile {
     /// Returns the file that a pool names, if it does. The pool is written in `file`.
     pub(in crate::document) fn of(pool: &Located<Box<Pool>>, file: &Arc<str>) -> Option<Self> {
-        let path = pool.value.tls.as_ref()?.authorities.clone()?;
+        let path = pool.value.tls.as_ref()?.authorities.file()?.into();
         Some(Self { path, file: Arc::clone(file), location: pool.location.inherited() })
     }
 

@@ -17,6 +17,7 @@ use crate::policy::{
     Tenant, TenantId,
 };
 
+mod affinity_cookie;
 mod backend;
 mod balance;
 mod canonical;
@@ -156,6 +157,10 @@ impl<'d> PoolReader<'d> {
             check: check.map(|at| at.value),
             ejection: resilience::ejection(table),
             slow_start: slow_start(table, &balance),
+            affinity_cookie: affinity_cookie::read(table, &balance),
+            upgrade_timeout: table
+                .optional("upgrade_timeout", duration(SECOND..=Pool::UPGRADE_TIMEOUT_MAX))
+                .map(|at| at.value),
             balance,
             limits: table.or("limits", default.limits, PoolLimits::read),
             retry: table.or("retry", default.retry, RetryRule::read),
@@ -254,6 +259,7 @@ const KEYS: &[Key] = &[
     keys(
         "idle_timeout header_case buffer_body_bytes_max proxy_protocol wait_for_backends host secret_headers",
     ),
+    keys("affinity_cookie upgrade_timeout forwarded_headers"),
 ];
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];
@@ -264,6 +270,7 @@ const SHARED_POOLS_MAX: usize = 256;
 const BUFFERED_BYTES_MAX: u32 = 1 << 20;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_mins(1);
 const WAIT_MAX: Duration = Duration::from_mins(10);
 const HOUR: Duration = Duration::from_hours(1);

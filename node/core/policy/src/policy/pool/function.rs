@@ -11,6 +11,8 @@ use crate::names::{TenantId, is_id};
 pub struct PoolHeaders {
     /// Replaces `Host`.
     pub host: Option<Authority>,
+    /// Whether backends get `X-Forwarded-Host` and its relatives.
+    pub is_forwarded: bool,
     /// The names of headers, in lower case and sorted, with the secrets that are their values.
     pub secrets: Vec<(Box<str>, SecretId)>,
 }

@@ -1,5 +1,7 @@
 //! Compares two versions of a consumer.
 
+use std::mem::discriminant;
+
 use super::{ApiKeyDigest, Consumer, Consumers, Credential};
 use crate::effect::Effect;
 
@@ -20,16 +22,27 @@ pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &st
             let is_approved = before.is_pending && !after.is_pending;
             Effect::narrows_if(!adds_key && !adds_scope && !adds_place && !extends_key && !is_approved)
         }
-        _ => Effect::Widens,
+        [Some(before), Some(after)] => {
+            let users = before.credential.passwords().zip(after.credential.passwords());
+            let adds_scope = after.scopes.iter().any(|scope| !before.scopes.contains(scope));
+            let is_approved = before.is_pending && !after.is_pending;
+            Effect::narrows_if(
+                users.is_some_and(|(old, new)| new.is_within(old)) && !adds_scope && !is_approved,
+            )
+        }
+        [None, Some(_)] => Effect::Widens,
     }
 }
 
-/// Returns whether a consumer is removed, is added with API keys, or changes only in those and in `pending`.
+/// Returns whether a consumer is removed, is added with API keys or passwords, or changes only in those and in `pending`.
 pub(crate) fn is_about_keys(old: Option<&Consumer>, new: Option<&Consumer>) -> bool {
-    let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
     new.is_none_or(|new| {
-        has_keys(new)
-            && old.is_none_or(|old| has_keys(old) && old.scopes == new.scopes && old.places == new.places)
+        matches!(new.credential, Credential::Key | Credential::Password(_))
+            && old.is_none_or(|old| {
+                discriminant(&old.credential) == discriminant(&new.credential)
+                    && old.scopes == new.scopes
+                    && old.places == new.places
+            })
     })
 }
 

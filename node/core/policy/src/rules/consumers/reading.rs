@@ -1,4 +1,4 @@
-//! `[consumers.NAME]`: the clients of a tenant, with their API keys, token issuers or certificate authorities.
+//! `[consumers.NAME]`: the clients of a tenant, with their API keys, passwords, token issuers or certificate authorities.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -12,7 +12,7 @@ use graticule_node_reader::value_readers::{boolean, mismatch, non_empty, one_of,
 use super::grants::{claims, scopes};
 use super::{
     ApiKeyDigest, CertificateAuthorities, Consumer, Consumers, Credential, IssuerName, KeyLocation, KeySet,
-    KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, credential_place, encode_subject,
+    KeySetError, KeySource, TokenIssuer, TokenKeys, TokenKind, credential_place, encode_subject, passwords,
 };
 use crate::digest::{Canonical, Digest};
 use crate::names::is_id;
@@ -83,6 +83,7 @@ fn credential(reader: &GateReader<'_>, table: &Table<'_>) -> (Credential, Vec<Ap
             (issuer.map_or(Credential::Key, Credential::Token), Vec::new())
         }
         Some("ca") => (Credential::Certificate(certificate_authorities(reader, table)), Vec::new()),
+        Some("users") => (Credential::Password(passwords::read(reader, table)), Vec::new()),
         _ => (Credential::Key, table.or("keys", Vec::new(), |_, node| all_api_keys(reader, node))),
     }
 }
@@ -115,8 +116,7 @@ fn verifier(reader: &GateReader<'_>, table: &Table<'_>) -> Digest {
 /// Returns the key that determines the kind of credential, and reports keys of other kinds.
 fn kind(table: &Table<'_>) -> Option<&'static str> {
     let Some((kind, own)) = KINDS.into_iter().find(|(kind, _)| table.entry(kind).is_some()) else {
-        let help =
-            "add `keys` for API keys, `issuer` and `audience` for tokens, or `ca` for client certificates";
+        let help = "add `keys` for API keys, `users` for passwords, `issuer` and `audience` for tokens, or `ca` for client certificates";
         table.diagnostics().error_with(table.location, "this consumer has no credentials", help);
         return None;
     };
@@ -295,10 +295,11 @@ const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
     keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
+    keys("users realm"),
 ];
 const API_KEY_KEYS: &[Key] = &[key("digest", "\"SHA-256\""), keys("name expires")];
 /// The key that selects each kind of credential, with the keys that it has and another kind lacks.
-const KINDS: [(&str, &[&str]); 3] = [
+const KINDS: [(&str, &[&str]); 4] = [
     ("keys", &["keys", "header"]),
     (
         "issuer",
@@ -315,6 +316,7 @@ const KINDS: [(&str, &[&str]); 3] = [
         ],
     ),
     ("ca", &["ca", "subjects"]),
+    ("users", &["users", "realm"]),
 ];
 const TOKEN_KINDS: &[(&str, TokenKind)] = &[
     ("logout", TokenKind::Logout),

@@ -275,6 +275,10 @@ const CASES: &[(&str, &[Case])] = &[
         Case("wait_for_backends", "hash =", "wait_for_backends = '9s'\nhash =", &["pool in fr: wait_for_backends 9s added"]),
         Case("host", "slow_start", "host = 'f.example'\nslow_start", &["pool in de: host f.example added"]),
         Case("secret_headers", "hash =", "secret_headers.x-key = 'k'\nhash =", &["pool in fr: secret header x-key k added"]),
+        Case("forwarded_headers", "hash =", "forwarded_headers = true\nhash =", &["pool in fr: forwarded_headers true added"]),
+        Case("upgrade_timeout", "hash =", "upgrade_timeout = '1h'\nhash =", &["pool in fr: upgrade_timeout 1h added"]),
+        Case("affinity_cookie", "hash = \"address\"", "hash = 'cookie:id'\naffinity_cookie = true",
+            &["pool in fr: affinity_cookie id; Path=/; HttpOnly added", "pool in fr: hash cookie:id instead of address"]),
         Case("slow_start", "slow_start = \"6s\"", "", &["pool in de: slow_start removed"]),
         Case("limits", "limits = { requests_max = 10, connecting_max = 11 }", "", &[
             "pool in de: limits.connecting_max 256 instead of 11",
@@ -289,6 +293,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("name", "\"b.example\", ca", "\"c.example\", ca",
             &["pool in de: tls.name c.example instead of b.example"]),
         Case("ca", ", ca = \"ca/b.pem\"", "", &["pool in de: tls.ca removed"]),
+        Case("verify", "ca = \"ca/b.pem\"", "verify = false", &["+ pool in de: tls.verify false added", "pool in de: tls.ca removed"]),
         Case("client_certificate", ", ca = ", ", client_certificate = \"gateway\", ca = ",
             &["pool in de: tls.client_certificate gateway added"]),
     ]),

@@ -8,7 +8,8 @@ use graticule_node_reader::diagnostics::Located;
 use super::ByRegion;
 use crate::digest::Canonical;
 use crate::policy::{
-    Backend, BackendTls, Balance, CheckKind, HashKey, HeaderCase, HealthCheck, Pool, PoolName, Protocol,
+    Backend, BackendAuthorities, BackendTls, Balance, CheckKind, HashKey, HeaderCase, HealthCheck, Pool,
+    PoolName, Protocol,
 };
 
 /// Returns the canonical encoding of each pool, with its region.
@@ -66,6 +67,15 @@ fn canonical(pool: &Pool) -> Canonical {
             .text("headers")
             .maybe(headers.host.as_ref().map(|host| Canonical::of(host.as_str())))
             .list(secrets);
+        if headers.is_forwarded {
+            canonical = canonical.text("forwarded_headers");
+        }
+    }
+    if let Some(cookie) = &pool.affinity_cookie {
+        canonical = canonical.text("affinity_cookie").text(&cookie.line("", false));
+    }
+    if let Some(timeout) = pool.upgrade_timeout {
+        canonical = canonical.text("upgrade_timeout").number(micros(timeout));
     }
     if pool.proxy_protocol {
         canonical = canonical.text("proxy_protocol");
@@ -97,8 +107,15 @@ fn protocol(protocol: Protocol) -> u64 {
 }
 
 fn tls(tls: &BackendTls) -> Canonical {
-    let file = tls.authorities.as_ref().map(|file| Canonical::default().text(file));
+    let file = tls.authorities.file().map(Canonical::of);
     let canonical = Canonical::default().text(&tls.name).maybe(file);
+    let canonical = match &tls.authorities {
+        BackendAuthorities::Public | BackendAuthorities::File(_) => canonical,
+        BackendAuthorities::Listed(all) => {
+            canonical.text("ca").list(all.iter().map(|der| Canonical::default().bytes(der)))
+        }
+        BackendAuthorities::Unverified => canonical.text("unverified"),
+    };
     // Pools without a client certificate have the same digest as in releases without them.
     match &tls.client_certificate {
         None => canonical,

@@ -1,4 +1,4 @@
-//! `host` and `secret_headers`: the headers that a pool sets.
+//! `host`, `forwarded_headers` and `secret_headers`: the headers that a pool sets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,13 +6,13 @@ use std::sync::Arc;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::table_reader::{Table, at_most, entries};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::text;
+use graticule_node_reader::value_readers::{boolean, text};
 use http::uri::Authority;
 
 use crate::policy::{HostPattern, PoolHeaders, SecretId, TenantId};
 use crate::rules::headers::header_name;
 
-/// Reads both keys of a pool of `tenant`, or of a shared one. Errors quote no value, which may be a secret by mistake.
+/// Reads these keys of a pool of `tenant`, or of a shared one. Errors quote no value, which may be a secret by mistake.
 pub(super) fn read(pool: &Table<'_>, tenant: Option<&TenantId>) -> Option<Arc<PoolHeaders>> {
     let diagnostics = pool.diagnostics();
     let host = pool.optional("host", host).map(|at| at.value);
@@ -32,8 +32,9 @@ pub(super) fn read(pool: &Table<'_>, tenant: Option<&TenantId>) -> Option<Arc<Po
                 .error(entry.location, format!("`{header}` is written twice; letter case does not count"));
         }
     }
-    (host.is_some() || !secrets.is_empty())
-        .then(|| Arc::new(PoolHeaders { host, secrets: secrets.into_iter().collect() }))
+    let is_forwarded = pool.or("forwarded_headers", false, boolean);
+    (host.is_some() || is_forwarded || !secrets.is_empty())
+        .then(|| Arc::new(PoolHeaders { host, is_forwarded, secrets: secrets.into_iter().collect() }))
 }
 
 fn host(diagnostics: &Diagnostics, node: &Node) -> Option<Authority> {

@@ -77,7 +77,7 @@ response_timeout = "3s""#,
     let seconds = Duration::from_secs;
     let tls = BackendTls {
         name: "backend.example".into(),
-        authorities: Some("ca/backends.pem".into()),
+        authorities: crate::policy::BackendAuthorities::File("ca/backends.pem".into()),
         client_certificate: None,
     };
     assert_eq!(read.balance, Balance::Maglev(HashKey::Cookie("session".into())));

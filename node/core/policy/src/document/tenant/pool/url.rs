@@ -5,7 +5,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
-use crate::policy::{Backend, BackendHost, BackendTls, Mode};
+use crate::policy::{Backend, BackendAuthorities, BackendHost, BackendTls, Mode};
 
 /// Returns a URL as `HOST:PORT`, and any other text unchanged. Errors do not quote it, because it may have a password.
 pub(super) fn host_and_port(
@@ -62,7 +62,7 @@ pub(super) fn pool_tls(
             {
                 return Some(BackendTls {
                     name: name.trim_end_matches('.').into(),
-                    authorities: None,
+                    authorities: BackendAuthorities::Public,
                     client_certificate: None,
                 });
             }

@@ -1,29 +1,30 @@
-//! The threads that read and write the long JSON of model APIs, so that workers do not. Tenants use them in turns.
+//! Threads for the computations of requests that are too long for workers. Tenants use them in turns.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use graticule_node_policy::policy::TenantId;
-use graticule_node_runtime::task::{Background, Threads};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::task::{Background, Threads};
 
 /// A tenant has jobs on a quarter of the threads at most, or in the queue for them. So its other jobs wait behind those
 /// of all other tenants, and it cannot keep any of them waiting by itself. Threads start when they are first needed.
 ///
 /// Each waiting job belongs to a request in flight, whose limits therefore bound the queues.
 #[derive(Debug)]
-pub struct JsonThreads {
+pub struct FairThreads<K> {
+    name: &'static str,
     threads: Threads,
     free_threads: Arc<Semaphore>,
     tenant_jobs_max: usize,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<State<K>>>,
 }
 
-#[derive(Debug, Default)]
-struct State {
+#[derive(Debug)]
+struct State<K> {
     idle: Vec<Arc<Background>>,
     /// Only those with jobs.
-    tenants: BTreeMap<TenantId, TenantJobs>,
+    tenants: BTreeMap<K, TenantJobs>,
 }
 
 #[derive(Debug)]
@@ -33,35 +34,36 @@ struct TenantJobs {
 }
 
 /// A job from its arrival to its end. It moves to the thread, so a caller that stops waiting frees nothing early.
-struct Turn {
-    state: Arc<Mutex<State>>,
-    tenant: TenantId,
+struct Turn<K: Ord> {
+    state: Arc<Mutex<State<K>>>,
+    tenant: K,
     thread: Option<Arc<Background>>,
     permits: Vec<OwnedSemaphorePermit>,
 }
 
 /// Runs jobs in place.
-impl Default for JsonThreads {
+impl<K: Ord + Clone + Send + 'static> Default for FairThreads<K> {
     fn default() -> Self {
-        Self::new(Threads::This, 1)
+        Self::new("", Threads::This, 1)
     }
 }
 
-impl JsonThreads {
-    pub fn new(threads: Threads, workers: usize) -> Self {
+impl<K: Ord + Clone + Send + 'static> FairThreads<K> {
+    pub fn new(name: &'static str, threads: Threads, workers: usize) -> Self {
         let count = workers.max(SHARES);
         Self {
+            name,
             threads,
             free_threads: Arc::new(Semaphore::new(count)),
             tenant_jobs_max: count / SHARES,
-            state: Arc::default(),
+            state: Arc::new(Mutex::new(State { idle: Vec::new(), tenants: BTreeMap::new() })),
         }
     }
 
     /// Runs `job` when it is the tenant's turn. Returns `None` if no thread can be started, or if the job panics.
     pub async fn run<T: Send + 'static>(
         &self,
-        tenant: &TenantId,
+        tenant: &K,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let (mut turn, own) = self.enter(tenant);
@@ -77,7 +79,7 @@ impl JsonThreads {
         thread.run(job).await
     }
 
-    fn enter(&self, tenant: &TenantId) -> (Turn, Arc<Semaphore>) {
+    fn enter(&self, tenant: &K) -> (Turn<K>, Arc<Semaphore>) {
         let mut state = lock(&self.state);
         let new = || TenantJobs { count: 0, free: Arc::new(Semaphore::new(self.tenant_jobs_max)) };
         let jobs = state.tenants.entry(tenant.clone()).or_insert_with(new);
@@ -92,15 +94,17 @@ impl JsonThreads {
     }
 
     fn start_thread(&self) -> Option<Arc<Background>> {
-        let thread = Background::start("model-json", self.threads);
+        let thread = Background::start(self.name, self.threads);
         thread
-            .inspect_err(|error| tracing::warn!(%error, "cannot start a thread for model requests"))
+            .inspect_err(
+                |error| tracing::warn!(%error, name = self.name, "cannot start a thread for requests"),
+            )
             .ok()
             .map(Arc::new)
     }
 }
 
-impl Drop for Turn {
+impl<K: Ord> Drop for Turn<K> {
     /// The permits are released after this, when the thread is idle again.
     fn drop(&mut self) {
         let mut state = lock(&self.state);
@@ -114,7 +118,7 @@ impl Drop for Turn {
     }
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+fn lock<K>(state: &Mutex<State<K>>) -> MutexGuard<'_, State<K>> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -129,10 +133,6 @@ mod tests {
     use std::task::Poll;
 
     use super::*;
-
-    fn id(name: &str) -> TenantId {
-        name.parse().unwrap()
-    }
 
     /// Returns a job that has been polled once, and is not done.
     async fn begun<F: Future>(job: F) -> Pin<Box<F>> {
@@ -151,8 +151,8 @@ mod tests {
 
     #[tokio::test]
     async fn tenant_occupies_one_thread_even_if_its_callers_give_up() {
-        let threads = JsonThreads::new(Threads::Own, 1);
-        let [flooding, neighbour] = ["a", "b"].map(id);
+        let threads = FairThreads::new("test", Threads::Own, 1);
+        let [flooding, neighbour] = ["a", "b"];
         let (barrier, job) = blocking();
         drop(begun(threads.run(&flooding, job)).await);
         let mut waiting = Vec::new();
@@ -171,8 +171,8 @@ mod tests {
 
     #[tokio::test]
     async fn free_thread_goes_to_a_newcomer_before_an_earlier_job_of_its_last_tenant() {
-        let threads = JsonThreads::new(Threads::Own, 1);
-        let busy = ["a", "b", "c", "d"].map(id);
+        let threads = FairThreads::new("test", Threads::Own, 1);
+        let busy = ["a", "b", "c", "d"];
         let mut barriers = Vec::new();
         for tenant in &busy {
             let (barrier, job) = blocking();
@@ -184,7 +184,7 @@ mod tests {
             let order = Arc::clone(&order);
             move || order.lock().unwrap().push(name)
         };
-        let newcomer = id("e");
+        let newcomer = "e";
         let again = begun(threads.run(&busy[0], noting("again"))).await;
         let first = begun(threads.run(&newcomer, noting("newcomer"))).await;
         barriers.remove(0).wait();
