@@ -2,6 +2,7 @@
 
 mod admin_access;
 mod backend_certificates;
+mod basic_authentication;
 mod browser_policies;
 mod budgets;
 mod budgets_after_restart;
@@ -42,6 +43,7 @@ mod passthrough;
 mod peers;
 mod plans;
 mod policy_examples;
+mod pool_options;
 mod pools;
 mod problems;
 mod quotas;

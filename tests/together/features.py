@@ -90,6 +90,11 @@ def has_own_secret(kind):
     return lambda exchange: any(secret.life != PLATFORM for arrival in exchange.reached(kind) for secret in arrival.secrets)
 
 
+def has_pool_options(exchange):
+    return "set-cookie" in exchange.headers and any(arrival.values("x-real-ip") for arrival in exchange.arrivals)
+
+
+POOL_OPTIONS = {"forwarded_headers": True, "upgrade_timeout": "1h", "balance": "maglev", "hash": "cookie:route", "affinity_cookie": True}
 BASE_PLAN = {
     "pools": "app",
     "access": "consumers",
@@ -223,10 +228,10 @@ FEATURES = (
     ),
     Feature(
         "own pools with a secret header",
-        plan={"pools": pools("backend", secret_headers={"x-backend-key": "backend"})},
+        plan={"pools": pools("backend", secret_headers={"x-backend-key": "backend"}, **POOL_OPTIONS)},
         secrets=("backend",),
         is_permanent=True,
-        shows=has_own_secret("backend"),
+        shows=lambda exchange: has_own_secret("backend")(exchange) and has_pool_options(exchange),
     ),
     Feature(
         "model APIs",

@@ -45,7 +45,7 @@ pub struct Consumers {
     with_certificates: Vec<u32>,
     /// `None` if no consumer has passwords.
     passwords: Option<Arc<PasswordIndex>>,
-    has_key_consumers: bool,
+    has_keys: bool,
     /// The places that any consumer names, ordered by kind and name.
     places: Vec<CredentialPlace>,
 }
@@ -173,8 +173,8 @@ impl Consumers {
         let passwords = PasswordIndex::new(
             all.iter().enumerate().filter_map(|(at, one)| Some((at, one.credential.passwords()?))),
         );
-        let has_key_consumers = all.iter().any(|one| matches!(one.credential, Credential::Key));
-        Self { all, keys: keys.into(), with_tokens, with_certificates, passwords, has_key_consumers, places }
+        let has_keys = all.iter().any(|one| matches!(one.credential, Credential::Key));
+        Self { all, keys: keys.into(), with_tokens, with_certificates, passwords, has_keys, places }
     }
 
     /// Returns all consumers, ordered by name.
@@ -198,7 +198,7 @@ impl Consumers {
 
     /// Returns whether any consumer is identified by API keys, even if all of them are revoked.
     pub fn has_key_consumers(&self) -> bool {
-        self.has_key_consumers
+        self.has_keys
     }
 
     /// Returns the users, if any consumer has passwords.

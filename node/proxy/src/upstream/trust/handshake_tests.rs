@@ -62,7 +62,8 @@ async fn connect(
     machine.clock.set(UNIX_EPOCH + Duration::from_hours(24 * 365 * 57 + 24 * 90));
     machine.disk.put("ca.pem", &listed.der);
     let roots = read_roots(&*machine.disk, "ca.pem".as_ref())?;
-    let config = config(&machine.world.clock, &Arc::new(CertificateVerifier::new(roots)), b"h2").unwrap();
+    let verifier: Arc<dyn ServerCertVerifier> = Arc::new(CertificateVerifier::new(roots));
+    let config = config(&machine.world.clock, &verifier, b"h2").unwrap();
 
     let provider = Arc::new(aws_lc_rs::default_provider());
     let key = PrivateKeyDer::try_from(own.key.serialize_der()).unwrap();

@@ -51,7 +51,7 @@ fn path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
 
 fn domain(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     match parsed(diagnostics, node)? {
-        HostPattern::Exact(name) => Some(name.to_string()),
+        HostPattern::Exact(name) => Some(name),
         HostPattern::Wildcard(_) => {
             diagnostics.error(node.location, "expected one name, which includes its subdomains");
             None
