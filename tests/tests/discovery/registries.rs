@@ -99,7 +99,7 @@ fn node_becomes_ready_without_a_registry_that_stays_silent() {
 #[test]
 fn consul_index_may_fall_and_only_a_real_empty_list_empties_the_pool() {
     run_test(LIMIT, async {
-        const UNBLOCKED: &str = "/v1/health/service/api?passing=true&tag=v2 ";
+        const UNBLOCKED: &str = "/v1/health/service/api?tag=v2 ";
         let mut consul = Registry::start().await;
         let (fleet, [old, new]) = single_node("consul:api:v2", &consul.table("consul")).await;
         let node = &fleet.nodes[0];
@@ -108,7 +108,7 @@ fn consul_index_may_fall_and_only_a_real_empty_list_empties_the_pool() {
             .await
             .respond_with_index(70, consul_instances(&[old]))
             .await;
-        consul.expect("&index=70&").await.respond_with_index(3, consul_instances(&[new])).await;
+        consul.expect("index=70&").await.respond_with_index(3, consul_instances(&[new])).await;
         until_backends(node, &[new]).await;
         consul.expect(UNBLOCKED).await.respond_with_index(3, " ".repeat(9 << 20) + "[]").await;
         until_failing(node, "more than 8 MiB").await;
@@ -122,7 +122,7 @@ fn consul_index_may_fall_and_only_a_real_empty_list_empties_the_pool() {
 }
 
 #[test]
-fn eureka_is_asked_for_json_and_its_404_empties_the_pool() {
+fn eureka_is_asked_for_json_and_its_404_empties_the_pool_unless_it_has_restarted() {
     run_test(LIMIT, async {
         let mut eureka = Registry::start().await;
         let (fleet, [backend, _]) =
@@ -136,7 +136,15 @@ fn eureka_is_asked_for_json_and_its_404_empties_the_pool() {
             .await;
         eureka.expect("Basic dXNlcjpmaXJzdA==\r\n").await.respond("503 Service Unavailable", "").await;
         until_failing(node, "status 503").await;
-        eureka.expect("GET /eureka/apps/API ").await.respond("404 Not Found", "").await;
+        for path in ["GET /eureka/apps/API ", "GET /eureka/apps/delta "] {
+            eureka.expect(path).await.respond("404 Not Found", "").await;
+        }
+        until_failing(node, "as in a restart").await;
+        let listed = json!({"application": {"instance": [instance]}});
+        eureka.expect("GET /eureka/apps/API ").await.respond("200 OK", listed).await;
+        for path in ["GET /eureka/apps/API ", "GET /eureka/apps/delta "] {
+            eureka.expect(path).await.respond("404 Not Found", "").await;
+        }
         until_backends(node, &[]).await;
     });
 }

@@ -24,6 +24,8 @@ pub(super) struct Client<'a> {
     pub(super) world: &'a World,
     pub(super) registry: Registry,
     pub(super) config: &'a RegistryConfig,
+    /// Which of the registry's servers is asked, from 0.
+    pub(super) server: usize,
 }
 
 /// Why a query has no result.
@@ -59,6 +61,7 @@ pub fn file_faults(world: &World, node: &NodeConfig) -> Vec<Diagnostic> {
         let client = Client {
             world,
             registry,
+            server: 0,
             config: node.discovery.of(registry).filter(|config| config.url.is_some())?,
         };
         let error = client.authorities().err().or_else(|| client.credentials().err())?;
@@ -109,7 +112,8 @@ impl Client<'_> {
     fn url(&self) -> Result<BaseUrl, QueryError> {
         let of_pod = || BaseUrl::parse(&format!("https://{}", self.world.net.kubernetes_service()?));
         let advice = "KUBERNETES_SERVICE_HOST is not set; outside of a pod, set `discovery.kubernetes.url`";
-        self.config.url.clone().or_else(of_pod).ok_or_else(|| QueryError::Settings(advice.to_owned()))
+        let configured = self.config.url.iter().chain(&self.config.other_urls).nth(self.server);
+        configured.cloned().or_else(of_pod).ok_or_else(|| QueryError::Settings(advice.to_owned()))
     }
 
     fn authorities(&self) -> Result<Vec<Vec<u8>>, QueryError> {

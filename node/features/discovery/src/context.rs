@@ -55,7 +55,7 @@ impl Discovery {
     }
 
     pub(super) fn client(&self, registry: Registry) -> Option<Client<'_>> {
-        Some(Client { world: &self.world, registry, config: self.config.of(registry)? })
+        Some(Client { world: &self.world, registry, config: self.config.of(registry)?, server: 0 })
     }
 
     /// Waits until a query may begin.

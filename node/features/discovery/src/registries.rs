@@ -7,6 +7,7 @@ use std::time::Duration;
 use graticule_node_base::resolved::Instance;
 use graticule_node_base::shares::Lane;
 use graticule_node_discovery_core::Backoff;
+use graticule_node_discovery_core::registries::eureka::Memory;
 use graticule_node_policy::policy::{Registry, Service};
 use graticule_node_routing::pool::{Payer, SourceReport};
 use tokio::sync::SemaphorePermit;
@@ -23,10 +24,17 @@ mod srv;
 
 /// Reports every change of a service, until it is dropped.
 pub(super) async fn follow(discovery: Rc<Discovery>, service: Arc<Service>, payer: Payer) {
-    let mut query = Query { discovery: &discovery, service: &service, index: None, watching: None };
+    let mut query = Query {
+        discovery: &discovery,
+        service: &service,
+        index: None,
+        watching: None,
+        server: 0,
+        memory: Memory::default(),
+    };
     let mut resolver = InstanceResolver::default();
     let mut backoff = Backoff::default();
-    let mut last = SourceReport { endpoints: None, error: None };
+    let mut last = SourceReport::default();
     loop {
         let started_at = Instant::now();
         let lane = Lane { tenant: payer.clone(), is_failing: last.error.is_some() };
@@ -35,7 +43,9 @@ pub(super) async fn follow(discovery: Rc<Discovery>, service: Arc<Service>, paye
             Ok((instances, interval)) => {
                 let _turn =
                     if has_names(&instances) { Some(discovery.resolutions.turn(lane).await) } else { None };
-                (resolver.report(&*discovery.world.names, instances).await, interval)
+                let mut report = resolver.report(&*discovery.world.names, instances).await;
+                report.error = query.warning().map(Arc::from).or(report.error);
+                (report, interval)
             }
             Err(error) => (SourceReport::failed(&error.to_string()), Duration::ZERO),
         };
@@ -67,6 +77,9 @@ struct Query<'a> {
     index: Option<u64>,
     /// Held by the services that may use blocking queries.
     watching: Option<SemaphorePermit<'a>>,
+    /// The Eureka server that is asked first.
+    server: usize,
+    memory: Memory,
 }
 
 /// The instances, and the time from the start of this query to that of the next.
@@ -83,7 +96,7 @@ impl Query<'_> {
                     self.index.map_or(QUERY_TIMEOUT, |_| client.config.interval * 17 / 16 + WATCH_GRACE);
                 timeout(limit, self.consul(client)).await?
             }
-            (Registry::Eureka, Some(client)) => timeout(QUERY_TIMEOUT, self.eureka(client)).await?,
+            (Registry::Eureka, Some(client)) => self.eureka(client).await,
             (Registry::Srv, _) => timeout(QUERY_TIMEOUT, self.srv()).await?,
             // Kubernetes is watched, and services of a registry without settings are not followed.
             (Registry::Kubernetes, _) | (Registry::Consul | Registry::Eureka, None) => {

@@ -329,7 +329,7 @@ pub trait Names: Debug + Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Returns the SRV records of a name, at least one, and their time to live. Worlds without them return an error.
+    /// Returns the SRV records of a name, which may be none, and their time to live. Worlds without them return an error.
     async fn lookup_srv(&self, _name: &str) -> io::Result<(Vec<Instance>, Duration)> {
         Err(io::ErrorKind::Unsupported.into())
     }

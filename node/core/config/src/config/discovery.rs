@@ -8,8 +8,8 @@ use graticule_node_policy::policy::Registry;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{optional, settings};
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
-use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{boolean, count, duration, text};
+use graticule_node_reader::toml_tree::{Node, Value};
+use graticule_node_reader::value_readers::{boolean, count, duration, non_empty, text, values};
 
 use super::path;
 
@@ -28,6 +28,8 @@ settings! {
 pub struct RegistryConfig {
     /// `None` for the API server of the pod that the node runs in.
     pub url: Option<BaseUrl>,
+    /// For Eureka, the further servers.
+    pub other_urls: Vec<BaseUrl>,
     /// The trusted certificates; `None` for those that browsers trust.
     pub ca: Option<PathBuf>,
     pub token_file: Option<PathBuf>,
@@ -84,12 +86,14 @@ fn consul(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
 
 fn eureka(diagnostics: &Diagnostics, node: &Node) -> Option<RegistryConfig> {
     let table = Table::open(diagnostics, node, EUREKA_KEYS)?;
-    let url = table.required("url", url)?;
-    if url.value.prefix().is_empty() {
+    let urls = table.required("url", urls)?;
+    if urls.value.iter().any(|url| url.prefix().is_empty()) {
         let help = "add `/eureka`; under a wrong path, all applications appear to have no instances";
-        diagnostics.warn(url.location, "the URL of Eureka has no path", help);
+        diagnostics.warn(urls.location, "the URL of Eureka has no path", help);
     }
-    Some(common(&table, Some(url.value), POLL_INTERVAL))
+    let mut urls = urls.value.into_iter();
+    let config = common(&table, Some(urls.next()?), POLL_INTERVAL);
+    Some(RegistryConfig { other_urls: urls.collect(), ..config })
 }
 
 fn common(table: &Table<'_>, url: Option<BaseUrl>, interval: Duration) -> RegistryConfig {
@@ -105,12 +109,20 @@ fn common(table: &Table<'_>, url: Option<BaseUrl>, interval: Duration) -> Regist
     }
     RegistryConfig {
         url,
+        other_urls: Vec::new(),
         ca: ca.map(|at| at.value),
         token_file: table.optional("token_file", path).map(|at| at.value),
         interval: table.or("interval", interval, duration(Duration::from_secs(1)..=Duration::from_mins(10))),
         all_namespaces: false,
         watches_max: 0,
     }
+}
+
+/// Reads a list of URLs, or one string in which commas separate them, as in Spring's `defaultZone`.
+fn urls(diagnostics: &Diagnostics, node: &Node) -> Option<Vec<BaseUrl>> {
+    let separated =
+        node.as_text().map(|text| Node { location: node.location, value: Value::Loose(text.to_owned()) });
+    non_empty(values(EUREKA_SERVERS_MAX, url))(diagnostics, separated.as_ref().unwrap_or(node))
 }
 
 /// Errors do not quote the URL, because it may have a password.
@@ -133,6 +145,7 @@ const KUBERNETES_KEYS: &[Key] = &[keys("url ca token_file interval all_namespace
 const CONSUL_KEYS: &[Key] =
     &[key("url", "\"http://127.0.0.1:8500\""), keys("ca token_file interval watches_max")];
 const EUREKA_KEYS: &[Key] = &[key("url", "\"http://127.0.0.1:8761/eureka\""), keys("ca token_file interval")];
+const EUREKA_SERVERS_MAX: usize = 8;
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const WATCH_INTERVAL: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

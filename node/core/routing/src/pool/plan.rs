@@ -203,6 +203,11 @@ impl PlannedPool {
         Self { owner, payer: owner.payer(policy), members, sources }
     }
 
+    /// Returns whether one of its services has no endpoints, and is pending or failing.
+    pub(super) fn lacks_endpoints(&self) -> bool {
+        self.sources.iter().any(|source| source.lacks_endpoints())
+    }
+
     /// Returns whether one of its services has never been listed.
     pub(super) fn awaits_registry(&self) -> bool {
         self.sources.iter().any(|source| source.awaits_registry())

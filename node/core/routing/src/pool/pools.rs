@@ -104,6 +104,7 @@ impl Pools {
         self.entries = entries;
         self.states = self.build_states(policy);
         self.states.unlisted = plan.iter().filter(|pool| pool.awaits_registry()).count();
+        self.states.lacking = plan.iter().filter(|pool| pool.lacks_endpoints()).count();
         self.index(policy);
     }
 
@@ -132,6 +133,8 @@ impl Pools {
             let planned = PlannedPool::new(policy, before.owner, pool, sources, self.destinations.as_deref());
             self.states.unlisted += usize::from(planned.awaits_registry());
             self.states.unlisted -= usize::from(before.awaits_registry());
+            self.states.lacking += usize::from(planned.lacks_endpoints());
+            self.states.lacking -= usize::from(before.lacks_endpoints());
             self.checks.replace(at, planned, pool.check.as_ref(), now);
 
             let newest = MemberId(self.next);

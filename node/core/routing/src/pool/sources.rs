@@ -45,11 +45,13 @@ pub struct Endpoint {
 }
 
 /// The result of a query.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SourceReport {
     /// The current endpoints, which may be none; `None` keeps the last known ones.
     pub endpoints: Option<Vec<Endpoint>>,
     pub error: Option<Arc<str>>,
+    /// Whether all endpoints are shutting down.
+    pub is_ending: bool,
 }
 
 /// What discovery has found for a service.
@@ -73,6 +75,8 @@ pub struct SourceStatus {
     pub last_error: Option<Arc<str>>,
     /// Whether it has ever had endpoints.
     pub(super) was_populated: bool,
+    /// Whether all its endpoints are shutting down.
+    pub(super) is_ending: bool,
     /// Since when it is pending or failing.
     stale_since: Option<Moment>,
 }
@@ -170,6 +174,7 @@ impl Sources {
         if let Some(endpoints) = report.endpoints.map(normalized) {
             status.endpoints = Some(endpoints.len());
             status.was_populated |= !endpoints.is_empty();
+            status.is_ending = report.is_ending;
             has_moved = endpoints != source.endpoints;
             source.endpoints = endpoints;
         }
@@ -244,14 +249,14 @@ impl From<SocketAddr> for Endpoint {
 
 impl SourceReport {
     pub fn found(endpoints: Vec<Endpoint>) -> Self {
-        Self { endpoints: Some(endpoints), error: None }
+        Self { endpoints: Some(endpoints), ..Self::default() }
     }
 
     /// Reports a failure, which keeps the last endpoints. The text may come from a registry, so it is shortened and
     /// limited to printable ASCII.
     pub fn failed(error: &str) -> Self {
         let printable = error.trim().chars().map(|char| if char.is_ascii_graphic() { char } else { ' ' });
-        Self { endpoints: None, error: Some(printable.take(ERROR_BYTES_MAX).collect::<String>().into()) }
+        Self { error: Some(printable.take(ERROR_BYTES_MAX).collect::<String>().into()), ..Self::default() }
     }
 
     /// Reports a mistake because of which the source certainly has no endpoints.
@@ -268,6 +273,7 @@ impl SourceStatus {
             endpoints: None,
             last_error: None,
             was_populated: false,
+            is_ending: false,
             stale_since,
         }
     }
@@ -280,6 +286,11 @@ impl SourceStatus {
     /// Returns for how long its endpoints may have been outdated; zero while it is current.
     pub fn age(&self, now: Moment) -> Duration {
         self.stale_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Returns whether it is a service without endpoints, which its registry has not confirmed.
+    pub(super) fn lacks_endpoints(&self) -> bool {
+        self.host.service().is_some() && self.state != SourceState::Current && self.endpoints <= Some(0)
     }
 
     pub(super) fn awaits_registry(&self) -> bool {

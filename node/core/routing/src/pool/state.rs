@@ -99,6 +99,13 @@ impl PoolCounts {
         self.demand.record(self.requests.in_flight() + self.all_waiting() + others, now);
     }
 
+    /// Adds a request that was refused for overload to the demand.
+    #[cold]
+    pub fn record_refusal(&self, now: Moment) {
+        self.demand.refuse(now);
+        self.record_demand(self.demand.refused(now), now);
+    }
+
     /// Returns a key that is unique among the pools of this process for as long as the pool exists.
     #[inline]
     pub fn key(&self) -> NonZeroU64 {
@@ -206,9 +213,29 @@ impl PoolState {
         self.members.iter().all(|member| member.since.is_some_and(|since| now.since(since) < wait))
     }
 
+    /// Returns whether a registry reports that the last backends of a service are shutting down.
+    pub fn is_ending(&self) -> bool {
+        self.sources.iter().any(|source| source.is_ending)
+    }
+
+    /// Returns the services whose endpoints this node could not get, unless it has other usable backends.
+    pub fn lacking_services(&self) -> impl Iterator<Item = &SourceStatus> {
+        let sources = if self.has_usable_backend() { &[] } else { &*self.sources };
+        sources.iter().map(|source| &**source).filter(|source| source.lacks_endpoints())
+    }
+
+    /// Returns the services that have usable backends, or whose first backend this node would notice and use.
+    pub fn served_services(&self) -> impl Iterator<Item = &SourceStatus> {
+        let is_served = |source: &&SourceStatus| {
+            source.host.service().is_some()
+                && (self.is_scaled_to_zero() || self.has_usable_backend() && source.endpoints > Some(0))
+        };
+        self.sources.iter().map(|source| &**source).filter(is_served)
+    }
+
     /// Returns whether requests are routed to it.
     #[inline]
-    pub(crate) fn takes_requests(&self) -> bool {
+    pub fn takes_requests(&self) -> bool {
         self.has_usable_backend() || self.awaits_backends
     }
 

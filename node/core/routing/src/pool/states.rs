@@ -22,6 +22,8 @@ pub struct PoolStates {
     shared: Vec<Option<Arc<PoolState>>>,
     /// The number of pools with a service that has never been listed.
     pub(super) unlisted: usize,
+    /// The number of pools with a service that has no endpoints, and is pending or failing.
+    pub(super) lacking: usize,
 }
 
 #[derive(Debug, Clone)]
@@ -61,7 +63,7 @@ impl PoolStates {
             let tenants: Vec<_> = tenants.by_ref().take(PAGE_TENANTS).collect();
             (!tenants.is_empty()).then(|| Arc::new(Page::new(tenants)))
         };
-        Self { pages: std::iter::from_fn(page).collect(), shared: Vec::new(), unlisted: 0 }
+        Self { pages: std::iter::from_fn(page).collect(), shared: Vec::new(), unlisted: 0, lacking: 0 }
     }
 
     pub(super) fn with_shared(self, shared: Vec<Option<Arc<PoolState>>>) -> Self {
@@ -130,6 +132,11 @@ impl PoolStates {
     /// Returns whether any service has never been listed.
     pub fn awaits_registries(&self) -> bool {
         self.unlisted > 0
+    }
+
+    /// Returns whether any service has no endpoints, and is pending or failing.
+    pub fn lacks_endpoints(&self) -> bool {
+        self.lacking > 0
     }
 
     fn shared_of(&self, tenant: &TenantPools) -> Option<&Arc<PoolState>> {

@@ -8,31 +8,65 @@ use serde_json::value::RawValue;
 
 use crate::ResponseError;
 
+mod memory;
+
+pub use memory::{Listing, Memory};
+
 /// Returns the path below Eureka's URL.
 pub fn target(service: &Service) -> String {
     format!("/apps/{}", service.name)
 }
 
-/// Reads the instances that are `UP`. One whose port is not enabled has the port 0.
-pub fn instances(body: &[u8], is_secure: bool) -> Result<Vec<Instance>, ResponseError> {
-    let listed = serde_json::from_slice::<Response>(body)?.application.instance;
-    // Older servers write a single instance without a list.
-    let registrations: Vec<Registration> = if listed.get().starts_with('{') {
-        vec![serde_json::from_str(listed.get())?]
-    } else {
-        serde_json::from_str(listed.get())?
-    };
-    let instance = |registration: Registration| {
-        let port = if is_secure { registration.secure_port } else { registration.port };
+/// The path of the changes of the last minutes, below Eureka's URL.
+pub const CHANGES_TARGET: &str = "/apps/delta";
+
+/// Reads the instances of an application. One whose port is not enabled has the port 0.
+pub fn listing(body: &[u8], is_secure: bool) -> Result<Listing, ResponseError> {
+    let mut listing = Listing::default();
+    for registration in
+        one_or_many::<Registration>(&serde_json::from_slice::<Response>(body)?.application.instance)?
+    {
+        let list = if registration.status == "UP" { &mut listing.up } else { &mut listing.others };
+        list.push(registration.instance(is_secure));
+    }
+    Ok(listing)
+}
+
+/// Reads which instances of `service` the server has recently removed.
+pub fn removals(body: &[u8], service: &Service) -> Result<Vec<Instance>, ResponseError> {
+    let listed = serde_json::from_slice::<Changes>(body)?.applications.application;
+    let applications = listed.map(|listed| one_or_many::<Application>(&listed)).transpose()?;
+    let mut removed = Vec::new();
+    for application in applications.into_iter().flatten() {
+        if application.name.eq_ignore_ascii_case(&service.name) {
+            let changed = one_or_many::<Registration>(&application.instance)?.into_iter();
+            let deleted = changed.filter(|changed| changed.action_type.as_deref() == Some("DELETED"));
+            removed.extend(deleted.map(|deleted| deleted.instance(service.selector.is_some())));
+        }
+    }
+    Ok(removed)
+}
+
+impl Registration {
+    fn instance(self, is_secure: bool) -> Instance {
+        let port = if is_secure { self.secure_port } else { self.port };
         let port = port.filter(|port| unquoted(&port.enabled) == Some(true));
         Instance {
-            host: registration.ip_addr,
+            host: self.ip_addr,
             port: port.and_then(|port| unquoted(&port.number)).unwrap_or(0),
-            weight: registration.metadata.and_then(|metadata| unquoted(&metadata.weight?)).unwrap_or(1),
+            weight: self.metadata.and_then(|metadata| unquoted(&metadata.weight?)).unwrap_or(1),
             priority: 0,
         }
-    };
-    Ok(registrations.into_iter().filter(|registration| registration.status == "UP").map(instance).collect())
+    }
+}
+
+/// Older servers write a single item without a list.
+fn one_or_many<T: DeserializeOwned>(listed: &RawValue) -> Result<Vec<T>, serde_json::Error> {
+    if listed.get().starts_with('{') {
+        Ok(vec![serde_json::from_str(listed.get())?])
+    } else {
+        serde_json::from_str(listed.get())
+    }
 }
 
 /// Reads a number or boolean that may be written as a string, because the JSON is derived from XML.
@@ -46,7 +80,19 @@ struct Response {
 }
 
 #[derive(Deserialize)]
+struct Changes {
+    applications: Applications,
+}
+
+#[derive(Deserialize)]
+struct Applications {
+    application: Option<Box<RawValue>>,
+}
+
+#[derive(Deserialize)]
 struct Application {
+    #[serde(default)]
+    name: String,
     instance: Box<RawValue>,
 }
 
@@ -55,6 +101,7 @@ struct Application {
 struct Registration {
     ip_addr: String,
     status: String,
+    action_type: Option<String>,
     port: Option<Port>,
     secure_port: Option<Port>,
     metadata: Option<Metadata>,
@@ -81,8 +128,9 @@ mod tests {
 
     fn ports(listed: &Value, is_secure: bool) -> Vec<(u16, u32)> {
         let body = json!({"application": {"instance": listed}}).to_string();
-        instances(body.as_bytes(), is_secure)
+        listing(body.as_bytes(), is_secure)
             .unwrap()
+            .up
             .iter()
             .map(|instance| (instance.port, instance.weight))
             .collect()
@@ -102,9 +150,20 @@ mod tests {
     }
 
     #[test]
+    fn removals_are_the_deleted_instances_of_the_application() {
+        let changed = |host, action| json!({"ipAddr": host, "status": "UP", "actionType": action});
+        let body = json!({"applications": {"application": [
+            {"name": "API", "instance": [changed("10.0.0.1", "ADDED"), changed("10.0.0.2", "DELETED")]},
+            {"name": "OTHER", "instance": changed("10.0.0.3", "DELETED")},
+        ]}});
+        let removed = removals(body.to_string().as_bytes(), &Service::parse("eureka:api").unwrap()).unwrap();
+        assert_eq!(removed.iter().map(|instance| &*instance.host).collect::<Vec<_>>(), ["10.0.0.2"]);
+    }
+
+    #[test]
     fn nonsense_is_not_an_empty_list() {
         for body in ["", "{}", r#"{"application": {}}"#, "<application/>"] {
-            assert!(instances(body.as_bytes(), false).is_err(), "{body}");
+            assert!(listing(body.as_bytes(), false).is_err(), "{body}");
         }
     }
 }

@@ -79,7 +79,7 @@ impl Mirror {
         let service = self.unreported.pop_first()?;
         let mut report = match &self.slices {
             Some(slices) => slices.report(&service),
-            None => SourceReport { endpoints: None, error: None },
+            None => SourceReport::default(),
         };
         report.error = self.error.clone().or(report.error);
         Some((service, report))

@@ -107,7 +107,7 @@ impl Servers {
         Ok((records.into_iter().map(|record| record.data).collect(), ttl.unwrap_or(Duration::MAX)))
     }
 
-    /// Returns the SRV records of `name`, or an error if it has none or no server has answered.
+    /// Returns the SRV records of `name`, or an error if none were found and a query has failed.
     pub(super) async fn lookup_srv(&self, name: &str) -> io::Result<(Vec<Instance>, Duration)> {
         let instance = |record: &RData| {
             let RData::SRV(srv) = record else { return None };
@@ -118,7 +118,7 @@ impl Servers {
                 priority: srv.priority,
             })
         };
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "no SRV record");
+        let mut without_records = Ok((Vec::new(), Duration::ZERO));
         for name in self.candidates(name)? {
             match self.records(&name, RecordType::SRV).await {
                 Ok((records, ttl)) => {
@@ -127,10 +127,10 @@ impl Servers {
                         return Ok((instances, ttl));
                     }
                 }
-                Err(error) => failure = error,
+                Err(error) => without_records = Err(error),
             }
         }
-        Err(failure)
+        without_records
     }
 
     /// Returns the full names that `name` may refer to, in the order in which they are tried.

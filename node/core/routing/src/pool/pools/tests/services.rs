@@ -62,6 +62,28 @@ fn error_keeps_the_endpoints_and_an_empty_list_removes_them() {
 }
 
 #[test]
+fn service_is_lacking_until_its_registry_lists_it_and_served_while_its_backends_are_known() {
+    let mut region =
+        Region::new(1, &Pool { wait_for_backends: Some(Duration::from_secs(9)), ..Pool::of([]) });
+    let counts = |region: &Region| {
+        let pool = state(&region.pools, 0);
+        (
+            region.pools.states().lacks_endpoints(),
+            pool.lacking_services().count(),
+            pool.served_services().count(),
+        )
+    };
+    assert_eq!(counts(&region), (true, 1, 0));
+    region.report(0, SourceReport::unusable("no such registry"));
+    assert_eq!(counts(&region), (true, 1, 0));
+    region.list(0, &[]);
+    assert_eq!(counts(&region), (false, 0, 1));
+    region.list(0, &[1]);
+    region.report(0, SourceReport::failed("unreachable"));
+    assert_eq!(counts(&region), (false, 0, 1));
+}
+
+#[test]
 fn only_services_of_the_own_region_are_followed() {
     let Region { policy, mut sources, .. } = Region::new(1, &Pool::of([]));
     assert_eq!(sources.expect(&policy, Some(region(0)), START), []);

@@ -104,7 +104,8 @@ impl Slices {
             slice.addresses(has_ready).iter().map(|address| SocketAddr::new(*address, *port))
         });
         let distinct: BTreeSet<_> = addresses.take(SERVICE_ENDPOINTS_MAX).collect();
-        SourceReport::found(distinct.into_iter().map(Into::into).collect())
+        let is_ending = !has_ready && !distinct.is_empty();
+        SourceReport { is_ending, ..SourceReport::found(distinct.into_iter().map(Into::into).collect()) }
     }
 
     fn set_version(&mut self, version: String) -> Result<(), ResponseError> {
