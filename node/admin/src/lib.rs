@@ -48,6 +48,7 @@ mod history_use;
 mod host;
 mod lists;
 mod metrics_page;
+mod missing_endpoints;
 mod models;
 mod name_servers;
 mod paced;
@@ -172,6 +173,7 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         server.serve(listener),
         tenants::publish(&state),
         Box::pin(current_rules::confirm(&state)),
+        Box::pin(missing_endpoints::follow(&state)),
         lists::sample_rates(&state),
         Box::pin(lists::export_problems(&state)),
         Box::pin(symptoms::keep(&state)),

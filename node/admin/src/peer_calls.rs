@@ -12,7 +12,7 @@ use super::purge::Order;
 use super::remote::send;
 use super::{
     AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
-    history_use, lists, problem, survey, tenants, why,
+    history_use, lists, missing_endpoints, problem, survey, tenants, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
@@ -40,6 +40,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     // Membership in the mesh does not give a node the permissions of an operator.
     if !is_about_history
         && !lists::is_for_metrics(&call.path)
+        && !missing_endpoints::is_remote_call(&call.path)
         && let Err(problem) = checked
     {
         return for_peer(&problem);
@@ -76,6 +77,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if current_rules::is_remote_call(&call.path) {
         return current_rules::answer_remote(state);
+    }
+    if missing_endpoints::is_remote_call(&call.path) {
+        return success(&missing_endpoints::answer_remote(state, &call.path).await);
     }
     if let Some(demand) = demand::answer_remote(state, &call.path) {
         return demand.map_or_else(|problem| for_peer(&problem), |demand| success(&demand));

@@ -74,7 +74,7 @@ pub trait Handler: ConnectionHandler {
     fn rejected(&self, rejection: Rejection);
 
     /// Returns whether the node is ready, if this is the path of its readiness check.
-    fn readiness(&self, _path: &str) -> Option<bool> {
+    fn readiness(&self, _path: &str, _query: Option<&str>) -> Option<bool> {
         None
     }
 

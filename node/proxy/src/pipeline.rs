@@ -29,6 +29,7 @@ mod cache;
 mod firewall;
 mod guards;
 mod models;
+mod other_pools;
 mod parse;
 mod pool;
 mod route;

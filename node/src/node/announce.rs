@@ -35,10 +35,10 @@ pub(super) fn announcement(
 /// for peers.
 pub(super) fn report(
     snapshot: &Snapshot,
-    without_engine: &[TenantId],
+    also_unserved: &[TenantId],
     draining: bool,
 ) -> (Report, Exceptions) {
-    let exceptions = exceptions(snapshot, without_engine);
+    let exceptions = exceptions(snapshot, also_unserved);
     let report = Report {
         load: 0.0,
         draining,
@@ -49,12 +49,13 @@ pub(super) fn report(
     (report, exceptions)
 }
 
-/// Returns the tenants that have pools in this region, but no available backend in any of them, or no firewall engine.
-fn exceptions(snapshot: &Snapshot, without_engine: &[TenantId]) -> Exceptions {
+/// Returns the tenants that have pools in this region, but no available backend in any of them, and those in
+/// `also_unserved`, which have no firewall engine or are left to peers.
+fn exceptions(snapshot: &Snapshot, also_unserved: &[TenantId]) -> Exceptions {
     let failed = snapshot.pools.exhausted().filter_map(|at| Some(snapshot.policy.tenant(at)?.id.clone()));
     // One more than fits shows that there are many.
     let enough = Exceptions::TENANTS_MAX + 1;
-    Exceptions::new(failed.take(enough).chain(without_engine.iter().take(enough).cloned()))
+    Exceptions::new(failed.take(enough).chain(also_unserved.iter().take(enough).cloned()))
 }
 
 /// Updates announcement and report after changes. Gossip stops when the future is dropped.
@@ -68,7 +69,7 @@ pub(super) async fn run(
     // The firewall may have found its exceptions before this task began.
     published.mark_changed();
     let mut known = shared.snapshot();
-    let mut without_engine: Vec<TenantId> = Vec::new();
+    let mut also_unserved: Vec<TenantId> = Vec::new();
     while published.changed().await.is_ok() {
         let snapshot = shared.snapshot();
         let draining = shared.drain.is_draining();
@@ -79,12 +80,13 @@ pub(super) async fn run(
         let same_state = draining == announcement.draining && orders == announcement.orders_certificates;
         let affected = shared.firewall.affected.load_full();
         let unserved = affected.unserved.get(..=Exceptions::TENANTS_MAX).unwrap_or(&affected.unserved);
-        let same_exceptions = same_pools && without_engine == unserved;
+        let unserved = [unserved, shared.readiness.left_to_peers.load().as_slice()].concat();
+        let same_exceptions = same_pools && also_unserved == unserved;
         if same_policy && same_exceptions && same_state && refused == announcement.refused {
             continue;
         }
-        without_engine = unserved.to_vec();
-        let (report, exceptions) = report(&snapshot, &without_engine, draining);
+        also_unserved = unserved;
+        let (report, exceptions) = report(&snapshot, &also_unserved, draining);
         tracking.set_report(report, exceptions);
         (announcement.draining, announcement.refused) = (draining, refused);
         announcement.orders_certificates = orders;

@@ -10,6 +10,7 @@ use graticule_node_link::tunnel::ShutdownReason;
 use graticule_node_mesh::mesh::Condition;
 use graticule_node_mesh::shutdown::{Occupancy, ShutdownOutcome, ShutdownOutput};
 use graticule_node_routing::decide::Snapshot;
+use graticule_node_shared::Moment;
 use graticule_node_state::{DrainControl, NodeState, Phase};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -23,7 +24,7 @@ pub(super) async fn run(
 ) {
     let ending = loop {
         match drain_control.next().await {
-            ShutdownOutput::Announce => announce(&shared),
+            ShutdownOutput::Announce => announce(&shared, drain_control.deadline_from_now()),
             ShutdownOutput::Retract => retract(&shared),
             ShutdownOutput::Close => close(&shared, &phase),
             ShutdownOutput::End(ending) => break ending,
@@ -40,7 +41,8 @@ pub(super) async fn run(
     std::future::pending::<()>().await;
 }
 
-fn announce(shared: &NodeState) {
+fn announce(shared: &NodeState, deadline: Moment) {
+    shared.drain_deadline.store(Some(Arc::new(deadline)));
     shared.drain.begin();
     shared.republish();
     tracing::info!("draining: reporting not ready, still accepting requests");
@@ -53,6 +55,7 @@ fn announce(shared: &NodeState) {
 
 fn retract(shared: &NodeState) {
     shared.drain.end();
+    shared.drain_deadline.store(None);
     shared.republish();
     tracing::info!("no longer draining");
 }
@@ -115,7 +118,7 @@ pub(super) async fn join(shared: Arc<NodeState>, history: Option<HistoryHandle>,
         .await
         .is_err()
     {
-        tracing::warn!("ready without the endpoints of every service");
+        tracing::warn!("joined without the endpoints of every service");
     }
     shared.readiness.joining.send_replace(false);
     // The supervisor treats a finished task as a failure.

@@ -16,7 +16,7 @@ async fn start_with(fleet: &mut Fleet, instances: &[SocketAddr]) -> Registry {
     start(fleet, &(consul.table("consul") + "interval = '5m'")).await;
     let mut queries = Vec::new();
     for _ in fleet.nodes_in("eu-central") {
-        queries.push(consul.expect("passing=true ").await);
+        queries.push(consul.expect("/v1/health/service/api ").await);
     }
     for query in queries {
         query.respond_with_index(1, consul_instances(instances)).await;
@@ -131,7 +131,8 @@ fn waiting_requests_are_limited_and_leave_with_their_clients() {
         until_demand(node, |demand| demand.waiting == 256).await;
         assert_eq!(get(node).await.refusal().as_deref(), Some("overloaded"));
         drop(clients);
-        assert_eq!(until_demand(node, |demand| demand.waiting == 0).await.demand, 256);
+        let demand = until_demand(node, |demand| demand.waiting == 0).await.demand;
+        assert_eq!(demand, 257, "the refused request counts too");
     });
 }
 

@@ -76,7 +76,7 @@ reasons! {
     /// The node is draining and accepts no new requests.
     Draining {
         label: "draining", status: 503, grpc_status: UNAVAILABLE, proxy_error: "destination_unavailable",
-        title: "This node is leaving.", cause: Cause::Node, retry_after: SOON,
+        title: "This node is leaving.", cause: Cause::Node, retry_after: SOON, unprocessed: true,
     }
     /// The node or backend is at its limit of requests in flight.
     Overloaded {

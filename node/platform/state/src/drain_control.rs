@@ -1,6 +1,7 @@
 //! Controls draining and shutdown of a node on request of operators, signals and other nodes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use graticule_node_mesh::shutdown::{
     Occupancy, ShutdownInput, ShutdownMachine, ShutdownOutput, ShutdownSettings, ShutdownStage, UndrainError,
@@ -19,13 +20,15 @@ pub struct DrainControl {
     shared: Arc<NodeState>,
     leaving: Mutex<ShutdownMachine>,
     commanded: Notify,
+    deadline: Duration,
 }
 
 impl DrainControl {
     /// Creates the control of a node that is not draining.
     pub fn new(world: &World, shared: Arc<NodeState>, settings: ShutdownSettings) -> Self {
         let leaving = Mutex::new(ShutdownMachine::new(settings));
-        Self { clock: Arc::clone(&world.clock), shared, leaving, commanded: Notify::new() }
+        let clock = Arc::clone(&world.clock);
+        Self { clock, shared, leaving, commanded: Notify::new(), deadline: settings.deadline }
     }
 
     /// Handles an input. Returns the resulting stage, or an error if the shutdown can no longer be
@@ -34,6 +37,11 @@ impl DrainControl {
         let stage = self.leaving().handle_input(input, self.occupancy(), self.clock.now());
         self.commanded.notify_one();
         stage
+    }
+
+    /// Returns when a drain that begins now ends at the latest.
+    pub fn deadline_from_now(&self) -> Moment {
+        self.clock.now() + self.deadline
     }
 
     /// Returns the current stage.

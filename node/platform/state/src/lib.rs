@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use graticule_node_cache::ResponseCache;
 use graticule_node_http::frame_meter::FloodCounts;
 use graticule_node_link::tunnel::{AbortedStreamCount, Detours, Ledgers, Paths, ShutdownReason};
 use graticule_node_models::ModelState;
-use graticule_node_policy::policy::{Policy, Pool, PoolName};
+use graticule_node_policy::policy::{Policy, Pool, PoolName, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::fair;
 use graticule_node_routing::pool::{PoolEventCounts, PoolState};
@@ -67,6 +67,10 @@ pub struct NodeState {
     pub capacity: Capacity,
     /// Whether the node is draining.
     pub drain: Drain,
+    /// While it drains, when it ends at the latest.
+    pub drain_deadline: ArcSwapOption<Moment>,
+    /// Whether workers need tunnels to their own region, to pass on requests that wait at a draining node.
+    pub hands_over: watch::Sender<bool>,
     /// What else keeps clients away.
     pub readiness: Readiness,
     pub counters: EventCounters,
@@ -114,6 +118,8 @@ pub struct Readiness {
     pub lacks_cordons: watch::Sender<bool>,
     /// Whether the node's certificate has expired, so that peers refuse it.
     pub is_certificate_expired: AtomicBool,
+    /// Tenants with services whose endpoints this node cannot get, while a peer of its region has them.
+    pub left_to_peers: ArcSwap<Vec<TenantId>>,
 }
 
 /// Rare events, which only metrics report.
@@ -158,6 +164,8 @@ impl NodeState {
             peers,
             capacity: Capacity::new(workers),
             drain: Drain::default(),
+            drain_deadline: ArcSwapOption::empty(),
+            hands_over: watch::Sender::new(false),
             readiness: Readiness::default(),
             counters: EventCounters::default(),
             revocations: Revocations::default(),
@@ -233,7 +241,7 @@ impl NodeState {
         });
         let counts = pool.counts();
         // Requests record the demand when they begin, which may be long ago.
-        counts.record_demand(queued, now);
+        counts.record_demand(queued + counts.demand.refused(now), now);
         (counts.all_waiting() + queued, counts.demand.peak(now))
     }
 
@@ -246,6 +254,7 @@ impl NodeState {
             (*self.readiness.joining.borrow(), "joining"),
             (self.readiness.is_certificate_expired.load(Ordering::Relaxed), "certificate-expired"),
             (snapshot.policy.fleet.revoked.contains(&snapshot.here.node), "revoked"),
+            (!self.readiness.left_to_peers.load().is_empty(), "endpoints-missing"),
             (snapshot.is_cordoned_here(), "cordoned"),
         ];
         reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason))
@@ -254,6 +263,13 @@ impl NodeState {
     /// Returns whether load balancers should send requests to the node.
     pub fn is_ready(&self) -> bool {
         self.unready_reasons().next().is_none()
+    }
+
+    /// Answers a check of `ingress.ready_path`, whose query may name a reason that does not count.
+    pub fn passes_check(&self, query: Option<&str>) -> bool {
+        let excluded =
+            query.and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("exclude=")));
+        self.unready_reasons().all(|reason| Some(reason) == excluded)
     }
 
     /// Discards what may be outdated because peers have not known this node for a while, and sent it no orders.

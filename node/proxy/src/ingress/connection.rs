@@ -48,9 +48,11 @@ impl<H: Handler> Server<H> {
                 // The health check of a load balancer is no client of a TCP service.
                 Some(Announcement::Client(None)) if matches!(protocol, ListenerProtocol::Tcp) => return,
                 Some(Announcement::Client(None)) => {}
-                Some(Announcement::Check { is_head, path }) => {
-                    let Some(is_ready) =
-                        self.handler.readiness(&path).filter(|_| matches!(protocol, ListenerProtocol::Http))
+                Some(Announcement::Check { is_head, path, query }) => {
+                    let Some(is_ready) = self
+                        .handler
+                        .readiness(&path, query.as_deref())
+                        .filter(|_| matches!(protocol, ListenerProtocol::Http))
                     else {
                         return self.reject(Some(Rejection::ProxyMissing));
                     };

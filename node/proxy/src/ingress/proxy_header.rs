@@ -15,7 +15,7 @@ pub(super) enum Announcement {
     /// A PROXY header with the client's address, or without one if the load balancer itself is the client.
     Client(Option<ConnectionAddresses>),
     /// A request line without a PROXY header, as in the health checks of some load balancers.
-    Check { is_head: bool, path: String },
+    Check { is_head: bool, path: String, query: Option<String> },
 }
 
 /// Reads a PROXY header or the first line of a health check, and nothing after it. The caller must set a deadline.
@@ -45,9 +45,10 @@ fn may_continue_as_check(line: &[u8]) -> bool {
 fn check(line: &[u8]) -> Option<Announcement> {
     let (method, rest) = str::from_utf8(line).ok()?.strip_suffix('\n')?.split_once(' ')?;
     let (target, version) = rest.trim_end().split_once(' ')?;
-    let path = target.split('?').next()?.to_owned();
+    let mut parts = target.splitn(2, '?').map(str::to_owned);
+    let path = parts.next()?;
     let is_check = matches!(method, "GET" | "HEAD") && matches!(version, "HTTP/1.0" | "HTTP/1.1");
-    is_check.then_some(Announcement::Check { is_head: method == "HEAD", path })
+    is_check.then_some(Announcement::Check { is_head: method == "HEAD", path, query: parts.next() })
 }
 
 /// Returns the whole response to a health check.

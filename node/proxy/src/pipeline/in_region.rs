@@ -4,7 +4,7 @@ use graticule_node_policy::gate;
 use graticule_node_routing::retry::Failure;
 
 use super::regional::{RegionalHead, RegionalRequest};
-use super::{AttemptResult, guards, pool, responses};
+use super::{AttemptResult, guards, other_pools, pool, responses};
 use crate::upstream::OutgoingRequest;
 
 /// Serves an authenticated and admitted request, of a client or of another node, with a pool of this region. The
@@ -37,8 +37,15 @@ pub(super) async fn serve(
     // Enter the pool, and send.
     let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
     let RegionalRequest { gateway, snapshot, record, ref target, eviction, .. } = *regional;
-    let mut response =
-        pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await?;
+    let mut response = 'sent: {
+        let failure =
+            match pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await {
+                Ok(response) => break 'sent response,
+                Err(failure) => failure,
+            };
+        // Boxed, because it would enlarge the future of every request.
+        Box::pin(other_pools::send(regional, outgoing, failure)).await?
+    };
 
     // Rewrite the response.
     if let Some(route) = route {

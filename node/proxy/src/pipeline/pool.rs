@@ -19,6 +19,7 @@ use crate::upstream::{OutgoingRequest, PooledBody, TargetPool};
 mod waiting;
 
 use waiting::Waiting;
+pub(super) use waiting::locate;
 
 /// Returns a pool of this region for a request with these headers, which are those that backends receive.
 pub(super) fn target<'s>(
@@ -61,6 +62,13 @@ pub(super) async fn send<'s>(
     send_now(gateway, slot, target, outgoing, may_wait, eviction).await
 }
 
+/// Adds a request to the demand for its pool if it has failed for overload, so that autoscalers see what is missing.
+pub(super) fn record_failure(gateway: &Gateway, target: &TargetPool<'_>, failure: Failure) {
+    if failure.reason == Reason::Overloaded {
+        target.state.counts().record_refusal(gateway.world.clock.now());
+    }
+}
+
 /// Sends a request to a pool that may have to start a backend first, or that sets headers.
 async fn send_on_demand(
     gateway: &Gateway,
@@ -83,10 +91,11 @@ async fn send_on_demand(
         send_now(gateway, slot, target, outgoing, || *may_wait, eviction).await
     };
     let Some(wait) = target.pool.wait_for_backends else { return send_to(target).await };
-    let waiting = Waiting::new(gateway, snapshot, target, wait);
+    let can_move = || !*may_wait;
+    let waiting = Waiting::new(gateway, snapshot, target, wait, &can_move);
     if target.state.has_usable_backend() {
         let result = send_to(target).await;
-        if !waiting.continues_after(&result, outgoing.body) {
+        if !waiting.continues_after(&result, outgoing) {
             return result;
         }
     }
@@ -98,7 +107,7 @@ async fn send_on_demand(
         let current = self::target(gateway, &newest, tenant, index, &outgoing.request.headers)
             .ok_or(Failure::not_sent(Reason::BackendUnreachable))?;
         let result = send_to(&TargetPool { last_attempt: target.last_attempt, ..current }).await;
-        if !waiting.continues_after(&result, outgoing.body) {
+        if !waiting.continues_after(&result, outgoing) {
             return result;
         }
         is_retry = true;

@@ -23,6 +23,8 @@ pub(super) struct RegionalRequest<'a> {
     pub(super) informational: Option<&'a InformationalSender>,
     /// Ends the wait for the backend if the request is evicted; `None` if the caller watches for that itself.
     pub(super) eviction: Option<&'a Eviction>,
+    /// Returns the position of the content rule that has selected the pool, if the rule may have other pools.
+    pub(super) content_rule: Option<&'a dyn Fn() -> Option<usize>>,
 }
 
 /// What the stages need that do not depend on the pool of a request.
@@ -101,6 +103,6 @@ impl<'a> RegionalRequest<'a> {
         informational: Option<&'a InformationalSender>,
     ) -> Self {
         let target = TargetPool { last_attempt: Some(record.last_attempt()), ..target };
-        Self { gateway, snapshot, target, record, body, informational, eviction: None }
+        Self { gateway, snapshot, target, record, body, informational, eviction: None, content_rule: None }
     }
 }

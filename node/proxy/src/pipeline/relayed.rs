@@ -40,6 +40,7 @@ struct RelayedRequest {
     client: Option<IpAddr>,
     gate: Option<Box<RelayedGate>>,
     cache_duty: Option<CacheDuty>,
+    content_rule: Option<usize>,
     record: Box<RequestRecord>,
     request: Rc<UpstreamRequest>,
     body: RequestBody,
@@ -53,6 +54,7 @@ impl RelayedRequest {
         let Self { ref gateway, tenant, pool, ref gate, ref body, ref mut record, ref mut request, .. } =
             *self;
         let snapshot: &Snapshot = &self.snapshot;
+        let content_rule = self.content_rule;
         let target = pool::target(gateway, snapshot, tenant, pool, &request.headers);
 
         // Authenticate.
@@ -83,12 +85,15 @@ impl RelayedRequest {
             && snapshot.policy.tenant(tenant).is_some_and(|tenant| tenant.informational);
         let informational = if is_passed_on { self.informational.as_ref() } else { None };
         let result = if let Some(duty) = self.cache_duty {
-            let cached = CachedInRegion { gateway, snapshot, tenant, pool, body, informational };
+            let cached =
+                CachedInRegion { gateway, snapshot, tenant, pool, content_rule, body, informational };
             let presented = gate.as_ref().and_then(|gate| gate.presented());
             Box::pin(cached.serve(head, presented, duty, record)).await
         } else {
             let eviction = record.slot().eviction();
+            let find_rule = || content_rule;
             let mut regional = RegionalRequest::new(gateway, snapshot, target, record, body, informational);
+            regional.content_rule = Some(&find_rule);
             regional.eviction = Some(&eviction);
             // The request has nowhere else to go, so it may wait for the pool.
             in_region::serve(&regional, head, || true).await
@@ -133,6 +138,7 @@ impl RelayHandler for Gateway {
             edge,
             gate,
             cache_duty,
+            content_rule,
             is_deduplicated,
             mut record,
         } = admission;
@@ -167,6 +173,7 @@ impl RelayHandler for Gateway {
             client,
             gate,
             cache_duty,
+            content_rule,
             record,
             request,
             body,

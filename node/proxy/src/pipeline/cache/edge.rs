@@ -81,12 +81,14 @@ pub(in crate::pipeline) fn serve_in_region<'a>(
     Box::pin(async move {
         let EdgeRequest { gateway, facts, gate, body, record, .. } = edge;
         let tenant = snapshot.policy.tenant(index).ok_or(Failure::not_sent(Reason::UnknownTenant))?;
-        let duty = CacheDuty::Serve { content_rule: tenant.content_rule(&facts.content()) };
+        let content_rule = tenant.content_rule(&facts.content());
+        let duty = CacheDuty::Serve { content_rule };
         let request = region::CachedInRegion {
             gateway,
             snapshot,
             tenant: index,
             pool,
+            content_rule,
             body: &body.stream,
             informational,
         };

@@ -32,6 +32,8 @@ pub(in crate::pipeline) struct CachedInRegion<'a> {
     pub(in crate::pipeline) snapshot: &'a Snapshot,
     pub(in crate::pipeline) tenant: TenantIndex,
     pub(in crate::pipeline) pool: PoolIndex,
+    /// The position of the content rule that has selected the pool, if the rule may have other pools.
+    pub(in crate::pipeline) content_rule: Option<usize>,
     pub(in crate::pipeline) body: &'a RequestBody,
     pub(in crate::pipeline) informational: Option<&'a InformationalSender>,
 }
@@ -128,8 +130,10 @@ impl CachedInRegion<'_> {
         record: &RequestRecord,
     ) -> AttemptResult {
         let eviction = record.slot().eviction();
+        let find_rule = || self.content_rule;
         let mut regional = self.regional(head, record)?;
-        if !regional.target.state.has_usable_backend() {
+        regional.content_rule = Some(&find_rule);
+        if !regional.target.state.takes_requests() {
             return Err(UNAVAILABLE);
         }
         regional.eviction = Some(&eviction);
@@ -154,7 +158,7 @@ impl Origin for RegionOrigin<'_> {
 
     fn send(self, mut head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
         let Self {
-            request: CachedInRegion { gateway, snapshot, tenant, pool, informational, .. },
+            request: CachedInRegion { gateway, snapshot, tenant, pool, content_rule, informational, .. },
             route,
             ..
         } = self;
@@ -177,6 +181,7 @@ impl Origin for RegionOrigin<'_> {
                 snapshot: &snapshot,
                 tenant,
                 pool,
+                content_rule,
                 body,
                 informational: informational.as_ref(),
             };

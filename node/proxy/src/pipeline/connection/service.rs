@@ -235,10 +235,12 @@ async fn connect(
     }
     target.last_attempt = Some(record.last_attempt());
     if !record.slot().try_enter_pool(&target) {
-        record.slot().queue_for_pool(&target, may_wait()).await.map_err(Failure::not_sent)?;
+        let queued = record.slot().queue_for_pool(&target, may_wait()).await.map_err(Failure::not_sent);
+        queued.inspect_err(|failure| pool::record_failure(gateway, &target, *failure))?;
     }
     if let Some(cause) = record.slot().objection() {
         return Err(Failure::not_sent(cause.reason()));
     }
-    gateway.backends.connect(&target, gateway.random.next_u32(), head.addresses).await
+    let connected = gateway.backends.connect(&target, gateway.random.next_u32(), head.addresses).await;
+    connected.inspect_err(|failure| pool::record_failure(gateway, &target, *failure))
 }

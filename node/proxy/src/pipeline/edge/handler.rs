@@ -48,8 +48,8 @@ impl Handler for Gateway {
         self.shared.counters.rejections.count(rejection);
     }
 
-    fn readiness(&self, path: &str) -> Option<bool> {
-        (self.settings.ready_path.as_deref() == Some(path)).then(|| self.shared.is_ready())
+    fn readiness(&self, path: &str, query: Option<&str>) -> Option<bool> {
+        (self.settings.ready_path.as_deref() == Some(path)).then(|| self.shared.passes_check(query))
     }
 
     fn wants_spellings(&self) -> bool {

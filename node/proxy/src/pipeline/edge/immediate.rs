@@ -22,7 +22,8 @@ pub(super) type FutureResponse = Pin<Box<dyn Future<Output = Response<ResponseBo
 #[inline]
 pub(super) fn of_node(gateway: &Gateway, request: &ClientRequest<Upload>) -> Option<FutureResponse> {
     if parse::is_readiness_check(&gateway.settings, request) {
-        return Some(respond_now(gateway, responses::readiness(gateway.shared.is_ready())));
+        let is_ready = gateway.shared.passes_check(request.target.path_and_query.as_ref()?.query());
+        return Some(respond_now(gateway, responses::readiness(is_ready)));
     }
     let certificates = gateway.settings.certificates.as_ref()?;
     let token =

@@ -42,8 +42,10 @@ pub(super) async fn attempt(
             let EdgeRequest { gateway, facts, body, gate, failover, record, .. } = &*edge;
             let target = pool::target(gateway, snapshot, tenant, pool, &facts.request.headers)
                 .ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
-            let regional =
+            let content_rule = || snapshot.policy.tenant(tenant)?.content_rule(&facts.content());
+            let mut regional =
                 RegionalRequest::new(gateway, snapshot, target, record, &body.stream, informational);
+            regional.content_rule = Some(&content_rule);
             let may_wait = || !failover.has_other_region(gateway, facts, snapshot.here.region);
             in_region::serve(&regional, gate.regional_head(&facts.request, &mut None), may_wait).await?
         }

@@ -41,8 +41,9 @@ pub(super) async fn authorize(
     let outgoing = OutgoingRequest::new(&subrequest, &body, None);
     let response =
         pool::send(gateway, snapshot, slot, &target, outgoing, || true, None).await.map_err(|failure| {
+            pool::record_failure(gateway, &target, failure);
             match failure.reason {
-                reason @ (Reason::Overloaded | Reason::NtlmNotSupported) => reason,
+                reason @ (Reason::Overloaded | Reason::Draining | Reason::NtlmNotSupported) => reason,
                 _ => Reason::AuthorizerUnavailable,
             }
         })?;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_base::Reason;
-use graticule_node_policy::policy::{PoolIndex, TenantIndex};
-use graticule_node_routing::decide::Snapshot;
+use graticule_node_base::{Reason, RegionIndex};
+use graticule_node_mesh::mesh::{PeerState, TenantLookup};
+use graticule_node_policy::policy::{ClientCountry, PoolIndex, TenantIndex};
+use graticule_node_routing::decide::{Snapshot, permitted_regions};
 use graticule_node_routing::retry::{Failure, Replay};
 use tokio::time::Instant;
 
-use crate::body::RequestBody;
 use crate::gateway::{Gateway, SharedSnapshot};
 use crate::upstream::{OutgoingRequest, TargetPool};
 
@@ -21,6 +21,8 @@ pub(super) struct Waiting<'a> {
     target: &'a TargetPool<'a>,
     wait: Duration,
     deadline: Instant,
+    /// Returns whether this node knows that it can send the request to another region.
+    can_move: &'a dyn Fn() -> bool,
 }
 
 impl<'a> Waiting<'a> {
@@ -29,8 +31,9 @@ impl<'a> Waiting<'a> {
         routed: &'a Snapshot,
         target: &'a TargetPool<'a>,
         wait: Duration,
+        can_move: &'a dyn Fn() -> bool,
     ) -> Self {
-        Self { gateway, routed, target, wait, deadline: Instant::now() + wait }
+        Self { gateway, routed, target, wait, deadline: Instant::now() + wait, can_move }
     }
 
     /// Returns the first snapshot in which the pool has a usable backend, with the pool's place in it.
@@ -73,7 +76,13 @@ impl<'a> Waiting<'a> {
                 if !Arc::ptr_eq(pool.counts(), &counts) {
                     break Arc::clone(pool.counts());
                 }
-                let until = if now < not_before { not_before } else { self.deadline };
+                let mut until = if now < not_before { not_before } else { self.deadline };
+                if let Some(left) = self.time_left_in_drain(&newest) {
+                    if left.is_zero() {
+                        return Err(Reason::Draining);
+                    }
+                    until = until.min(now + left);
+                }
                 self.gateway.snapshots.replaced(&newest, until).await;
             };
             drop(counted);
@@ -81,40 +90,100 @@ impl<'a> Waiting<'a> {
         }
     }
 
+    /// Returns for how long the request stays at a draining node: not at all if it can go elsewhere, and at most for as
+    /// long as it can still get a response. `None` if the node does not drain.
+    fn time_left_in_drain(&self, newest: &Snapshot) -> Option<Duration> {
+        let deadline = *self.gateway.shared.drain_deadline.load_full()?;
+        if (self.can_move)() {
+            return Some(Duration::ZERO);
+        }
+        let left = deadline.since(self.gateway.world.clock.now()).saturating_sub(DRAIN_MARGIN);
+        let mut peers = self.able_peers(newest, newest.here.region).peekable();
+        if peers.peek().is_none() {
+            return Some(left);
+        }
+        self.gateway.shared.hands_over.send_if_modified(|hands_over| !std::mem::replace(hands_over, true));
+        let is_connected = |peer: &PeerState| {
+            self.gateway.tunnels.get(peer.id).is_some_and(|tunnel| tunnel.version().is_some())
+        };
+        Some(if peers.any(is_connected) { Duration::ZERO } else { left.min(RECONNECT_PAUSE) })
+    }
+
     /// Returns whether the request waits on after an attempt, and then prepares its body for another. Without a readiness
-    /// probe, a pod is listed before it listens; and the last one may have ended since the request was routed.
-    pub(super) fn continues_after<T>(&self, result: &Result<T, Failure>, body: &RequestBody) -> bool {
+    /// probe, a pod is listed before it listens, and the last one is still listed after it has ended. If other backends
+    /// cannot be reached, another region is better than waiting.
+    pub(super) fn continues_after<T>(
+        &self,
+        result: &Result<T, Failure>,
+        outgoing: OutgoingRequest<'_>,
+    ) -> bool {
         let is_unsent = result
             .as_ref()
             .is_err_and(|failure| failure.reason == Reason::BackendUnreachable && failure.is_unprocessed());
-        if !is_unsent || body.replay(false) == Replay::Never {
+        if !is_unsent || outgoing.body.replay(false) == Replay::Never {
             return false;
         }
-        body.end_reader();
+        outgoing.body.end_reader();
         let newest = self.gateway.snapshot();
-        let pool = self.locate(&newest).and_then(|(tenant, index)| newest.pools.pool(tenant, index));
-        pool.is_some_and(|pool| pool.is_starting(self.wait, self.gateway.world.clock.now()))
+        let Some(pool) = self.locate(&newest).and_then(|(tenant, index)| newest.pools.pool(tenant, index))
+        else {
+            return false;
+        };
+        pool.is_starting(self.wait, self.gateway.world.clock.now())
+            || pool.is_ending()
+            || !((self.can_move)() || self.is_served_elsewhere(outgoing.request.target.path()))
     }
 
-    /// Finds the pool in a later snapshot, where tenants may have other indexes. Returns `None` if the rules that have
-    /// permitted this region are no longer the same.
-    fn locate(&self, newest: &Snapshot) -> Option<(TenantIndex, PoolIndex)> {
-        let before = self.routed.policy.tenant(self.target.tenant)?;
-        let at = newest.policy.tenant_in_life(&before.id, &before.life)?;
-        let tenant = newest.policy.tenant(at)?;
-        let is_permitted = newest.here.region == self.routed.here.region
-            && !tenant.suspended
-            && tenant.mode == before.mode
-            && tenant.residency == before.residency
-            && tenant.routes == before.routes;
-        let index = tenant
-            .pool_indexes()
-            .find(|index| tenant.pool_name(*index) == before.pool_name(self.target.index))?;
-        is_permitted.then_some((at, index))
+    /// Returns whether another region can serve the request whatever its client is. The edge of a relayed request would
+    /// send it there.
+    fn is_served_elsewhere(&self, path: &str) -> bool {
+        let Some(tenant) = self.routed.policy.tenant(self.target.tenant) else { return false };
+        let with_pool = tenant.regions_of(self.target.index);
+        permitted_regions(tenant, path, ClientCountry::Unknown).iter().any(|region| {
+            region != self.routed.here.region
+                && with_pool.contains(region)
+                && self.able_peers(self.routed, region).next().is_some()
+        })
     }
+
+    fn able_peers<'s>(
+        &'s self,
+        snapshot: &'s Snapshot,
+        region: RegionIndex,
+    ) -> impl Iterator<Item = &'s PeerState> {
+        let tenant = self.routed.policy.tenant(self.target.tenant);
+        let peers = snapshot.mesh.region(region).into_iter().flat_map(|region| &region.peers);
+        peers.filter(move |peer| tenant.is_some_and(|tenant| peer.can_serve(&TenantLookup::new(&tenant.id))))
+    }
+
+    fn locate(&self, newest: &Snapshot) -> Option<(TenantIndex, PoolIndex)> {
+        locate(self.routed, self.target.tenant, self.target.index, newest)
+    }
+}
+
+/// Finds a pool of `routed` in a later snapshot, where tenants may have other indexes. Returns `None` if the rules that
+/// have permitted this region are no longer the same.
+pub(in crate::pipeline) fn locate(
+    routed: &Snapshot,
+    tenant: TenantIndex,
+    pool: PoolIndex,
+    newest: &Snapshot,
+) -> Option<(TenantIndex, PoolIndex)> {
+    let before = routed.policy.tenant(tenant)?;
+    let at = newest.policy.tenant_in_life(&before.id, &before.life)?;
+    let tenant = newest.policy.tenant(at)?;
+    let is_permitted = newest.here.region == routed.here.region
+        && !tenant.suspended
+        && tenant.mode == before.mode
+        && tenant.residency == before.residency
+        && tenant.routes == before.routes;
+    let index = tenant.pool_indexes().find(|index| tenant.pool_name(*index) == before.pool_name(pool))?;
+    is_permitted.then_some((at, index))
 }
 
 /// For one pool at one node.
 const WAITING_REQUESTS_MAX: u32 = 256;
+/// How long before the end of a drain a request that cannot go elsewhere is refused.
+const DRAIN_MARGIN: Duration = Duration::from_secs(1);
 const READ_AHEAD_BYTES_MAX: usize = 32 << 10;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);

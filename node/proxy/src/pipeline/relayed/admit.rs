@@ -31,6 +31,8 @@ pub struct AdmittedRelay {
     /// The stages of the tenant's request policies that remain, if it has any.
     pub(super) gate: Option<Box<RelayedGate>>,
     pub(super) cache_duty: Option<CacheDuty>,
+    /// The position of the content rule that has selected the pool, if the tenant has a split.
+    pub(super) content_rule: Option<usize>,
     /// Whether the request is safe to repeat because of its `Idempotency-Key`.
     pub(super) is_deduplicated: bool,
     pub(super) record: Box<RequestRecord>,
@@ -82,6 +84,9 @@ pub(super) fn relayed(
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
     let mut gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
     let mut cache_duty = None;
+    let has_split = document.content.iter().any(|rule| rule.split.shares().len() > 1);
+    let find_rule = |content: &Content<'_>| if has_split { document.content_rule(content) } else { None };
+    let mut content_rule = find_rule(&content);
     if let Some(gate) = &mut gate {
         if let Some(waf) = gate.waf(&snapshot) {
             firewall::admit(gateway, &head.tenant, &waf)?;
@@ -90,6 +95,7 @@ pub(super) fn relayed(
         let content = Content { headers: with_keys.as_ref().unwrap_or(&head.headers), ..content };
         if with_keys.is_some() {
             (_, pool) = select(&RelayedRequest { content, ..relayed })?;
+            content_rule = find_rule(&content);
         }
         cache_duty = gate.cache_duty(&snapshot, &content);
         if let Some(CacheDuty::Serve { .. }) = cache_duty {
@@ -111,6 +117,7 @@ pub(super) fn relayed(
         edge: Rc::clone(&edge.region),
         gate,
         cache_duty,
+        content_rule,
         is_deduplicated,
         record,
     })
