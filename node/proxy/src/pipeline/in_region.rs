@@ -5,7 +5,7 @@ use graticule_node_routing::retry::Failure;
 
 use super::affinity::NewCookie;
 use super::regional::{RegionalHead, RegionalRequest};
-use super::{AttemptResult, guards, pool, responses};
+use super::{AttemptResult, guards, other_pools, pool, responses};
 use crate::upstream::OutgoingRequest;
 
 /// Serves an authenticated and admitted request, of a client or of another node, with a pool of this region. The
@@ -40,8 +40,15 @@ pub(super) async fn serve(
     let cookie = NewCookie::of(gateway, target.pool, request);
     let request = cookie.as_ref().map_or(request, |cookie| &cookie.request);
     let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
-    let mut response =
-        pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await?;
+    let mut response = 'sent: {
+        let failure =
+            match pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await {
+                Ok(response) => break 'sent response,
+                Err(failure) => failure,
+            };
+        // Boxed, because it would enlarge the future of every request.
+        Box::pin(other_pools::send(regional, outgoing, failure)).await?
+    };
 
     // Rewrite the response.
     if let Some(route) = route {
