@@ -6,6 +6,7 @@ mod description;
 mod erasure;
 mod routes;
 mod types;
+mod values;
 
 pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
@@ -16,3 +17,4 @@ pub use types::{
     ConsumerPage, ConsumerResource, DomainResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey,
     ResolvedTenant, Rollout, RolloutState, TenantPage, TenantProblem, TenantResource,
 };
+pub use values::TopUpResource;

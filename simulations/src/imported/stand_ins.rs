@@ -13,7 +13,7 @@ use graticule_node_reader::value_readers;
 use graticule_node_runtime::world::Disk;
 use toml::{Table, Value, toml};
 
-use super::call::{Call, Presented, api_key};
+use super::call::{Call, Presented, api_key, password_user};
 use super::keys::{self, BACKEND_NAME, Signer};
 use super::{Directory, read_table};
 use crate::MemoryDisk;
@@ -142,6 +142,13 @@ impl Rewriter<'_> {
         for (_, budget) in named(&mut tenant, "budgets").filter(|_| self.limits == Limits::Lifted) {
             lift(budget);
         }
+        for key in ["values", "adjustable"] {
+            if self.limits == Limits::Lifted
+                && let Some(sizes) = table(&mut tenant, key)
+            {
+                sizes.remove("budgets");
+            }
+        }
         for matched in listed(&mut tenant, "match") {
             if let Some(port) =
                 matched.get("port").and_then(Value::as_integer).and_then(|port| port.try_into().ok())
@@ -204,6 +211,8 @@ impl Rewriter<'_> {
                 "keys",
                 vec![Value::from(valid), toml! { digest = expired expires = LONG_AGO }.into()],
             );
+        } else if consumer.contains_key("users") {
+            set(consumer, "users", vec![password_user(name)]);
         } else if consumer.contains_key("issuer") {
             consumer.remove("issuer_ca");
             set(consumer, "issuer", keys::issuer(name));
