@@ -99,6 +99,8 @@ class Fleet:
         self.backend = BackendServer(("127.0.0.1", port), Backend)
         self.nodes = [Node(directory, region, port + 10 * (at + 1)) for at, region in enumerate(REGIONS)][:regions]
         self.tokens = {}
+        # Further lines of node.toml, before its first table.
+        self.settings = ""
 
     def prepare(self, existing):
         """Starts the backend, and writes all files, with `existing` tenants."""
@@ -154,6 +156,8 @@ class Fleet:
         for plan, (access, rate, quota) in PLANS.items():
             text = f'version = 1\npools = "app"\naccess = "{access}"\n[[match]]\nhost = "{{id}}.app.test"\n'
             text += f'[budgets.rate]\nrate = "{rate}"\n[budgets.monthly]\nquota = "{quota}"\n'
+            text += "[adjustable]\nbilling_day = true\ncors_origins_max = 3\nnetworks_max = 3\n"
+            text += "budgets.monthly = { max = 1_000_000_000, top_up_max = 1_000_000 }\n"
             (documents / f"plans/{plan}.toml").write_text(text)
         for number in range(existing):
             text = f'version = 1\nid = "old-{number}"\nplan = "{list(PLANS)[number % len(PLANS)]}"\nresidency.allow = ["any"]\n'
@@ -178,6 +182,7 @@ data = "data"
 workers = 1
 ingress.http = "127.0.0.1:{node.http}"
 history.root = ["{root}"]
+{self.settings}
 [mesh]
 listen = "127.0.0.1:{node.mesh}"
 seeds = {json.dumps(seeds)}

@@ -36,6 +36,7 @@ mod demand;
 mod disconnect;
 mod domains;
 mod drain;
+mod eraser;
 mod event_stream;
 mod events;
 mod findings;
@@ -48,6 +49,7 @@ mod history_use;
 mod host;
 mod lists;
 mod metrics_page;
+mod missing_endpoints;
 mod models;
 mod name_servers;
 mod paced;
@@ -175,9 +177,11 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         server.serve(listener),
         tenants::publish(&state),
         Box::pin(current_rules::confirm(&state)),
+        Box::pin(missing_endpoints::follow(&state)),
         lists::sample_rates(&state),
         Box::pin(lists::export_problems(&state)),
         Box::pin(symptoms::keep(&state)),
+        Box::pin(eraser::run(&state)),
         Box::pin(backend_probes::notice_repairs(&state)),
         Box::pin(name_servers::check_delegation(&state)),
         purge::retry(&state)

@@ -23,12 +23,14 @@ mod in_region;
 mod relayed;
 
 // Their phases.
+mod affinity;
 mod authenticate;
 mod budgets;
 mod cache;
 mod firewall;
 mod guards;
 mod models;
+mod other_pools;
 mod parse;
 mod pool;
 mod route;

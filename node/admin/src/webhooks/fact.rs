@@ -62,7 +62,7 @@ pub(super) struct Documents<'d> {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Standing<'s> {
     InForce(&'s Tenant),
-    /// It is the fleet, or a tenant that is removed but not erased.
+    /// It is the fleet, or a removed tenant whose id was never erased.
     Remembered,
     /// It is erased, or another tenant has its id.
     Gone,
@@ -101,10 +101,13 @@ impl<'d> Documents<'d> {
     pub(super) fn standing(self, owner: &Owner) -> Standing<'d> {
         let Ok(id) = owner.tenant.parse::<TenantId>() else { return Standing::Remembered };
         let in_force = self.policy.tenant_by_id(&id).and_then(|index| self.policy.tenant(index));
-        let has_texts = |catalogue: &Catalogue| !catalogue.texts(&DocumentPath::tenant(&id)).is_empty();
+        let is_only_removed = |catalogue: &Catalogue| {
+            catalogue.erasures().get(id.as_str()).is_none()
+                && !catalogue.texts(&DocumentPath::tenant(&id)).is_empty()
+        };
         match in_force {
             Some(tenant) if tenant.life.name() == owner.life.as_deref() => Standing::InForce(tenant),
-            None if self.catalogue.is_some_and(has_texts) => Standing::Remembered,
+            None if self.catalogue.is_some_and(is_only_removed) => Standing::Remembered,
             _ => Standing::Gone,
         }
     }

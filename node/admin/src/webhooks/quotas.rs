@@ -71,29 +71,43 @@ impl QuotaScan {
                     if earlier.end_s() != counted.end_s() {
                         scan.add_logged(earlier, catalogue);
                     }
-                    let logged = scan.add_logged(counted, catalogue);
-                    let limit = counted.limit();
-                    let is_in_doubt = tally.remaining(now_s).is_some_and(|remaining| {
-                        catalogue.is_none()
-                            || reached(limit.saturating_sub(remaining), limit) > reached(logged, limit)
-                    });
-                    if is_in_doubt {
-                        scan.doubts.push(counted.gauge(catalogue));
-                    }
+                    scan.add_present(counted, catalogue);
                 }
             }
         }
         scan
     }
 
-    /// Adds the facts that follow from the history, and returns what is used according to it.
-    fn add_logged(&mut self, counted: Counted<'_>, catalogue: Option<&Catalogue>) -> u64 {
-        let key = CountKey::of(counted.tally, counted.time_s);
-        let used = catalogue.and_then(|catalogue| catalogue.count(&key)).map_or(0, Count::used);
-        if reached(used, counted.limit()) > 0 {
-            self.facts.extend(counted.gauge(catalogue).facts(used, false));
+    fn add_present(&mut self, counted: Counted<'_>, catalogue: Option<&Catalogue>) {
+        let count = self.add_logged(counted, catalogue);
+        let limit = counted.limit();
+        let used = count.map_or(0, Count::used);
+        let logged = reached(used, limit);
+        let own = counted
+            .tally
+            .remaining(counted.time_s)
+            .map(|remaining| reached(limit.saturating_sub(remaining), limit));
+        if own.is_some_and(|own| catalogue.is_none() || own > logged) {
+            self.doubts.push(counted.gauge(catalogue));
+        } else if count.is_some_and(|count| reached(used.saturating_add(count.refunded()), limit) > logged) {
+            // Requests that were given back may have reached a threshold for a while.
+            let gauge = counted.gauge(catalogue);
+            self.facts
+                .extend(THRESHOLDS[logged..].iter().map(|threshold| cleared(gauge.fact(*threshold, used))));
         }
-        used
+    }
+
+    /// Adds the facts that follow from the history, and returns its count.
+    fn add_logged<'c>(
+        &mut self,
+        counted: Counted<'_>,
+        catalogue: Option<&'c Catalogue>,
+    ) -> Option<&'c Count> {
+        let count = catalogue?.count(&CountKey::of(counted.tally, counted.time_s))?;
+        if reached(count.used(), counted.limit()) > 0 {
+            self.facts.extend(counted.gauge(catalogue).facts(count.used(), false));
+        }
+        Some(count)
     }
 
     /// Adds the counts that have refused requests under documents which were replaced since the last scan.
@@ -146,11 +160,11 @@ pub(super) async fn resolve(state: &AdminState, doubts: Vec<Gauge>) -> Vec<Fact>
 
 impl Counted<'_> {
     fn limit(self) -> u64 {
-        self.tally.limit
+        self.tally.limit_at(self.time_s)
     }
 
     fn end_s(self) -> u64 {
-        self.tally.period.window(self.time_s).end_s
+        self.tally.window(self.time_s).end_s
     }
 
     fn gauge(self, catalogue: Option<&Catalogue>) -> Gauge {
@@ -182,36 +196,34 @@ impl Counted<'_> {
 impl Gauge {
     /// `is_exact` says that `used` is not just a lower bound.
     fn facts(&self, used: u64, is_exact: bool) -> Vec<Fact> {
-        let Self { key, resets, data, .. } = self;
-        let reached = reached(used, data.limit);
-        // Without a history, a count that has fallen far is the only sign of a reset.
-        let was_reset = resets.is_none() && is_exact && used < data.limit.div_ceil(2);
+        let reached = reached(used, self.data.limit);
         if self.is_former && reached < THRESHOLDS.len() {
             return Vec::new();
         }
-        let fact = |(percent, kind): &(u8, EventType)| {
-            let owner = Owner { tenant: data.tenant.clone(), life: data.life.clone() };
-            let resets = resets.unwrap_or_default();
-            let name = key.name.as_str();
-            let subject = Subject::of(format_args!(
-                "quota {name} {} {} {resets} {} {percent}",
-                key.start_s, key.end_s, data.limit
-            ));
-            Fact::reached(
-                owner,
-                subject,
-                *kind,
-                self.keep_until_s,
-                &QuotaEvent { percent: *percent, used, ..data.clone() },
-            )
-        };
-        if was_reset {
-            let clear =
-                |fact| Fact { condition: Condition::Clear, only_after: Some(Condition::Reached), ..fact };
-            return THRESHOLDS.iter().map(fact).map(clear).collect();
+        let facts = THRESHOLDS.iter().map(|threshold| self.fact(*threshold, used));
+        // Without a history, a count that has fallen far is the only sign of a reset.
+        if self.resets.is_none() && is_exact && used < self.data.limit.div_ceil(2) {
+            return facts.map(cleared).collect();
         }
-        THRESHOLDS[..reached].iter().map(fact).collect()
+        facts.take(reached).collect()
     }
+
+    fn fact(&self, (percent, kind): (u8, EventType), used: u64) -> Fact {
+        let Self { key: CountKey { name, start_s, end_s }, resets, data, .. } = self;
+        let owner = Owner { tenant: data.tenant.clone(), life: data.life.clone() };
+        let resets = resets.unwrap_or_default();
+        let subject = Subject::of(format_args!(
+            "quota {} {start_s} {end_s} {resets} {} {percent}",
+            name.as_str(),
+            data.limit
+        ));
+        Fact::reached(owner, subject, kind, self.keep_until_s, &QuotaEvent { percent, used, ..data.clone() })
+    }
+}
+
+/// Returns the fact that a threshold is no longer reached, so that it has another event when it is reached again.
+fn cleared(fact: Fact) -> Fact {
+    Fact { condition: Condition::Clear, only_after: Some(Condition::Reached), ..fact }
 }
 
 /// Returns how many thresholds are reached. Credits that nobody has bought yet are not used up.

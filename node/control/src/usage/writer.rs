@@ -20,8 +20,6 @@ pub(super) struct Writer {
     origin: Origin,
     records_max: u64,
     random: SmallRng,
-    /// Has the plans of tenants, once the node runs.
-    pub(super) shared: Option<Arc<NodeState>>,
     plans: PlanChanges,
     /// `None` before the first use, and after an error.
     store: Option<UsageStore>,
@@ -33,6 +31,10 @@ pub(super) struct Writer {
     is_full: bool,
     /// The lost amounts that the log already mentions.
     logged_loss: Amounts,
+    /// Knows the plans of tenants, and which of them are erased. It is set once the node runs.
+    pub(super) shared: Option<Arc<NodeState>>,
+    /// Whether an erased tenant has got usage since the last erasure began.
+    pub(super) has_late_usage: bool,
 }
 
 impl Writer {
@@ -50,20 +52,25 @@ impl Writer {
             origin,
             records_max,
             random: world.random.generator(),
-            shared: None,
             plans: PlanChanges::default(),
             store: None,
             unconfirmed: None,
             has_recovered: false,
             is_full: false,
             logged_loss: Amounts::default(),
+            shared: None,
+            has_late_usage: false,
         }
     }
 
     /// Writes all queued usage, and completes the records of periods that have ended.
     pub(super) fn save(&mut self) {
         let saved = self.write_unconfirmed().and_then(|()| {
-            let (usage, now_s) = self.queue.take();
+            let (mut usage, now_s) = self.queue.take();
+            if let Some(erased) = self.shared.as_deref().map(NodeState::erased_lives) {
+                self.has_late_usage |=
+                    usage.forget_consumers(|key| erased.covers(key.tenant.as_str(), &key.life));
+            }
             let policy = self.shared.as_ref().map(|shared| Arc::clone(&shared.snapshot().policy));
             let divisions = policy.map(|policy| self.plans.follow(&policy, now_s)).unwrap_or_default();
             let usage = self.plans.divide(usage, now_s);

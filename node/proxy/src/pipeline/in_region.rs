@@ -3,8 +3,9 @@
 use graticule_node_policy::gate;
 use graticule_node_routing::retry::Failure;
 
+use super::affinity::NewCookie;
 use super::regional::{RegionalHead, RegionalRequest};
-use super::{AttemptResult, guards, pool, responses};
+use super::{AttemptResult, guards, other_pools, pool, responses};
 use crate::upstream::OutgoingRequest;
 
 /// Serves an authenticated and admitted request, of a client or of another node, with a pool of this region. The
@@ -35,14 +36,32 @@ pub(super) async fn serve(
     };
 
     // Enter the pool, and send.
-    let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
     let RegionalRequest { gateway, snapshot, record, ref target, eviction, .. } = *regional;
-    let mut response =
-        pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await?;
+    let cookie = NewCookie::of(gateway, target.pool, request);
+    let request = cookie.as_ref().map_or(request, |cookie| &cookie.request);
+    let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
+    let mut response = 'sent: {
+        let failure =
+            match pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await {
+                Ok(response) => break 'sent response,
+                Err(failure) => failure,
+            };
+        // Boxed, because it would enlarge the future of every request.
+        Box::pin(other_pools::send(regional, outgoing, failure)).await?
+    };
 
     // Rewrite the response.
     if let Some(route) = route {
         gate::rewrite_response(route, &request.authority, response.headers_mut());
     }
-    Ok(responses::from_backend(response))
+    if let Some(cookie) = &cookie {
+        cookie.add_to(response.headers_mut());
+    }
+    let mut response = responses::from_backend(response);
+    if request.is_upgrade
+        && let Some(timeout) = target.pool.upgrade_timeout
+    {
+        responses::mark_upgrade_timeout(response.headers_mut(), timeout);
+    }
+    Ok(response)
 }
