@@ -1,10 +1,11 @@
-# docs/guides/kubernetes.md explains how to create the Secret and the ConfigMaps that these values name.
+# Without the controller, docs/guides/kubernetes.md explains how to create the Secret and the ConfigMaps that these values name.
 
 # Required. The region in fleet.toml and in the nodes' certificates.
 region: ""
 # Replaces RELEASE-REGION as the name of all objects. Nodes are named like their pods, NAME-0 and up, uniquely in the fleet.
 fullnameOverride: ""
-replicas: 2
+# By default 2, or 3 with the controller, so that the history has three voters.
+replicas: null
 # Threads for requests. Each has a UDP port after mesh.port.
 workers: 2
 
@@ -15,6 +16,64 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
+
+# Serves Ingresses and the Gateway API. A Job creates the keys, Secrets and ConfigMaps that are missing, and begins a history.
+controller:
+  enabled: false
+  replicas: 2
+  # `country`, `latitude`, `longitude` and `labels` of the region. Without them, it is in no country.
+  location: {}
+  # The name of the mesh, when the Job creates it.
+  mesh: graticule
+
+  # The name of the IngressClass and the GatewayClass.
+  className: graticule
+  # Must differ between releases in one cluster.
+  controllerName: graticule.example/controller
+  ingressClass: true
+  # Whether Ingresses without a class are served.
+  defaultIngressClass: false
+  # true or false; `auto` creates it if the cluster has the Gateway API.
+  gatewayClass: auto
+  # The addresses in statuses; by default those of the Service.
+  publishAddresses: []
+
+  # Plans with the keys of docs/reference/plans.md. The label `graticule.example/plan` of a namespace selects one.
+  plans:
+    default:
+      residency:
+        allow: [any]
+  defaultPlan: default
+  # What routes may lead to. ExternalName Services and external authorizers need their hosts here.
+  backends: ["kubernetes:*"]
+  allowExternalNames: false
+  # Routes without a host, which get the requests for all unknown ones. An invited cluster needs it in the first too.
+  allowAnyHost: false
+  # More of the signer's `may_claim`, such as `public-suffixes` for `*.test`.
+  mayClaim: []
+  # More of fleet.toml, such as {sets: {EU: [DE, FR]}}. Keys that you leave out later stay published.
+  fleet: {}
+
+  # In the first cluster: the other regions, each with the keys of `location`. The Job writes an invitation for each, for a
+  # release with the same name and up to 10 pods, unless you add its `name` (RELEASE-REGION) or `replicas`.
+  invite: {}
+  # In another cluster: the Secret with its `invitation`. It also needs mesh.seeds.
+  invitation: ""
+
+  # These apply to the Job too.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+  # For `graticule-controller run`.
+  extraArgs: []
+  extraEnv: []
 
 documents:
   # The ConfigMap with fleet.toml. With "", nodes have no files, and copy the history from their seeds.
@@ -42,7 +101,7 @@ ports:
   admin: 9901
   metrics: 9902
 
-# Secrets of the type kubernetes.io/tls with server certificates. These or settings.acme turn on HTTPS.
+# Secrets of the type kubernetes.io/tls with server certificates. These, settings.acme or the controller turn on HTTPS.
 tlsSecrets: []
 
 service:
@@ -51,18 +110,50 @@ service:
   externalTrafficPolicy: Local
   httpPort: 80
   httpsPort: 443
+  # Each listener in settings.ingress.tcp has its own port, and each in settings.ingress.dns has 53. Map others here: {"5432": 15432}.
+  ports: {}
+  # By `http`, `https`, or the port of another listener in the pod.
+  nodePorts: {}
   annotations: {}
+  labels: {}
+  # These are copied to the Service if they are set.
+  loadBalancerClass: ""
+  loadBalancerIP: ""
+  loadBalancerSourceRanges: []
+  allocateLoadBalancerNodePorts: null
+  healthCheckNodePort: 0
+  clusterIP: ""
+  externalIPs: []
+  ipFamilyPolicy: ""
+  ipFamilies: []
+  internalTrafficPolicy: ""
+  trafficDistribution: ""
+  sessionAffinity: ""
+
+# With true, a cordon takes pods out of the Service, and an upgrade waits until it is lifted.
+unreadyWhileCordoned: false
+
+# Needs the Prometheus operator.
+podMonitor:
+  enabled: false
+  # Those by which your Prometheus selects monitors and rules.
+  labels: {}
+  interval: ""
+  relabelings: []
+  metricRelabelings: []
+  # A PrometheusRule that fires 30 days before a certificate of the mesh expires.
+  certificateAlert: true
 
 discovery:
   # With false, pods get no token and no permission.
   kubernetes: true
   # The namespaces whose Services can be backends; by default, that of the release.
   namespaces: []
-  # One watch and a ClusterRole, instead of a watch and a Role for each namespace.
+  # One watch and a ClusterRole, instead of a watch and a Role for each namespace. The controller turns this on.
   allNamespaces: false
 
 admin:
-  # `name`, `role` and `sha256`, as `graticule token` prints them. Without any, the admin API listens on loopback only.
+  # Tables with the keys that `graticule token` prints. Without any, the admin API listens on loopback only.
   tokens: []
 
 drain:
@@ -87,7 +178,8 @@ waf:
       cpu: 500m
       memory: 128Mi
 
-# More of node.toml, such as {log: {format: json}}. These settings take precedence over those of the chart.
+# More of node.toml, such as {log: {format: json}}. These settings take precedence over those of the chart, and ports
+# and probes follow them. Helm refuses those that cannot.
 settings: {}
 
 persistence:
@@ -99,10 +191,10 @@ podDisruptionBudget:
   maxUnavailable: 1
 
 # There is no CPU limit, because peers suspect a node that is throttled for about 200 ms.
+# Unless you set a request or limit for memory, the request is 256Mi more than the cache and the workers' buffers may take: 768Mi.
 resources:
   requests:
     cpu: 500m
-    memory: 256Mi
 
 podSecurityContext:
   runAsNonRoot: true
@@ -118,6 +210,8 @@ podLabels: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# By default, pods prefer different machines.
+topologySpreadConstraints: []
 priorityClassName: ""
 # For what `settings` name, such as secret headers, keys of model providers, a token for Consul or a geo database.
 extraVolumes: []

@@ -1,29 +1,37 @@
 {{/* node.toml, without the settings that differ between pods. */}}
 {{- define "graticule.nodeToml" -}}
-{{- $settings := mergeOverwrite (include "graticule.settings" . | fromYaml) (deepCopy .Values.settings) -}}
-{{- range $key, $value := $settings -}}
+{{- range $key, $value := include "graticule.config" . | fromJson -}}
 {{ $key }} = {{ include "graticule.tomlValue" $value }}
 {{ end -}}
+{{- end -}}
+
+{{/* The same as JSON. Ports, probes, volumes and permissions follow it, so that the user's `settings` take effect. */}}
+{{- define "graticule.config" -}}
+{{- $config := mergeOverwrite (include "graticule.settings" . | fromYaml) (deepCopy (.Values.settings | default dict)) -}}
+{{- if include "graticule.hasController" . -}}
+  {{- /* A pod replaces these digests, which no token has, by those of the Job. */ -}}
+  {{- $operator := dict "name" "chart-operator" "role" "operator" "sha256" (printf "%064d" 1) -}}
+  {{- $controller := dict "name" "chart-controller" "role" "tenants" "owner" .Values.region "sha256" (printf "%064d" 2) -}}
+  {{- $_ := set $config.admin "tokens" (concat ($config.admin.tokens | default list) (list $operator $controller)) -}}
+{{- end -}}
+{{- toJson $config -}}
 {{- end -}}
 
 {{- define "graticule.settings" -}}
 {{- $name := include "graticule.name" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
-{{- if le (int .Values.drain.deadlineSeconds) (int .Values.drain.delaySeconds) -}}
-{{- fail "drain.deadlineSeconds must be more than drain.delaySeconds" -}}
-{{- end -}}
-{{- if not (or .Values.documents.configMap .Values.settings.history) -}}
-{{- fail "nodes need documents: set documents.configMap or settings.history.root" -}}
-{{- end -}}
+{{- $own := .Values.settings | default dict -}}
+{{- $hasController := include "graticule.hasController" . -}}
+{{- $meshPort := include "graticule.port" (dig "mesh" "listen" (printf ":%d" (int .Values.mesh.port)) $own) -}}
 data: /var/lib/graticule
-{{- if .Values.documents.configMap }}
+{{- if include "graticule.hasFiles" . }}
 documents: /etc/graticule/documents
 {{- end }}
 workers: {{ .Values.workers }}
 ingress:
   http: "{{ $any }}:{{ .Values.ports.http }}"
-  ready_path: {{ include "graticule.readyPath" . | quote }}
-  {{- if include "graticule.https" . }}
+  ready_path: /.graticule/ready
+  {{- if or $hasController .Values.tlsSecrets (hasKey $own "acme") ($own.ingress).https ($own.ingress).certificates }}
   https: "{{ $any }}:{{ .Values.ports.https }}"
   redirect_port: {{ .Values.service.httpsPort }}
   {{- end }}
@@ -31,21 +39,23 @@ ingress:
   certificates: /etc/graticule/tls
   {{- end }}
 mesh:
-  listen: "{{ $any }}:{{ .Values.mesh.port }}"
+  listen: "{{ $any }}:{{ $meshPort }}"
   authorities: /etc/graticule/mesh/ca.pem
   # The first pod unites all others, and any pod will do while it is down. Scaling changes neither name, and so restarts no pod.
   seeds:
-    - "{{ $name }}-0.{{ $name }}-mesh.{{ .Release.Namespace }}.svc:{{ .Values.mesh.port }}"
-    - "{{ $name }}-mesh.{{ .Release.Namespace }}.svc:{{ .Values.mesh.port }}"
+    - "{{ $name }}-0.{{ $name }}-mesh.{{ .Release.Namespace }}.svc:{{ $meshPort }}"
+    - "{{ $name }}-mesh.{{ .Release.Namespace }}.svc:{{ $meshPort }}"
     {{- range .Values.mesh.seeds }}
     - {{ quote . }}
     {{- end }}
 admin:
-  {{- if .Values.admin.tokens }}
-  listen: "{{ $any }}:{{ .Values.ports.admin }}"
-  tokens: {{ toJson .Values.admin.tokens }}
-  {{- else }}
-  listen: "127.0.0.1:{{ .Values.ports.admin }}"
+  listen: "{{ if or $hasController .Values.admin.tokens ($own.admin).tokens }}{{ $any }}{{ else }}127.0.0.1{{ end }}:{{ .Values.ports.admin }}"
+  {{- with .Values.admin.tokens }}
+  tokens: {{ toJson . }}
+  {{- end }}
+  {{- if $hasController }}
+  certificates: /etc/graticule/admin-tls
+  signing_key: /etc/graticule/keys/signing.key
   {{- end }}
 metrics:
   listen: "{{ $any }}:{{ .Values.ports.metrics }}"
@@ -60,7 +70,7 @@ waf:
 {{- if .Values.discovery.kubernetes }}
 discovery:
   kubernetes:
-    all_namespaces: {{ .Values.discovery.allNamespaces }}
+    all_namespaces: {{ if or $hasController .Values.discovery.allNamespaces }}true{{ else }}false{{ end }}
 {{- end }}
 {{- end -}}
 

@@ -5,8 +5,7 @@
 {{- end -}}
 name: waf
 restartPolicy: Always
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "graticule.image" . }}
 command:
   - sh
   - -ec
@@ -28,11 +27,7 @@ startupProbe:
   exec: { command: [test, -s, /run/graticule-waf/nginx.pid] }
   periodSeconds: 1
   failureThreshold: 120
-terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: { drop: [ALL] }
+{{ include "graticule.containerSecurity" . }}
 resources: {{- toYaml .Values.waf.resources | nindent 2 }}
 volumeMounts:
   - { name: waf, mountPath: /run/graticule-waf }

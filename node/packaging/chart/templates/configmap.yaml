@@ -1,3 +1,4 @@
+{{- include "graticule.checks" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "graticule.labels" . | nindent 4 }}
 automountServiceAccountToken: false
 {{- if .Values.discovery.kubernetes }}
-{{- $everywhere := .Values.discovery.allNamespaces }}
+{{- $everywhere := (include "graticule.config" . | fromJson).discovery.kubernetes.all_namespaces }}
 {{- $kind := ternary "ClusterRole" "Role" $everywhere }}
 {{- $role := printf "%s:%s" .Release.Namespace (include "graticule.name" .) }}
 {{- range ternary (list "") (.Values.discovery.namespaces | default (list .Release.Namespace)) $everywhere }}

@@ -1,22 +1,33 @@
+{{- $service := .Values.service -}}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "graticule.name" . }}
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "graticule.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
+  labels: {{- merge (deepCopy ($service.labels | default dict)) (include "graticule.labels" . | fromYaml) | toYaml | nindent 4 }}
+  {{- with $service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
-  {{- if ne .Values.service.type "ClusterIP" }}
-  externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
+  type: {{ $service.type }}
+  {{- if or (ne $service.type "ClusterIP") $service.externalIPs }}
+  externalTrafficPolicy: {{ $service.externalTrafficPolicy }}
+  {{- end }}
+  {{- range $key := list "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "healthCheckNodePort" "clusterIP" "externalIPs" "ipFamilyPolicy" "ipFamilies" "internalTrafficPolicy" "trafficDistribution" "sessionAffinity" }}
+  {{- with get $service $key }}
+  {{ $key }}: {{ toJson . }}
+  {{- end }}
+  {{- end }}
+  {{- if kindIs "bool" $service.allocateLoadBalancerNodePorts }}
+  allocateLoadBalancerNodePorts: {{ $service.allocateLoadBalancerNodePorts }}
   {{- end }}
   selector: {{- include "graticule.selector" . | nindent 4 }}
   ports:
-    - { name: http, port: {{ .Values.service.httpPort }}, targetPort: http }
-    {{- if include "graticule.https" . }}
-    - { name: https, port: {{ .Values.service.httpsPort }}, targetPort: https }
+    {{- range include "graticule.listeners" . | fromJsonArray }}
+    {{- $nodePorts := $service.nodePorts | default dict }}
+    - { name: {{ .name }}, port: {{ int .servicePort }}, targetPort: {{ .name }}
+      {{- with .protocol }}, protocol: {{ . }}{{ end }}
+      {{- with get $nodePorts .name | default (get $nodePorts .port) }}, nodePort: {{ int . }}{{ end }} }
     {{- end }}
 ---
 apiVersion: v1
@@ -31,8 +42,8 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "graticule.selector" . | nindent 4 }}
   ports:
-    - { name: mesh, port: {{ .Values.mesh.port }}, protocol: UDP }
-{{- if .Values.admin.tokens }}
+    - { name: mesh, port: {{ include "graticule.port" (include "graticule.config" . | fromJson).mesh.listen }}, protocol: UDP }
+{{- if include "graticule.adminPort" . }}
 ---
 apiVersion: v1
 kind: Service
@@ -41,7 +52,9 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "graticule.labels" . | nindent 4 }}
 spec:
+  # A pod that is not ready still has requests to report, and commands to take.
+  publishNotReadyAddresses: true
   selector: {{- include "graticule.selector" . | nindent 4 }}
   ports:
-    - { name: admin, port: {{ .Values.ports.admin }}, targetPort: admin }
+    - { name: admin, port: {{ include "graticule.adminPort" . }}, targetPort: admin }
 {{- end }}

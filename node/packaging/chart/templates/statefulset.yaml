@@ -1,3 +1,7 @@
+{{- $config := include "graticule.config" . | fromJson -}}
+{{- $meshPort := include "graticule.port" $config.mesh.listen -}}
+{{- $hasController := include "graticule.hasController" . -}}
+{{- $hasFiles := include "graticule.hasFiles" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -6,14 +10,14 @@ metadata:
   labels: {{- include "graticule.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "graticule.name" . }}-mesh
-  replicas: {{ .Values.replicas }}
+  replicas: {{ include "graticule.replicas" . }}
   # Voters of a history need each other to start. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "graticule.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- merge (include "graticule.labels" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{- merge (deepCopy (.Values.podLabels | default dict)) (include "graticule.labels" . | fromYaml) | toYaml | nindent 8 }}
       annotations:
         # A node reads node.toml only when it starts.
         checksum/config: {{ include "graticule.nodeToml" . | sha256sum | quote }}
@@ -22,7 +26,7 @@ spec:
       serviceAccountName: {{ include "graticule.name" . }}
       automountServiceAccountToken: {{ .Values.discovery.kubernetes }}
       enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ add .Values.drain.deadlineSeconds 5 }}
+      terminationGracePeriodSeconds: {{ add (include "graticule.seconds" $config.drain.deadline) 5 }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- if .Values.hostNetwork }}
       hostNetwork: true
@@ -34,43 +38,63 @@ spec:
       {{- end }}
       {{- end }}
       topologySpreadConstraints:
+        {{- with .Values.topologySpreadConstraints }}{{ toYaml . | nindent 8 }}{{ else }}
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "graticule.selector" . | nindent 14 }}
+        {{- end }}
       {{- if .Values.waf.enabled }}
       initContainers:
         - {{ include "graticule.wafContainer" . | indent 10 | trim }}
       {{- end }}
       containers:
         - name: graticule
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "graticule.image" . | nindent 10 }}
+          {{- if $hasController }}
+          # Helm does not know the keys and tokens, which the Job creates.
+          command:
+            - sh
+            - -ec
+            - |
+              read -r operator </etc/graticule/keys/operator.sha256 || [ -n "$operator" ]
+              read -r controller </etc/graticule/keys/controller.sha256 || [ -n "$controller" ]
+              read -r root </etc/graticule/keys/root || [ -n "$root" ]
+              sed "s/0\{63\}1/$operator/; s/0\{63\}2/$controller/" /etc/graticule/config/node.toml >/run/graticule/node.toml
+              exec graticule "$@"{{ if not ($config.history).root }} "--set=history.root=$root"{{ end }}
+            - graticule
+          {{- end }}
           args:
             - node
-            - --config=/etc/graticule/config/node.toml
+            - --config={{ if $hasController }}/run/graticule{{ else }}/etc/graticule/config{{ end }}/node.toml
             - --set=name=$(POD_NAME)
-            - --set=mesh.advertise={{ ternary "[$(POD_IP)]" "$(POD_IP)" .Values.ipv6 }}:{{ .Values.mesh.port }}
+            {{- if not $config.mesh.advertise }}
+            - --set=mesh.advertise={{ ternary "[$(POD_IP)]" "$(POD_IP)" .Values.ipv6 }}:{{ $meshPort }}
+            {{- end }}
             - --set=mesh.certificate=/etc/graticule/mesh/$(POD_NAME).pem
             - --set=mesh.key=/etc/graticule/mesh/$(POD_NAME).key
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
-            - { name: GRATICULE_ADMIN, value: "127.0.0.1:{{ .Values.ports.admin }}" }
+            {{- $commands := dict "GRATICULE_ADMIN" (printf "%s127.0.0.1:%s" (ternary "" "https://" (empty $config.admin.certificates)) (include "graticule.port" $config.admin.listen)) }}
+            {{- if $hasController }}{{ $_ := set $commands "GRATICULE_ADMIN_CA" "/etc/graticule/admin-tls/default.pem" }}{{ end }}
+            {{- range .Values.extraEnv }}{{ $_ := unset $commands .name }}{{ end }}
+            {{- range $variable, $value := $commands }}
+            - { name: {{ $variable }}, value: {{ quote $value }} }
+            {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
-            - { name: http, containerPort: {{ .Values.ports.http }} }
-            {{- if include "graticule.https" . }}
-            - { name: https, containerPort: {{ .Values.ports.https }} }
+            {{- range include "graticule.listeners" . | fromJsonArray }}
+            - { name: {{ .name }}, containerPort: {{ .port }}{{ with .protocol }}, protocol: {{ . }}{{ end }} }
             {{- end }}
-            {{- if .Values.admin.tokens }}
-            - { name: admin, containerPort: {{ .Values.ports.admin }} }
+            {{- with include "graticule.adminPort" . }}
+            - { name: admin, containerPort: {{ . }} }
             {{- end }}
-            - { name: metrics, containerPort: {{ .Values.ports.metrics }} }
-            - { name: mesh, containerPort: {{ .Values.mesh.port }}, protocol: UDP }
-            {{- range until (int .Values.workers) }}
-            - { name: worker-{{ . }}, containerPort: {{ add $.Values.mesh.port 1 . }}, protocol: UDP }
+            - { name: metrics, containerPort: {{ include "graticule.port" $config.metrics.listen }} }
+            - { name: mesh, containerPort: {{ $meshPort }}, protocol: UDP }
+            {{- range until (int $config.workers) }}
+            - { name: worker-{{ . }}, containerPort: {{ add $meshPort 1 . }}, protocol: UDP }
             {{- end }}
           # A new node copies the history before it listens.
           startupProbe:
@@ -78,23 +102,25 @@ spec:
             periodSeconds: 2
             failureThreshold: 150
           readinessProbe:
-            httpGet: { path: {{ include "graticule.readyPath" . | quote }}, port: http }
+            # An update waits for each pod to be ready, which a cordoned one would never be.
+            httpGet: { path: {{ print $config.ingress.ready_path (ternary "" "?exclude=cordoned" (not (empty .Values.unreadyWhileCordoned))) | quote }}, port: http }
             periodSeconds: 2
             timeoutSeconds: 2
           livenessProbe:
             tcpSocket: { port: http }
             timeoutSeconds: 5
-          terminationMessagePolicy: FallbackToLogsOnError
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- include "graticule.containerSecurity" . | nindent 10 }}
+          resources: {{- include "graticule.resources" . | nindent 12 }}
           volumeMounts:
-            - { name: data, mountPath: /var/lib/graticule }
+            - { name: data, mountPath: {{ quote $config.data }} }
             - { name: config, mountPath: /etc/graticule/config, readOnly: true }
             - { name: mesh, mountPath: /etc/graticule/mesh, readOnly: true }
-            {{- if .Values.documents.configMap }}
+            {{- if $hasController }}
+            - { name: keys, mountPath: /etc/graticule/keys, readOnly: true }
+            - { name: admin-tls, mountPath: /etc/graticule/admin-tls, readOnly: true }
+            - { name: run, mountPath: /run/graticule }
+            {{- end }}
+            {{- if $hasFiles }}
             - { name: documents, mountPath: /etc/graticule/documents, readOnly: true }
             {{- range $directory, $_ := .Values.documents.directories }}
             - { name: documents-{{ $directory }}, mountPath: /etc/graticule/documents/{{ $directory }}, readOnly: true }
@@ -107,10 +133,15 @@ spec:
       volumes:
         - { name: config, configMap: { name: {{ include "graticule.name" . }} } }
         - { name: mesh, secret: { secretName: {{ quote .Values.mesh.secret }}, defaultMode: 0440 } }
-        {{- if .Values.documents.configMap }}
+        {{- if $hasController }}
+        - { name: keys, secret: { secretName: {{ include "graticule.name" . }}-keys, defaultMode: 0440 } }
+        - { name: admin-tls, secret: { secretName: {{ include "graticule.name" . }}-admin-tls, defaultMode: 0440 } }
+        - { name: run, emptyDir: { medium: Memory, sizeLimit: 2Mi } }
+        {{- end }}
+        {{- if $hasFiles }}
         - { name: documents, configMap: { name: {{ quote .Values.documents.configMap }} } }
         {{- range $directory, $configMap := .Values.documents.directories }}
-        - { name: documents-{{ $directory }}, configMap: { name: {{ quote $configMap }} } }
+        - { name: documents-{{ $directory }}, configMap: { name: {{ quote $configMap }}{{ if $hasController }}, optional: true{{ end }} } }
         {{- end }}
         {{- end }}
         {{- range $index, $secret := .Values.tlsSecrets }}

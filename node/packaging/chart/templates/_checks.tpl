@@ -1,0 +1,98 @@
+{{/* Refuses values that would have no effect, or contradict each other. */}}
+{{- define "graticule.checks" -}}
+{{- $own := .Values.settings | default dict -}}
+{{- $config := include "graticule.config" . | fromJson -}}
+{{- $hasController := include "graticule.hasController" . -}}
+{{- if le (int (include "graticule.seconds" $config.drain.deadline)) (int (include "graticule.seconds" $config.drain.delay)) -}}
+  {{- fail "drain.deadlineSeconds must be more than drain.delaySeconds" -}}
+{{- end -}}
+{{- if not (or .Values.documents.configMap $own.documents $own.history (and $hasController .Values.controller.invitation)) -}}
+  {{- fail "nodes need documents: set documents.configMap or settings.history.root" -}}
+{{- end -}}
+{{- range $key, $isSet := dict "name" $own.name "mesh.certificate" ($own.mesh).certificate "mesh.key" ($own.mesh).key -}}
+  {{- if $isSet }}{{ fail (printf "settings.%s would be the same in all pods; use fullnameOverride and mesh.secret" $key) }}{{ end -}}
+{{- end -}}
+{{- if not (hasPrefix "/" (toString $config.data)) }}{{ fail "settings.data is where the volume is mounted; write an absolute path" }}{{ end -}}
+{{- if and ($own.mesh).advertise (gt (int (include "graticule.replicas" .)) 1) -}}
+  {{- fail "settings.mesh.advertise would be the same in all pods; set replicas to 1, or settings.mesh.dial in the other clusters" -}}
+{{- end -}}
+{{- range $pair, $hasBoth := dict
+  "mesh.seeds and settings.mesh.seeds" (and .Values.mesh.seeds (hasKey ($own.mesh | default dict) "seeds"))
+  "admin.tokens and settings.admin.tokens" (and .Values.admin.tokens (hasKey ($own.admin | default dict) "tokens"))
+  "tlsSecrets and settings.ingress.certificates" (and .Values.tlsSecrets (ne (toString $config.ingress.certificates) "/etc/graticule/tls"))
+  "discovery.namespaces and a watch of all namespaces, which the controller needs," (and .Values.discovery.namespaces $hasController)
+-}}
+  {{- if $hasBoth }}{{ fail (printf "%s exclude each other; leave one out" $pair) }}{{ end -}}
+{{- end -}}
+{{- if and (hasKey ($own.discovery | default dict) "kubernetes") (not .Values.discovery.kubernetes) (not ($own.discovery.kubernetes).url) -}}
+  {{- fail "settings.discovery.kubernetes needs the pod's token; set discovery.kubernetes, or a url" -}}
+{{- end -}}
+{{- range concat (list $config.ingress.http $config.ingress.https) ($config.ingress.tcp | default list) ($config.ingress.dns | default list) -}}
+  {{- if include "graticule.isLoopback" . -}}
+    {{- fail (printf "settings.ingress: neither the Service nor the kubelet can reach %s; listen on 0.0.0.0 or [::]" .) -}}
+  {{- end -}}
+{{- end -}}
+{{- range .Values.extraEnv -}}
+  {{- if regexMatch "^GRATICULE_(NAME|DATA|WORKERS|INGRESS__(HTTPS?|TCP|DNS|READY_PATH)|MESH__(LISTEN|ADVERTISE|CERTIFICATE|KEY)|(ADMIN|METRICS)__LISTEN|DRAIN__DEADLINE)$" .name -}}
+    {{- fail (printf "extraEnv: the pod must agree with %s; set it below `settings`" .name) -}}
+  {{- end -}}
+{{- end -}}
+{{- range $label, $_ := include "graticule.selector" . | fromYaml -}}
+  {{- if hasKey ($.Values.podLabels | default dict) $label }}{{ fail (printf "podLabels: %s selects the pods; leave it out" $label) }}{{ end -}}
+{{- end -}}
+{{- $listeners := include "graticule.listeners" . | fromJsonArray -}}
+{{- $known := dict -}}
+{{- range $listeners -}}
+  {{- $_ := set $known .name true -}}
+  {{- if not (hasPrefix "http" .name) }}{{ $_ := set $known .port true }}{{ end -}}
+{{- end -}}
+{{- range $key := list "ports" "nodePorts" -}}
+  {{- range $listener, $_ := get $.Values.service $key | default dict -}}
+    {{- if not (hasKey $known $listener) }}{{ fail (printf "service.%s: the nodes have no listener %s" $key $listener) }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- range $key := list "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "healthCheckNodePort" -}}
+  {{- if and (get $.Values.service $key) (ne $.Values.service.type "LoadBalancer") -}}
+    {{- fail (printf "service.%s needs service.type=LoadBalancer" $key) -}}
+  {{- end -}}
+{{- end -}}
+{{- if and .Values.service.nodePorts (eq .Values.service.type "ClusterIP") }}{{ fail "service.nodePorts need another service.type" }}{{ end -}}
+{{- if and (.Values.podMonitor).enabled (include "graticule.isLoopback" $config.metrics.listen) -}}
+  {{- fail "podMonitor cannot reach settings.metrics.listen" -}}
+{{- end -}}
+{{- if $hasController }}{{ include "graticule.controllerChecks" . }}{{ end -}}
+{{- end -}}
+
+{{- define "graticule.controllerChecks" -}}
+{{- $own := .Values.settings | default dict -}}
+{{- $config := include "graticule.config" . | fromJson -}}
+{{- $controller := .Values.controller -}}
+{{- if not (hasKey $controller "className") -}}
+  {{- fail "the values of an older chart lack those of the controller; use --reset-then-reuse-values" -}}
+{{- end -}}
+{{- range $key, $isSet := dict "admin.certificates" ($own.admin).certificates "admin.signing_key" ($own.admin).signing_key "documents" $own.documents -}}
+  {{- if $isSet }}{{ fail (printf "with controller.enabled, the chart provides settings.%s; leave it out" $key) }}{{ end -}}
+{{- end -}}
+{{- if not (include "graticule.adminPort" .) }}{{ fail "the controller cannot reach settings.admin.listen" }}{{ end -}}
+{{- if not (($config.discovery).kubernetes).all_namespaces -}}
+  {{- fail "the controller needs discovery.kubernetes, for all namespaces" -}}
+{{- end -}}
+{{- if $controller.invitation -}}
+  {{- if not (or .Values.mesh.seeds ($own.mesh).seeds) }}{{ fail "controller.invitation needs a node of the fleet in mesh.seeds" }}{{ end -}}
+  {{- range $key := list "location" "invite" "fleet" "mayClaim" -}}
+    {{- if get $controller $key }}{{ fail (printf "set controller.%s in the first cluster, which publishes it" $key) }}{{ end -}}
+  {{- end -}}
+  {{- if or (ne (toJson $controller.plans) `{"default":{"residency":{"allow":["any"]}}}`) (ne (toJson $controller.backends) `["kubernetes:*"]`) -}}
+    {{- fail "set controller.plans and controller.backends in the first cluster, which publishes them" -}}
+  {{- end -}}
+{{- else -}}
+  {{- if not .Values.documents.configMap }}{{ fail "the first cluster needs a name in documents.configMap; the chart creates it" }}{{ end -}}
+  {{- if not (get $controller.plans $controller.defaultPlan) -}}
+    {{- fail (printf "controller.plans lacks the default plan %s" $controller.defaultPlan) -}}
+  {{- end -}}
+  {{- range $name, $plan := $controller.plans -}}
+    {{- if and (not (kindIs "invalid" $plan)) (not $plan.residency) }}{{ fail (printf "controller.plans.%s needs `residency`" $name) }}{{ end -}}
+  {{- end -}}
+  {{- if hasKey $controller.invite .Values.region }}{{ fail "controller.invite: each cluster needs a region of its own" }}{{ end -}}
+{{- end -}}
+{{- end -}}
