@@ -1,4 +1,4 @@
-# An image of a node that runs with `--read-only --cap-drop ALL`; see docs/guides/packages.md.
+# An image of a node, and of the ingress controller, that runs with `--read-only --cap-drop ALL`; see docs/guides/packages.md.
 FROM rust:1.95-bookworm AS build
 # Profile-guided optimisation needs these, and two cores.
 RUN apt-get update \
@@ -9,7 +9,8 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     node="$(node/packaging/optimize --if-possible)" \
     && cargo build --locked --profile dist --package graticule-sim --package graticule-tui \
-    && install -D --strip -t /programs "$node" target/dist/graticule-sim target/dist/graticule-tui
+    && cargo build --locked --profile dist --package graticule-controller \
+    && install -D --strip -t /programs "$node" target/dist/graticule-controller target/dist/graticule-sim target/dist/graticule-tui
 
 FROM debian:bookworm-slim
 # checkov:skip=CKV_DOCKER_2:The address and TLS of the admin API are configurable; orchestrators probe /v1/health.

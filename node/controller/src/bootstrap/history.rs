@@ -1,0 +1,153 @@
+//! Begins the history of the first cluster, adds its voters, and publishes what the values change later.
+
+use anyhow::{Context, bail};
+use toml::Table;
+
+use super::documents::{self, FLEET};
+use super::invitation;
+use super::keys::{ADMIN_CERTIFICATE, OPERATOR, ROOT_KEY, SIGNING_KEY};
+use super::program::Program;
+use super::settings::{InvalidSettings, Settings};
+use super::store::Store;
+
+/// The admin APIs of this cluster's nodes.
+struct Fleet<'a> {
+    settings: &'a Settings,
+    store: &'a Store,
+    program: &'a Program,
+    token: &'a str,
+}
+
+pub(super) async fn reconcile(settings: &Settings, store: &Store, program: &Program) -> anyhow::Result<()> {
+    let pods = settings.cluster.pods();
+    let Some(first) = pods.first() else { return Ok(()) };
+    let tls = store.secret(&settings.admin_tls_secret()).await?;
+    program.write(ADMIN_CERTIFICATE, tls.required(ADMIN_CERTIFICATE)?)?;
+    let tokens = store.secret(&settings.tokens_secret()).await?;
+    let fleet = Fleet { settings, store, program, token: tokens.required(OPERATOR)?.trim() };
+    let (pod, voters) = if let Some(found) = fleet.find_history(&pods).await? {
+        found
+    } else {
+        fleet.begin(first).await?;
+        (first.as_str(), vec![first.clone()])
+    };
+    // Voters in other clusters are the operator's choice.
+    if pods.len() >= VOTERS && voters.iter().all(|voter| pods.contains(voter)) {
+        for new in pods.iter().filter(|new| !voters.contains(new)).take(VOTERS.saturating_sub(voters.len())) {
+            fleet.call(pod, &["voter", "add", new]).await?;
+            tracing::info!(node = new, "added a voter");
+        }
+    }
+    fleet.update(pod).await
+}
+
+impl Fleet<'_> {
+    /// Returns a pod that has the history, and its voters. `None` means that every pod has answered that it has none.
+    async fn find_history<'p>(&self, pods: &'p [String]) -> anyhow::Result<Option<(&'p str, Vec<String>)>> {
+        let mut without_history = Ok(None);
+        for pod in pods {
+            match self.call(pod, &["voter", "list", "--json"]).await {
+                Ok(listed) => {
+                    let voters: Vec<String> =
+                        serde_json::from_str(&listed).context("unexpected list of voters")?;
+                    if !voters.is_empty() {
+                        return Ok(Some((pod, voters)));
+                    }
+                }
+                Err(error) => without_history = Err(error.context(format!("waiting for {pod}"))),
+            }
+        }
+        without_history
+    }
+
+    /// Begins the history with the documents that the nodes use, which may be those of an installation without the
+    /// controller.
+    async fn begin(&self, pod: &str) -> anyhow::Result<()> {
+        self.program.create_directory("first/tenants")?;
+        for (directory, name) in &self.settings.config_maps {
+            for (file, text) in self.store.config_map(name).await? {
+                self.program.write(&format!("first/{directory}/{file}"), &text)?;
+            }
+        }
+        self.edit("first").await?;
+        self.write_root_key(FLEET).await?;
+        self.call(pod, &["history", "init", "first", "--key", ROOT_KEY, "--note", NOTE]).await?;
+        tracing::info!("began the history");
+        Ok(())
+    }
+
+    async fn update(&self, pod: &str) -> anyhow::Result<()> {
+        self.call(pod, &["history", "export", "published"]).await?;
+        let changed = self.edit("published").await?;
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let names = changed.join(", ").replace("published/", "");
+        self.write_root_key(&names).await?;
+        let mut command = vec!["apply", "--key", ROOT_KEY, "--note", NOTE];
+        command.extend(changed.iter().map(String::as_str));
+        self.call(pod, &command).await?;
+        tracing::info!(documents = names, "published");
+        Ok(())
+    }
+
+    /// Applies the values to the documents in a directory. Returns the paths of those that have changed.
+    async fn edit(&self, directory: &str) -> anyhow::Result<Vec<String>> {
+        let Self { settings, store, program, .. } = *self;
+        let fleet_path = format!("{directory}/{FLEET}");
+        let mut fleet: Table = program.read(&fleet_path)?.parse().context(FLEET)?;
+        let keys = store.secret(&settings.keys_secret()).await?;
+        let key = program.public_key(keys.required(SIGNING_KEY)?).await?;
+        documents::add_cluster(&mut fleet, settings, &settings.cluster, Some(key));
+        for invited in &settings.invited {
+            let has_signer = documents::signer(&fleet, invited).is_some();
+            let key = invitation::create(settings, store, program, invited, has_signer).await?;
+            documents::add_cluster(&mut fleet, settings, invited, key);
+        }
+        documents::merge(&mut fleet, settings.fleet.clone());
+        // Nodes that start with files refuse another text with the same version.
+        let version = fleet.get("version").and_then(toml::Value::as_integer).unwrap_or_default();
+        fleet.insert("version".to_owned(), version.saturating_add(1).into());
+
+        let plans =
+            settings.plans.iter().map(|(name, plan)| (format!("{directory}/plans/{name}.toml"), plan));
+        let mut changed = Vec::new();
+        for (path, wanted) in plans.chain([(fleet_path, &fleet)]) {
+            if !(program.exists(&path) && documents::is_same(&program.read(&path)?, wanted)) {
+                program.write(&path, &toml::to_string(wanted)?)?;
+                changed.push(path);
+            }
+        }
+        if !changed.is_empty() {
+            let invalid = |error| {
+                InvalidSettings(format!("the values of `controller` give invalid documents: {error}"))
+            };
+            program.run(&["check", directory]).await.map_err(invalid)?;
+        }
+        Ok(changed)
+    }
+
+    async fn write_root_key(&self, documents: &str) -> anyhow::Result<()> {
+        let authority = self.store.secret(&self.settings.authority_secret()).await?;
+        let Some(key) = authority.text(ROOT_KEY) else {
+            bail!(InvalidSettings(format!(
+                "the values change {documents}, which needs the root key; put {ROOT_KEY} into the Secret {} for this upgrade",
+                authority.name()
+            )));
+        };
+        self.program.write(ROOT_KEY, key)
+    }
+
+    async fn call(&self, pod: &str, arguments: &[&str]) -> anyhow::Result<String> {
+        let address = format!("https://{pod}.{}:{}", self.settings.pod_domain(), self.settings.admin_port);
+        let variables = [
+            ("GRATICULE_ADMIN", address.as_str()),
+            ("GRATICULE_ADMIN_CA", ADMIN_CERTIFICATE),
+            ("GRATICULE_TOKEN", self.token),
+        ];
+        self.program.run_with(arguments, &variables).await
+    }
+}
+
+const VOTERS: usize = 3;
+const NOTE: &str = "values of the Helm chart";
