@@ -58,8 +58,9 @@ class Cluster(contextlib.ExitStack):
         self.server.start()
         self.server.until("the API server is ready", lambda: self.call("GET", "/readyz"))
 
-    def start_controllers(self):
+    def start_controllers(self, *others):
         options = [f"--kubeconfig={self.home}/kubeconfig", f"--root-ca-file={self.ca}", f"--controllers={CONTROLLERS}"]
+        options += [f"--controllers={name}" for name in others]
         options += ["--secure-port=0", "--leader-elect=false"]
         self.enter_context(Process(self.home / "controllers.out", "kube-controller-manager", *options))
 

@@ -1,4 +1,4 @@
-"""Runs a node as its pod specifies: arguments, variables, volumes, user, privileges and probes."""
+"""Runs a container of the chart as its pod specifies: arguments, variables, volumes, user, privileges and probes."""
 
 import base64
 import os
@@ -22,7 +22,7 @@ def create_bridge():
 
 
 class Container(Process):
-    """Its root has the libraries of this machine, `graticule` and the volumes."""
+    """Its root has the libraries of this machine, the programs and the volumes."""
 
     def __init__(self, cluster, pod, number, hosts):
         self.cluster = cluster
@@ -31,7 +31,7 @@ class Container(Process):
         self.name = pod["metadata"]["name"]
         self.namespace = pod["metadata"]["namespace"]
         self.address = f"10.244.0.{number}"
-        self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
+        self.ports = {port["name"]: port["containerPort"] for port in self.container.get("ports", [])}
         self.fields = {"metadata.name": self.name, "metadata.namespace": self.namespace, "status.podIP": self.address}
         self.token = cluster.token(self.namespace, self.spec["serviceAccountName"])
         self.home = cluster.home / f"{self.name}.{number}"
@@ -73,7 +73,8 @@ class Container(Process):
         root = self.root(container)
         system = ["/usr", "/lib", "/lib64", "/proc", "/dev/null", "/dev/urandom", "/etc/resolv.conf", "/etc/nginx"]
         mounts = [(path, path, True) for path in system if os.path.exists(path)]
-        mounts += [(hosts, "/etc/hosts", True), (shutil.which("graticule"), "/graticule", True)]
+        mounts += [(hosts, "/etc/hosts", True)]
+        mounts += [(path, f"/{name}", True) for name in ("graticule", "graticule-controller") if (path := shutil.which(name))]
         volumes = {volume["name"]: self.directory(volume) for volume in self.spec["volumes"]}
         mounts += [
             (volumes[mount["name"]], mount["mountPath"], mount.get("readOnly")) for mount in container["volumeMounts"]
@@ -126,7 +127,8 @@ class Container(Process):
         namespace = f"/api/v1/namespaces/{self.namespace}"
         match kind:
             case "configMap":
-                return self.cluster.call("GET", f"{namespace}/configmaps/{source['name']}")["data"]
+                found = self.cluster.call("GET", f"{namespace}/configmaps?fieldSelector=metadata.name={source['name']}")["items"]
+                return found[0]["data"] if found else {}
             case "secret":
                 data = self.cluster.call("GET", f"{namespace}/secrets/{source['secretName']}")["data"]
                 return {name: base64.b64decode(value).decode() for name, value in data.items()}
@@ -144,7 +146,8 @@ class Container(Process):
         assert self.child.poll() is None, f"{self.name} has ended:\n{tail(self.log)}"
         if time.monotonic() > self.updated + 2:
             self.update_volumes()
-        self.ready = all(self.probe(self.container[f"{kind}Probe"]) for kind in ("startup", "liveness", "readiness"))
+        probes = [self.container.get(f"{kind}Probe") for kind in ("startup", "liveness", "readiness")]
+        self.ready = all(self.probe(probe) for probe in probes if probe)
         return self.ready
 
     def probe(self, probe):
@@ -177,6 +180,31 @@ class Container(Process):
     def execute(self, *arguments):
         """Runs `graticule` in the pod's network."""
         return run("nsenter", "--net", f"--target={self.child.pid}", "graticule", *arguments)
+
+
+class Job(Container):
+    """A container that ends by itself."""
+
+    def poll(self):
+        return self.child.poll() is None
+
+    def terminate(self):
+        self.close()
+        return True
+
+
+def has_volumes(cluster, pod):
+    """Returns whether the Secrets and ConfigMaps exist that the pod cannot start without."""
+    namespace = f"/api/v1/namespaces/{pod['metadata']['namespace']}"
+    try:
+        for volume in pod["spec"]["volumes"]:
+            if "secret" in volume:
+                cluster.call("GET", f"{namespace}/secrets/{volume['secret']['secretName']}")
+            elif "configMap" in volume and not volume["configMap"].get("optional"):
+                cluster.call("GET", f"{namespace}/configmaps/{volume['configMap']['name']}")
+    except OSError:
+        return False
+    return True
 
 
 def write_atomically(directory, files, mode):

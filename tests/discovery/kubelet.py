@@ -1,11 +1,14 @@
-"""Stands in for the scheduler, the kubelet and cluster DNS. Pods of the chart run a node, and all others an `App`."""
+"""Stands in for scheduler, kubelet, load balancers and cluster DNS. Pods of the chart run their programs, others an `App`."""
 
 import contextlib
 import threading
 import time
 
-from container import Container, create_bridge
+from container import Container, Job, create_bridge, has_volumes
 from traffic import App
+
+CONTAINERS = {"graticule": Container, "controller": Container, "bootstrap": Job}
+LOAD_BALANCER = "192.0.2.1"
 
 
 class Kubelet(contextlib.AbstractContextManager):
@@ -35,6 +38,7 @@ class Kubelet(contextlib.AbstractContextManager):
                 for pod in pods:
                     self.reconcile(pod)
                 self.write_hosts(pods)
+                self.assign_addresses()
             except OSError as error:
                 # Tests stop the API server.
                 if str(error) != self.error:
@@ -53,12 +57,17 @@ class Kubelet(contextlib.AbstractContextManager):
         if "nodeName" not in pod["spec"]:
             self.cluster.call("POST", f"{path}/binding", {"metadata": {"name": metadata["name"]}, "target": {"name": "machine"}})
         if not workload:
+            kind = CONTAINERS.get(pod["spec"]["containers"][0]["name"])
+            if kind and not has_volumes(self.cluster, pod):
+                return
             self.started += 1
-            if pod["spec"]["containers"][0]["name"] == "graticule":
-                workload = Container(self.cluster, pod, self.started, self.hosts)
-            else:
-                workload = AppPod(pod, self.started)
+            workload = kind(self.cluster, pod, self.started, self.hosts) if kind else AppPod(pod, self.started)
             self.running[metadata["uid"]] = workload
+        if isinstance(workload, Job) and not workload.poll():
+            phase = "Failed" if workload.child.returncode else "Succeeded"
+            if phase != pod["status"]["phase"]:
+                self.cluster.call("PATCH", f"{path}/status", {"status": {"phase": phase, "conditions": []}})
+            return
         ready = workload.poll()
         if ready != is_ready(pod) or "podIP" not in pod["status"]:
             status = {"phase": "Running", "podIP": workload.address, "conditions": [{"type": "Ready", "status": str(ready)}]}
@@ -77,6 +86,13 @@ class Kubelet(contextlib.AbstractContextManager):
                     text += f"{endpoint['addresses'][0]} {service} {endpoint['hostname']}.{service}\n"
         if text != self.hosts.read_text():
             self.hosts.write_text(text)
+
+    def assign_addresses(self):
+        """`helm --wait` waits for the address of a load balancer."""
+        for service in self.cluster.call("GET", "/api/v1/services?fieldSelector=spec.type=LoadBalancer")["items"]:
+            if not service["status"]["loadBalancer"]:
+                path = f"/api/v1/namespaces/{service['metadata']['namespace']}/services/{service['metadata']['name']}/status"
+                self.cluster.call("PATCH", path, {"status": {"loadBalancer": {"ingress": [{"ip": LOAD_BALANCER}]}}})
 
     def workloads(self, kind, namespace="shop"):
         return [each for each in list(self.running.values()) if isinstance(each, kind) and each.namespace == namespace]

@@ -11,50 +11,18 @@ from urllib.error import HTTPError
 from urllib.parse import urlsplit
 from urllib.request import Request, urlopen
 
-import tutorial
-from cluster import EXAMPLES, ROOT, Cluster, kubectl
-from container import Container
-from harness import Case, eventually, run, self_signed
-from kubelet import AppPod, Kubelet
-from traffic import Load, post, receive, route_apps, send
-
-CHART = ROOT / "node/packaging/chart"
-NAME = "graticule-eu-central"
-HOST = "shop.example"
+from cluster import EXAMPLES, kubectl
+from guided import CHART, HOST, NAME, Guided
+from harness import eventually, run, self_signed
+from kubelet import AppPod
+from traffic import Load, post, receive, send
 
 
-class Chart(Case):
+class Chart(Guided):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        route_apps()
-        cls.cluster = cls.enterClassContext(Cluster(cls.directory))
-        cls.cluster.start_controllers()
-        cls.kubelet = cls.enterClassContext(Kubelet(cls.cluster))
-        cls.shell = cls.enterClassContext(contextlib.closing(tutorial.Shell(cls.directory, ["bash"])))
-        cls.sh(f'ln -s "{ROOT}/node" "{ROOT}/docs" .; IMAGE=graticule')
-        # No load balancer has to notice that a pod terminates.
-        cls.sh('helm() { command helm "$@" --set drain.delaySeconds=4 $options; }')
-        cls.follow("kubernetes.md", "From an empty namespace to a request")
-
-    @classmethod
-    def sh(cls, commands):
-        failure, output = cls.shell.run(commands + "\n")
-        assert not failure, f"{failure}\n{commands}\n{output}"
-        return output
-
-    @classmethod
-    def follow(cls, guide, heading):
-        section = (ROOT / "docs/guides" / guide).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-        for step in tutorial.steps(section):
-            if not re.search("docker|port-forward", step.commands):
-                cls.sh(step.commands)
-
-    def nodes(self, namespace="shop"):
-        return [node for node in self.kubelet.workloads(Container, namespace) if node.ready]
-
-    def listeners(self, namespace="shop"):
-        return [f"{node.address}:{node.ports['http']}" for node in self.nodes(namespace)]
+        cls.follow("kubernetes.md", "Install without the controller")
 
     def test_guides_lead_to_two_regions_and_scale_from_zero(self):
         self.assertEqual(len(self.listeners()), 2)
@@ -67,7 +35,7 @@ class Chart(Case):
         self.block_with_sidecar()
 
     def add_second_cluster(self):
-        self.follow("kubernetes.md", "Add a second cluster")
+        self.follow("kubernetes.md", "Add a cluster without the controller")
         for node in self.nodes() + self.nodes("shop-us"):
             eventually("all are connected", lambda node=node: len(re.findall("alive +usable", node.execute("status"))) == 3)
         self.assertIn(post(self.listeners("shop-us")[0], HOST), self.kubelet.apps("shop-us"))
@@ -199,13 +167,70 @@ class Chart(Case):
             ({"drain": {"delaySeconds": 60}}, "must be more than"),
             ({"documents": {"configMap": ""}}, "nodes need documents"),
             ({"region": "a" * 50}, "set fullnameOverride"),
+            ({"settings": {"name": "a"}}, "the same in all pods"),
+            ({"settings": {"mesh": {"advertise": "10.0.0.1:7400"}}}, "the same in all pods"),
+            ({"settings": {"mesh": {"seeds": []}}, "mesh": {"seeds": ["a:1"]}}, "exclude each other"),
+            ({"settings": {"drain": {"deadline": "10s"}}}, "must be more than"),
+            ({"settings": {"ingress": {"http": "127.0.0.1:8080"}}}, "can reach"),
+            ({"settings": {"ingress": {"tcp": ["0.0.0.0:80"]}}}, "would share the port"),
+            ({"extraEnv": [{"name": "GRATICULE_INGRESS__HTTP", "value": "0.0.0.0:81"}]}, "below `settings`"),
+            ({"podLabels": {"app.kubernetes.io/name": "a"}}, "selects the pods"),
+            ({"service": {"nodePorts": {"https": 30443}}}, "no listener https"),
+            ({"service": {"type": "NodePort", "loadBalancerClass": "a"}}, "needs service.type"),
+            ({"controller": {"enabled": True, "invitation": "a"}}, "needs a node of the fleet"),
+            ({"controller": {"enabled": True, "defaultPlan": "gold"}}, "lacks the default plan"),
+            ({"controller": {"enabled": True}, "discovery": {"kubernetes": False}}, "needs discovery.kubernetes"),
+            ({"controller": {"enabled": True}, "settings": {"admin": {"signing_key": "a"}}}, "the chart provides"),
         ):
             with self.subTest(values), self.assertRaisesRegex(AssertionError, message):
                 render(values)
+
+    def test_pod_and_services_follow_the_settings(self):
+        ingress = {"http": "[::]:8081", "https": "[::]:8444", "tcp": ["[::]:5432", "[::]:5433"], "dns": ["[::]:5353"]}
+        tokens = [{"name": "cms", "role": "purger", "sha256": "a" * 64, "tenants": ["shop"]}]
+        settings = {"ingress": ingress, "workers": 1, "drain": {"deadline": "2m"}, "cache": {"bytes_max": 0}}
+        settings |= {"admin": {"tokens": tokens}, "mesh": {"listen": "[::]:7500"}}
+        balancer = {"loadBalancerClass": "a.example/b", "loadBalancerSourceRanges": ["10.0.0.0/8"]}
+        service = balancer | {"allocateLoadBalancerNodePorts": False, "ports": {"5433": 15433}, "nodePorts": {"http": 30080}}
+        created = self.accepted({"settings": settings, "service": service})
+        pod = created["StatefulSet", "other-eu-west"]["template"]["spec"]
+        (container,) = pod["containers"]
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        public = created["Service", "other-eu-west"]
+        self.assertEqual(
+            [(port["port"], port["protocol"], ports[port["targetPort"]]) for port in public["ports"]],
+            [(80, "TCP", 8081), (443, "TCP", 8444), (5432, "TCP", 5432), (15433, "TCP", 5433), (53, "UDP", 5353), (53, "TCP", 5353)],
+        )
+        self.assertLessEqual(balancer.items(), public.items())
+        self.assertEqual([port.get("nodePort") for port in public["ports"]][:2], [30080, None])
+        self.assertEqual((ports["mesh"], ports["worker-0"], "worker-1" in ports), (7500, 7501, False))
+        self.assertEqual(pod["terminationGracePeriodSeconds"], 125)
+        self.assertEqual(container["resources"]["requests"]["memory"], f"{256 + 128}Mi")
+        self.assertTrue(created["Service", "other-eu-west-admin"]["publishNotReadyAddresses"])
+
+    def test_memory_request_covers_the_defaults_and_stays_below_a_limit(self):
+        for resources, expected in ({}, f"{256 + 256 + 2 * 128}Mi"), ({"limits": {"memory": "300Mi"}}, None):
+            (container,) = self.accepted({"resources": resources})["StatefulSet", "other-eu-west"]["template"]["spec"]["containers"]
+            self.assertEqual(container["resources"]["requests"].get("memory"), expected)
+
+    def test_optional_objects_are_rendered_on_demand(self):
+        def kinds(values, *flags):
+            return set(re.findall(r"^kind: (\w+)", render(values, *flags), re.MULTILINE))
+
+        self.assertEqual(kinds({"podMonitor": {"enabled": True}}) - kinds({}), {"PodMonitor", "PrometheusRule"})
+        controller = {"controller": {"enabled": True}}
+        self.assertEqual(kinds(controller, "--api-versions=gateway.networking.k8s.io/v1") - kinds(controller), {"GatewayClass"})
+        self.assertEqual(render(controller), render(controller), "Argo CD compares renderings")
+
+    def accepted(self, values):
+        """Returns the `spec` of each object by its kind and name, as the API server would store it."""
+        output = run("kubectl", "create", "--dry-run=server", "-f-", "-o=json", stdin=render(values))
+        objects = json.loads("[" + output.replace("}\n{", "},{") + "]")
+        return {(each["kind"], each["metadata"]["name"]): each.get("spec") for each in objects}
 
     def test_default_image_has_the_version_of_the_node(self):
         self.assertIn(f'image: "graticule:{run("graticule", "--version").split()[1]}"', render({}))
 
 
-def render(values):
-    return run("helm", "template", "other", CHART, "-f-", stdin=json.dumps({"region": "eu-west"} | values))
+def render(values, *flags):
+    return run("helm", "template", "other", CHART, "-f-", *flags, stdin=json.dumps({"region": "eu-west"} | values))

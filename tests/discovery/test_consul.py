@@ -10,7 +10,7 @@ from traffic import App, Load, post, route_apps, source, until_backends, until_s
 TOKEN = "test-token"
 BACKENDS = {
     **{name: f"consul:{name}" for name in ("addresses", "health", "named", "restart", "light", "heavy")},
-    **{f"{name}-srv": f"srv:{name}.service.consul." for name in ("ten", "addresses", "light", "heavy", "many")},
+    **{f"{name}-srv": f"srv:{name}.service.consul." for name in ("ten", "health", "addresses", "light", "heavy", "many")},
     "ten": "ten.service.consul.:8080",
     "tagged": "consul:tagged:blue",
 }
@@ -29,7 +29,7 @@ class Consul(Case):
         cls.start_consul()
         cls.token = cls.directory / "token"
         cls.token.write_text(TOKEN + "\n")
-        # A name that does not exist is asked for less and less often, so these exist before the nodes start.
+        # A DNS name that does not exist is asked for less and less often, so these exist before the nodes start.
         for number in range(1, 11):
             register("ten", f"10.245.1.{number}")
         for port in range(8000, 8100):
@@ -93,11 +93,13 @@ class Consul(Case):
     def test_pool_follows_health_checks(self):
         app = self.app("10.245.5.1")
         register("health", "10.245.5.1", Check={"CheckID": "alive", "TTL": "1h"})
-        for _ in range(2):
-            call("PUT", "agent/check/pass/alive")
+        for state in "pass", "warn":
+            call("PUT", f"agent/check/{state}/alive")
             self.expect("health", app)
+            self.expect("health-srv", app)
             call("PUT", "agent/check/fail/alive")
             self.expect("health")
+            self.expect("health-srv")
 
     def test_tag_selects_instances(self):
         register("tagged", "10.245.6.1", Tags=["green"])

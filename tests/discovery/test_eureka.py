@@ -41,6 +41,9 @@ class Eureka(Case):
             server.kill()
             eventually("the failure is shown", lambda: source(node, "api")["state"] == "failing")
             load.until_served_by([second.name])
+            self.start_server()
+            eventually("the restart is noticed", lambda: "restart" in source(node, "api")["last_error"])
+            load.until_served_by([second.name])
 
     def start_server(self):
         server = Process(

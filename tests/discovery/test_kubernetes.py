@@ -14,6 +14,7 @@ POOLS = {
     **{name: [] for name in ("api", "restart", "ports", "moved", "leaving", "families", "before", "after")},
     "burst": [WAIT, 'check.path = "/"'],
     "early": [WAIT],
+    "ended": [WAIT],
     "impatient": [WAIT],
     "slow": [WAIT, 'response_timeout = "3s"'],
 }
@@ -149,6 +150,15 @@ class Kubernetes(Case):
         until_backends(self.node, "early", ["10.245.10.1:8080"])
         time.sleep(0.5)
         app = self.app("10.245.10.1")
+        self.assertEqual([receive(request) for request in requests], [app.name] * 2)
+
+    def test_requests_wait_after_the_last_pod_has_closed_its_port(self):
+        self.cluster.add_slice("ended", "ended", [endpoint("10.245.12.1", ready=False, serving=True, terminating=True)])
+        until_backends(self.node, "ended", ["10.245.12.1:8080"])
+        requests = [send(address, "ended.test") for address in self.addresses]
+        self.until_waiting("ended", 2)
+        app = self.app("10.245.12.2")
+        self.cluster.change_slice("ended", endpoints=[endpoint("10.245.12.2")])
         self.assertEqual([receive(request) for request in requests], [app.name] * 2)
 
     def test_clients_that_leave_stop_waiting(self):
