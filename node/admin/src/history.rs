@@ -104,7 +104,7 @@ fn shown_change(change: &ChangeRecord, history: &HistoryState) -> api::HistoryCh
         accepted_ms: change.accepted_ms,
         note: change.note.clone(),
         state: state.to_owned(),
-        reason: reason.map(str::to_owned),
+        reason: reason.or(change.failures.as_deref()).map(str::to_owned),
         requests: change.requests,
         nodes: history.catalogue.nodes(change).iter().map(ToString::to_string).collect(),
         documents: documents.collect(),
@@ -292,7 +292,7 @@ fn signed_change(new: api::NewChange) -> Result<Change, Problem> {
         Ok(Revision { document: signed(new.document)?, fallback: signed(new.fallback)? })
     };
     let revisions = new.revisions.into_iter().map(revision).collect::<Result<_, Problem>>()?;
-    Ok(Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now, summary: None })
+    Ok(Change { accepted_ms: 0, note: new.note, revisions, immediate: new.now, summary: None, memos: None })
 }
 
 fn signed(document: api::SignedDocument) -> Result<SignedDocument, Problem> {

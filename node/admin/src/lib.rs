@@ -46,6 +46,7 @@ mod history;
 mod history_position;
 mod history_use;
 mod host;
+mod key_uses;
 mod lists;
 mod metrics_page;
 mod models;
@@ -171,6 +172,7 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
     tokio::join!(
         server.serve(listener),
         tenants::publish(&state),
+        Box::pin(key_uses::keep(&state)),
         Box::pin(current_rules::confirm(&state)),
         lists::sample_rates(&state),
         Box::pin(lists::export_problems(&state)),

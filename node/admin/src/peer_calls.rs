@@ -12,7 +12,7 @@ use super::purge::Order;
 use super::remote::send;
 use super::{
     AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
-    history_use, lists, problem, survey, tenants, why,
+    history_use, key_uses, lists, problem, survey, tenants, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
@@ -29,6 +29,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let role = if is_change { AdminRole::Operator } else { AdminRole::Viewer };
     let is_about_history = tenants::is_remote_call(&call.path)
         || tenants::is_about_upload(&call.path)
+        || key_uses::is_remote_call(&call.path)
         || history_use::is_remote_call(&call.path)
         || history_position::is_remote_call(&call.path)
         || current_rules::is_remote_call(&call.path);
@@ -67,6 +68,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if tenants::is_about_upload(&call.path) {
         return tenants::answer_about_upload(state, &call.path).await;
+    }
+    if key_uses::is_remote_call(&call.path) {
+        return success(&key_uses::answer_remote(state, &call.path));
     }
     if history_use::is_remote_call(&call.path) {
         return history_use::answer_remote(state, &call.path).await;

@@ -3,19 +3,21 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use axum::{Json, Router};
-use graticule_node_api::tenants::TenantRoute;
+use graticule_node_api::tenants::{CertificateRemoval, CertificateSpread, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_control::history::signing_key::SigningKey;
-use graticule_node_editing::{Action, Object};
+use graticule_node_editing::{Action, Object, Target};
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::{AdminState, quotas, requirement};
+use super::{AdminState, key_uses, quotas, requirement};
 
+mod amendment;
 mod batches;
 mod call;
 mod certificate;
@@ -27,7 +29,9 @@ mod proof_draft;
 mod proofs;
 mod reads;
 mod refusal;
+mod repetitions;
 mod resources;
+mod revocations;
 mod rollouts;
 mod serving;
 mod writes;
@@ -37,6 +41,7 @@ use call::Call;
 pub(super) use certificate::{answer_about_upload, is_about_upload};
 use draft::Signer;
 use refusal::Refusal;
+use repetitions::Repetition;
 pub(super) use serving::{answer_remote, is_remote_call};
 
 /// What a node with `admin.signing_key` needs to change tenants.
@@ -85,38 +90,50 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
     let (caller, _admission) = state.access.admit_to_tenants(&head, state.clock.now())?;
     let call = Call::read(route, caller, &mut head).await?;
     if certificate::ROUTES.contains(&route) {
-        return Box::pin(certificate::respond(&state, &call, body)).await;
+        return Box::pin(respond_about_certificate(&state, call, body)).await;
     }
     let history = state.history.as_ref().ok_or_else(super::problems::no_history)?;
-    let read = |respond| reads::in_background(&state, history, call.clone(), respond);
+    let read = |respond: reads::Read| reads::in_background(&state, history, call.clone(), respond);
     let action = match route {
         TenantRoute::ListTenants => return read(reads::tenants).await,
         TenantRoute::ListDomains => return domains::list(&state, history, &call).await,
         TenantRoute::GetDomain => return domains::get(&state, history, &call).await,
         TenantRoute::CheckDomain => return domains::check(&state, history, &call).await,
         TenantRoute::PutDomain => Action::Put(Object::new()),
-        TenantRoute::GetTenant | TenantRoute::GetConsumer | TenantRoute::GetKey => {
-            return read(reads::one).await;
-        }
+        TenantRoute::GetTenant | TenantRoute::GetConsumer => return read(reads::one).await,
         TenantRoute::GetCertificate | TenantRoute::PutCertificate | TenantRoute::DeleteCertificate => {
             return Box::pin(certificate::respond(&state, &call, body)).await;
         }
         TenantRoute::ListConsumers => return read(reads::consumers).await,
-        TenantRoute::ListKeys => return read(reads::keys).await,
+        TenantRoute::ListKeys | TenantRoute::GetKey => {
+            let (Target::Consumer(consumer) | Target::Key { consumer, .. }) = &call.target else {
+                return Err(Refusal::parameter("consumer", call::EXPECTED_NAME));
+            };
+            let uses = key_uses::collect(&state, call.tenant()?, consumer).await;
+            let respond = move |known: &_, call: &_| reads::keys(known, call, &uses);
+            return reads::in_background(&state, history, call.clone(), respond).await;
+        }
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,
         TenantRoute::ListQuotas | TenantRoute::ResetQuota => {
             let tenant = call.tenant()?.as_str();
             let consumer = call.options.consumer.as_deref();
-            let usage = match &call.budget {
-                Some(budget) => quotas::reset(&state, tenant, budget, consumer).await?,
-                None => quotas::read(&state, tenant, consumer).await?,
+            let repetition = Repetition::begin(&state, &call, b"").await?;
+            let mut usage = match &call.budget {
+                Some(budget) if !repetition.is_repeated() => {
+                    quotas::reset(&state, tenant, budget, consumer).await?
+                }
+                _ => quotas::read(&state, tenant, consumer).await?,
             };
+            if repetition.is_repeated() {
+                usage.retain(|count| call.budget.as_ref() == Some(&count.budget));
+            }
             let unconfirmed = usage.first().and_then(|count| {
                 Some(requirement::with_left(count.unconfirmed_nodes.clone()?, &count.left_nodes))
             });
-            return Ok(call.options.conclude(unconfirmed, Json(usage).into_response()).await);
+            let response = repetition.finish(Json(usage).into_response()).await;
+            return Ok(call.options.conclude(unconfirmed, response).await);
         }
         TenantRoute::CreateKey => {
             let new = call::body(&state, body, b"{}").await?;
@@ -135,6 +152,34 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         | TenantRoute::EraseTexts => Action::Delete,
     };
     writes::change(&state, history, call, action).await
+}
+
+/// Responds to a call about an uploaded certificate. A repeated one must not undo a later upload.
+async fn respond_about_certificate(
+    state: &AdminState,
+    mut call: Call,
+    body: Body,
+) -> Result<Response, Refusal> {
+    if call.idempotency_key.is_none() {
+        return certificate::respond(state, &call, body).await;
+    }
+    let body = call::bytes(body).await?;
+    let repetition = Repetition::begin(state, &call, &body).await?;
+    if repetition.is_repeated() && call.route == TenantRoute::DeleteCertificate {
+        let spread = CertificateSpread {
+            pending_nodes: Vec::new(),
+            unconfirmed_nodes: super::confirmation::dead_nodes(state),
+            left_nodes: super::confirmation::left_nodes(state),
+        };
+        return Ok(repetition
+            .finish(Json(CertificateRemoval { existed: true, spread }).into_response())
+            .await);
+    }
+    if repetition.is_repeated() {
+        call.route = TenantRoute::GetCertificate;
+    }
+    let response = certificate::respond(state, &call, Body::from(body)).await?;
+    Ok(repetition.finish(response).await)
 }
 
 /// The number of locks that all tenants share.

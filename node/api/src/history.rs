@@ -88,7 +88,7 @@ pub struct HistoryChange {
     pub note: String,
     /// `rolling`, `active`, `rolled-back` or `halted`.
     pub state: String,
-    /// The reason if the rollout was halted or rolled back.
+    /// The reason if the rollout was halted or rolled back; otherwise the failures of a change that only permits less.
     pub reason: Option<String>,
     /// The number of requests that have used it during the rollout; without any, it is untested.
     pub requests: u64,

@@ -9,6 +9,7 @@ use graticule_node_api::client;
 use graticule_node_api::history::{History, HistoryDocument, NewRevision, PartialVersion};
 use graticule_node_consensus::history::{DocumentKind, DocumentPath};
 use graticule_node_control::history::signing_key::SigningKey;
+use graticule_node_editing::from_toml;
 use graticule_node_policy::document::{
     LoadedDocuments, check_fleet, check_plan, check_tenant, load_with_files, with_life, with_version,
     without_life, written_life,
@@ -23,6 +24,7 @@ use super::Failure;
 use super::client::{Caller, call_as};
 use super::local_documents::LocalDocuments;
 use super::output::print_error;
+use super::revoked_keys::without_revived_keys;
 use super::signing::DocumentSigner;
 
 /// The documents that the fleet has published.
@@ -324,6 +326,20 @@ impl PublishedDocuments {
         // A halted change is in force on some nodes only, so the others have the text before it.
         let text = if self.is_halted(&path) { &document.text } else { &document.previous };
         let text = text.clone().ok_or_else(|| Failure::Failed(format!("{path} has no earlier version")))?;
+        let text = match document
+            .text
+            .as_deref()
+            .and_then(|last| Some((last, without_revived_keys(&path, &text, last)?)))
+        {
+            Some((last, kept)) if from_toml(last) == from_toml(&kept) => {
+                let advice = "revoked and expired keys never return; issue new ones";
+                return Err(Failure::Failed(format!(
+                    "the last change of {path} has only withdrawn keys; {advice}"
+                )));
+            }
+            Some((_, kept)) => kept,
+            None => text,
+        };
         let leaves_life =
             document.text.as_deref().and_then(written_life).is_some() && written_life(&text).is_none();
         let text = if leaves_life { with_life(&text, &Life::UNNAMED) } else { text };

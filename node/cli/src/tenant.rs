@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use graticule_node_api::QuotaUsage;
 use graticule_node_api::tenants::{
-    Parameter, Removal, ResolvedTenant, TenantCall, TenantPage, TenantResource, TenantRoute,
+    Parameter, Removal, ResolvedTenant, RolloutState, TenantCall, TenantPage, TenantResource, TenantRoute,
 };
 use graticule_node_editing::{Object, from_toml, parse_object, to_toml, unmanaged};
 use graticule_node_policy::policy::TenantId;
@@ -22,7 +22,7 @@ mod disconnect;
 mod domains;
 mod settings;
 
-use change::{ChangeOptions, all_pages, find, get};
+use change::{ChangeOptions, all_pages, described_failure, find, get};
 use consumers::{ConsumerCommand, KeyCommand};
 use settings::Settings;
 
@@ -162,10 +162,12 @@ fn list(plan: Option<&str>, admin: &AdminOptions) -> Result<(), Failure> {
     }
     let row = |tenant: TenantResource| {
         let is_suspended = tenant.document.get("suspended") == Some(&Value::Bool(true));
-        let state = match tenant.rollout {
-            Some(_) => "rolling",
-            None if is_suspended => "suspended",
-            None => "active",
+        let state = match tenant.failed_change.map(|failed| failed.state) {
+            _ if tenant.rollout.is_some() => "rolling",
+            Some(RolloutState::Halted) => "halted",
+            _ if is_suspended => "suspended",
+            Some(RolloutState::RolledBack) => "rolled-back",
+            _ => "active",
         };
         let manager = if tenant.managed { "API" } else { "apply" };
         let plan = tenant.plan.unwrap_or_else(|| "-".to_owned());
@@ -183,6 +185,9 @@ fn show(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
     }
     if let Some(change) = tenant.rollout.and_then(|rollout| rollout.change) {
         print_error(format_args!("change {change} is rolling this version out"));
+    }
+    if let Some(failed) = &tenant.failed_change {
+        print_error(format_args!("warning: {}", described_failure(failed)));
     }
     let comment = tenant.life.map(|life| format!("# life: {life}\n")).unwrap_or_default();
     print(comment + unmanaged(&to_toml(id.as_str(), tenant.version, &tenant.document)).trim_end());

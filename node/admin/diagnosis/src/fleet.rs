@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use graticule_node_api::history::History;
+use graticule_node_api::history::{History, HistoryChange};
 use graticule_node_api::{Finding, Reported};
 
 use crate::kind::{Kind, NAMES_MAX, Severity};
@@ -20,6 +20,7 @@ pub fn diagnose(reports: &Reports) -> Vec<Finding> {
     findings.extend(slow_regions::findings(&reports.traffic));
     findings.extend(tenants::findings(reports, &findings));
     findings.extend(reports.history.iter().flat_map(history));
+    findings.extend(failing_restrictions(reports, &findings));
     findings.extend(silent_voters(reports));
     findings.extend(absent_voters(reports));
     findings.sort_by_cached_key(|finding| {
@@ -111,6 +112,29 @@ fn history(history: &History) -> Vec<Finding> {
         findings.push(Finding { nodes: change.nodes.clone(), ..finding });
     }
     findings
+}
+
+/// Finds the changes that were completed in spite of failures, for as long as `known` problems say that these last.
+fn failing_restrictions(reports: &Reports, known: &[Finding]) -> Vec<Finding> {
+    let is_failing = |id: &&str| {
+        let mut failures = known
+            .iter()
+            .filter(|finding| Kind::TenantFailing.is_of(finding) || Kind::BackendsDown.is_of(finding));
+        failures.any(|finding| finding.tenants.iter().any(|tenant| tenant == id))
+    };
+    let changes = reports.history.iter().flat_map(|history| &history.changes);
+    let finding = |change: &HistoryChange| {
+        let cause = change.reason.clone()?;
+        let paths = change.documents.iter().map(|document| document.path.as_str());
+        let id =
+            paths.filter_map(|path| path.strip_prefix("tenants/")?.strip_suffix(".toml")).find(is_failing)?;
+        let summary =
+            format!("tenant {id} fails since change {}, which only permits less and stays", change.index);
+        let finding =
+            Kind::RestrictionFailing.finding(Severity::Warning, &change.index.to_string(), summary, cause);
+        Some(Finding { tenants: vec![id.to_owned()], ..finding })
+    };
+    changes.filter(|change| change.state == "active").filter_map(finding).collect()
 }
 
 /// Finds the members that do not vote. Their nodes may look healthy, or be down on purpose.

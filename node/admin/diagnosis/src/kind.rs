@@ -115,6 +115,8 @@ kinds! {
         "Start the voter, or run `graticule voter remove` and add another one.";
     RolloutHalted: "rollout-halted", "rollout-halted",
         "Correct the change or roll it back.";
+    RestrictionFailing: "restriction-failing", "rollout-halted",
+        "Repair the backends that the tenant still permits, or ask its owner to permit more again.";
     TrafficDropped: "traffic-dropped", "unusual-traffic",
         "Check the tenant's DNS records and certificate, and the load balancers.";
     TrafficSurged: "traffic-surged", "unusual-traffic",

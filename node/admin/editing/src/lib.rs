@@ -7,11 +7,15 @@ mod edit;
 mod json;
 mod pointer;
 mod precondition;
+mod revocation;
 mod text;
+mod transplant;
 
 pub use domains::{PROOFS, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;
 pub use precondition::{Precondition, entity_tag};
+pub use revocation::{digest_of, keep_expiries, key_digests, remove_keys, restrictions_of};
 pub use text::{from_toml, is_managed, to_toml, unmanaged};
+pub use transplant::transplant;

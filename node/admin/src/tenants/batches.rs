@@ -58,9 +58,8 @@ fn batches(queued: Vec<Submission>) -> Vec<Vec<Submission>> {
     for new in queued.into_iter().filter(|new| !new.reply.is_closed()) {
         let fits = |batch: &&mut Vec<Submission>| {
             let bytes: usize = batch.iter().chain([&new]).map(Submission::bytes).sum();
-            let is_alike =
-                |other: &Submission| other.change.immediate && other.change.note == new.change.note;
-            new.change.immediate && batch.iter().all(is_alike) && bytes <= BATCH_BYTES_MAX
+            let is_alike = |other: &Submission| other.may_share() && other.change.note == new.change.note;
+            new.may_share() && batch.iter().all(is_alike) && bytes <= BATCH_BYTES_MAX
         };
         match batches.iter_mut().find(fits) {
             Some(batch) => batch.push(new),
@@ -74,7 +73,10 @@ fn batches(queued: Vec<Submission>) -> Vec<Vec<Submission>> {
 async fn send(history: &HistoryHandle, batch: Vec<Submission>) {
     let Some(first) = batch.first() else { return };
     let revisions = batch.iter().flat_map(|submission| submission.change.revisions.clone()).collect();
-    let result = submit(history, Change { revisions, ..first.change.clone() }).await;
+    let memos: Vec<_> =
+        batch.iter().flat_map(|submission| submission.change.memos.iter().flatten()).cloned().collect();
+    let memos = (!memos.is_empty()).then_some(memos);
+    let result = submit(history, Change { revisions, memos, ..first.change.clone() }).await;
     let is_undecided = batch.len() > 1 && matches!(result, Err(SubmitError::Rejected(_)));
     let answers = batch.into_iter().map(async |Submission { change, reply }| {
         let result = if is_undecided { submit(history, change).await } else { result.clone() };
@@ -93,6 +95,10 @@ async fn submit(history: &HistoryHandle, change: Change) -> Result<u64, SubmitEr
 }
 
 impl Submission {
+    fn may_share(&self) -> bool {
+        self.change.immediate && !self.change.is_amendment()
+    }
+
     fn bytes(&self) -> usize {
         let signed =
             self.change.revisions.iter().flat_map(|revision| [&revision.document, &revision.fallback]);
@@ -121,7 +127,14 @@ mod tests {
             waiting.extend((note != "gone").then_some(result));
             let note = note.to_owned();
             Submission {
-                change: Change { accepted_ms: 0, note, revisions: Vec::new(), immediate, summary: None },
+                change: Change {
+                    accepted_ms: 0,
+                    note,
+                    revisions: Vec::new(),
+                    immediate,
+                    summary: None,
+                    memos: None,
+                },
                 reply,
             }
         });

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, header};
+use axum::http::{HeaderName, Method, header};
 use axum::response::Response;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
 use graticule_node_editing::{Object, Precondition, Target, parse_object};
 use graticule_node_ownership::parse_domain;
+use graticule_node_policy::document::Canonical;
 use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId};
 use graticule_node_reader::source::Source;
 use tokio::time::timeout;
@@ -30,12 +31,16 @@ pub(super) struct Call {
     /// `None` for the list of tenants.
     tenant: Option<TenantId>,
     pub(super) target: Target,
+    /// The values of all parameters of the path.
+    pub(super) path_values: String,
     /// The number of the change in the path.
     pub(super) change: Option<u64>,
     /// The name of the quota in the path.
     pub(super) budget: Option<String>,
     pub(super) options: Options,
     pub(super) precondition: Precondition,
+    /// A hash of `Idempotency-Key` and of the name of the token, if a change has that header.
+    pub(super) idempotency_key: Option<[u8; 16]>,
     /// A random number, if the call has a precondition.
     pub(super) nonce: Option<u64>,
     /// The life of the tenant if the call creates it with an id that was used before.
@@ -55,6 +60,7 @@ pub(super) struct Options {
     pub(super) check: Option<bool>,
     pub(super) dry_run: bool,
     pub(super) wait: bool,
+    pub(super) now: bool,
     pub(super) adopt: bool,
     /// Implies `wait`.
     pub(super) require_all: bool,
@@ -98,6 +104,8 @@ impl Call {
             if_match: list(head, &header::IF_MATCH),
             if_none_match: list(head, &header::IF_NONE_MATCH),
         };
+        let is_change = route.method() != Method::GET && !options.dry_run;
+        let idempotency_key = if is_change { idempotency_key(head, &caller)? } else { None };
         let nonce =
             (precondition != Precondition::default()).then(random).transpose()?.map(u64::from_le_bytes);
         let new_life = Life::from_number(u64::from_le_bytes(random()?));
@@ -107,10 +115,12 @@ impl Call {
             caller,
             tenant,
             target,
+            path_values: names.into_values().collect::<Vec<_>>().join("/"),
             change,
             budget,
             options,
             precondition,
+            idempotency_key,
             nonce,
             new_life,
             seed,
@@ -146,6 +156,7 @@ impl Options {
                 Parameter::Check => options.check = Some(flag(key, value)?),
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
+                Parameter::Now => options.now = flag(key, value)?,
                 Parameter::Adopt => options.adopt = flag(key, value)?,
                 Parameter::RequireAll => options.require_all = flag(key, value)?,
             }
@@ -169,15 +180,35 @@ impl Options {
 
 /// Reads the body as a JSON object. `default` stands for an empty body.
 pub(super) async fn body(state: &AdminState, body: Body, default: &'static [u8]) -> Result<Object, Refusal> {
-    let late = format!("the body has not arrived within {} s", BODY_TIMEOUT.as_secs());
-    let large = format!("expected a complete body of at most {} bytes", Source::BYTES_MAX);
-    let bytes = timeout(BODY_TIMEOUT, axum::body::to_bytes(body, Source::BYTES_MAX))
-        .await
-        .map_err(|_| Refusal::new(408, "slow-body", "Slow body", late))?
-        .map_err(|_| Refusal::new(413, "large-body", "Large body", large))?;
+    let bytes = bytes(body).await?;
     let parsed = state.background.run(move || parse_object(if bytes.is_empty() { default } else { &bytes }));
     let bad = |error| Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![field_error(error)]);
     parsed.await.ok_or_else(panicked)?.map_err(bad)
+}
+
+pub(super) async fn bytes(body: Body) -> Result<Bytes, Refusal> {
+    let late = format!("the body has not arrived within {} s", BODY_TIMEOUT.as_secs());
+    let large = format!("expected a complete body of at most {} bytes", Source::BYTES_MAX);
+    timeout(BODY_TIMEOUT, axum::body::to_bytes(body, Source::BYTES_MAX))
+        .await
+        .map_err(|_| Refusal::new(408, "slow-body", "Slow body", late))?
+        .map_err(|_| Refusal::new(413, "large-body", "Large body", large))
+}
+
+fn idempotency_key(head: &Parts, caller: &Caller) -> Result<Option<[u8; 16]>, Refusal> {
+    let Some(written) = list(head, &HeaderName::from_static("idempotency-key")) else { return Ok(None) };
+    if !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&written.len()) {
+        let expected = format!("expected 1 to {IDEMPOTENCY_KEY_BYTES_MAX} characters");
+        return Err(Refusal::parameter("Idempotency-Key", expected));
+    }
+    // The standard has a quoted string, and most clients send a plain one.
+    let key = written.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(&written);
+    let token = caller.name.as_deref().unwrap_or_default();
+    Ok(Some(short_hash(&Canonical::of("idempotency-key").text(token).text(key))))
+}
+
+pub(super) fn short_hash(canonical: &Canonical) -> [u8; 16] {
+    canonical.digest().0.first_chunk().copied().unwrap_or_default()
 }
 
 /// Returns whether a text can be the name of a consumer, a key or a plan.
@@ -219,4 +250,5 @@ fn list(head: &Parts, name: &HeaderName) -> Option<String> {
 
 pub(super) const EXPECTED_NAME: &str = "expected 1 to 63 of a-z, 0-9, `-`, `_` and `.`";
 
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);

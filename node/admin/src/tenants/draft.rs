@@ -6,7 +6,7 @@ use graticule_gossip_core::MeshName;
 use graticule_node_api::tenants::{FieldError, TenantRoute};
 use graticule_node_base::signer_key::SignerKey;
 use graticule_node_consensus::history::{
-    Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, Revision, RootSigners,
+    CallRecord, Catalogue, Change, ChangeRefusal, ClaimIndex, Contents, DocumentPath, Revision, RootSigners,
     SignedDocument, check_change_with, check_tenant_document,
 };
 use graticule_node_control::history::HistoryState;
@@ -15,12 +15,17 @@ use graticule_node_editing::{Action, Edit, EditError, Object, Target, is_managed
 use graticule_node_policy::document::{Documents, with_life, with_version};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
 use graticule_node_reader::diagnostics::Diagnostic;
-use graticule_node_reader::source::Source;
 
+use super::amendment::Amendment;
 use super::call::Call;
 use super::new_hosts::NewHosts;
 use super::refusal::{Refusal, field_error};
+use super::repetitions::Identity;
 use super::resources::Latest;
+use super::revocations;
+
+mod immediate;
+mod repeated;
 
 /// Signs on behalf of callers.
 pub(super) struct Signer {
@@ -38,12 +43,16 @@ pub(super) struct Proposal<'p> {
     pub(super) policy: &'p Policy,
     pub(super) call: &'p Call,
     pub(super) edit: &'p Edit,
+    pub(super) identity: Option<&'p Identity>,
+    /// Whether all live nodes know amendments, and accept changes of limits without stages.
+    pub(super) may_amend: bool,
+    /// The seconds since 1970.
+    pub(super) wall_s: u64,
 }
 
 /// What replaces the latest document of a tenant.
 pub(super) struct NextVersion<'n> {
     pub(super) tenant: &'n TenantId,
-    pub(super) latest: &'n Latest,
     /// `None` removes the tenant.
     pub(super) document: Option<&'n Object>,
     pub(super) life: Option<&'n Life>,
@@ -62,10 +71,23 @@ pub(super) struct Draft {
     pub(super) existed: bool,
     /// The target after the call; `None` if it is removed.
     pub(super) result: Option<Object>,
-    /// The change, with one revision; `None` if the document is as the call wants it. It cannot be published while
-    /// `latest` is being rolled out.
+    /// The change; `None` if the document is as the call wants it. Only an amendment can be published while `latest` is
+    /// being rolled out.
     pub(super) change: Option<Change>,
     pub(super) warnings: Vec<FieldError>,
+    pub(super) kind: DraftKind,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum DraftKind {
+    /// The change, if there is one, is all that the call asks for.
+    Whole,
+    /// The change has only the revocations and the suspension of a call that has to wait or needs stages.
+    Restrictions,
+    /// Each version in force is as the call wants it, beginning with this active one.
+    InForce(u64),
+    /// The call has been made before. `latest` and `result` are as it has left them.
+    Repeated(CallRecord),
 }
 
 impl Signer {
@@ -73,7 +95,7 @@ impl Signer {
         Self { key, root, claims: Mutex::default() }
     }
 
-    /// Signs the next version, and the one after it with the current text.
+    /// Signs the next version, and the one after it with the active text.
     pub(super) fn revise(
         &self,
         catalogue: &Catalogue,
@@ -82,7 +104,19 @@ impl Signer {
     ) -> Result<Revision, Refusal> {
         let path = DocumentPath::tenant(next.tenant);
         let version = catalogue.latest_version(&path).saturating_add(1);
-        let old = next.latest.contents.as_ref().map(|old| Source::new(path.as_str(), old.to_vec()));
+        self.revise_as(version, catalogue.active(&path), mesh, next)
+    }
+
+    /// Signs `next` as this version, and the one after it with the text of `active`.
+    fn revise_as(
+        &self,
+        version: u64,
+        active: Option<&SignedDocument>,
+        mesh: &MeshName,
+        next: &NextVersion<'_>,
+    ) -> Result<Revision, Refusal> {
+        let path = DocumentPath::tenant(next.tenant);
+        let old = active.and_then(SignedDocument::source);
         let old = old.and_then(|old| with_version(&old, version.saturating_add(1)).ok());
         let sign = |version, text: Option<String>| {
             let contents = text.map(|text| Contents(text.into()));
@@ -130,7 +164,13 @@ impl Proposal<'_> {
     /// is otherwise left to the leader, so that the time for a sign-up does not depend on their number.
     pub(super) fn draft(&self, is_thorough: bool) -> Result<Draft, Refusal> {
         let tenant = self.call.tenant()?;
-        let latest = Latest::of(&self.history.catalogue, tenant);
+        let catalogue = &*self.history.catalogue;
+        let latest = Latest::of(catalogue, tenant);
+        if let Some(first) =
+            self.identity.map_or(Ok(None), |identity| identity.earlier(catalogue, self.wall_s))?
+        {
+            return self.repeated(tenant, latest, first);
+        }
         let old = latest.document()?;
         let mut existed = old.as_ref().is_some_and(|old| self.edit.target.find(old).is_some());
         // `POST` is sent to the list of keys, which exists with the tenant.
@@ -144,6 +184,8 @@ impl Proposal<'_> {
             let hosts = NewHosts { catalogue: &self.history.catalogue, zone, tenant, latest: &latest };
             hosts.check_target(&self.edit.target, !existed && self.call.route == TenantRoute::PutDomain)?;
             hosts.require_proofs(old.as_ref(), new, &self.call.seed);
+            let revoked = catalogue.revoked_keys(&DocumentPath::tenant(tenant));
+            revocations::settle(self.edit, old.as_ref(), new, revoked, self.wall_s)?;
         }
         let result = new.as_ref().and_then(|new| self.edit.target.find(new));
         let is_erasure =
@@ -151,25 +193,76 @@ impl Proposal<'_> {
         existed |= is_erasure;
         let life = self.life(tenant, &latest);
         let is_adoption = old.is_some() && !latest.is_managed();
-        if new == old && !is_erasure && !is_adoption && !latest.is_mixed {
-            return Ok(Draft { latest, life, existed, result, change: None, warnings: Vec::new() });
+        let amendment = Amendment::of(catalogue, tenant, self.edit, old.as_ref(), new.as_ref());
+        let mut draft = Draft {
+            latest,
+            life,
+            existed,
+            result,
+            change: None,
+            warnings: Vec::new(),
+            kind: DraftKind::Whole,
+        };
+        if new == old && !is_erasure && !is_adoption {
+            match &amendment {
+                Some(amendment) if amendment.is_empty() => {
+                    return Ok(Draft {
+                        kind: DraftKind::InForce(amendment.versions[0].signed.version),
+                        ..draft
+                    });
+                }
+                // The call repeats a halted change, or is about another version than the latest.
+                Some(amendment) if amendment.changes_only_access() => {
+                    draft.existed |= self.edit.action == Action::Delete
+                }
+                _ if draft.latest.is_mixed => {}
+                _ => return Ok(draft),
+            }
         }
         self.check_room(old.is_none() && new.is_some())?;
         let nonce = self.call.nonce;
-        let next =
-            NextVersion { tenant, latest: &latest, document: new.as_ref(), life: life.as_ref(), nonce };
-        let revision = self.signer.revise(&self.history.catalogue, self.mesh(), &next)?;
+        let next = NextVersion { tenant, document: new.as_ref(), life: draft.life.as_ref(), nonce };
+        let revision = self.signer.revise(catalogue, self.mesh(), &next)?;
         let validated = new.as_ref().map_or(Ok(Vec::new()), |new| self.validate(&revision.document, new));
-        let warnings = validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?;
+        draft.warnings = validated.map_err(|invalid| self.taken_match(&revision).unwrap_or(invalid))?;
         self.check_signer(&revision)?;
-        let immediate = matches!(self.edit.target, Target::Domain { .. })
-            || old.as_ref().zip(new.as_ref()).is_none_or(|(old, new)| Edit::changes_only_access(old, new));
-        let note = self.note(is_erasure);
-        let mut change = Change { accepted_ms: 0, note, revisions: vec![revision], immediate, summary: None };
-        if latest.rollout.is_none() && (is_thorough || !immediate) {
+        let both = old.as_ref().zip(new.as_ref());
+        let is_domain = matches!(self.edit.target, Target::Domain { .. });
+        let is_access = is_domain || both.is_none_or(|(old, new)| Edit::changes_only_access(old, new));
+        let is_routine = is_access || self.may_amend && self.is_routine(&draft.latest, &revision);
+        let mut amended = None;
+        if is_routine
+            && !is_domain
+            && let Some(amendment) = amendment.filter(|found| new != old || found.changes_only_access())
+        {
+            amended = self.amend(tenant, &amendment, Some(draft.existed))?;
+        }
+        if amended.is_some() || new == old && draft.latest.rollout.is_some() {
+            return Ok(Draft { change: amended, ..draft });
+        }
+        let revoked = both.map(|(old, new)| revocations::revoked(self.edit, old, new)).unwrap_or_default();
+        let mut change = self.change(vec![revision], &revoked, Some(draft.existed), is_erasure);
+        change.immediate = is_routine || self.call.options.now;
+        if draft.latest.rollout.is_none() && (is_thorough || !change.immediate) {
             self.examine(&mut change)?;
         }
-        Ok(Draft { latest, life, existed, result, change: Some(change), warnings })
+        if self.call.options.now && !change.immediate {
+            let detail =
+                "the change permits something new or replaces a halted one; repeat the call without `now`";
+            return Err(Refusal::new(409, "needs-stages", "Needs stages", detail));
+        }
+        let is_delayed = match draft.latest.rollout {
+            Some(_) => change.immediate || self.call.options.wait,
+            None => !change.immediate,
+        };
+        if is_delayed
+            && !(self.call.options.now || self.call.options.dry_run || is_adoption)
+            && let Some((old, new)) = both
+            && let Some(first) = self.restrictions(tenant, &draft, old, new)?
+        {
+            return Ok(Draft { change: Some(first), kind: DraftKind::Restrictions, ..draft });
+        }
+        Ok(Draft { change: Some(change), ..draft })
     }
 
     /// Returns the life that the next text names. That of the first tenant with an id names none, so that nodes of
@@ -285,8 +378,14 @@ impl Proposal<'_> {
     /// grant would help.
     fn taken_match(&self, revision: &Revision) -> Option<Refusal> {
         let revisions = vec![revision.clone()];
-        let change =
-            Change { accepted_ms: 0, note: String::new(), revisions, immediate: false, summary: None };
+        let change = Change {
+            accepted_ms: 0,
+            note: String::new(),
+            revisions,
+            immediate: false,
+            summary: None,
+            memos: None,
+        };
         let root = RootSigners { mesh: self.mesh(), keys: &self.signer.root };
         let mut claims = self.signer.claims.lock().unwrap_or_else(PoisonError::into_inner);
         match check_change_with(&mut claims, &self.history.catalogue, root, &change) {

@@ -66,7 +66,8 @@ impl ProofDraft<'_> {
 
     fn examined(&self, revisions: Vec<Revision>) -> Result<Change, Obstacle> {
         let note = format!("{NOTE_PREFIX}proof by DNS");
-        let mut change = Change { accepted_ms: 0, note, revisions, immediate: true, summary: None };
+        let mut change =
+            Change { accepted_ms: 0, note, revisions, immediate: true, summary: None, memos: None };
         match self.signer()?.examine(&self.history.catalogue, &self.policy.fleet.mesh, &mut change) {
             Ok(()) => Ok(change),
             Err(ChangeRefusal::Conflict(_)) => Err(Obstacle::Taken),
@@ -131,8 +132,7 @@ impl ProofDraft<'_> {
         set_proof(&mut document, self.host, proof);
         let tenant = party.document.id();
         let life = latest.continued_life(tenant, self.policy);
-        let next =
-            NextVersion { tenant, latest, document: Some(&document), life: life.as_ref(), nonce: None };
+        let next = NextVersion { tenant, document: Some(&document), life: life.as_ref(), nonce: None };
         self.signer()?.revise(&self.history.catalogue, &self.policy.fleet.mesh, &next).map_err(|_| INVALID)
     }
 

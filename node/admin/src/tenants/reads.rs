@@ -1,15 +1,18 @@
 //! Responds to the calls that only read, from this node's copy of the history.
 
 use axum::Json;
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{
-    ConsumerPage, ConsumerResource, KeyPage, ResolvedKey, ResolvedTenant, TenantPage,
+    ConsumerPage, ConsumerResource, KeyPage, KeyResource, ResolvedKey, ResolvedTenant, TenantPage,
 };
 use graticule_node_consensus::history::{DocumentKind, DocumentPath, DocumentVersions};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_editing::{self as editing, Object, Target};
+use graticule_node_editing::{self as editing, Object, Target, entity_tag};
 use graticule_node_policy::policy::{PlanName, TenantId};
 use graticule_node_reader::source::Source;
+use graticule_node_state::KeyHours;
+use time::UtcDateTime;
 
 use super::call::{Call, Options};
 use super::draft::NOTE_PREFIX;
@@ -19,25 +22,25 @@ use crate::AdminState;
 use crate::history::document_texts;
 use crate::problems::panicked;
 
-type Read = fn(&HistoryState, &Call) -> Result<Response, Refusal>;
+pub(super) type Read = fn(&HistoryState, &Call) -> Result<Response, Refusal>;
 
 /// Responds on the background thread, because documents can be large.
 pub(super) async fn in_background(
     state: &AdminState,
     history: &HistoryHandle,
     call: Call,
-    respond: Read,
+    respond: impl FnOnce(&HistoryState, &Call) -> Result<Response, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
     let known = history.state();
     state.background.run(move || respond(&known, &call)).await.ok_or_else(panicked)?
 }
 
-/// Returns a tenant, a consumer or a key.
+/// Returns a tenant or a consumer.
 pub(super) fn one(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
     let tenant = call.tenant()?;
     let latest = Latest::of(&history.catalogue, tenant);
     let found = find(&latest, call)?;
-    Ok(shown(tenant, latest).respond(&call.target, found, None))
+    Ok(shown(history, tenant, latest).respond(&call.target, found, None))
 }
 
 /// Returns a page of tenants. It ends early once it has read too much.
@@ -77,7 +80,7 @@ pub(super) fn tenants(history: &HistoryState, call: &Call) -> Result<Response, R
         bytes += contents.len();
         // One unreadable document must not hide the others.
         let document = latest.document().ok().flatten().unwrap_or_default();
-        let item = shown(&tenant, latest).tenant(document);
+        let item = shown(history, &tenant, latest).tenant(document);
         if plan.is_none() || item.plan == *plan {
             page.items.push(item);
         }
@@ -97,9 +100,19 @@ pub(super) fn consumers(history: &HistoryState, call: &Call) -> Result<Response,
     Ok(Json(ConsumerPage { items, next }).into_response())
 }
 
-pub(super) fn keys(history: &HistoryState, call: &Call) -> Result<Response, Refusal> {
-    let consumer = find(&Latest::of(&history.catalogue, call.tenant()?), call)?;
-    let all = editing::keys(&consumer).map(|key| resources::key(&key));
+/// Returns a page of keys or one key, with their last `uses`.
+pub(super) fn keys(history: &HistoryState, call: &Call, uses: &KeyHours) -> Result<Response, Refusal> {
+    let latest = Latest::of(&history.catalogue, call.tenant()?);
+    let found = find(&latest, call)?;
+    let with_use = |key: Object| {
+        let resource = resources::key(&key);
+        let hour = editing::digest_of(&key.into()).and_then(|digest| uses.get(&digest.fingerprint()));
+        KeyResource { last_used: hour.copied().and_then(shown_hour), ..resource }
+    };
+    if matches!(call.target, Target::Key { .. }) {
+        return Ok(([(header::ETAG, entity_tag(latest.version))], Json(with_use(found))).into_response());
+    }
+    let all = editing::keys(&found).map(with_use);
     let (items, next) = page(all.collect(), |key| &key.name, &call.options);
     Ok(Json(KeyPage { items, next }).into_response())
 }
@@ -140,13 +153,20 @@ fn find(latest: &Latest, call: &Call) -> Result<Object, Refusal> {
     call.target.find(&document).ok_or_else(|| Refusal::not_found(tenant, &call.target))
 }
 
-fn shown(tenant: &TenantId, latest: Latest) -> Shown {
+/// Returns the beginning of an hour since 1970.
+fn shown_hour(hour: u64) -> Option<String> {
+    let time = UtcDateTime::from_unix_timestamp(i64::try_from(hour).ok()?.checked_mul(3_600)?).ok()?;
+    Some(format!("{}T{:02}:00:00Z", time.date(), time.hour()))
+}
+
+fn shown(history: &HistoryState, tenant: &TenantId, latest: Latest) -> Shown {
     Shown {
         tenant: tenant.clone(),
         life: latest.life().unwrap_or_default(),
         version: latest.version,
         is_managed: latest.is_managed(),
         rollout: latest.rollout,
+        failed_change: resources::failed_change(&history.catalogue, tenant),
     }
 }
 

@@ -6,7 +6,9 @@ use axum::Json;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource};
-use graticule_node_consensus::history::{Catalogue, Contents, DocumentPath, DocumentVersions};
+use graticule_node_consensus::history::{
+    Catalogue, Contents, DocumentPath, DocumentVersions, FailureOutcome, SignedDocument,
+};
 use graticule_node_editing::{Object, Target, entity_tag, from_toml, is_managed};
 use graticule_node_policy::document::{Plans, TenantDocument, written_life};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
@@ -15,7 +17,7 @@ use serde_json::Value;
 
 use super::refusal::Refusal;
 
-/// The document that a tenant has, or is about to have when its rollout has ended.
+/// The last document that was asked for and is in force somewhere: that of a rollout or a halted change, or the active one.
 #[derive(Debug, Default)]
 pub(super) struct Latest {
     /// 0 if there has never been one.
@@ -35,7 +37,8 @@ impl Latest {
 
     pub(super) fn among(versions: &DocumentVersions<'_>) -> Self {
         let rolling = versions.partial.iter().find(|partial| partial.rolling.is_some());
-        let signed = rolling.map(|rolling| rolling.document).or(versions.active);
+        let halted = || versions.partial.iter().rfind(|partial| partial.document.contents.is_some());
+        let signed = rolling.or_else(halted).map(|partial| partial.document).or(versions.active);
         Self {
             version: signed.map_or(0, |signed| signed.version),
             contents: signed.and_then(|signed| signed.contents.clone()),
@@ -48,6 +51,11 @@ impl Latest {
             }),
             is_mixed: rolling.is_none() && !versions.partial.is_empty(),
         }
+    }
+
+    /// Returns one version, whatever others are in force.
+    pub(super) fn only(signed: &SignedDocument) -> Self {
+        Self { version: signed.version, contents: signed.contents.clone(), ..Self::default() }
     }
 
     pub(super) fn is_managed(&self) -> bool {
@@ -91,6 +99,35 @@ impl Latest {
     }
 }
 
+/// Returns the last staged change of a tenant if it has failed, or the halted one that is still in force.
+pub(super) fn failed_change(catalogue: &Catalogue, tenant: &TenantId) -> Option<Rollout> {
+    let path = DocumentPath::tenant(tenant);
+    let halted = catalogue.versions_of(&path)?.partial.into_iter().rfind(|partial| partial.rolling.is_none());
+    let failure = catalogue.failure(&path);
+    let Some(halted) = halted else {
+        return failure.map(|failure| Rollout {
+            change: Some(failure.change),
+            version: failure.version,
+            state: match failure.outcome {
+                FailureOutcome::Completed => RolloutState::Active,
+                FailureOutcome::RolledBack | FailureOutcome::Halted => RolloutState::RolledBack,
+            },
+            reason: Some(failure.reason.clone()),
+            ..Rollout::default()
+        });
+    };
+    let failure = failure.filter(|failure| failure.outcome == FailureOutcome::Halted);
+    let record = || catalogue.change_with(halted.document).map(|record| record.index);
+    Some(Rollout {
+        change: failure.map(|failure| failure.change).or_else(record),
+        version: halted.document.version,
+        state: RolloutState::Halted,
+        reason: failure.map(|failure| failure.reason.clone()),
+        nodes: halted.nodes.iter().map(ToString::to_string).collect(),
+        ..Rollout::default()
+    })
+}
+
 /// A version of a tenant's document.
 #[derive(Debug)]
 pub(super) struct Shown {
@@ -99,6 +136,7 @@ pub(super) struct Shown {
     pub(super) version: u64,
     pub(super) is_managed: bool,
     pub(super) rollout: Option<Rollout>,
+    pub(super) failed_change: Option<Rollout>,
 }
 
 impl Shown {
@@ -128,6 +166,7 @@ impl Shown {
             managed: self.is_managed,
             document,
             rollout: self.rollout,
+            failed_change: self.failed_change,
         }
     }
 }
@@ -137,6 +176,7 @@ pub(super) fn key(key: &Object) -> KeyResource {
         name: text(key, "name").unwrap_or_default(),
         digest: text(key, "digest").unwrap_or_default(),
         expires: text(key, "expires"),
+        last_used: None,
         key: None,
         rollout: None,
     }

@@ -118,7 +118,7 @@ async fn until(
     let _ = timeout(time, polling).await;
 }
 
-fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Option<Rollout> {
+pub(super) fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Option<Rollout> {
     let path = DocumentPath::tenant(tenant);
     // A change is forgotten as soon as its rollout ends, if enough others have been published meanwhile.
     let Some(record) = history.catalogue.change_at(change) else {
@@ -132,7 +132,7 @@ fn find(history: &HistoryState, tenant: &TenantId, change: u64) -> Option<Rollou
     };
     let (state, reason) = match &record.state {
         ChangeState::Rolling { .. } => (RolloutState::Rolling, None),
-        ChangeState::Active => (RolloutState::Active, None),
+        ChangeState::Active => (RolloutState::Active, record.failures.as_ref()),
         ChangeState::RolledBack { reason } => (RolloutState::RolledBack, Some(reason)),
         ChangeState::Halted { reason, .. } => (RolloutState::Halted, Some(reason)),
     };

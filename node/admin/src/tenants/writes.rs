@@ -8,18 +8,19 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{FieldError, Removal, Rollout, RolloutState, TenantRoute};
 use graticule_node_base::text::Hex;
-use graticule_node_consensus::history::{Change, SubmitError};
+use graticule_node_consensus::history::{CallRecord, Change, SubmitError};
 use graticule_node_control::history::{HistoryHandle, HistoryState};
-use graticule_node_editing::{Action, Edit, Object, Target};
-use graticule_node_policy::document::DocumentFormat;
+use graticule_node_editing::{Action, Edit, Object, Target, entity_tag};
+use graticule_node_policy::document::{Canonical, DocumentFormat};
 use graticule_node_policy::policy::{Digest, TenantId};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::call::{Call, EXPECTED_NAME, is_name, random};
-use super::draft::{Draft, Proposal, conflict};
+use super::draft::{Draft, DraftKind, Proposal, conflict};
 use super::refusal::{IN_PROGRESS, Refusal};
-use super::resources::Shown;
+use super::repetitions::{Identity, all_nodes_amend, mark_as_replayed};
+use super::resources::{Shown, failed_change};
 use super::{TenantPublisher, domains, rollouts};
 use crate::problems::panicked;
 use crate::{AdminState, requirement};
@@ -31,8 +32,14 @@ pub(super) async fn change(
     call: Call,
     action: Action,
 ) -> Result<Response, Refusal> {
+    let identity = match &action {
+        Action::Put(body) | Action::Create(body) | Action::Patch(body) => {
+            identity(state, &call, body).await?
+        }
+        Action::Delete => identity(state, &call, &Object::new()).await?,
+    };
     let edit = Edit { target: call.target.clone(), action };
-    Write::new(state, history, call, edit)?.respond(None).await
+    Write::new(state, history, call, edit, identity)?.respond(None).await
 }
 
 /// Generates a key for the consumer of a call. `new` has its name and expiry.
@@ -52,6 +59,7 @@ pub(super) async fn create_key(
     let Target::Consumer(consumer) = call.target.clone() else {
         return Err(Refusal::parameter("consumer", EXPECTED_NAME));
     };
+    let identity = identity(state, &call, &new).await?;
     let secret = format!("gk_{}", Hex(&random::<KEY_BYTES>()?));
     let digest = Digest::of(&secret).to_string();
     let name = match new.get("name") {
@@ -64,7 +72,18 @@ pub(super) async fn create_key(
     }
     let edit = Edit { target: Target::Key { consumer, name }, action: Action::Create(new) };
     let secret = (!call.options.dry_run).then_some(secret);
-    Write::new(state, history, call, edit)?.respond(secret).await
+    Write::new(state, history, call, edit, identity)?.respond(secret).await
+}
+
+/// Returns the identity of a call with an `Idempotency-Key`. The layout of its body does not count.
+async fn identity(state: &AdminState, call: &Call, body: &Object) -> Result<Option<Identity>, Refusal> {
+    if call.idempotency_key.is_none() {
+        return Ok(None);
+    }
+    let call = call.clone();
+    let body = Value::Object(body.clone());
+    let hashing = move || Identity::of(&call, || Canonical::default().text(&body.to_string()));
+    state.background.run(hashing).await.ok_or_else(|| panicked().into())
 }
 
 /// A call that changes a tenant.
@@ -74,6 +93,7 @@ struct Write<'w> {
     publisher: &'w TenantPublisher,
     call: Arc<Call>,
     edit: Arc<Edit>,
+    identity: Option<Identity>,
 }
 
 /// A draft with the index of its entry, if it was published.
@@ -101,6 +121,7 @@ impl<'w> Write<'w> {
         history: &'w HistoryHandle,
         call: Call,
         edit: Edit,
+        identity: Option<Identity>,
     ) -> Result<Self, Refusal> {
         let Some(publisher) = &state.tenant_publisher else {
             let detail = "this node cannot sign; set `admin.signing_key` in its node.toml, or call a node that has one";
@@ -123,16 +144,19 @@ impl<'w> Write<'w> {
             let detail = format!("`{}` runs an earlier release; upgrade all nodes first", earlier.node);
             return Err(Refusal::new(409, "earlier-release", "Earlier release", detail));
         }
-        Ok(Self { state, history, publisher, call: Arc::new(call), edit: Arc::new(edit) })
+        Ok(Self { state, history, publisher, call: Arc::new(call), edit: Arc::new(edit), identity })
     }
 
     /// Publishes the change, and waits for the nodes. `secret` is the key that the call has generated.
-    async fn respond(self, secret: Option<String>) -> Result<Response, Refusal> {
-        let tenant = self.call.tenant()?;
-        let options = &self.call.options;
+    async fn respond(mut self, secret: Option<String>) -> Result<Response, Refusal> {
+        let call = Arc::clone(&self.call);
+        let tenant = call.tenant()?;
+        let options = &call.options;
         let has_files = self.has_secret_files(tenant);
         let outcome = self.publish_after_rollouts().await?;
-        let mut rollout = outcome.rollout(options.dry_run);
+        let mut rollout = outcome.rollout(&self.history.state(), tenant, options.dry_run);
+        let is_repeated = matches!(outcome.draft.kind, DraftKind::Repeated(_));
+        self.remember(&outcome, &rollout).await?;
         if has_files && self.edit.target == Target::Tenant && outcome.draft.result.is_none() {
             rollout.warnings.push(remaining_files(tenant));
         }
@@ -142,10 +166,13 @@ impl<'w> Write<'w> {
         rollouts::check_not_failed(&rollout)?;
         let unconfirmed =
             rollout.unconfirmed_nodes.clone().map(|nodes| requirement::with_left(nodes, &rollout.left_nodes));
-        let Draft { existed, result, life, change, .. } = outcome.draft;
+        let Draft { existed, result, life, change, latest, .. } = outcome.draft;
+        // The key of the first call is stored nowhere, and that of this one was never added.
+        let lacks_secret = is_repeated && secret.is_some();
+        let secret = if is_repeated { None } else { secret };
         let status = match &result {
             _ if !rollout.has_ended() => StatusCode::ACCEPTED,
-            Some(_) if !existed && !options.dry_run => StatusCode::CREATED,
+            Some(_) if !existed && !options.dry_run && !lacks_secret => StatusCode::CREATED,
             _ => StatusCode::OK,
         };
         let location = if status == StatusCode::ACCEPTED { rollout.change } else { None };
@@ -157,13 +184,14 @@ impl<'w> Write<'w> {
                 domains::added(self.state, self.history, &self.call, change.as_ref(), rollout).await?
             }
             Some(found) => {
-                let version = rollout.version;
+                let version = change.as_ref().map_or(latest.version, latest_version);
                 let shown = Shown {
                     tenant: tenant.clone(),
                     life: life.unwrap_or_default(),
                     version,
                     is_managed: true,
                     rollout: Some(rollout),
+                    failed_change: failed_change(&self.history.state().catalogue, tenant),
                 };
                 let target = self.edit.target.clone();
                 let encode = move || shown.respond(&target, found, secret);
@@ -171,7 +199,30 @@ impl<'w> Write<'w> {
             }
         };
         let response = (status, location, [(header::CACHE_CONTROL, "no-store")], body).into_response();
-        Ok(options.conclude(unconfirmed, response).await)
+        let mut response = options.conclude(unconfirmed, response).await;
+        if is_repeated {
+            mark_as_replayed(&mut response);
+        }
+        Ok(response)
+    }
+
+    /// Records the `Idempotency-Key` of a call that has published nothing, or the same text as another call. Repeated
+    /// later, it could undo a change.
+    async fn remember(&self, outcome: &Outcome, rollout: &Rollout) -> Result<(), Refusal> {
+        let Some(identity) = &self.identity else { return Ok(()) };
+        let Draft { existed, kind, .. } = &outcome.draft;
+        let result = CallRecord {
+            change: rollout.change,
+            version: rollout.version,
+            existed: *existed,
+            ..CallRecord::default()
+        };
+        let is_recorded =
+            matches!(kind, DraftKind::Repeated(_)) || matches!(self.edit.action, Action::Create(_));
+        if is_recorded || identity.remember(self.state, result).await {
+            return Ok(());
+        }
+        Err(Refusal::unavailable("the leader has not recorded the `Idempotency-Key`"))
     }
 
     /// Returns whether nodes have secret files for a tenant, as far as this one can tell.
@@ -183,9 +234,9 @@ impl<'w> Write<'w> {
         })
     }
 
-    /// Publishes the change once the tenant has no rollout, because the history has one at a time for a document. A
-    /// change of access always waits for that, so that a revocation does not fail.
-    async fn publish_after_rollouts(&self) -> Result<Outcome, Refusal> {
+    /// Publishes the change. Unless it is an amendment, that is once the tenant has no rollout, because the history has
+    /// one at a time for a document.
+    async fn publish_after_rollouts(&mut self) -> Result<Outcome, Refusal> {
         let deadline = Instant::now() + rollouts::WAIT_MAX;
         loop {
             let Ok(outcome) = timeout(PUBLISH_TIME_MAX, self.publish()).await else {
@@ -193,11 +244,25 @@ impl<'w> Write<'w> {
                 return Err(Refusal::unavailable(reason));
             };
             let outcome = outcome?;
+            if outcome.index.is_some()
+                && let Some(change) = &outcome.draft.change
+            {
+                if outcome.draft.kind != DraftKind::Restrictions {
+                    return Ok(outcome);
+                }
+                if let Some(tags) = &mut Arc::make_mut(&mut self.call).precondition.if_match {
+                    *tags = entity_tag(latest_version(change));
+                }
+                continue;
+            }
+            if outcome.draft.change.as_ref().is_some_and(Change::is_amendment) {
+                return Ok(outcome);
+            }
             let earlier = outcome.draft.latest.rollout.as_ref().and_then(|rollout| rollout.change);
             let is_immediate = outcome.draft.change.as_ref().map(|change| change.immediate);
             let Some((earlier, is_immediate)) = earlier.zip(is_immediate) else { return Ok(outcome) };
             let left = deadline.saturating_duration_since(Instant::now());
-            let waits = is_immediate || self.call.options.wait;
+            let waits = is_immediate && !self.call.options.now || self.call.options.wait;
             if !waits || left.is_zero() {
                 let advice = if waits { "later" } else { "with `?wait`" };
                 let detail =
@@ -212,7 +277,8 @@ impl<'w> Write<'w> {
     }
 
     /// Drafts and submits until the leader accepts. The first attempt relies on this node's copy of the history,
-    /// because the leader rejects a draft that is based on an outdated version. Nothing is submitted during a rollout.
+    /// because the leader rejects a draft that is based on an outdated version. Only amendments are submitted during
+    /// a rollout.
     async fn publish(&self) -> Result<Outcome, Refusal> {
         let _turn = self.publisher.turn(self.call.tenant()?).await;
         let dry_run = self.call.options.dry_run;
@@ -227,7 +293,8 @@ impl<'w> Write<'w> {
                 Err(refusal) if is_confirmed || refusal.is_invalid() => return Err(refusal),
                 Err(_) => None,
                 Ok(draft) => {
-                    let may_publish = !dry_run && draft.latest.rollout.is_none();
+                    let is_amendment = draft.change.as_ref().is_some_and(Change::is_amendment);
+                    let may_publish = !dry_run && (draft.latest.rollout.is_none() || is_amendment);
                     if may_publish && let Some(change) = draft.change.clone() {
                         if let Some(rejected) = rejected.filter(|rejected| rejected.change == change) {
                             return Err(self.rejection(rejected.error));
@@ -274,9 +341,21 @@ impl<'w> Write<'w> {
         let policy = Arc::clone(&self.state.shared.snapshot().policy);
         let call = Arc::clone(&self.call);
         let edit = Arc::clone(&self.edit);
+        let identity = self.identity.clone();
+        let may_amend = all_nodes_amend(self.state);
+        let wall_s = self.state.clock.wall_s();
         let drafting = self.state.background.run(move || {
-            Proposal { signer: &signer, history: &history, policy: &policy, call: &call, edit: &edit }
-                .draft(is_thorough)
+            Proposal {
+                signer: &signer,
+                history: &history,
+                policy: &policy,
+                call: &call,
+                edit: &edit,
+                identity: identity.as_ref(),
+                may_amend,
+                wall_s,
+            }
+            .draft(is_thorough)
         });
         drafting.await.ok_or_else(panicked)?
     }
@@ -294,13 +373,20 @@ impl<'w> Write<'w> {
 
 impl Outcome {
     /// Returns the state in which the change begins. If there is none, returns that of the latest document.
-    fn rollout(&self, dry_run: bool) -> Rollout {
-        let Draft { latest, change, warnings, .. } = &self.draft;
-        let rollout = match change {
-            None => {
+    fn rollout(&self, history: &HistoryState, tenant: &TenantId, dry_run: bool) -> Rollout {
+        let Draft { latest, change, warnings, kind, .. } = &self.draft;
+        let rollout = match (change, kind) {
+            (None, DraftKind::InForce(version)) => Rollout { version: *version, ..Rollout::default() },
+            (None, DraftKind::Repeated(CallRecord { change, version, .. })) => {
+                let failed =
+                    || failed_change(&history.catalogue, tenant).filter(|failed| failed.change == *change);
+                let known = change.and_then(|change| rollouts::find(history, tenant, change).or_else(failed));
+                known.unwrap_or(Rollout { change: *change, version: *version, ..Rollout::default() })
+            }
+            (None, _) => {
                 latest.rollout.clone().unwrap_or(Rollout { version: latest.version, ..Rollout::default() })
             }
-            Some(change) => Rollout {
+            (Some(change), _) => Rollout {
                 change: self.index,
                 version: change.documents().next().map_or(0, |document| document.version),
                 state: if change.immediate { RolloutState::Active } else { RolloutState::Rolling },
@@ -309,6 +395,11 @@ impl Outcome {
         };
         Rollout { dry_run, warnings: warnings.clone(), ..rollout }
     }
+}
+
+/// Returns the version that the tenant's latest document has after a change.
+fn latest_version(change: &Change) -> u64 {
+    change.documents().last().map_or(0, |document| document.version)
 }
 
 fn remaining_files(tenant: &TenantId) -> FieldError {

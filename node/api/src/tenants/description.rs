@@ -59,7 +59,19 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
     let conditions = conditions.map(|(name, description)| {
         json!({ "name": name, "in": "header", "description": description, "schema": { "type": "string" } })
     });
-    in_path.chain(route.query().iter().copied().map(in_query)).chain(conditions).collect()
+    let idempotency_key = (route.method() != Method::GET).then(|| {
+        json!({
+            "name": "Idempotency-Key",
+            "in": "header",
+            "description": "For 24 hours, a call with the same value gets the result of the first, and changes nothing",
+            "schema": { "type": "string", "pattern": "^[!-~]{1,255}$" },
+        })
+    });
+    in_path
+        .chain(route.query().iter().copied().map(in_query))
+        .chain(conditions)
+        .chain(idempotency_key)
+        .collect()
 }
 
 fn in_query(parameter: Parameter) -> Value {
@@ -78,6 +90,9 @@ fn in_query(parameter: Parameter) -> Value {
         }
         Parameter::DryRun => ("Checks the change without publishing it", flag),
         Parameter::Wait => ("Waits up to a minute for the end of the rollout", flag),
+        Parameter::Now => {
+            ("Changes all nodes at once, and never rolls back; refused if the change needs stages", flag)
+        }
         Parameter::Adopt => ("Takes over a tenant that `graticule apply` manages; for operators only", flag),
         Parameter::RequireAll => (REQUIRE_ALL_SUMMARY, flag),
     };
@@ -138,7 +153,10 @@ const UPLOAD_ERROR: (&str, &str) = ("422", "The certificate or the key cannot be
 const CHANGE_ERRORS: [(&str, &str); 3] = [
     ("412", "The condition of a header does not hold"),
     ("413", "The body is larger than 1 MiB"),
-    ("422", "The resulting document is invalid; see `pointer`"),
+    (
+        "422",
+        "The resulting document is invalid, see `pointer`; or another request has had this `Idempotency-Key`",
+    ),
 ];
 
 #[cfg(test)]

@@ -123,13 +123,13 @@ routes! {
         PAGE, => KeyPage;
     CreateKey: POST "/v1/tenants/{id}/consumers/{consumer}/keys", "Generates an API key and returns it once; creates the consumer if necessary",
         CHANGE, NewKey => KeyResource;
-    GetKey: GET "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "The digest and expiry of an API key",
+    GetKey: GET "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "The digest, expiry and last use of an API key",
         &[], => KeyResource;
     PutKey: PUT "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Adds or replaces an API key that the caller has generated",
         CHANGE, KeyDocument => KeyResource;
     PatchKey: PATCH "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Changes the expiry of an API key",
         CHANGE, MergePatch => KeyResource;
-    DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key",
+    DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key under all its names, for good",
         CHANGE, => Removal;
 }
 
@@ -150,6 +150,8 @@ pub enum Parameter {
     DryRun,
     /// Waits for rollouts.
     Wait,
+    /// Changes all nodes at once, or fails if the change needs stages.
+    Now,
     /// Takes over a tenant that `graticule apply` manages.
     Adopt,
     /// Waits for rollouts, and fails unless all known nodes confirm the change.
@@ -170,6 +172,7 @@ impl Parameter {
             Self::Check => "check",
             Self::DryRun => "dry_run",
             Self::Wait => "wait",
+            Self::Now => "now",
             Self::Adopt => "adopt",
             Self::RequireAll => crate::confirmation::REQUIRE_ALL,
         }
@@ -177,4 +180,5 @@ impl Parameter {
 }
 
 const PAGE: &[Parameter] = &[Parameter::After, Parameter::Limit];
-const CHANGE: &[Parameter] = &[Parameter::DryRun, Parameter::Wait, Parameter::Adopt, Parameter::RequireAll];
+const CHANGE: &[Parameter] =
+    &[Parameter::DryRun, Parameter::Wait, Parameter::Now, Parameter::Adopt, Parameter::RequireAll];

@@ -26,12 +26,15 @@ pub struct TenantResource {
     pub plan: Option<String>,
     /// Whether the tenant API manages it, and not `graticule apply`.
     pub managed: bool,
-    /// Its own keys, without those of its plan. During a rollout, this is the new document.
+    /// Its own keys, without those of its plan. During a rollout and after a halt, this is the new document.
     #[schemars(with = "TenantDocument")]
     pub document: Map<String, Value>,
     /// The result of this call if it is a change; otherwise the rollout in progress, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
+    /// Its last staged change, if that has failed: it is `rolled-back`, `halted`, or `active` because it only permits less.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_change: Option<Rollout>,
 }
 
 /// A consumer of a tenant.
@@ -56,6 +59,10 @@ pub struct KeyResource {
     pub digest: String,
     /// When it stops working.
     pub expires: Option<String>,
+    /// The hour in which the reachable nodes of the tenant's regions last saw it; missing if they never have, and in the
+    /// response to a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_used: Option<String>,
     /// The key itself. Only the response that creates it has it, because it is stored nowhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -95,7 +102,7 @@ pub struct Rollout {
     pub state: RolloutState,
     /// Whether this was a dry run.
     pub dry_run: bool,
-    /// The reason if the rollout was halted or rolled back.
+    /// The reason if the rollout was halted or rolled back; otherwise the failures of a change that only permits less.
     pub reason: Option<String>,
     /// The nodes on which the change is in force, if these are not all.
     pub nodes: Vec<String>,

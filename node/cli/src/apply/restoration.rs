@@ -9,6 +9,7 @@ use crate::managed::Adoption;
 use crate::managed_files::{has_same_keys, restored_text, with_suspension};
 use crate::output::{listed, print_error};
 use crate::published::{PublishedDocuments, named_files};
+use crate::revoked_keys::without_revived_keys;
 
 /// Makes the draft publish the `missing` tenants as those of the tenant API. Each comes with its last text, and stays
 /// suspended if that says so.
@@ -22,6 +23,9 @@ pub(super) fn add(draft: &mut Draft, missing: Vec<(DocumentPath, Option<String>)
             if let Some(changed) = with_suspension(&path, text, &last_text) {
                 *text = changed;
                 suspended.push(path.clone());
+            }
+            if let Some(changed) = without_revived_keys(&path, text, &last_text) {
+                *text = changed;
             }
             if !has_same_keys(&last_text, text) {
                 outdated.push(path.clone());
@@ -37,7 +41,7 @@ pub(super) fn add(draft: &mut Draft, missing: Vec<(DocumentPath, Option<String>)
     }
     if !outdated.is_empty() {
         print_error(format_args!(
-            "warning: changed between the export and their removal, so revoked keys, earlier regions and earlier \
+            "warning: changed between the export and their removal, so earlier regions and earlier \
              limits may return: {}; `graticule history rollback ID` restores the last text instead",
             listed(&outdated)
         ));

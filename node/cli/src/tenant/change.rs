@@ -15,6 +15,7 @@ use crate::{AdminOptions, Failure};
 
 /// The options of commands that change a tenant.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(crate) struct ChangeOptions {
     /// Check the change without publishing it
     #[arg(long)]
@@ -22,6 +23,9 @@ pub(crate) struct ChangeOptions {
     /// Do not wait for the end of a staged rollout
     #[arg(long, conflicts_with = "require_all")]
     no_wait: bool,
+    /// Change all nodes at once and never roll back, which is possible only if the change permits nothing new
+    #[arg(long)]
+    now: bool,
     /// Take over a tenant that was published with `graticule apply`; for operators only
     #[arg(long)]
     adopt: bool,
@@ -67,6 +71,7 @@ impl ChangeOptions {
         let call = call
             .with(Parameter::DryRun, flag(dry_run))
             .with(Parameter::Wait, flag(!self.no_wait))
+            .with(Parameter::Now, flag(self.now))
             .with(Parameter::Adopt, flag(self.adopt));
         get(&self.admin, &call)
     }
@@ -98,6 +103,9 @@ impl ChangeOptions {
     pub(super) fn report_step<T: Changed>(&self, tenant: &TenantId, changed: &T) -> Result<(), Failure> {
         let rollout = changed.rollout().cloned().unwrap_or_default();
         rollout.warnings.iter().for_each(|warning| print_error(format_args!("warning: {warning}")));
+        if rollout.reason.is_some() {
+            print_error(format_args!("warning: {}", described_failure(&rollout)));
+        }
         let result = if changed.was_absent() && rollout.has_ended() {
             format!("there is no tenant `{tenant}`")
         } else {
@@ -114,6 +122,19 @@ impl ChangeOptions {
         let is_as_requested = rollout.has_ended() || self.no_wait && rollout.state == RolloutState::Rolling;
         if is_as_requested { Ok(()) } else { Err(Failure::Found) }
     }
+}
+
+/// Says what has become of a change that has failed, and why.
+pub(super) fn described_failure(failed: &Rollout) -> String {
+    let change = failed.change.map_or_else(|| "a change".to_owned(), |change| format!("change {change}"));
+    let outcome = match failed.state {
+        RolloutState::Halted => format!("was halted, and is in force only on {}", listed(&failed.nodes)),
+        RolloutState::RolledBack => "was rolled back".to_owned(),
+        RolloutState::Active | RolloutState::Rolling => {
+            "only permits less, so it stays in spite of failures".to_owned()
+        }
+    };
+    format!("{change} {outcome}: {}", failed.reason.as_deref().unwrap_or("see `graticule history show`"))
 }
 
 fn described(rollout: &Rollout) -> String {

@@ -244,9 +244,11 @@ fn list_keys(consumer: &Consumer, admin: &AdminOptions) -> Result<(), Failure> {
     if admin.json {
         return print_json(&keys);
     }
-    let row =
-        |key: KeyResource| vec![key.name, key.expires.unwrap_or_else(|| "never".to_owned()), key.digest];
-    print(table(&["KEY", "EXPIRES", "DIGEST"], &keys.into_iter().map(row).collect::<Vec<_>>()));
+    let row = |key: KeyResource| {
+        let expires = key.expires.unwrap_or_else(|| "never".to_owned());
+        vec![key.name, expires, key.digest, key.last_used.unwrap_or_else(|| "-".to_owned())]
+    };
+    print(table(&["KEY", "EXPIRES", "DIGEST", "LAST USED"], &keys.into_iter().map(row).collect::<Vec<_>>()));
     Ok(())
 }
 

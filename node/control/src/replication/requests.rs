@@ -12,6 +12,7 @@ use graticule_node_consensus::history::{
 };
 use graticule_node_consensus::raft::{Replica, ReplicaError};
 use graticule_node_consensus::replication::{Awaited, CatchUp, PendingRequests, PendingVoterChange};
+use graticule_node_policy::document::DocumentFormat;
 use graticule_node_runtime::task;
 use graticule_node_shared::Moment;
 use tokio::sync::oneshot;
@@ -162,6 +163,12 @@ impl Requests {
             Entry::Halt(Halt { change, reason, .. }) => {
                 Ok(Accepted::New(Entry::Halt(rollouts::halt(&self.context, catalogue, change, reason).await)))
             }
+            Entry::Memo(mut memo) => {
+                if let Some(call) = &mut memo.call {
+                    call.accepted_ms = self.context.wall_ms();
+                }
+                Ok(Accepted::New(Entry::Memo(memo)))
+            }
             entry @ Entry::Counts(_) => Ok(Accepted::New(entry)),
             Entry::Stage(_) | Entry::Voter(_) | Entry::Holders(_) => {
                 Err("only the leader writes such entries".to_owned())
@@ -212,10 +219,13 @@ impl Requests {
             }
             check_change_with(claims, &catalogue, keys.root_signers(), &change)?;
             if let Some((node, format)) = oldest {
+                if change.is_amendment() && format < DocumentFormat::AMENDMENTS {
+                    return Err(format!("`{node}` runs an earlier release; repeat the call").into());
+                }
                 check_readable(change.documents(), &node, format)?;
                 check_fallbacks_readable(claims, &catalogue, &change, &node, format)?;
             }
-            let summary = Some(summary(&catalogue, &change.revisions));
+            let summary = Some(summary(&catalogue, change.main_revisions()));
             Ok(Accepted::New(Entry::Change(Change { summary, ..change })))
         };
         let mut claims = self.claims.take();

@@ -9,7 +9,8 @@ use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_consensus::history::{
     Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
-    Request, Response, RolloutStep, Rollouts, TenantReport, rollback_permits_more, serving_regions,
+    Request, Response, RolloutStep, Rollouts, TenantReport, is_restriction, rollback_permits_more,
+    serving_regions,
 };
 use graticule_node_consensus::replication::CatchUp;
 use graticule_node_policy::policy::{TenantId, TenantIndex};
@@ -64,8 +65,12 @@ impl RolloutConductor {
             return;
         }
         let catalogue = Arc::clone(catalogue);
-        let regions = self.context.background.run(move || serving_regions(&catalogue, change)).await;
-        self.rollouts.begin(change, regions.unwrap_or_default(), self.context.now());
+        let examine = move || (serving_regions(&catalogue, change), is_restriction(&catalogue, change));
+        let (regions, is_restriction) = self.context.background.run(examine).await.unwrap_or_default();
+        self.rollouts.begin(change, regions, self.context.now());
+        if is_restriction {
+            self.rollouts.tolerate_failures(change);
+        }
     }
 
     /// Adds this node's report about a change, and asks the others for theirs.
@@ -157,9 +162,21 @@ fn refusal(
     let (_, refusal) = refused.get(&Reloadable::Documents)?;
     // Errors of the fleet document can concern any document, such as that of a region without nodes.
     let is_fleet = change.documents.iter().any(|document| document.path == DocumentPath::fleet());
+    if is_fleet {
+        return refusal.errors.first().cloned();
+    }
     let is_about =
-        |error: &&String| change.documents.iter().any(|document| error.contains(document.path.as_str()));
-    refusal.errors.iter().find(|error| is_fleet || is_about(error)).cloned()
+        |path: &str| change.documents.iter().any(|document| is_affected(path, &document.path, documents));
+    let mut errors = refusal.errors.iter().zip(&refusal.error_paths);
+    errors.find(|(_, path)| is_about(path)).map(|(error, _)| error.clone())
+}
+
+/// Returns whether the document at `path` is the `changed` one, or names it as one of its files.
+fn is_affected(path: &str, changed: &DocumentPath, documents: &Documents) -> bool {
+    let text =
+        documents.in_force().get(path).and_then(|signed| signed.contents.as_deref()).unwrap_or_default();
+    path == changed.as_str()
+        || changed.kind() == DocumentKind::File && String::from_utf8_lossy(text).contains(changed.as_str())
 }
 
 /// Returns whether the documents of a change are in use.
@@ -209,6 +226,13 @@ fn tenant_report(tenant: TenantIndex, snapshot: &Snapshot) -> TenantReport {
     for role in Role::ALL {
         let totals = snapshot.request_counters.totals(Some(tenant), role);
         let excused: u64 = EXCUSED.iter().map(|reason| totals.reasons[*reason as usize]).sum();
+        let demanded = Reason::ALL.into_iter().filter(|reason| reason.row().status < 500);
+        let demanded: u64 = demanded.map(|reason| totals.reasons[reason as usize]).sum();
+        *report.refused.get_or_insert(0) += demanded + excused;
+        if role == Role::Edge {
+            report.local = Some(totals.served);
+            report.local_failures = Some(totals.served_failures);
+        }
         report.requests += totals.classes.iter().sum::<u64>();
         report.failures += totals.classes[Class::ServerError as usize].saturating_sub(excused);
     }
@@ -221,6 +245,9 @@ fn together(each: &[TenantReport]) -> TenantReport {
         requests: each.iter().map(|tenant| tenant.requests).sum(),
         failures: each.iter().map(|tenant| tenant.failures).sum(),
         lacks_backends: each.iter().any(|tenant| tenant.lacks_backends),
+        refused: Some(each.iter().filter_map(|tenant| tenant.refused).sum()),
+        local: Some(each.iter().filter_map(|tenant| tenant.local).sum()),
+        local_failures: Some(each.iter().filter_map(|tenant| tenant.local_failures).sum()),
     }
 }
 

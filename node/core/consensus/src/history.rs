@@ -5,11 +5,13 @@
 
 mod acceptance;
 mod admission;
+mod amendment;
 mod catalogue;
 mod claim_index;
 mod document_path;
 mod entry;
 mod in_force;
+mod memo;
 mod messages;
 mod outcome;
 mod peer_histories;
@@ -30,16 +32,17 @@ pub use acceptance::{
 };
 pub use catalogue::{
     Adoption, Catalogue, CatalogueUpdate, ChangeId, ChangeRecord, ChangeState, ChangedDocument, Conflict,
-    ConflictKind, DocumentVersions, Epoch, KeptText, Lineage, PartialVersion, Reconciled, RecoveryId,
-    RecoveryProof, Rejection, Relation, TextOrigin, VoterRecord,
+    ConflictKind, DocumentVersions, Epoch, Failure, FailureOutcome, KeptText, Lineage, PartialVersion,
+    Reconciled, RecoveryId, RecoveryProof, Rejection, Relation, TextOrigin, VoterRecord,
 };
 pub use claim_index::ClaimIndex;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
 pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
 pub use in_force::DocumentsInForce;
+pub use memo::{CallRecord, Memo};
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
 pub use peer_histories::{Offer, PeerHistories};
-pub use permission::{is_routine, permits_more, rollback_permits_more};
+pub use permission::{is_restriction, is_routine, is_routine_after, permits_more, rollback_permits_more};
 pub use recovery_order::RecoveryOrder;
 pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
 pub use signature::{Contents, Signature, SignedDocument};

@@ -56,6 +56,7 @@ struct Block {
     repeats: AtomicU64,
     broken: AtomicU64,
     served: AtomicU64,
+    served_failures: AtomicU64,
     cache: [AtomicU64; CacheResult::ALL.len()],
 }
 
@@ -85,6 +86,8 @@ pub struct Totals {
     pub broken: u64,
     /// Responses from backends of this node's region.
     pub served: u64,
+    /// Those of them with a status of 5xx.
+    pub served_failures: u64,
     /// Requests that the cache has handled, by [`CacheResult`].
     pub cache: [u64; CacheResult::ALL.len()],
 }
@@ -200,6 +203,7 @@ impl Default for Block {
             repeats: AtomicU64::new(0),
             broken: AtomicU64::new(0),
             served: AtomicU64::new(0),
+            served_failures: AtomicU64::new(0),
             cache: Default::default(),
         }
     }
@@ -233,6 +237,9 @@ impl Block {
         }
         if outcome.served_here {
             add(&self.served, 1);
+            if class == Class::ServerError {
+                add(&self.served_failures, 1);
+            }
         }
     }
 
@@ -254,6 +261,7 @@ impl Block {
         totals.repeats += self.repeats.load(Ordering::Relaxed);
         totals.broken += self.broken.load(Ordering::Relaxed);
         totals.served += self.served.load(Ordering::Relaxed);
+        totals.served_failures += self.served_failures.load(Ordering::Relaxed);
     }
 }
 
@@ -281,6 +289,7 @@ impl Default for Totals {
             repeats: 0,
             broken: 0,
             served: 0,
+            served_failures: 0,
             cache: [0; CacheResult::ALL.len()],
         }
     }
@@ -311,8 +320,19 @@ impl Totals {
     }
 
     fn numbers(&self) -> impl Iterator<Item = &u64> {
-        let Self { duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, .. } = self;
-        let single = [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served];
+        let Self {
+            duration_us,
+            latency_us,
+            bytes_up,
+            bytes_down,
+            repeats,
+            broken,
+            served,
+            served_failures,
+            ..
+        } = self;
+        let single =
+            [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, served_failures];
         let buckets = self.durations.iter().chain(&self.latencies);
         self.classes.iter().chain(&self.reasons).chain(buckets).chain(single).chain(&self.cache)
     }
@@ -330,9 +350,11 @@ impl Totals {
             repeats,
             broken,
             served,
+            served_failures,
             cache,
         } = self;
-        let single = [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served];
+        let single =
+            [duration_us, latency_us, bytes_up, bytes_down, repeats, broken, served, served_failures];
         classes.iter_mut().chain(reasons).chain(durations).chain(latencies).chain(single).chain(cache)
     }
 }

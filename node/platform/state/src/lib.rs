@@ -25,6 +25,7 @@ mod export_queue;
 pub mod fair_queue;
 mod fleet_time;
 mod issuer_keys;
+mod key_uses;
 mod lease_control;
 mod liveness;
 mod log_sender;
@@ -46,6 +47,7 @@ pub use drain_control::DrainControl;
 pub use export_queue::{ExportCounts, ExportQueue};
 pub use fleet_time::FleetTime;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
+pub use key_uses::{KeyHours, KeyUse, KeyUseTable, KeyUses};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use log_sender::LogSender;
@@ -88,6 +90,7 @@ pub struct NodeState {
     pub quotas: QuotaControl,
     pub time: FleetTime,
     pub issuers: IssuerKeys,
+    pub key_uses: KeyUses,
     pub cache: ResponseCache,
     pub models: ModelState,
     pub firewall: Arc<Firewall>,
@@ -171,6 +174,7 @@ impl NodeState {
             quotas: QuotaControl::default(),
             time: FleetTime::default(),
             issuers: IssuerKeys::default(),
+            key_uses: KeyUses::default(),
             cache: ResponseCache::default(),
             models: ModelState::default(),
             firewall: Arc::default(),

@@ -46,6 +46,8 @@ impl Reloadable {
 pub struct ReloadRefusal {
     /// The first errors.
     pub errors: Vec<String>,
+    /// The path of the document that each of the first errors is in, if documents are refused.
+    pub error_paths: Vec<String>,
     /// Tenants whose last known good document stays in use.
     pub kept: Vec<TenantId>,
     /// Tenants that are not served, because there is no valid document of them.

@@ -12,7 +12,8 @@ use graticule_node_policy::gate::{
     verify_token_within,
 };
 use graticule_node_policy::policy::{
-    CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes, SelectedBy,
+    ApiKeyDigest, CertificateAuthorities, Consumer, CredentialPlace, Gate, KeySource, MatchedRoutes,
+    SelectedBy, Tenant,
 };
 use graticule_node_runtime::world::Clock;
 use graticule_node_state::{Issuer, NodeState};
@@ -65,6 +66,7 @@ pub(crate) struct KeyWait {
 
 struct Verifier<'a> {
     authenticator: &'a Authenticator,
+    tenant: &'a Tenant,
     evidence: Evidence<'a>,
     /// The states of the issuers whose keys were used.
     used_issuers: Vec<(Arc<KeySource>, Arc<Issuer>, Arc<IssuerState>)>,
@@ -81,6 +83,7 @@ impl Authenticator {
     /// Identifies the caller of a request and checks the access rules. After `key_deadline`, it does not wait for a key.
     pub(crate) fn authorize(
         &self,
+        tenant: &Tenant,
         gate: &Gate,
         routes: &MatchedRoutes,
         request: &UpstreamRequest,
@@ -89,6 +92,7 @@ impl Authenticator {
     ) -> Result<Option<Caller>, NotAuthorized> {
         let mut verifier = Verifier {
             authenticator: self,
+            tenant,
             evidence,
             used_issuers: Vec::new(),
             missing: None,
@@ -118,6 +122,7 @@ impl Authenticator {
     /// key.
     pub(crate) fn verify_selection(
         &self,
+        tenant: &Tenant,
         gate: &Gate,
         selected_by: SelectedBy,
         headers: &Headers,
@@ -125,6 +130,7 @@ impl Authenticator {
     ) -> Result<(), NotAuthorized> {
         let mut verifier = Verifier {
             authenticator: self,
+            tenant,
             evidence: Evidence::Selected,
             used_issuers: Vec::new(),
             missing: None,
@@ -133,6 +139,15 @@ impl Authenticator {
         verify_selection(gate, selected_by, headers, &mut verifier).map_err(|denial| {
             verifier.deny_or_wait(denial, key_deadline.is_none_or(|deadline| Instant::now() < deadline))
         })
+    }
+
+    /// Returns the position of the consumer that has an API key, and reports the key as used.
+    #[inline]
+    pub(crate) fn use_key(&self, tenant: &Tenant, gate: &Gate, key: &[u8]) -> Option<usize> {
+        let uses = &self.shared.key_uses;
+        let verify =
+            || gate.consumers.with_key(key).inspect(|_| uses.report(tenant, ApiKeyDigest::of(key))).ok_or(());
+        self.api_keys.borrow_mut().get_or_verify(gate, uses.round(tenant), key, verify).ok()
     }
 
     /// Waits until the issuer of a missing key has changed, or until `deadline`, which the first wait of a request sets.
@@ -217,8 +232,7 @@ impl Credentials for Verifier<'_> {
     }
 
     fn api_key(&mut self, gate: &Gate, key: &[u8]) -> Option<usize> {
-        let verify = || gate.consumers.with_key(key).ok_or(());
-        self.authenticator.api_keys.borrow_mut().get_or_verify(gate, 0, key, verify).ok()
+        self.authenticator.use_key(self.tenant, gate, key)
     }
 
     fn token(

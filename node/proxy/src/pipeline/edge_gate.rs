@@ -115,14 +115,16 @@ impl EdgeGate {
         record: &mut RequestRecord,
     ) -> Result<(), GateStop> {
         let Some(state) = self.0.as_deref_mut() else { return Ok(()) };
-        let gate = state.active.policy.tenant(state.tenant).and_then(|tenant| tenant.gate.as_deref());
-        let gate = gate.ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
+        let tenant =
+            state.active.policy.tenant(state.tenant).ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
+        let gate = tenant.gate.as_deref().ok_or(GateStop::Refuse(Reason::UnknownTenant))?;
         let evidence = if state.is_selected {
             Evidence::Selected
         } else {
             Evidence::Connection(facts.client_certificate())
         };
         match gateway.authenticator.authorize(
+            tenant,
             gate,
             &state.routes,
             &facts.request,

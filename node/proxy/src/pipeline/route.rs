@@ -40,10 +40,11 @@ async fn verify_selection(edge: &mut EdgeRequest, routed: &mut Routed) {
     let EdgeRequest { gateway, facts, record, .. } = edge;
     let authenticator = &gateway.authenticator;
     let Some(selected_by) = routed.explained.rationale.selected_by else { return };
-    let gate = routed.tenant().and_then(|tenant| tenant.gate.as_deref());
+    let gated = routed.tenant().and_then(|tenant| Some((tenant, tenant.gate.as_deref()?)));
     let mut key_deadline = None;
-    while let Some(gate) = gate {
-        match authenticator.verify_selection(gate, selected_by, &facts.request.headers, key_deadline) {
+    while let Some((tenant, gate)) = gated {
+        match authenticator.verify_selection(tenant, gate, selected_by, &facts.request.headers, key_deadline)
+        {
             Ok(()) => return,
             Err(NotAuthorized::AwaitsKey(wait)) => authenticator.await_key(wait, &mut key_deadline).await,
             Err(NotAuthorized::Denied(denial)) => {

@@ -122,7 +122,14 @@ impl DocumentFiles {
     fn refusal_of(&self, diagnostics: &[Diagnostic]) -> ReloadRefusal {
         let errors = || diagnostics.iter().filter(|diagnostic| diagnostic.is_error());
         let files: BTreeSet<_> = errors().map(|error| self.documents.relative_name(&error.file)).collect();
-        ReloadRefusal { files: RefusedDocuments::new(files), ..ReloadRefusal::of(errors()) }
+        let refusal = ReloadRefusal::of(errors());
+        let paths =
+            errors().take(refusal.errors.len()).map(|error| self.documents.relative_name(&error.file));
+        ReloadRefusal {
+            files: RefusedDocuments::new(files),
+            error_paths: paths.map(String::from).collect(),
+            ..refusal
+        }
     }
 
     /// Refuses a fleet document that has no place for this node, which keeps the documents of all tenants.

@@ -85,8 +85,14 @@ mod tests {
 
     fn publish(catalogue: &mut Catalogue, index: u64, first: u64) {
         let revisions = vec![Revision { document: version(first), fallback: version(first + 1) }];
-        let change =
-            Change { accepted_ms: 0, note: String::new(), revisions, immediate: false, summary: None };
+        let change = Change {
+            accepted_ms: 0,
+            note: String::new(),
+            revisions,
+            immediate: false,
+            summary: None,
+            memos: None,
+        };
         catalogue.apply(index, &Entry::Change(change)).unwrap();
     }
 
@@ -112,7 +118,7 @@ mod tests {
             assert!(text.contains(&sample), "{sample} in {text}");
         };
         has(&catalogue, "rolling", 1);
-        let stage = |change, scope| Entry::Stage(Stage { change, scope, requests: 0 });
+        let stage = |change, scope| Entry::Stage(Stage { change, scope, requests: 0, failures: None });
         catalogue.apply(3, &stage(2, Scope::Nodes(vec!["node-1".parse().unwrap()]))).unwrap();
         let halt = |change, is_kept| Entry::Halt(Halt { change, reason: "errors".to_owned(), is_kept });
         catalogue.apply(4, &halt(2, true)).unwrap();

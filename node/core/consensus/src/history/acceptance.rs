@@ -14,13 +14,14 @@ use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Locatio
 use graticule_node_reader::source::{MANAGED_MARK, Source};
 
 use super::admission::Admissions;
+use super::amendment::check_amendment;
 use super::catalogue::Catalogue;
 use super::claim_index::ClaimIndex;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
 use super::messages::CONFLICT_TAG;
 use super::outcome::{Outcome, first_error, valid};
-use super::permission::{is_routine, permits_more};
+use super::permission::needs_stages;
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
 
@@ -76,6 +77,10 @@ pub fn check_change_with(
         .try_for_each(check_identity)?;
     proposal.check_fallbacks()?;
     proposal.check_fleet_change(fleet)?;
+    if change.is_amendment() {
+        proposal.check_admissions(&Outcome::active(catalogue))?;
+        return Ok(check_amendment(catalogue, &proposal.rights, change)?);
+    }
     proposal.check_count()?;
     proposal.check_conflicts(&Outcome::active(catalogue))?;
     // After the conflicts, because no grant helps a claim that another tenant has.
@@ -491,11 +496,7 @@ impl Proposal<'_> {
 
     /// Checks that a change without a staged rollout permits nothing new, or is routine.
     fn check_immediate(&self) -> Result<(), String> {
-        let Self { catalogue, change, .. } = self;
-        if change.immediate
-            && !is_routine(catalogue, &change.revisions)
-            && permits_more(catalogue, &change.revisions)
-        {
+        if self.change.immediate && needs_stages(self.catalogue, &self.change.revisions) {
             let problem = "the documents permit something new or replace a halted change";
             return Err(format!("{problem}, so they need a staged rollout"));
         }

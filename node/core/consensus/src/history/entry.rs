@@ -3,6 +3,7 @@
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
+use super::memo::Memo;
 use super::signature::SignedDocument;
 use crate::codec;
 use crate::count::Checkpoint;
@@ -26,6 +27,9 @@ pub enum Entry {
     /// All nodes that may hold leases of budgets from now on.
     #[n(4)]
     Holders(#[cbor(n(0), with = "codec::texts")] Vec<NodeName>),
+    /// A call that has changed no document. Only written while all nodes read documents of format 6.
+    #[n(9)]
+    Memo(#[n(0)] Memo),
     /// Counts of quotas. Only written while all nodes read documents of format 4.
     #[n(5)]
     Counts(#[n(0)] Checkpoint),
@@ -48,6 +52,9 @@ pub struct Change {
     /// What it does, according to the leader that has accepted it.
     #[n(4)]
     pub summary: Option<Vec<String>>,
+    /// What is remembered about its tenants.
+    #[n(5)]
+    pub memos: Option<Vec<Memo>>,
 }
 
 /// A new version of a document.
@@ -74,6 +81,9 @@ pub struct Stage {
     /// The number of requests that have used it in the stages before.
     #[n(2)]
     pub requests: u64,
+    /// The failures that would have halted it, if it did not only permit less.
+    #[n(3)]
+    pub failures: Option<String>,
 }
 
 /// The nodes on which a change is in force.
@@ -120,6 +130,19 @@ impl Change {
     pub fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
         self.revisions.iter().map(|revision| &revision.document)
     }
+
+    /// Returns whether it replaces each of the versions that are in force of one tenant, in the order of
+    /// [`Catalogue::versions_in_force`](super::Catalogue::versions_in_force). Their rollout continues, or stays halted.
+    pub fn is_amendment(&self) -> bool {
+        let [first, _, ..] = &self.revisions[..] else { return false };
+        let path = &first.document.path;
+        self.immediate && path.is_tenant() && self.documents().all(|new| new.path == *path)
+    }
+
+    /// Returns the revisions that describe it: of an amendment, only that of the active version.
+    pub fn main_revisions(&self) -> &[Revision] {
+        if self.is_amendment() { &self.revisions[..1] } else { &self.revisions }
+    }
 }
 
 impl Entry {
@@ -149,6 +172,7 @@ mod tests {
             revisions: Vec::new(),
             immediate: true,
             summary: None,
+            memos: None,
         };
         let entries: [(Entry, &[u8]); 6] = [
             (Entry::Change(empty), b"\x82\x00\x81\x84\x09\x61a\x80\xf5"),

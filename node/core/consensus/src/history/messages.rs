@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn responses_keep_their_wire_form() {
-        let tenants = vec![TenantReport { requests: 9, failures: 2, lacks_backends: false }];
+        let tenants = vec![TenantReport { requests: 9, failures: 2, ..TenantReport::default() }];
         let report = ChangeReport { is_active: true, refusal: None, tenants };
         let redirect = SubmitError::NotLeader { leader: Some("a".to_owned()) };
         let responses: [(Response, &[u8]); 6] = [

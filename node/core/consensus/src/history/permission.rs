@@ -1,10 +1,12 @@
 //! Compares what documents permit before and after a change.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 use std::sync::Arc;
 
 use graticule_node_policy::document::changes::{self, widens};
 use graticule_node_policy::document::{LoadedDocuments, load_with_files};
+use graticule_node_reader::source::MANAGED_MARK;
 
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::document_path::{DocumentKind, DocumentPath};
@@ -25,14 +27,49 @@ pub fn permits_more(catalogue: &Catalogue, revisions: &[Revision]) -> bool {
     }
 }
 
-/// Returns whether a change only adds, suspends, resumes and removes tenants and changes their API keys. It needs no
-/// stages unless a tenant takes over requests of another, which the leader checks.
+/// Returns whether a change only adds, suspends, resumes and removes tenants and changes their API keys and limits. It
+/// needs no stages unless a tenant takes over requests of another, which the leader checks.
 pub fn is_routine(catalogue: &Catalogue, revisions: &[Revision]) -> bool {
     let is_settled_tenant = |path: &DocumentPath| {
         path.is_tenant() && !catalogue.document(path).is_some_and(DocumentRecord::is_mixed)
     };
     revisions.iter().all(|revision| is_settled_tenant(&revision.document.path))
         && matches!(versions(catalogue, revisions), [Some(old), Some(new)] if changes::is_routine(&old, &new))
+}
+
+/// Like [`is_routine`], for a revision that replaces `old`, one of several versions in force.
+pub fn is_routine_after(catalogue: &Catalogue, old: &SignedDocument, revision: &Revision) -> bool {
+    let loaded = versions_from(catalogue, &Outcome::active(catalogue).with([old]), slice::from_ref(revision));
+    matches!(loaded, [Some(old), Some(new)] if changes::is_routine(&old, &new))
+}
+
+/// Returns whether a change permits something new, and is not routine. Tenants are also judged one by one, because the
+/// tenant API sends unrelated changes together.
+pub(super) fn needs_stages(catalogue: &Catalogue, revisions: &[Revision]) -> bool {
+    let needs =
+        |revisions: &[Revision]| !is_routine(catalogue, revisions) && permits_more(catalogue, revisions);
+    let are_tenants = revisions.len() > 1 && revisions.iter().all(|new| new.document.path.is_tenant());
+    needs(revisions) && (!are_tenants || revisions.chunks(1).any(needs))
+}
+
+/// Like [`needs_stages`], for a revision that replaces `old`, one of several versions in force.
+pub(super) fn needs_stages_after(catalogue: &Catalogue, old: &SignedDocument, revision: &Revision) -> bool {
+    match versions_from(catalogue, &Outcome::active(catalogue).with([old]), slice::from_ref(revision)) {
+        [Some(old), Some(new)] => !changes::is_routine(&old, &new) && widens(&old, &new),
+        _ => true,
+    }
+}
+
+/// Returns whether a change that is being rolled out only lets tenants of the tenant API permit less. Customers have
+/// asked for that, so it is completed even if requests fail.
+pub fn is_restriction(catalogue: &Catalogue, change: u64) -> bool {
+    let candidates = catalogue.candidates(change);
+    let is_managed = |new: &SignedDocument| {
+        new.path.is_tenant()
+            && new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
+    };
+    candidates.iter().all(|revision| is_managed(&revision.document))
+        && matches!(versions(catalogue, &candidates), [Some(old), Some(new)] if changes::only_restricts(&old, &new))
 }
 
 /// Returns whether the documents from before a change permit something that those of the change do not.
@@ -49,10 +86,17 @@ pub fn rollback_permits_more(catalogue: &Catalogue, change: u64) -> bool {
 /// Returns the fleet document, the plans, and the tenants that a change affects, directly or by their plans and files,
 /// before and after it.
 pub(super) fn versions(catalogue: &Catalogue, revisions: &[Revision]) -> [Option<LoadedDocuments>; 2] {
-    let before = Outcome::active(catalogue);
+    versions_from(catalogue, &Outcome::active(catalogue), revisions)
+}
+
+fn versions_from<'a>(
+    catalogue: &'a Catalogue,
+    before: &Outcome<'a>,
+    revisions: &'a [Revision],
+) -> [Option<LoadedDocuments>; 2] {
     let after = before.clone().with(revisions.iter().map(|revision| &revision.document));
     let tenants = affected_tenants(catalogue, &after);
-    [&before, &after].map(|outcome| {
+    [before, &after].map(|outcome| {
         let sources =
             tenants.iter().filter_map(|path| outcome.get(path)?.source()).chain(outcome.plan_sources());
         let files: BTreeMap<_, _> = outcome.files().filter_map(SignedDocument::file).collect();
@@ -124,6 +168,34 @@ mod tests {
         let permits = |more: &str| permits_more(&catalogue, &[acme(4, more)]);
         assert_eq!([9, 10, 11].map(|rate| permits(&budget(rate))), [false, false, true]);
         assert!(permits(""));
+    }
+
+    #[test]
+    fn limits_need_no_stages_also_beside_another_tenant_that_permits_less() {
+        let budget = |rate: u32| format!("[budgets.all]\nrate = \"{rate}/s\"\n");
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        append(&mut catalogue, [acme(2, &budget(10)), root.revise("beta", 1, [BOTH, ""])].map(immediate));
+        assert!(is_routine(&catalogue, &[acme(4, &budget(11))]));
+        assert!(!needs_stages(&catalogue, &[acme(4, ""), root.revise("beta", 3, [GERMANY, BOTH])]));
+        append(&mut catalogue, [immediate(root.revise("beta", 3, [GERMANY, BOTH]))]);
+        assert!(needs_stages(&catalogue, &[acme(4, ""), root.revise("beta", 5, [BOTH, GERMANY])]));
+    }
+
+    #[test]
+    fn restriction_is_of_the_tenant_api_and_has_no_other_backends() {
+        let is_restriction = |mark: &str, places: &str, backend: &str| {
+            let root = Author::new(1);
+            let mut catalogue = founded(&root);
+            let text =
+                |version| format!("{mark}\n{}", tenant("acme", version, places).replace("10.0.0.1", backend));
+            append(&mut catalogue, [published(vec![root.rewrite("tenants/acme.toml", 2, text)])]);
+            is_restriction(&catalogue, 3)
+        };
+        assert!(is_restriction(MANAGED_MARK, GERMANY, "10.0.0.1"));
+        assert!(!is_restriction("", GERMANY, "10.0.0.1"));
+        assert!(!is_restriction(MANAGED_MARK, BOTH, "10.0.0.1"));
+        assert!(!is_restriction(MANAGED_MARK, GERMANY, "10.0.0.9"));
     }
 
     #[test]

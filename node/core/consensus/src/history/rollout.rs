@@ -17,7 +17,7 @@ use super::permission::versions;
 mod observed;
 mod report;
 
-use observed::Observed;
+use observed::{FAILURES_MIN, Observed, Outcomes};
 pub use report::{ChangeReport, TenantReport};
 
 /// The rollouts that the leader conducts.
@@ -37,7 +37,7 @@ pub enum RolloutStep {
     Halt { change: u64, reason: String },
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Rollout {
     /// The regions that can serve its tenants.
     regions: BTreeSet<RegionName>,
@@ -46,6 +46,14 @@ struct Rollout {
     /// The nodes of the current stage.
     stage: Vec<NodeName>,
     nodes: BTreeMap<NodeName, Observed>,
+    /// Whether failed requests are only reported.
+    is_restriction: bool,
+    /// The first failures of such a change.
+    failures: Option<String>,
+    /// Since when requests fail that have yet to be compared with those of other nodes.
+    suspected_since: Option<Moment>,
+    /// The positions of the tenants whose requests also fail without the change.
+    excused: BTreeSet<usize>,
 }
 
 /// A node that can receive requests, with its region.
@@ -80,8 +88,14 @@ impl Rollouts {
 
     /// Begins to conduct a change. `regions` are its [`serving_regions`].
     pub fn begin(&mut self, change: u64, regions: BTreeSet<RegionName>, now: Moment) {
-        self.by_change
-            .insert(change, Rollout { regions, since: now, stage: Vec::new(), nodes: BTreeMap::new() });
+        self.by_change.insert(change, Rollout { regions, since: now, ..Rollout::default() });
+    }
+
+    /// Lets a change that has begun continue if requests fail, because it is a [restriction](super::is_restriction).
+    pub fn tolerate_failures(&mut self, change: u64) {
+        if let Some(rollout) = self.by_change.get_mut(&change) {
+            rollout.is_restriction = true;
+        }
     }
 
     /// Adds a node's report about a change.
@@ -121,14 +135,55 @@ impl Rollout {
             self.since = now;
             self.stage = change.state.nodes().to_vec();
         }
-        if let Some(reason) = self.halt_reason(now) {
+        if !self.stage.is_empty() {
+            self.nodes.values_mut().for_each(Observed::begin_stages);
+        }
+        let mut reason = self.halt_reason(now);
+        let failures = self.lost_backends().or_else(|| self.failed_requests(now));
+        if self.is_restriction {
+            self.failures = self.failures.take().or(failures);
+        } else {
+            reason = reason.or(failures);
+        }
+        if let Some(reason) = reason {
             return Some(RolloutStep::Halt { change: change.index, reason });
         }
-        if !self.has_passed(live, stage_time, now) {
+        let is_undecided = self.suspected_since.is_some() && self.failures.is_none();
+        if is_undecided || !self.has_passed(live, stage_time, now) {
             return None;
         }
         let scope = self.next_scope(live)?;
-        Some(RolloutStep::Stage(Stage { change: change.index, scope, requests: self.requests() }))
+        let failures = self.failures.clone();
+        Some(RolloutStep::Stage(Stage { change: change.index, scope, requests: self.requests(), failures }))
+    }
+
+    /// Names a node of the stage whose backends have become unusable. Other regions may serve the requests as long as
+    /// they have the previous documents.
+    fn lost_backends(&self) -> Option<String> {
+        let has_lost = |observed: &Observed| (0..observed.tenants()).any(|at| observed.has_lost_backends(at));
+        let node = self.stage.iter().find(|node| self.nodes.get(*node).is_some_and(has_lost))?;
+        Some(format!("{node}: no backend in its region is usable since the change"))
+    }
+
+    /// Returns the failures at a node of the stage that nodes without the change do not have.
+    fn failed_requests(&mut self, now: Moment) -> Option<String> {
+        let suspected_since = self.suspected_since.take().unwrap_or(now);
+        for (node, observed) in self.nodes.iter().filter(|(node, _)| self.stage.contains(node)) {
+            for (at, failing) in (0..observed.tenants()).filter_map(|at| Some((at, observed.failing(at)?))) {
+                let others = self.nodes.iter().filter(|(other, _)| *other != node);
+                let unchanged =
+                    others.map(|(_, other)| other.unchanged(at)).fold(Outcomes::default(), Outcomes::plus);
+                if self.excused.contains(&at) || failing.is_shared_by(unchanged) {
+                    // Later stages leave no node to compare with.
+                    self.excused.extend((unchanged.failures >= FAILURES_MIN).then_some(at));
+                } else if unchanged.requests == 0 || now.since(suspected_since) >= COMPARISON_TIME {
+                    return Some(format!("{node}: {failing}"));
+                } else {
+                    self.suspected_since = Some(suspected_since);
+                }
+            }
+        }
+        None
     }
 
     /// Returns the first complaint about a node of the stage, with the name of the node.
@@ -136,11 +191,11 @@ impl Rollout {
         self.stage.iter().find_map(|node| Some(format!("{node}: {}", self.complaint(node, now)?)))
     }
 
-    /// Returns why the change is harmful at a node of the stage, or that the node does not use it.
+    /// Returns why a node of the stage does not use the change, or that it is silent.
     fn complaint(&self, node: &NodeName, now: Moment) -> Option<String> {
         let observed = self.nodes.get(node);
-        if let Some(complaint) = observed.and_then(Observed::complaint) {
-            return Some(complaint);
+        if let Some(refusal) = observed.and_then(Observed::refusal) {
+            return Some(refusal.to_owned());
         }
         let is_late = now.since(self.since) >= SILENCE_MAX;
         let seconds = SILENCE_MAX.as_secs();
@@ -215,6 +270,8 @@ impl Rollout {
 /// How long a node of the stage may be silent, or take to use the change. Some never do, for example because
 /// they refuse a signature.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long nodes without the change get to report the same failures.
+const COMPARISON_TIME: Duration = Duration::from_millis(1_500);
 /// How long the leader collects reports before it selects the first node.
 const SURVEY_TIME: Duration = Duration::from_secs(2);
 

@@ -102,7 +102,7 @@ pub(crate) fn founded(root: &Author) -> Catalogue {
 }
 
 pub(crate) fn change(revisions: Vec<Revision>, immediate: bool) -> Change {
-    Change { accepted_ms: 0, note: String::new(), revisions, immediate, summary: None }
+    Change { accepted_ms: 0, note: String::new(), revisions, immediate, summary: None, memos: None }
 }
 
 pub(crate) fn published(revisions: Vec<Revision>) -> Entry {
@@ -137,7 +137,7 @@ pub(crate) fn path(id: &str) -> DocumentPath {
 pub(crate) fn stage(change: u64, nodes: &[&str]) -> Entry {
     let nodes: Vec<_> = nodes.iter().map(|node| node.parse().unwrap()).collect();
     let scope = if nodes.is_empty() { Scope::All } else { Scope::Nodes(nodes) };
-    Entry::Stage(Stage { change, scope, requests: 0 })
+    Entry::Stage(Stage { change, scope, requests: 0, failures: None })
 }
 
 pub(crate) fn halt(change: u64, is_kept: bool) -> Entry {

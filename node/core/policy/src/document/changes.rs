@@ -76,8 +76,8 @@ pub fn widens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
 }
 
 /// Returns whether the documents differ only in what a service does to its customers every day: it adds, suspends,
-/// resumes and removes tenants, changes their API keys, and records proofs of their hosts. Unless a tenant [takes over](takeovers) requests, none of
-/// this changes where a request is served.
+/// resumes and removes tenants, changes their API keys and limits, and records proofs of their hosts. Unless a tenant
+/// [takes over](takeovers) requests, none of this changes where a request is served.
 pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
     let [old_plans, new_plans] =
         [before, after].map(|loaded| loaded.documents.plans.iter().map(|plan| plan.digest()));
@@ -86,12 +86,27 @@ pub fn is_routine(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
         Versions::Both(TenantVersion { document: old, .. }, TenantVersion { document: new, .. }) => {
             old.has_routing_of(new)
                 && old.claims_differ_only_by_proofs(new)
-                && gate::differ_only_in_keys(old, new)
+                && gate::differ_only_in_keys_and_limits(old, new)
         }
     };
     before.documents.fleet.digest() == after.documents.fleet.digest()
         && old_plans.eq(new_plans)
         && paired(tenants(before), tenants(after)).all(|(_, versions)| is_routine(versions))
+}
+
+/// Returns whether the tenants permit less, and change nothing else that could make a request fail.
+pub fn only_restricts(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
+    let effects: Vec<_> = changes(before, after).into_iter().map(|change| change.effect).collect();
+    let changes_nothing_else = |versions: Versions<TenantVersion<'_>>| match versions {
+        Versions::Added(_) | Versions::Removed(_) => false,
+        Versions::Both(TenantVersion { document: old, .. }, TenantVersion { document: new, .. }) => {
+            new.keeps_backends_of(old)
+                && gate::differences(old, new).iter().all(|difference| difference.effect == Effect::Narrows)
+        }
+    };
+    effects.contains(&Effect::Narrows)
+        && !effects.contains(&Effect::Widens)
+        && paired(tenants(before), tenants(after)).all(|(_, versions)| changes_nothing_else(versions))
 }
 
 /// Returns each tenant that claims requests which another one had and still claims, with that other one. The host

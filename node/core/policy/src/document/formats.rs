@@ -24,6 +24,9 @@ impl DocumentFormat {
     /// The format that has added `domains` and their proofs.
     pub const DOMAINS: Self = Self(6);
 
+    /// The first format whose nodes amend all versions of a tenant together, change limits at once, and keep memos.
+    pub const AMENDMENTS: Self = Self(6);
+
     /// The first format whose nodes accept all counts of quotas in the history.
     pub const COUNTS: Self = Self(5);
 

@@ -58,13 +58,15 @@ impl<T: Clone> CredentialCache<T> {
         if let Some(set) = self.sets.get_mut(set_of(credential))
             && let Some(at) = set.iter().position(is_match)
         {
-            if set[at].keys_version == keys_version {
-                if at > 0 {
-                    set[..=at].rotate_right(1);
-                }
-                return Ok(set[0].verified.clone());
+            if set[at].keys_version != keys_version {
+                let verified = verify().inspect_err(|_| drop(set.remove(at)))?;
+                set[at].verified = verified;
+                set[at].keys_version = keys_version;
             }
-            set.remove(at);
+            if at > 0 {
+                set[..=at].rotate_right(1);
+            }
+            return Ok(set[0].verified.clone());
         }
         let verified = verify()?;
         self.insert(Entry {

@@ -114,6 +114,10 @@ impl HeldCredential {
 }
 
 impl Secrets {
+    pub fn each(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.iter().map(Box::as_ref)
+    }
+
     /// Copies them from the headers of a client's request, or of a relayed one that still has its attestation.
     pub fn of(gate: Option<&Gate>, headers: &Headers) -> Self {
         let places = gate.map_or(&[][..], |gate| gate.consumers.places());

@@ -218,6 +218,12 @@ impl Consumers {
         Some(self.keys[found].1 as usize)
     }
 
+    /// Returns the consumer that has the API key with this digest.
+    pub fn with_digest(&self, key: &ApiKeyDigest) -> Option<&Consumer> {
+        let found = self.keys.binary_search_by(|(digest, _)| digest.cmp(key)).ok()?;
+        self.all.get(self.keys[found].1 as usize)
+    }
+
     /// Returns the consumers with tokens and their positions, the most specific first.
     pub fn with_tokens(&self) -> impl Iterator<Item = (usize, &TokenIssuer)> {
         let positions = self.with_tokens.iter().map(|at| *at as usize);
@@ -319,6 +325,11 @@ impl ApiKeyDigest {
     /// Returns the first hexadecimal digits, by which an operator finds the digest in a document.
     pub fn abbreviated(&self) -> String {
         Hex(&self.0[..4]).to_string()
+    }
+
+    /// Returns a number by which the key is recognised, and which reveals nothing of its digest.
+    pub fn fingerprint(&self) -> u64 {
+        Digest::of(self.0).prefix()
     }
 
     /// Parses 64 hexadecimal digits.

@@ -13,7 +13,7 @@ use graticule_node_policy::gate::{
     Secrets, must_authorize_again,
 };
 use graticule_node_policy::policy::{
-    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, TenantIndex, Waf,
+    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, Tenant, TenantIndex, Waf,
 };
 use graticule_node_routing::decide::Snapshot;
 
@@ -152,11 +152,19 @@ impl RelayedGate {
         let may_have_key = self.must_authorize || self.attestation.is_some_and(Attestation::may_have_key);
         let secrets =
             may_have_key.then(|| Secrets::of(self.own(snapshot).map(|(gate, _)| gate), &request.headers));
+        let tenant = snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
+        if let Some((secrets, gate)) = secrets.as_ref().zip(tenant.gate.as_deref()) {
+            // An edge outside the tenant's regions keeps no record of the use.
+            let has_tokens = gate.consumers.with_tokens().next().is_some();
+            for key in secrets.each().filter(|secret| !has_tokens || secret.len() < TOKEN_BYTES_MIN) {
+                authenticator.use_key(tenant, gate, key);
+            }
+        }
         match self.own(snapshot) {
             Some((gate, routes)) if self.must_authorize => {
                 Attestation::restore_keys(gate, &mut request.headers);
                 let authorized =
-                    authorize_again(authenticator, gate, routes, self.attestation, request).await;
+                    authorize_again(authenticator, tenant, gate, routes, self.attestation, request).await;
                 let caller = authorized.map_err(|denial| refusal(record, gate, &denial))?;
                 gate::add_identity(gate, caller.as_ref(), &mut request.headers);
                 gate::remove_api_keys(gate, caller.as_ref(), &mut request.headers);
@@ -248,8 +256,12 @@ impl RelayedGate {
     }
 }
 
+/// Longer credentials of a tenant with issuers are taken for tokens, whose digest would cost each request too much.
+const TOKEN_BYTES_MIN: usize = 128;
+
 async fn authorize_again(
     authenticator: &Authenticator,
+    tenant: &Tenant,
     gate: &Gate,
     routes: &MatchedRoutes,
     attestation: Option<Attestation>,
@@ -266,7 +278,7 @@ async fn authorize_again(
     };
     let mut deadline = None;
     loop {
-        match authenticator.authorize(gate, routes, request, evidence, deadline) {
+        match authenticator.authorize(tenant, gate, routes, request, evidence, deadline) {
             Ok(caller) => return Ok(caller),
             Err(NotAuthorized::Denied(denial)) => return Err(denial),
             Err(NotAuthorized::AwaitsKey(wait)) => authenticator.await_key(wait, &mut deadline).await,

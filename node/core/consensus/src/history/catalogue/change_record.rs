@@ -36,6 +36,9 @@ pub struct ChangeRecord {
     /// What it does, in a few lines; `None` if a node of release 0.2.0 has written the record.
     #[n(7)]
     pub summary: Option<Vec<String>>,
+    /// The failures that would have halted it, if it did not only permit less.
+    #[n(10)]
+    pub failures: Option<String>,
 }
 
 /// A document of a change.
@@ -94,6 +97,7 @@ impl ChangeRecord {
             state: ChangeState::Active,
             requests: 0,
             summary: None,
+            failures: None,
         }
     }
 
@@ -106,16 +110,17 @@ impl ChangeRecord {
             modified: index,
             accepted_ms: change.accepted_ms,
             note: change.note.clone(),
-            documents: change.documents().map(ChangedDocument::of).collect(),
+            documents: change.main_revisions().iter().map(|new| ChangedDocument::of(&new.document)).collect(),
             state,
             requests: 0,
             summary: change.summary.clone(),
+            failures: None,
         }
     }
 }
 
 impl ChangedDocument {
-    fn of(document: &SignedDocument) -> Self {
+    pub(super) fn of(document: &SignedDocument) -> Self {
         Self {
             path: document.path.clone(),
             version: document.version,

@@ -3,10 +3,12 @@
 use graticule_gossip_core::NodeName;
 use minicbor::{Decode, Encode};
 
+use super::failure::Failure;
 use super::kept_text::Texts;
 use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
+use crate::history::memo::Memory;
 use crate::history::signature::SignedDocument;
 use crate::history::signer_rights::{RecordProblem, RejectedDocument, SignerRights};
 
@@ -33,6 +35,11 @@ pub(in crate::history) struct DocumentRecord {
     /// Versions that halted changes have left in force on some nodes. No node is in two of them.
     #[n(6)]
     kept: Vec<KeptVersion>,
+    #[n(10)]
+    pub(super) memory: Option<Box<Memory>>,
+    /// The failure of the last staged change of a tenant.
+    #[n(11)]
+    pub(super) failure: Option<Box<Failure>>,
     /// The texts before the active one; `None` until the document changes.
     #[n(7)]
     pub(super) texts: Option<Box<Texts>>,
@@ -98,7 +105,18 @@ impl DocumentRecord {
         let active = None;
         let previous = None;
         let candidate = None;
-        Self { path, modified: 0, latest: 0, active, previous, candidate, kept: Vec::new(), texts: None }
+        Self {
+            path,
+            modified: 0,
+            latest: 0,
+            active,
+            previous,
+            candidate,
+            kept: Vec::new(),
+            memory: None,
+            failure: None,
+            texts: None,
+        }
     }
 
     /// Returns the record of a document with which a history begins.
@@ -109,7 +127,10 @@ impl DocumentRecord {
     }
 
     /// Returns the record after the entry at `index` has published a new version.
-    pub(super) fn with(self, index: u64, revision: &Revision, immediate: bool) -> Self {
+    pub(super) fn with(mut self, index: u64, revision: &Revision, immediate: bool) -> Self {
+        if !immediate || revision.document.contents.is_none() {
+            self.failure = None;
+        }
         let latest = revision.fallback.version;
         if immediate {
             let active = Some(revision.document.clone());
@@ -117,6 +138,31 @@ impl DocumentRecord {
         }
         let candidate = Some(Candidate { change: index, revision: revision.clone() });
         Self { modified: index, latest, candidate, ..self }
+    }
+
+    /// Returns the record after the entry at `index` has replaced each of its [versions in force](Self::in_force).
+    pub(super) fn amended(mut self, index: u64, revisions: &[Revision]) -> Self {
+        let [first, .., last] = revisions else { return self };
+        self.modified = index;
+        self.latest = last.fallback.version;
+        self.previous = self.active.replace(first.document.clone());
+        if revisions.iter().all(|revision| revision.document.contents.is_none()) {
+            return Self { candidate: None, kept: Vec::new(), failure: None, ..self };
+        }
+        for (kept, revision) in self.kept.iter_mut().zip(&revisions[1..]) {
+            kept.document = revision.document.clone();
+        }
+        if let Some(candidate) = &mut self.candidate {
+            candidate.revision = last.clone();
+        }
+        self
+    }
+
+    /// Returns the active version, those of halted changes, and the one that is being rolled out, in this order.
+    pub(super) fn in_force(&self) -> impl Iterator<Item = Option<&SignedDocument>> {
+        let candidate = self.candidate.iter().map(|candidate| &candidate.revision.document);
+        let partial = self.kept.iter().map(|kept| &kept.document).chain(candidate);
+        std::iter::once(self.active.as_ref()).chain(partial.map(Some))
     }
 
     /// Returns the record after a rollout has ended at the entry `index`. `nodes` are those that used the

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::Catalogue;
 use super::change_record::{ChangeRecord, ChangeState};
 use super::document_record::{DocumentRecord, Ending};
+use super::failure::{Failure, FailureOutcome};
 use super::record::{Record, VoterRecord};
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::{Change, Entry, Halt, Revision, Scope, Stage};
@@ -41,6 +42,10 @@ impl Catalogue {
             Entry::Halt(halt) => self.halt(halt),
             Entry::Holders(nodes) => {
                 self.put(Record::Holders { modified: index, nodes: nodes.clone() });
+                Ok(())
+            }
+            Entry::Memo(memo) => {
+                self.remember(memo);
                 Ok(())
             }
             Entry::Counts(checkpoint) => {
@@ -82,6 +87,9 @@ impl Catalogue {
         if change.revisions.is_empty() {
             return Err(Rejection::Malformed("it contains no document"));
         }
+        if change.is_amendment() {
+            return self.check_amendment(&change.revisions);
+        }
         let mut paths = BTreeSet::new();
         for revision in &change.revisions {
             if !paths.insert(&revision.document.path) {
@@ -92,11 +100,27 @@ impl Catalogue {
         Ok(())
     }
 
-    fn check_revision(&self, Revision { document, fallback }: &Revision) -> Result<(), Rejection> {
-        let next = document.version.checked_add(1);
-        if fallback.path != document.path || Some(fallback.version) != next {
-            return Err(Rejection::Malformed("a document lacks the version to return to"));
+    /// Checks that there is one revision for each version in force, and that their numbers follow the latest.
+    fn check_amendment(&self, revisions: &[Revision]) -> Result<(), Rejection> {
+        let path = &revisions[0].document.path;
+        let latest = self.latest_version(path);
+        let mut last = latest;
+        for revision in revisions {
+            check_fallback(revision)?;
+            if last.checked_add(1) != Some(revision.document.version) {
+                return Err(Rejection::Outdated { path: path.clone(), latest });
+            }
+            last = revision.fallback.version;
         }
+        if self.versions_in_force(path).len() != revisions.len() {
+            return Err(Rejection::Outdated { path: path.clone(), latest });
+        }
+        Ok(())
+    }
+
+    fn check_revision(&self, revision: &Revision) -> Result<(), Rejection> {
+        check_fallback(revision)?;
+        let document = &revision.document;
         let Some(known) = self.document(&document.path) else { return Ok(()) };
         let path = || document.path.clone();
         if known.latest.checked_add(1) != Some(document.version) {
@@ -110,10 +134,15 @@ impl Catalogue {
 
     fn change(&mut self, change: &Change) -> Result<(), Rejection> {
         self.check(change)?;
-        for revision in &change.revisions {
-            let record = self.document_or_unpublished(&revision.document.path);
-            self.put_document(record.with(self.index, revision, change.immediate));
+        if change.is_amendment() {
+            self.amend(&change.revisions);
+        } else {
+            for revision in &change.revisions {
+                let record = self.document_or_unpublished(&revision.document.path);
+                self.put_document(record.with(self.index, revision, change.immediate));
+            }
         }
+        self.remember_change(change);
         self.put(Record::Change(ChangeRecord::published(change, self.index)));
         self.forget_old_changes();
         Ok(())
@@ -124,11 +153,12 @@ impl Catalogue {
     }
 
     fn stage(&mut self, stage: &Stage) -> Result<(), Rejection> {
-        let change = self.rolling(stage.change).cloned().ok_or(Rejection::NoRollout(stage.change))?;
+        let mut change = self.rolling(stage.change).cloned().ok_or(Rejection::NoRollout(stage.change))?;
+        change.failures = change.failures.take().or_else(|| stage.failures.clone());
         let reached = match &stage.scope {
             Scope::Nodes(nodes) => ChangeState::Rolling { nodes: nodes.clone() },
             Scope::All => {
-                self.settle(&change, Ending::Accepted);
+                self.settle(&change, Ending::Accepted, change.failures.as_deref());
                 ChangeState::Active
             }
         };
@@ -146,20 +176,34 @@ impl Catalogue {
         let reason = halt.reason.clone();
         let nodes = change.state.nodes();
         let state = if halt.is_kept && !nodes.is_empty() {
-            self.settle(&change, Ending::Kept);
+            self.settle(&change, Ending::Kept, Some(&reason));
             ChangeState::Halted { reason, nodes: nodes.to_vec() }
         } else {
-            self.settle(&change, Ending::RolledBack);
+            self.settle(&change, Ending::RolledBack, Some(&reason));
             ChangeState::RolledBack { reason }
         };
         self.put(Record::Change(ChangeRecord { state, modified: self.index, ..change }));
         Ok(())
     }
 
-    /// Ends the rollout of all documents of a change.
-    fn settle(&mut self, change: &ChangeRecord, ending: Ending) {
+    /// Ends the rollout of all documents of a change. `reason` says why it has failed, if it has.
+    fn settle(&mut self, change: &ChangeRecord, ending: Ending, reason: Option<&str>) {
+        let outcome = match ending {
+            Ending::Accepted => FailureOutcome::Completed,
+            Ending::RolledBack => FailureOutcome::RolledBack,
+            Ending::Kept => FailureOutcome::Halted,
+        };
+        // The reason for a change of several documents can quote the others.
+        let reason = if change.documents.len() == 1 { reason } else { reason.and(Some(SHARED_REASON)) };
         for changed in &change.documents {
-            let Some(record) = self.document(&changed.path).cloned() else { continue };
+            let Some(mut record) = self.document(&changed.path).cloned() else { continue };
+            if changed.path.is_tenant()
+                && let Some(reason) = reason
+            {
+                let reason = reason.to_owned();
+                let failure = Failure { change: change.index, version: changed.version, reason, outcome };
+                record.failure = Some(Box::new(failure));
+            }
             self.put_document(record.settled(self.index, change.state.nodes(), ending));
         }
     }
@@ -169,6 +213,15 @@ impl Catalogue {
         self.changes().find(|known| known.index == change && known.state.is_rolling())
     }
 }
+
+fn check_fallback(Revision { document, fallback }: &Revision) -> Result<(), Rejection> {
+    if fallback.path != document.path || Some(fallback.version) != document.version.checked_add(1) {
+        return Err(Rejection::Malformed("a document lacks the version to return to"));
+    }
+    Ok(())
+}
+
+const SHARED_REASON: &str = "a change of several documents has failed; see `graticule history show`";
 
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use super::Catalogue;
 use super::change_record::ChangeRecord;
 use super::document_record::{DocumentRecord, DocumentVersions};
+use super::failure::Failure;
 use super::record::{Record, RecordKey};
 use crate::history::document_path::DocumentPath;
 use crate::history::signature::SignedDocument;
@@ -26,6 +27,11 @@ impl Catalogue {
             Record::Document(document) => Some(self.overview(document)),
             _ => None,
         })
+    }
+
+    /// Returns the failure of a tenant's last staged change, if that has failed.
+    pub fn failure(&self, path: &DocumentPath) -> Option<&Failure> {
+        self.document(path)?.failure.as_deref()
     }
 
     /// Returns the change with this index, if it is remembered.

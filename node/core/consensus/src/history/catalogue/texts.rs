@@ -58,6 +58,8 @@ impl Catalogue {
                 record.active.iter().chain(&record.previous).all(|signed| signed.contents.is_none());
             if is_removed_again && origin.note.starts_with(Self::ERASURE_NOTE) {
                 earlier.clear();
+                record.memory = None;
+                record.failure = None;
                 self.erase_summaries(&record.path);
             }
             trim(&mut earlier, Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);

@@ -1,5 +1,7 @@
 //! Judges from the reports of one node whether a change is harmful there.
 
+use std::fmt;
+
 use graticule_node_shared::Moment;
 
 use super::report::{ChangeReport, TenantReport};
@@ -11,6 +13,8 @@ pub(super) struct Observed {
     first: Option<ChangeReport>,
     /// The last report before the change was active there, or the first one.
     before: Option<ChangeReport>,
+    /// The last report before the change was active anywhere.
+    at_first_stage: Option<ChangeReport>,
     /// When the change was first reported as active.
     pub(super) active: Option<Moment>,
     last: ChangeReport,
@@ -18,11 +22,21 @@ pub(super) struct Observed {
     pub(super) reported_at: Moment,
 }
 
-/// The requests of one tenant in a period, and how many of them failed.
+/// The requests of one tenant in a period.
 #[derive(Debug, Clone, Copy, Default)]
-struct Outcomes {
-    requests: u64,
-    failures: u64,
+pub(super) struct Outcomes {
+    /// Without those that were refused.
+    pub(super) requests: u64,
+    pub(super) failures: u64,
+    refused: u64,
+}
+
+/// Failures of a tenant that are more frequent since the change, and that going back would mend.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Failing {
+    outcomes: Outcomes,
+    /// The share of requests that failed before.
+    usual: f64,
 }
 
 impl Observed {
@@ -33,11 +47,21 @@ impl Observed {
         }
         self.first.get_or_insert_with(|| report.clone());
         // What has failed before this node led is not necessarily due to the change.
-        if !report.is_active || self.before.is_none() {
+        if self.active.is_none() || self.before.is_none() {
             self.before = Some(report.clone());
         }
         self.last = report;
         self.reported_at = now;
+    }
+
+    /// Notes that the change is in force on some node from now on.
+    pub(super) fn begin_stages(&mut self) {
+        self.at_first_stage.get_or_insert_with(|| self.last.clone());
+    }
+
+    /// Returns the number of tenants in its reports.
+    pub(super) fn tenants(&self) -> usize {
+        self.last.tenants.len()
     }
 
     /// Returns the number of requests for the tenants since the start of the node.
@@ -47,29 +71,44 @@ impl Observed {
 
     /// Returns the number of requests that have used the change.
     pub(super) fn requests_with_change(&self) -> u64 {
-        (0..self.last.tenants.len()).map(|at| self.since_activation(at).requests).sum()
+        (0..self.tenants()).map(|at| self.since_activation(at).total()).sum()
     }
 
-    /// Returns why the change is harmful at this node, if it is.
-    pub(super) fn complaint(&self) -> Option<String> {
-        let mut tenants = 0..self.last.tenants.len();
-        self.last.refusal.clone().or_else(|| tenants.find_map(|at| self.complaint_of(at)))
+    /// Returns why the node does not accept the change, if that is so.
+    pub(super) fn refusal(&self) -> Option<&str> {
+        self.last.refusal.as_deref()
     }
 
-    fn complaint_of(&self, at: usize) -> Option<String> {
-        if self.has_lost_backends(at) {
-            // Other regions may serve the requests as long as they have the previous documents.
-            return Some("no backend in its region is usable since the change".to_owned());
-        }
-        let outcomes @ Outcomes { requests, failures } = self.since_activation(at);
-        let is_worse = outcomes.failure_share() > self.usual_failures(at) + FAILURE_SHARE_MAX;
-        (failures >= FAILURES_MIN && is_worse)
-            .then(|| format!("{failures} of {requests} requests failed since the change"))
-    }
-
-    fn has_lost_backends(&self, at: usize) -> bool {
+    pub(super) fn has_lost_backends(&self, at: usize) -> bool {
         let had_backends = self.before.as_ref().is_some_and(|before| !before.tenant(at).lacks_backends);
         self.active.is_some() && self.last.tenant(at).lacks_backends && had_backends
+    }
+
+    /// Returns the failures of a tenant if there are more than before the change: both more than during the rollout, and
+    /// more than since the start of the node.
+    pub(super) fn failing(&self, at: usize) -> Option<Failing> {
+        let before = self.before.as_ref()?;
+        let recent = Outcomes::between(self.first.as_ref().unwrap_or(before).tenant(at), before.tenant(at));
+        let ever = Outcomes::between(TenantReport::default(), before.tenant(at));
+        let outcomes = self.since_activation(at);
+        let mendable =
+            outcomes.without_newly_admitted(if recent.total() >= SAMPLE_MIN { recent } else { ever });
+        let is_worse = mendable.is_worse_than(recent) && mendable.is_worse_than(ever);
+        let usual = recent.failure_share().max(ever.failure_share());
+        (mendable.failures >= FAILURES_MIN && is_worse).then_some(Failing { outcomes, usual })
+    }
+
+    /// Returns the requests that this node has served by itself with the previous documents, while others had the change.
+    pub(super) fn unchanged(&self, at: usize) -> Outcomes {
+        let Some((start, end)) = self.at_first_stage.as_ref().zip(self.before.as_ref()) else {
+            return Outcomes::default();
+        };
+        let [start, end] = [start, end].map(|report| report.tenant(at));
+        Outcomes {
+            requests: increase(start.local, end.local),
+            failures: increase(start.local_failures, end.local_failures),
+            refused: 0,
+        }
     }
 
     /// Returns the requests and failures of a tenant since the change became active.
@@ -80,38 +119,94 @@ impl Observed {
         let before = self.before.as_ref().map(|before| before.tenant(at)).unwrap_or_default();
         Outcomes::between(before, self.last.tenant(at))
     }
+}
 
-    /// Returns the share of a tenant's requests that failed before the change: during the rollout, or since the
-    /// start of the node if that is more.
-    fn usual_failures(&self, at: usize) -> f64 {
-        let Some(before) = &self.before else { return 0.0 };
-        let share_since = |start| Outcomes::between(start, before.tenant(at)).failure_share();
-        share_since(self.first.as_ref().unwrap_or(before).tenant(at))
-            .max(share_since(TenantReport::default()))
+impl Failing {
+    /// Returns whether nodes without the change have a rise in failures of at least half this size.
+    pub(super) fn is_shared_by(self, unchanged: Outcomes) -> bool {
+        unchanged.failures > 1
+            && 2.0 * (unchanged.failure_share() - self.usual) >= self.outcomes.failure_share() - self.usual
+    }
+}
+
+impl fmt::Display for Failing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Outcomes { requests, failures, .. } = self.outcomes;
+        write!(f, "{failures} of {requests} requests failed since the change")
     }
 }
 
 impl Outcomes {
     fn between(earlier: TenantReport, later: TenantReport) -> Self {
+        let refused = increase(earlier.refused, later.refused);
         Self {
-            requests: later.requests.saturating_sub(earlier.requests),
+            requests: later.requests.saturating_sub(earlier.requests).saturating_sub(refused),
             failures: later.failures.saturating_sub(earlier.failures),
+            refused,
         }
+    }
+
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self {
+            requests: self.requests.saturating_add(other.requests),
+            failures: self.failures.saturating_add(other.failures),
+            refused: self.refused.saturating_add(other.refused),
+        }
+    }
+
+    fn total(self) -> u64 {
+        self.requests.saturating_add(self.refused)
     }
 
     fn failure_share(self) -> f64 {
         self.failures as f64 / self.requests.max(1) as f64
     }
+
+    /// Leaves out the requests that would have been refused `before`, as if all of them had failed. Going back would
+    /// only refuse them again.
+    fn without_newly_admitted(self, before: Self) -> Self {
+        let refused_before = self.total().saturating_mul(before.refused) / before.total().max(1);
+        let admitted = refused_before.saturating_sub(self.refused);
+        Self {
+            requests: self.requests.saturating_sub(admitted),
+            failures: self.failures.saturating_sub(admitted),
+            refused: self.refused,
+        }
+    }
+
+    /// Returns whether the share of failures is higher than the `usual` one, by more than chance explains. However few
+    /// requests there are, chance explains only half of the way to a total failure.
+    fn is_worse_than(self, usual: Self) -> bool {
+        let share = usual.failure_share();
+        let weight = 1.0 / self.requests.max(1) as f64 + 1.0 / usual.requests.max(1) as f64;
+        let chance = (DEVIATIONS * (share * (1.0 - share) * weight).sqrt()).min((1.0 - share) / 2.0);
+        self.failure_share() > share + chance.max(FAILURE_SHARE_MAX)
+    }
+}
+
+fn increase(earlier: Option<u64>, later: Option<u64>) -> u64 {
+    later.unwrap_or_default().saturating_sub(earlier.unwrap_or_default())
 }
 
 /// Fewer failures are no complaint, because single requests always fail.
-const FAILURES_MIN: u64 = 5;
+pub(super) const FAILURES_MIN: u64 = 5;
 /// How much the share of failed requests may rise.
 const FAILURE_SHARE_MAX: f64 = 0.05;
+/// The number of standard deviations by which two samples of the same traffic may differ.
+const DEVIATIONS: f64 = 3.0;
+/// Fewer requests do not show which share is refused.
+const SAMPLE_MIN: u64 = 5;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Observed {
+        fn complaint(&self) -> Option<String> {
+            assert!(!(0..self.tenants()).any(|at| self.has_lost_backends(at)));
+            (0..self.tenants()).find_map(|at| self.failing(at)).map(|failing| failing.to_string())
+        }
+    }
 
     #[test]
     fn busy_tenant_does_not_hide_the_failures_of_another() {
@@ -121,13 +216,13 @@ mod tests {
             Some(ChangeReport { tenants: vec![busy(1_000), busy(10)], ..ChangeReport::default() });
         observed.active = Some(Moment::from_millis(0));
         observed.last.tenants =
-            vec![busy(9_000), TenantReport { requests: 20, failures: 10, lacks_backends: false }];
+            vec![busy(9_000), TenantReport { requests: 20, failures: 10, ..TenantReport::default() }];
         assert_eq!(observed.complaint().as_deref(), Some("10 of 10 requests failed since the change"));
     }
 
     /// Returns a report about one tenant.
     fn report(is_active: bool, requests: u64, failures: u64) -> ChangeReport {
-        let tenants = vec![TenantReport { requests, failures, lacks_backends: false }];
+        let tenants = vec![TenantReport { requests, failures, ..TenantReport::default() }];
         ChangeReport { is_active, refusal: None, tenants }
     }
 
@@ -153,7 +248,40 @@ mod tests {
             observed([report(false, 1_000, usual), report(true, 2_000, usual + new)]).complaint().is_some()
         };
         assert_eq!([is_harmful(0, 50), is_harmful(0, 51)], [false, true]);
-        assert_eq!([is_harmful(300, 349), is_harmful(300, 351)], [false, true]);
+    }
+
+    #[test]
+    fn rise_must_be_more_than_chance_explains() {
+        let is_harmful = |requests, usual, new| {
+            let reports = [report(false, requests, usual), report(true, 2 * requests, usual + new)];
+            observed(reports).complaint().is_some()
+        };
+        assert_eq!([34_900, 35_100].map(|new| is_harmful(100_000, 30_000, new)), [false, true]);
+        assert_eq!([10, 20].map(|new| is_harmful(40, 5, new)), [false, true]);
+        assert!(is_harmful(6, 2, 6), "all requests fail");
+    }
+
+    fn with_refused(mut report: ChangeReport, refused: u64) -> ChangeReport {
+        report.tenants[0].refused = Some(refused);
+        report
+    }
+
+    #[test]
+    fn refusals_are_no_successes() {
+        let flooded = with_refused(report(false, 10_100, 20), 10_000);
+        assert_eq!(observed([flooded, with_refused(report(true, 20_200, 40), 20_000)]).complaint(), None);
+        let healthy = with_refused(report(false, 10_100, 0), 10_000);
+        let broken = observed([healthy, with_refused(report(true, 20_200, 100), 20_000)]);
+        assert_eq!(broken.complaint().as_deref(), Some("100 of 100 requests failed since the change"));
+    }
+
+    #[test]
+    fn failures_of_requests_that_were_refused_before_are_no_complaint() {
+        let is_harmful = |refused, failures| {
+            let before = with_refused(report(false, 100, 0), refused);
+            observed([before, with_refused(report(true, 200, failures), refused)]).complaint().is_some()
+        };
+        assert_eq!([is_harmful(100, 100), is_harmful(50, 50), is_harmful(50, 100)], [false, false, true]);
     }
 
     #[test]
@@ -165,7 +293,7 @@ mod tests {
                 .complaint()
                 .is_some()
         };
-        assert_eq!([50, 60].map(is_harmful), [false, true]);
+        assert_eq!([50, 75].map(is_harmful), [false, true]);
     }
 
     #[test]

@@ -13,6 +13,8 @@ struct Fleet {
     index: u64,
     /// Requests and failures that each node has counted.
     counts: BTreeMap<NodeName, (u64, u64)>,
+    /// Whether each node serves its clients itself.
+    is_local: bool,
 }
 
 fn name(name: &str) -> NodeName {
@@ -28,7 +30,8 @@ impl Fleet {
         let live = live.map(|(node, region)| (name(node), region.parse().unwrap())).into();
         let rollouts = Rollouts::new(Duration::from_secs(10));
         let now = Moment::from_millis(1_000);
-        let mut fleet = Self { catalogue, rollouts, live, now, index: 4, counts: BTreeMap::new() };
+        let mut fleet =
+            Self { catalogue, rollouts, live, now, index: 4, counts: BTreeMap::new(), is_local: false };
         fleet.lead();
         fleet
     }
@@ -56,7 +59,15 @@ impl Fleet {
             for (node, _) in &self.live {
                 let (requests, failures) = self.counts.get(node).copied().unwrap_or_default();
                 let is_active = staged.contains(node);
-                let tenants = vec![TenantReport { requests, failures, lacks_backends: false }];
+                let local = self.is_local.then_some(requests);
+                let local_failures = self.is_local.then_some(failures);
+                let tenants = vec![TenantReport {
+                    requests,
+                    failures,
+                    local,
+                    local_failures,
+                    ..TenantReport::default()
+                }];
                 let report = ChangeReport { is_active, refusal: None, tenants };
                 self.rollouts.report(3, node.clone(), report, self.now);
             }
@@ -90,6 +101,41 @@ fn change_reaches_one_node_then_every_region_then_all() {
     let change = fleet.catalogue.changes().last().unwrap();
     assert_eq!(change.state, super::super::ChangeState::Active);
     assert!(change.requests > 200, "{}", change.requests);
+}
+
+#[test]
+fn failures_halt_a_change_only_if_nodes_without_it_have_none() {
+    for is_everywhere in [true, false] {
+        let mut fleet = Fleet { is_local: true, ..Fleet::new() };
+        let serve = |has_begun: bool| {
+            move |counts: &mut BTreeMap<NodeName, (u64, u64)>, staged: &[NodeName]| {
+                for node in ["eu-1", "eu-2", "us-1", "us-2"].map(name) {
+                    let fails = has_begun && (is_everywhere || staged.contains(&node));
+                    let count = counts.entry(node).or_default();
+                    *count = (count.0 + 10, count.1 + if fails { 10 } else { 0 });
+                }
+            }
+        };
+        assert_eq!(fleet.pass(6, serve(false)), None);
+        assert_eq!(fleet.pass(30, serve(true)).is_none(), is_everywhere);
+        assert_eq!(fleet.catalogue.changes().last().unwrap().state.is_rolling(), !is_everywhere);
+    }
+}
+
+#[test]
+fn restriction_reaches_all_nodes_and_keeps_its_failures() {
+    let mut fleet = Fleet::new();
+    fleet.rollouts.tolerate_failures(3);
+    let fail = |counts: &mut BTreeMap<NodeName, (u64, u64)>, staged: &[NodeName]| {
+        for node in staged {
+            let count = counts.entry(node.clone()).or_default();
+            *count = (count.0 + 10, count.1 + 10);
+        }
+    };
+    assert_eq!(fleet.pass(30, fail), None);
+    let failure = fleet.catalogue.failure(&crate::history::testing::path("acme")).unwrap();
+    assert_eq!(failure.outcome, crate::history::FailureOutcome::Completed);
+    assert_eq!(failure.reason, "eu-1: 10 of 10 requests failed since the change");
 }
 
 #[test]
@@ -269,7 +315,7 @@ fn nodes_that_report_nothing_are_not_selected() {
     let later = fleet.now + Duration::from_mins(1);
     assert_eq!(fleet.rollouts.next(&fleet.catalogue, &fleet.live, later), []);
     fleet.rollouts.report(3, name("us-2"), ChangeReport::default(), later);
-    let first = Stage { change: 3, scope: Scope::Nodes(vec![name("us-2")]), requests: 0 };
+    let first = Stage { change: 3, scope: Scope::Nodes(vec![name("us-2")]), requests: 0, failures: None };
     assert_eq!(fleet.rollouts.next(&fleet.catalogue, &fleet.live, later), [RolloutStep::Stage(first)]);
 }
 

@@ -7,10 +7,10 @@ use super::differences::Difference;
 use super::versions::{Versions, paired};
 use crate::document::TenantDocument;
 use crate::document::tenant::{GateDocument, TableName};
-use crate::policy::{Digest, Gate, GateRoute};
+use crate::policy::{Digest, Gate, GateRoute, RequestLimits};
 use crate::rules::consumers;
 use crate::rules::headers::lost_request_header;
-use crate::rules::route_policy::{Comparison, PolicyKey};
+use crate::rules::route_policy::{Comparison, PolicyKey, RoutePolicy};
 
 /// Returns one difference for each table that was added, removed or changed, in its text or its files.
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
@@ -56,8 +56,8 @@ fn lost_header(before: Option<&Gate>, after: Option<&Gate>) -> Option<Difference
 }
 
 /// Returns whether the request policies differ only in API keys, in consumers with such keys that are added or
-/// approved, and in consumers that are removed.
-pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocument) -> bool {
+/// approved, in consumers that are removed, and in the limits of routes.
+pub(super) fn differ_only_in_keys_and_limits(before: &TenantDocument, after: &TenantDocument) -> bool {
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(tables);
     paired(old, new).all(|(name, versions)| match (name, versions) {
@@ -66,7 +66,8 @@ pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocumen
             let [old, new] = documents.map(|document| document?.gate.consumers.named(name));
             consumers::changes::is_about_keys(old, new)
         }
-        (TableName::Tenant(_) | TableName::Route(..), _) => false,
+        (TableName::Route(_, key), _) => key.name == RequestLimits::KEY,
+        (TableName::Tenant(_), _) => false,
     })
 }
 

@@ -240,18 +240,19 @@ fn tenant_that_moves_to_another_plan_is_compared_as_resolved() {
 }
 
 #[test]
-fn only_tenants_keys_and_suspensions_are_routine() {
+fn only_tenants_keys_limits_and_suspensions_are_routine() {
     let before = loaded(&[plan(PRO), tenant("a", &with_key("old"))]);
     let is = |keys: &str| is_routine(&before, &loaded(&[plan(PRO), tenant("a", keys), tenant("new", "")]));
     let key = with_key("new");
-    for keys in [&key, "", "consumers.app = { keys = [], pending = true }", "suspended = true"] {
+    for keys in [&key, "", "consumers.app = { keys = [], pending = true }", "suspended = true", "weight = 9"]
+    {
         assert!(is(keys), "{keys}");
     }
     let issuer = "consumers.staff = { issuer = 'https://login.example', audience = ['api'] }";
     for more in [
         "residency.allow = ['any']",
         "access = 'anyone'",
-        "weight = 9",
+        "expose_region = true",
         "consumers.app.scopes = ['all']",
         issuer,
     ] {

@@ -78,10 +78,21 @@ impl TenantBody {
                 .any(|(_, pool)| pool.value.tls.as_ref().is_some_and(|tls| tls.client_certificate.is_some()))
     }
 
-    /// Returns whether both differ at most in their request policies and in `suspended`.
+    /// Returns whether both differ at most in their request policies, their limits, the names of their plans and `suspended`.
     pub(in crate::document) fn has_routing_of(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|body| body.append_routing(Canonical::default(), None));
+        let [own, others] = [self, other].map(|body| body.append_routing(Canonical::default(), None, false));
         own == others && self.response_timeouts().eq(other.response_timeouts())
+    }
+
+    /// Returns whether it sends requests only to backends to which `other` sends them, and by the same rules.
+    pub(in crate::document) fn keeps_backends_of(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|body| body.content.iter().map(RawContentRule::canonical));
+        own.eq(others)
+            && self.shared_pool.as_ref().map(|name| &name.value)
+                == other.shared_pool.as_ref().map(|name| &name.value)
+            && self.all_pools().all(|(region, pool)| {
+                other.all_pools().any(|(known, old)| known == region && old.value == pool.value)
+            })
     }
 
     pub(super) fn response_timeouts(&self) -> impl Iterator<Item = Duration> {
@@ -94,11 +105,11 @@ impl TenantBody {
         canonical: Canonical,
         gate_digest: impl Fn(&GateDocument) -> Digest,
     ) -> Canonical {
-        let canonical = self.append_routing(canonical, self.gate.as_ref().map(gate_digest));
+        let canonical = self.append_routing(canonical, self.gate.as_ref().map(gate_digest), true);
         if self.suspended { canonical.text("suspended") } else { canonical }
     }
 
-    fn append_routing(&self, canonical: Canonical, gate: Option<Digest>) -> Canonical {
+    fn append_routing(&self, canonical: Canonical, gate: Option<Digest>, with_limits: bool) -> Canonical {
         let mut canonical = canonical
             .list([self.residency.canonical()])
             .set(self.routes.iter().map(RouteRules::canonical))
@@ -108,13 +119,13 @@ impl TenantBody {
             .number(u64::from(self.expose_region))
             .number(u64::from(self.redirect_http))
             .number(u64::from(self.informational))
-            .list([limits::canonical(self.limits)])
+            .list(with_limits.then(|| limits::canonical(self.limits)))
             .number(self.addresses as u64);
         // Documents without later keys have the same digest as in releases without them.
         if let Some(gate) = gate {
             canonical = canonical.text("gate").bytes(&gate.0);
         }
-        if !self.budgets.is_empty() {
+        if with_limits && !self.budgets.is_empty() {
             canonical = canonical.text("budgets").list(self.budgets.iter().map(budgets::canonical));
         }
         if let Some(name) = &self.shared_pool {
@@ -123,7 +134,7 @@ impl TenantBody {
         if let Some(models) = &self.models {
             canonical = canonical.text("models").list(models.canonical());
         }
-        if self.weight != 1 {
+        if with_limits && self.weight != 1 {
             canonical = canonical.text("weight").number(self.weight.into());
         }
         if let Some(limit) = self.unconfirmed_max {
@@ -141,7 +152,7 @@ impl TenantBody {
         if let Some(name) = &self.forward_http {
             canonical = canonical.text("forward_http").text(name.as_str());
         }
-        if let Some(plan) = &self.plan {
+        if with_limits && let Some(plan) = &self.plan {
             canonical = canonical.text("plan").text(plan.name.as_str());
         }
         canonical

@@ -1,0 +1,85 @@
+//! Makes the change of a call in every version of its tenant that is in force during a rollout, or after a halt.
+
+use std::collections::BTreeSet;
+
+use graticule_node_consensus::history::{Catalogue, DocumentPath};
+use graticule_node_editing::{Action, Edit, Object, keep_expiries, remove_keys, transplant};
+use graticule_node_policy::policy::{ApiKeyDigest, TenantId};
+
+use super::resources::Latest;
+use super::revocations;
+
+/// The versions in force of a tenant, before and after a call.
+pub(super) struct Amendment {
+    /// In the order of [`Catalogue::versions_in_force`].
+    pub(super) versions: Vec<AmendedVersion>,
+    /// The keys that none of them has any more.
+    pub(super) revoked: BTreeSet<ApiKeyDigest>,
+}
+
+pub(super) struct AmendedVersion {
+    pub(super) signed: Latest,
+    old: Option<Object>,
+    pub(super) new: Option<Object>,
+}
+
+impl Amendment {
+    /// `edit` has made `new` of `old`, the latest document. Returns `None` if only one version is in force, or if the
+    /// tenant API does not manage them all.
+    pub(super) fn of(
+        catalogue: &Catalogue,
+        tenant: &TenantId,
+        edit: &Edit,
+        old: Option<&Object>,
+        new: Option<&Object>,
+    ) -> Option<Self> {
+        let in_force = catalogue.versions_in_force(&DocumentPath::tenant(tenant));
+        if in_force.len() < 2 {
+            return None;
+        }
+        let mut versions = Vec::new();
+        let mut revoked = BTreeSet::new();
+        for signed in in_force.into_iter().map(|signed| signed.map(Latest::only).unwrap_or_default()) {
+            if signed.contents.is_some() && !signed.is_managed() {
+                return None;
+            }
+            let before = signed.document().ok()?;
+            let after = match (old.zip(new), before.clone()) {
+                (_, None) => None,
+                (_, Some(other)) if Some(&other) == old => new.cloned(),
+                (Some((old, new)), Some(mut other)) if old != new && edit.action != Action::Delete => {
+                    transplant(old, new, &mut other);
+                    Some(other)
+                }
+                // What the latest document lacks or has already, another version may still have or lack.
+                (_, Some(other)) => {
+                    let edited = edit.apply(tenant.as_str(), Some(&other));
+                    let mut edited = edited.unwrap_or_else(|_| Some(other.clone()));
+                    if let Some(edited) = &mut edited {
+                        keep_expiries(&other, edited, |_, _| true);
+                    }
+                    edited
+                }
+            };
+            if let Some((before, after)) = before.as_ref().zip(after.as_ref()) {
+                revoked.extend(revocations::revoked(edit, before, after));
+            }
+            versions.push(AmendedVersion { signed, old: before, new: after });
+        }
+        for new in versions.iter_mut().filter_map(|version| version.new.as_mut()) {
+            remove_keys(new, |key| revoked.contains(key));
+        }
+        Some(Self { versions, revoked })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.versions.iter().all(|version| version.old == version.new)
+    }
+
+    /// Returns whether it only removes the tenant, or changes who may send requests.
+    pub(super) fn changes_only_access(&self) -> bool {
+        let mut pairs =
+            self.versions.iter().filter_map(|version| version.old.as_ref().zip(version.new.as_ref()));
+        pairs.all(|(old, new)| Edit::changes_only_access(old, new))
+    }
+}

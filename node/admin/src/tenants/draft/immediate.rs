@@ -1,0 +1,122 @@
+//! Drafts the changes that apply at once: amendments of all versions in force, and revocations ahead of a staged change.
+
+use std::collections::BTreeSet;
+
+use graticule_node_consensus::history::{
+    CallRecord, Change, DocumentPath, Memo, Revision, is_routine, is_routine_after,
+};
+use graticule_node_editing::{Action, Edit, Object, Target, restrictions_of};
+use graticule_node_policy::policy::{ApiKeyDigest, TenantId};
+
+use super::{Draft, NextVersion, Proposal};
+use crate::tenants::amendment::Amendment;
+use crate::tenants::refusal::Refusal;
+use crate::tenants::resources::Latest;
+use crate::tenants::revocations;
+
+impl Proposal<'_> {
+    /// Returns whether a revision of the latest document changes only what needs no stages, such as limits.
+    pub(super) fn is_routine(&self, latest: &Latest, revision: &Revision) -> bool {
+        let catalogue = &self.history.catalogue;
+        let in_force = catalogue.versions_in_force(&revision.document.path);
+        match in_force.into_iter().skip(1).flatten().find(|signed| signed.version == latest.version) {
+            Some(partial) => is_routine_after(catalogue, partial, revision),
+            None => is_routine(catalogue, std::slice::from_ref(revision)),
+        }
+    }
+
+    /// Signs an amendment; `None` if the leader would not accept it.
+    pub(super) fn amend(
+        &self,
+        tenant: &TenantId,
+        amendment: &Amendment,
+        existed: Option<bool>,
+    ) -> Result<Option<Change>, Refusal> {
+        if !self.may_amend {
+            return Ok(None);
+        }
+        let catalogue = &self.history.catalogue;
+        let mut revisions: Vec<Revision> = Vec::new();
+        let mut last = catalogue.latest_version(&DocumentPath::tenant(tenant));
+        for version in &amendment.versions {
+            let life = version.signed.continued_life(tenant, self.policy);
+            let next = NextVersion {
+                tenant,
+                document: version.new.as_ref(),
+                life: life.as_ref(),
+                nonce: self.call.nonce,
+            };
+            // A rollback returns to the first of the new versions.
+            let active = revisions.first().map(|first| &first.document);
+            let revision = self.signer.revise_as(last.saturating_add(1), active, self.mesh(), &next)?;
+            last = revision.fallback.version;
+            revisions.push(revision);
+        }
+        let mut change = self.change(revisions, &amendment.revoked, existed, false);
+        Ok(self.signer.examine(catalogue, self.mesh(), &mut change).is_ok().then_some(change))
+    }
+
+    /// Returns a change with only the revocations and the suspension of `new`, if it has any.
+    pub(super) fn restrictions(
+        &self,
+        tenant: &TenantId,
+        draft: &Draft,
+        old: &Object,
+        new: &Object,
+    ) -> Result<Option<Change>, Refusal> {
+        let Some(restricted) = restrictions_of(old, new) else { return Ok(None) };
+        let catalogue = &self.history.catalogue;
+        let edit = Edit { target: Target::Tenant, action: Action::Patch(Object::new()) };
+        if let Some(amendment) = Amendment::of(catalogue, tenant, &edit, Some(old), Some(&restricted)) {
+            return self.amend(tenant, &amendment, None);
+        }
+        let next = NextVersion {
+            tenant,
+            document: Some(&restricted),
+            life: draft.life.as_ref(),
+            nonce: self.call.nonce,
+        };
+        let revision = self.signer.revise(catalogue, self.mesh(), &next)?;
+        let mut change =
+            self.change(vec![revision], &revocations::revoked(&edit, old, &restricted), None, false);
+        let is_accepted =
+            self.signer.examine(catalogue, self.mesh(), &mut change).is_ok() && change.immediate;
+        Ok(is_accepted.then_some(change))
+    }
+
+    /// Returns an immediate change. `existed` is `None` if the call goes on after it.
+    pub(super) fn change(
+        &self,
+        revisions: Vec<Revision>,
+        revoked: &BTreeSet<ApiKeyDigest>,
+        existed: Option<bool>,
+        is_erasure: bool,
+    ) -> Change {
+        let key_name = match (&self.edit.action, &self.edit.target) {
+            (Action::Create(_), Target::Key { name, .. }) => Some(name.clone()),
+            _ => None,
+        };
+        let memo = revisions.first().map(|Revision { document, .. }| Memo {
+            path: document.path.clone(),
+            call: self.identity.zip(existed).map(|(identity, existed)| {
+                identity.record(CallRecord {
+                    version: document.version,
+                    existed,
+                    key_name,
+                    ..CallRecord::default()
+                })
+            }),
+            revoked: revoked.iter().map(ApiKeyDigest::fingerprint).collect(),
+        });
+        let memos =
+            memo.filter(|memo| memo.call.is_some() || !memo.revoked.is_empty()).map(|memo| vec![memo]);
+        Change {
+            accepted_ms: 0,
+            note: self.note(is_erasure),
+            revisions,
+            immediate: true,
+            summary: None,
+            memos,
+        }
+    }
+}

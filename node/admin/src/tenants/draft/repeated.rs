@@ -1,0 +1,42 @@
+//! Finds the result of a call that is repeated with its `Idempotency-Key`.
+
+use graticule_node_consensus::history::{CallRecord, DocumentPath};
+use graticule_node_editing::{Action, Target};
+use graticule_node_policy::policy::TenantId;
+
+use super::{Draft, DraftKind, Proposal};
+use crate::tenants::refusal::Refusal;
+use crate::tenants::resources::Latest;
+
+impl Proposal<'_> {
+    /// Returns the result of the `first` call with the same `Idempotency-Key`, from its text if that is still kept.
+    pub(super) fn repeated(
+        &self,
+        tenant: &TenantId,
+        latest: Latest,
+        first: CallRecord,
+    ) -> Result<Draft, Refusal> {
+        let texts = self.history.catalogue.texts(&DocumentPath::tenant(tenant));
+        let latest = match texts.into_iter().find(|text| text.version == first.version) {
+            Some(text) => Latest { version: text.version, contents: text.contents, ..Latest::default() },
+            None => latest,
+        };
+        let mut target = self.edit.target.clone();
+        if let (Target::Key { name, .. }, Some(first)) = (&mut target, &first.key_name) {
+            name.clone_from(first);
+        }
+        let result = match self.edit.action {
+            Action::Delete => None,
+            _ => {
+                let found = latest.document()?.and_then(|document| target.find(&document));
+                // Of a target whose text is no longer kept, only the name of a key is known.
+                Some(found.unwrap_or_else(|| {
+                    first.key_name.iter().map(|name| ("name".to_owned(), name.as_str().into())).collect()
+                }))
+            }
+        };
+        let existed = first.existed;
+        let kind = DraftKind::Repeated(first);
+        Ok(Draft { life: latest.life(), latest, existed, result, change: None, warnings: Vec::new(), kind })
+    }
+}

@@ -1,0 +1,38 @@
+//! Keeps the memos of tenants in the records of their documents.
+
+use super::Catalogue;
+use crate::history::document_path::DocumentPath;
+use crate::history::entry::Change;
+use crate::history::memo::{CallRecord, Memo};
+
+impl Catalogue {
+    /// Returns the call for a tenant that has had this key within the last day.
+    pub fn earlier_call(&self, path: &DocumentPath, key: &[u8; 16], now_ms: u64) -> Option<&CallRecord> {
+        self.document(path)?.memory.as_ref()?.call(key, now_ms)
+    }
+
+    /// Returns the fingerprints of the API keys that were revoked under the id of a tenant.
+    pub fn revoked_keys(&self, path: &DocumentPath) -> &[u64] {
+        self.document(path).and_then(|record| record.memory.as_deref()).map_or(&[], |memory| memory.revoked())
+    }
+
+    /// Keeps the memos of a change that has just been applied.
+    pub(super) fn remember_change(&mut self, change: &Change) {
+        for memo in change.memos.iter().flatten() {
+            let call = memo.call.clone().map(|call| CallRecord {
+                accepted_ms: change.accepted_ms,
+                change: Some(self.index),
+                ..call
+            });
+            self.remember(&Memo { call, ..memo.clone() });
+        }
+    }
+
+    /// Keeps a memo, unless its tenant was never published.
+    pub(super) fn remember(&mut self, memo: &Memo) {
+        let Some(mut record) = self.document(&memo.path).cloned() else { return };
+        record.modified = self.index;
+        record.memory.get_or_insert_default().add(memo.call.clone(), &memo.revoked);
+        self.put_document(record);
+    }
+}

@@ -1,0 +1,120 @@
+//! What the history remembers about a tenant besides its texts: the calls that must not be repeated, and the API keys
+//! that must not return. Neither a rollback nor the removal of the tenant forgets these; its erasure does.
+
+use minicbor::{Decode, Encode};
+
+use super::document_path::DocumentPath;
+use crate::codec;
+
+/// What one call of the tenant API adds to the memory of its tenant.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Memo {
+    #[cbor(n(0), with = "codec::text")]
+    pub path: DocumentPath,
+    /// The call, if it has an `Idempotency-Key`.
+    #[n(1)]
+    pub call: Option<CallRecord>,
+    /// The fingerprints of the API keys that it revokes.
+    #[n(2)]
+    pub revoked: Vec<u64>,
+}
+
+/// A call with an `Idempotency-Key` that has succeeded.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct CallRecord {
+    /// A hash of the header and of the name of the caller's token.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub key: [u8; 16],
+    /// A hash of what the call has asked for.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub request: [u8; 16],
+    /// When the leader accepted it, in milliseconds since 1970.
+    #[n(2)]
+    pub accepted_ms: u64,
+    /// The change with its result, if there is one.
+    #[n(3)]
+    pub change: Option<u64>,
+    /// The version of the document with its result.
+    #[n(4)]
+    pub version: u64,
+    /// Whether its target existed before.
+    #[n(5)]
+    pub existed: bool,
+    /// The name of the API key that it has generated.
+    #[n(6)]
+    pub key_name: Option<String>,
+}
+
+/// The memos of one tenant, the oldest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Memory {
+    #[n(0)]
+    calls: Vec<CallRecord>,
+    #[n(1)]
+    revoked: Vec<u64>,
+}
+
+impl Memory {
+    /// Returns the call with this key, unless it is too old.
+    pub(super) fn call(&self, key: &[u8; 16], now_ms: u64) -> Option<&CallRecord> {
+        self.calls.iter().find(|call| call.key == *key && !call.has_expired(now_ms))
+    }
+
+    pub(super) fn revoked(&self) -> &[u64] {
+        &self.revoked
+    }
+
+    /// Adds a call and revoked keys, and forgets the oldest ones. Of two calls with one key, the first counts.
+    pub(super) fn add(&mut self, call: Option<CallRecord>, revoked: &[u64]) {
+        if let Some(call) = call {
+            self.calls.retain(|known| !known.has_expired(call.accepted_ms));
+            if self.calls.iter().all(|known| known.key != call.key) {
+                self.calls.push(call);
+            }
+        }
+        self.revoked.extend(revoked);
+        self.calls.drain(..self.calls.len().saturating_sub(CALLS_MAX));
+        self.revoked.drain(..self.revoked.len().saturating_sub(REVOKED_KEYS_MAX));
+    }
+}
+
+impl CallRecord {
+    fn has_expired(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.accepted_ms) >= CALL_AGE_MS_MAX
+    }
+}
+
+const CALLS_MAX: usize = 1_000;
+const CALL_AGE_MS_MAX: u64 = 24 * 3_600 * 1_000;
+const REVOKED_KEYS_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call(number: u16, accepted_ms: u64) -> CallRecord {
+        CallRecord { key: u128::from(number).to_le_bytes(), accepted_ms, ..CallRecord::default() }
+    }
+
+    #[test]
+    fn first_call_with_a_key_counts_for_a_day() {
+        let mut memory = Memory::default();
+        let key = call(1, 0).key;
+        memory.add(Some(call(1, 0)), &[]);
+        memory.add(Some(call(1, 5)), &[]);
+        assert_eq!(memory.call(&key, 86_399_999), Some(&call(1, 0)));
+        assert_eq!(memory.call(&key, 86_400_000), None);
+        memory.add(Some(call(1, 86_400_000)), &[]);
+        assert_eq!(memory.calls, [call(1, 86_400_000)]);
+    }
+
+    #[test]
+    fn oldest_calls_and_keys_are_forgotten() {
+        let mut memory = Memory::default();
+        for number in 0..=1_000 {
+            memory.add(Some(call(number, 0)), &[u64::from(number); 10]);
+        }
+        assert_eq!((memory.calls.len(), &memory.calls[0]), (1_000, &call(1, 0)));
+        assert_eq!((memory.revoked().len(), memory.revoked()[0]), (10_000, 1));
+    }
+}
