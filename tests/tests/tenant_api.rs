@@ -17,6 +17,8 @@ use serde_json::{Value, json};
 mod confirmations;
 mod files;
 mod limits;
+mod repetitions;
+mod rollouts;
 
 const LIMIT: Duration = Duration::from_mins(4);
 const LEADER: &str = "eu-central-1";
@@ -45,10 +47,14 @@ impl Saas {
 
     /// `prepare` can change the files of the fleet before its nodes start.
     async fn start_with(plan: Plan, prepare: impl AsyncFnOnce(&Fleet)) -> Self {
+        Self::start_with_stages(plan, "2s", prepare).await
+    }
+
+    async fn start_with_stages(plan: Plan, stage_time: &str, prepare: impl AsyncFnOnce(&Fleet)) -> Self {
         let rules = "[[match]]\nhost = \"filed.test\"\n[residency]\nallow = [\"any\"]\n";
         let mut published = FleetWithHistory::prepare(Fleet::prepare(plan.tenant("filed", rules)).await)
             .await
-            .with_stage_time("2s");
+            .with_stage_time(stage_time);
         let key = published.fleet.scratch("signup.key").display().to_string();
         write_plans(&published.fleet, run(["signer", "new", &key]).await.succeeded().stdout.trim());
         prepare(&published.fleet).await;
@@ -184,7 +190,9 @@ fn tenant_is_served_by_all_nodes_when_each_call_returns() {
             "/name"
         );
         let listed = saas.call(&format!("GET {keys}"), NONE).await.has(200);
-        assert_eq!(listed["items"], json!([{ "name": "ci", "digest": issued["digest"], "expires": null }]));
+        let mut items = listed["items"].clone();
+        items[0].as_object_mut().unwrap().remove("last_used");
+        assert_eq!(items, json!([{ "name": "ci", "digest": issued["digest"], "expires": null }]));
         assert_eq!(saas.call("PUT tenants/acme", on("pro")).await.has(200)["rollout"]["change"], NONE);
 
         for (path, patch, status) in [

@@ -102,7 +102,8 @@ fn restore_brings_back_only_tenants_that_are_missing_and_not_erased() {
 fn restored_tenant_keeps_a_suspension_from_after_the_export() {
     run_test(LIMIT, async {
         let saas = Saas::start([EU_CENTRAL, US_EAST]).await;
-        let [key, _] = join_all(["acme", "beta"].map(|id| sign_up(&saas, id))).await.try_into().unwrap();
+        let [key, revoked] =
+            join_all(["acme", "beta"].map(|id| sign_up(&saas, id))).await.try_into().unwrap();
         let backup = saas.published.export(OTHER, "backup").await;
         for line in [
             "suspend acme",
@@ -119,6 +120,8 @@ fn restored_tenant_keeps_a_suspension_from_after_the_export() {
         assert!(said.contains("at their removal: tenants/acme.toml, tenants/beta.toml;"), "{said}");
         assert!(said.contains("may return: tenants/beta.toml;"), "{said}");
         saas.assert_everywhere("acme", Some(&key), 403).await;
+        saas.command("tenant resume beta").await.succeeded();
+        saas.assert_everywhere("beta", Some(&revoked), 401).await;
         saas.command("tenant resume acme").await.succeeded();
         saas.assert_everywhere("acme", Some(&key), 200).await;
     });

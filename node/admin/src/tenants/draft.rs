@@ -213,7 +213,7 @@ impl Proposal<'_> {
                 }
                 // The call repeats a halted change, or is about another version than the latest.
                 Some(amendment) if amendment.changes_only_access() => {
-                    draft.existed |= self.edit.action == Action::Delete
+                    draft.existed |= self.edit.action == Action::Delete;
                 }
                 _ if draft.latest.is_mixed => {}
                 _ => return Ok(draft),

@@ -24,11 +24,11 @@ pub(super) fn add(draft: &mut Draft, missing: Vec<(DocumentPath, Option<String>)
                 *text = changed;
                 suspended.push(path.clone());
             }
-            if let Some(changed) = without_revived_keys(&path, text, &last_text) {
-                *text = changed;
-            }
             if !has_same_keys(&last_text, text) {
                 outdated.push(path.clone());
+            }
+            if let Some(changed) = without_revived_keys(&path, text, &last_text) {
+                *text = changed;
             }
         }
         draft.restored.insert(path);

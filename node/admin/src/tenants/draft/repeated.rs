@@ -25,16 +25,14 @@ impl Proposal<'_> {
         if let (Target::Key { name, .. }, Some(first)) = (&mut target, &first.key_name) {
             name.clone_from(first);
         }
-        let result = match self.edit.action {
-            Action::Delete => None,
-            _ => {
-                let found = latest.document()?.and_then(|document| target.find(&document));
-                // Of a target whose text is no longer kept, only the name of a key is known.
-                Some(found.unwrap_or_else(|| {
-                    first.key_name.iter().map(|name| ("name".to_owned(), name.as_str().into())).collect()
-                }))
-            }
-        };
+        let mut result = None;
+        if self.edit.action != Action::Delete {
+            // Of a target whose text is no longer kept, only the name of a key is known.
+            let name =
+                || first.key_name.iter().map(|name| ("name".to_owned(), name.as_str().into())).collect();
+            result =
+                Some(latest.document()?.and_then(|document| target.find(&document)).unwrap_or_else(name));
+        }
         let existed = first.existed;
         let kind = DraftKind::Repeated(first);
         Ok(Draft { life: latest.life(), latest, existed, result, change: None, warnings: Vec::new(), kind })

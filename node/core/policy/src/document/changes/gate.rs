@@ -7,10 +7,10 @@ use super::differences::Difference;
 use super::versions::{Versions, paired};
 use crate::document::TenantDocument;
 use crate::document::tenant::{GateDocument, TableName};
-use crate::policy::{Digest, Gate, GateRoute, RequestLimits};
+use crate::policy::{Digest, Gate, GateRoute};
 use crate::rules::consumers;
 use crate::rules::headers::lost_request_header;
-use crate::rules::route_policy::{Comparison, PolicyKey, RoutePolicy};
+use crate::rules::route_policy::{Comparison, PolicyKey};
 
 /// Returns one difference for each table that was added, removed or changed, in its text or its files.
 pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Vec<Difference> {
@@ -66,7 +66,7 @@ pub(super) fn differ_only_in_keys_and_limits(before: &TenantDocument, after: &Te
             let [old, new] = documents.map(|document| document?.gate.consumers.named(name));
             consumers::changes::is_about_keys(old, new)
         }
-        (TableName::Route(_, key), _) => key.name == RequestLimits::KEY,
+        (TableName::Route(_, key), _) => key.name == "limits",
         (TableName::Tenant(_), _) => false,
     })
 }

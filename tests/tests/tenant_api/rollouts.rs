@@ -1,0 +1,118 @@
+//! Which changes of the tenant API take stages, and what remains of those that fail.
+
+use super::*;
+
+/// Creates a tenant, and returns its keys `one` and `two`.
+async fn sign_up(saas: &Saas, id: &str) -> [String; 2] {
+    saas.call(&format!("PUT tenants/{id}"), on("pro")).await.has(201);
+    let issue = async |name| {
+        let issued =
+            saas.call(&format!("POST tenants/{id}/consumers/app/keys"), json!({ "name": name })).await;
+        issued.has(201)["key"].as_str().unwrap().to_owned()
+    };
+    [issue("one").await, issue("two").await]
+}
+
+/// Starts a fleet whose stages last long enough for a test to act during one.
+async fn with_long_stages() -> Saas {
+    Saas::start_with_stages(Plan::new([EU_CENTRAL, US_EAST]), "25s", async |_| {}).await
+}
+
+async fn until_staged(saas: &Saas, id: &str) {
+    eventually("a node has the change", Duration::from_secs(30), async || {
+        let rollout = saas.call(&format!("GET tenants/{id}"), NONE).await.has(200)["rollout"].clone();
+        if rollout["nodes"][0].is_string() { Ok(()) } else { Err(rollout) }
+    })
+    .await;
+}
+
+fn only(region: &str) -> Value {
+    json!({ "residency": { "allow": [format!("region:{region}")] } })
+}
+
+#[test]
+fn limits_and_changes_with_now_take_no_stages() {
+    run_test(LIMIT, async {
+        let saas = with_long_stages().await;
+        saas.call("PUT tenants/acme", on("trial")).await.has(201);
+        let upgraded = saas.call("PATCH tenants/acme", json!({ "plan": "free" })).await.has(200);
+        assert_eq!(upgraded["rollout"]["state"], "active");
+        assert_eq!(saas.call("GET tenants/acme/quotas", NONE).await.has(200), json!([]));
+
+        let matches = json!({ "match": [{ "host": "www.app.test" }] });
+        saas.call("PATCH tenants/acme?now", matches).await.has(200);
+        saas.assert_everywhere("www", None, 200).await;
+        saas.call("PATCH tenants/acme?now", only("eu-central")).await.has(200);
+        let refused = saas.call("PATCH tenants/acme?now", only("us-east")).await.has(409);
+        assert_eq!(refused["type"], "urn:graticule:admin:needs-stages");
+        assert_eq!(saas.call("GET tenants/acme", NONE).await.has(200)["rollout"], NONE);
+    });
+}
+
+#[test]
+fn revocations_apply_during_a_rollout_and_survive_its_rollback() {
+    run_test(LIMIT, async {
+        let saas = with_long_stages().await;
+        let [one, two] = sign_up(&saas, "acme").await;
+        saas.call("PATCH tenants/acme", json!({ "match": [{ "host": "www.app.test" }] })).await.has(202);
+        until_staged(&saas, "acme").await;
+        for existed in [true, false] {
+            let revoked = saas.call("DELETE tenants/acme/consumers/app/keys/one?wait", NONE).await.has(200);
+            assert_eq!(revoked["existed"], existed);
+            saas.assert_everywhere("acme", Some(&one), 401).await;
+        }
+        assert_eq!(saas.call("GET tenants/acme", NONE).await.has(200)["rollout"]["state"], "rolling");
+
+        saas.command("history halt").await.succeeded();
+        saas.assert_everywhere("acme", Some(&one), 401).await;
+        saas.assert_everywhere("acme", Some(&two), 200).await;
+        let shown = saas.call("GET tenants/acme", NONE).await.has(200);
+        assert_eq!(
+            (&shown["failed_change"]["state"], &shown["document"]["match"]),
+            (&json!("rolled-back"), &NONE)
+        );
+
+        // The suspension does not wait for the stages that the rest of the call needs.
+        let both = json!({ "suspended": true, "match": [{ "host": "www.app.test" }] });
+        saas.call("PATCH tenants/acme", both).await.has(202);
+        eventually("all nodes refuse the tenant", Duration::from_secs(15), async || {
+            let request = TestRequest::get("acme.app.test", "/").header("x-api-key", &two);
+            let asked =
+                join_all(saas.published.fleet.nodes.iter().map(|node| ask(node.http, &request))).await;
+            if asked.iter().all(|response| response.status == 403) { Ok(()) } else { Err(asked) }
+        })
+        .await;
+        saas.call("DELETE tenants/acme", NONE).await.has(200);
+        saas.assert_everywhere("acme", Some(&two), 404).await;
+        saas.call("DELETE tenants/acme/texts", NONE).await.has(200);
+    });
+}
+
+#[test]
+fn halted_change_stays_visible_and_later_calls_keep_it() {
+    run_test(LIMIT, async {
+        let saas = with_long_stages().await;
+        let [one, two] = sign_up(&saas, "acme").await;
+        let change =
+            saas.call("PATCH tenants/acme", only("eu-central")).await.has(202)["rollout"]["change"].clone();
+        until_staged(&saas, "acme").await;
+        saas.command("history halt").await.succeeded();
+
+        saas.call("DELETE tenants/acme/consumers/app/keys/one", NONE).await.has(200);
+        saas.assert_everywhere("acme", Some(&one), 401).await;
+        saas.assert_everywhere("acme", Some(&two), 200).await;
+        let shown = saas.call("GET tenants/acme", NONE).await.has(200);
+        assert_eq!(shown["document"]["residency"], only("eu-central")["residency"]);
+        assert_eq!(
+            (&shown["failed_change"]["state"], &shown["failed_change"]["change"]),
+            (&json!("halted"), &change)
+        );
+        assert!(saas.command("tenant list --plan pro").await.succeeded().stdout.contains("halted"));
+        let said = saas.command("tenant show acme").await.succeeded().stderr;
+        assert!(said.contains(&format!("change {change} was halted")), "{said}");
+
+        let next =
+            saas.call("PATCH tenants/acme", json!({ "match": [{ "host": "www.app.test" }] })).await.has(202);
+        assert_eq!(next["document"]["residency"], only("eu-central")["residency"]);
+    });
+}
