@@ -19,6 +19,7 @@ mod files;
 mod limits;
 mod repetitions;
 mod rollouts;
+mod values;
 
 const LIMIT: Duration = Duration::from_mins(4);
 const LEADER: &str = "eu-central-1";

@@ -49,6 +49,7 @@ mod host;
 mod key_uses;
 mod lists;
 mod metrics_page;
+mod missing_endpoints;
 mod models;
 mod name_servers;
 mod paced;
@@ -174,6 +175,7 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         tenants::publish(&state),
         Box::pin(key_uses::keep(&state)),
         Box::pin(current_rules::confirm(&state)),
+        Box::pin(missing_endpoints::follow(&state)),
         lists::sample_rates(&state),
         Box::pin(lists::export_problems(&state)),
         Box::pin(symptoms::keep(&state)),

@@ -96,7 +96,7 @@ fn revoked_and_expired_keys_do_not_return() {
 fn last_use_of_a_key_is_kept_only_in_the_regions_of_its_tenant() {
     run_test(LIMIT, async {
         let mut saas = Saas::start([EU_CENTRAL, US_EAST]).await;
-        let document = json!({ "plan": "pro", "residency": { "allow": ["region:eu-central"] } });
+        let document = json!({ "plan": "pro", "residency": { "allow": ["country:DE"] } });
         saas.call("PUT tenants/acme", document).await.has(201);
         let used = saas.call(&format!("POST {KEYS}"), json!({ "name": "used" })).await.has(201);
         saas.call(&format!("POST {KEYS}"), json!({ "name": "unused" })).await.has(201);

@@ -26,8 +26,8 @@ async fn until_staged(saas: &Saas, id: &str) {
     .await;
 }
 
-fn only(region: &str) -> Value {
-    json!({ "residency": { "allow": [format!("region:{region}")] } })
+fn only(country: &str) -> Value {
+    json!({ "residency": { "allow": [format!("country:{country}")] } })
 }
 
 #[test]
@@ -42,8 +42,8 @@ fn limits_and_changes_with_now_take_no_stages() {
         let matches = json!({ "match": [{ "host": "www.app.test" }] });
         saas.call("PATCH tenants/acme?now", matches).await.has(200);
         saas.assert_everywhere("www", None, 200).await;
-        saas.call("PATCH tenants/acme?now", only("eu-central")).await.has(200);
-        let refused = saas.call("PATCH tenants/acme?now", only("us-east")).await.has(409);
+        saas.call("PATCH tenants/acme?now", only("DE")).await.has(200);
+        let refused = saas.call("PATCH tenants/acme?now", only("US")).await.has(409);
         assert_eq!(refused["type"], "urn:graticule:admin:needs-stages");
         assert_eq!(saas.call("GET tenants/acme", NONE).await.has(200)["rollout"], NONE);
     });
@@ -93,8 +93,7 @@ fn halted_change_stays_visible_and_later_calls_keep_it() {
     run_test(LIMIT, async {
         let saas = with_long_stages().await;
         let [one, two] = sign_up(&saas, "acme").await;
-        let change =
-            saas.call("PATCH tenants/acme", only("eu-central")).await.has(202)["rollout"]["change"].clone();
+        let change = saas.call("PATCH tenants/acme", only("DE")).await.has(202)["rollout"]["change"].clone();
         until_staged(&saas, "acme").await;
         saas.command("history halt").await.succeeded();
 
@@ -102,7 +101,7 @@ fn halted_change_stays_visible_and_later_calls_keep_it() {
         saas.assert_everywhere("acme", Some(&one), 401).await;
         saas.assert_everywhere("acme", Some(&two), 200).await;
         let shown = saas.call("GET tenants/acme", NONE).await.has(200);
-        assert_eq!(shown["document"]["residency"], only("eu-central")["residency"]);
+        assert_eq!(shown["document"]["residency"], only("DE")["residency"]);
         assert_eq!(
             (&shown["failed_change"]["state"], &shown["failed_change"]["change"]),
             (&json!("halted"), &change)
@@ -113,6 +112,6 @@ fn halted_change_stays_visible_and_later_calls_keep_it() {
 
         let next =
             saas.call("PATCH tenants/acme", json!({ "match": [{ "host": "www.app.test" }] })).await.has(202);
-        assert_eq!(next["document"]["residency"], only("eu-central")["residency"]);
+        assert_eq!(next["document"]["residency"], only("DE")["residency"]);
     });
 }

@@ -21,7 +21,7 @@ use super::draft::{Draft, DraftKind, Proposal, conflict};
 use super::refusal::{IN_PROGRESS, Refusal};
 use super::repetitions::{Identity, all_nodes_amend, mark_as_replayed};
 use super::resources::{Shown, failed_change};
-use super::{TenantPublisher, domains, rollouts};
+use super::{TenantPublisher, domains, owners, rollouts};
 use crate::problems::panicked;
 use crate::{AdminState, requirement};
 
@@ -190,6 +190,8 @@ impl<'w> Write<'w> {
                     life: life.unwrap_or_default(),
                     version,
                     is_managed: true,
+                    is_foreign: self.edit.target == Target::Tenant
+                        && !owners::shows(&self.call.caller, &found),
                     rollout: Some(rollout),
                     failed_change: failed_change(&self.history.state().catalogue, tenant),
                 };

@@ -29,7 +29,7 @@ mod tenant_matcher;
 pub mod testing;
 
 pub use address_mask::AddressMask;
-pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted};
+pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted, QuotaTerms, TopUp};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, MisplacedKey, PresentedCertificate, certificate_faults,
     misplaced_keys,
@@ -42,6 +42,7 @@ pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
 pub use fleet::{Fleet, Region};
 pub use mode::Mode;
+pub use pool::{AffinityCookie, BackendAuthorities};
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
     Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
@@ -59,8 +60,8 @@ pub use tenant_matcher::{
 
 pub use crate::digest::Digest;
 pub use crate::names::{
-    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, PlanName, PlanNameError,
-    TenantId, TenantIdError,
+    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, OwnerName,
+    OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
 };
 pub use crate::rules::{
     Access, AccessRule, ApiKeyDigest, Ask, Cache, CertificateAuthorities, ClaimCondition, ClaimName,
@@ -72,6 +73,7 @@ pub use crate::rules::{
 };
 pub use crate::rules::{FieldKind, Waf, WafField};
 pub use crate::rules::{ModelRoute, Prompt};
+pub use crate::rules::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};
 pub(crate) use crate::rules::{Repeated, granted_names};
 
 // The names of earlier releases, which were easy to confuse with the claims of tokens.

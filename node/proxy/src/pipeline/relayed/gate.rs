@@ -280,6 +280,12 @@ async fn authorize_again(
     loop {
         match authenticator.authorize(tenant, gate, routes, request, evidence, deadline) {
             Ok(caller) => return Ok(caller),
+            // The edge has refused most guesses, so clients need not take turns.
+            Err(NotAuthorized::Denied(Denial::UncheckedPassword(check))) => {
+                // Boxed, because it would enlarge the future of every request.
+                let checking = Box::pin(authenticator.check_password(&tenant.id, None, check.clone()));
+                checking.await.map_err(|_| Denial::UncheckedPassword(check))?;
+            }
             Err(NotAuthorized::Denied(denial)) => return Err(denial),
             Err(NotAuthorized::AwaitsKey(wait)) => authenticator.await_key(wait, &mut deadline).await,
         }
