@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import math
+import uuid
 from dataclasses import replace
 
 from domains import prove, upload_certificate
@@ -153,15 +154,7 @@ class Customers:
     async def publish(self, kind, detail, method, path, body=None):
         change = Change(kind, str(detail), self.rules, now())
         self.timeline.changes.append(change)
-        while True:
-            try:
-                answer = await self.call(method, f"{path}?wait", body)
-                break
-            except RolloutFailed:
-                # After a halted change, even a removal is rolled out in stages.
-                if kind != "removal":
-                    raise
-                await asyncio.sleep(1)
+        answer = await self.call(method, f"{path}?wait", body)
         if kind != "removal":
             change.version = answer["rollout"]["version"]
         return answer
@@ -169,9 +162,10 @@ class Customers:
     async def call(self, method, path, body=None):
         """Repeats a call at any node, as the manual says. It never abandons one, which might then take effect later."""
         deadline = now() + CALL_TIMEOUT_S
+        headers = {"idempotency-key": str(uuid.uuid4())}
         while True:
             node = self.node_random.choice(list(self.run.fleet.nodes.values()))
-            status, answer = await node.call(method, f"/v1/tenants/{self.tenant}{path}", body)
+            status, answer = await node.call(method, f"/v1/tenants/{self.tenant}{path}", body, headers)
             problem = answer["type"].rpartition(":")[2] if status and status >= 400 else None
             if status in (200, 201) or (status == 202 and answer["rollout"]["state"] == "active"):
                 return answer

@@ -127,7 +127,7 @@ class Node(Process):
                 self.cli("voter", "add", node.name)
         return True
 
-    async def call(self, method, path, body=None):
+    async def call(self, method, path, body=None, more_headers=()):
         """Calls the admin API, and returns the status and the JSON. The status is None if there is no response."""
         try:
             reader, writer = await asyncio.open_connection(self.address, ADMIN_PORT)
@@ -136,6 +136,7 @@ class Node(Process):
         try:
             data = b"" if body is None else json.dumps(body).encode()
             headers = {"host": self.admin, "content-type": "application/json", "content-length": len(data)}
+            headers.update(more_headers)
             writer.write(wire.head(f"{method} {path} HTTP/1.1", headers) + data)
             _, words, headers = await wire.read_head(reader)
             return int(words[1]), json.loads(await wire.read_body(reader, dict(headers)) or "null")

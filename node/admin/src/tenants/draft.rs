@@ -255,12 +255,8 @@ impl Proposal<'_> {
                 "the change permits something new or replaces a halted one; repeat the call without `now`";
             return Err(Refusal::new(409, "needs-stages", "Needs stages", detail));
         }
-        let is_delayed = match draft.latest.rollout {
-            Some(_) => change.immediate || self.call.options.wait,
-            None => !change.immediate,
-        };
-        if is_delayed
-            && !(self.call.options.now || self.call.options.dry_run || is_adoption)
+        if self.is_delayed(&draft.latest, &change)
+            && !is_adoption
             && let Some((old, new)) = both
             && let Some(first) = self.restrictions(tenant, &draft, old, new)?
         {

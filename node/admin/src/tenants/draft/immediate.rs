@@ -25,6 +25,14 @@ impl Proposal<'_> {
         }
     }
 
+    /// Returns whether the call will publish `change`, but only in stages or after the rollout in progress.
+    pub(super) fn is_delayed(&self, latest: &Latest, change: &Change) -> bool {
+        let options = &self.call.options;
+        let waits =
+            if latest.rollout.is_some() { change.immediate || options.wait } else { !change.immediate };
+        waits && !options.now && !options.dry_run
+    }
+
     /// Signs an amendment; `None` if the leader would not accept it.
     pub(super) fn amend(
         &self,
