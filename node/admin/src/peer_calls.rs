@@ -30,6 +30,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let is_about_history = tenants::is_remote_call(&call.path)
         || tenants::is_about_upload(&call.path)
         || key_uses::is_remote_call(&call.path)
+        || tenants::erasure::is_remote_call(&call.path)
         || history_use::is_remote_call(&call.path)
         || history_position::is_remote_call(&call.path)
         || current_rules::is_remote_call(&call.path);
@@ -72,6 +73,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if key_uses::is_remote_call(&call.path) {
         return success(&key_uses::answer_remote(state, &call.path));
+    }
+    if tenants::erasure::is_remote_call(&call.path) {
+        return tenants::erasure::answer_remote(state, &call.path).await;
     }
     if history_use::is_remote_call(&call.path) {
         return history_use::answer_remote(state, &call.path).await;

@@ -23,6 +23,7 @@ mod call;
 mod certificate;
 mod domains;
 mod draft;
+pub(super) mod erasure;
 mod lookups;
 mod new_hosts;
 mod owners;
@@ -120,6 +121,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
         }
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
+        TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,
         TenantRoute::GetChange => return rollouts::respond(&state, history, &call).await,
         TenantRoute::ListQuotas | TenantRoute::ResetQuota => {
             let tenant = call.tenant()?.as_str();

@@ -10,6 +10,7 @@ mod catalogue;
 mod claim_index;
 mod document_path;
 mod entry;
+mod erasures;
 mod in_force;
 mod memo;
 mod messages;
@@ -38,6 +39,7 @@ pub use catalogue::{
 pub use claim_index::ClaimIndex;
 pub use document_path::{DocumentKind, DocumentPath, DocumentPathError};
 pub use entry::{Change, Entry, Halt, Revision, Scope, Stage, VoterChange};
+pub use erasures::{Erasure, Erasures};
 pub use in_force::DocumentsInForce;
 pub use memo::{CallRecord, Memo};
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};

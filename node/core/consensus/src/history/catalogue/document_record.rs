@@ -8,6 +8,7 @@ use super::kept_text::Texts;
 use crate::codec;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
+use crate::history::erasures::Erasure;
 use crate::history::memo::Memory;
 use crate::history::signature::SignedDocument;
 use crate::history::signer_rights::{RecordProblem, RejectedDocument, SignerRights};
@@ -43,6 +44,9 @@ pub(in crate::history) struct DocumentRecord {
     /// The texts before the active one; `None` until the document changes.
     #[n(7)]
     pub(super) texts: Option<Box<Texts>>,
+    /// The last erasure of a tenant with this id.
+    #[n(8)]
+    pub(super) erasure: Option<Box<Erasure>>,
 }
 
 /// A version that a halted change has left in force on some nodes, until a later change replaces it on all.
@@ -116,6 +120,7 @@ impl DocumentRecord {
             memory: None,
             failure: None,
             texts: None,
+            erasure: None,
         }
     }
 
