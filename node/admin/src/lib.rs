@@ -36,6 +36,7 @@ mod demand;
 mod disconnect;
 mod domains;
 mod drain;
+mod eraser;
 mod event_stream;
 mod events;
 mod findings;
@@ -46,6 +47,7 @@ mod history;
 mod history_position;
 mod history_use;
 mod host;
+mod key_uses;
 mod lists;
 mod metrics_page;
 mod missing_endpoints;
@@ -172,11 +174,13 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
     tokio::join!(
         server.serve(listener),
         tenants::publish(&state),
+        Box::pin(key_uses::keep(&state)),
         Box::pin(current_rules::confirm(&state)),
         Box::pin(missing_endpoints::follow(&state)),
         lists::sample_rates(&state),
         Box::pin(lists::export_problems(&state)),
         Box::pin(symptoms::keep(&state)),
+        Box::pin(eraser::run(&state)),
         Box::pin(backend_probes::notice_repairs(&state)),
         Box::pin(name_servers::check_delegation(&state)),
         purge::retry(&state)

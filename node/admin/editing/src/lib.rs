@@ -1,17 +1,23 @@
 //! Edits the documents of tenants as JSON, for the tenant API.
 //!
-//! Apart from consumers, their keys and domains, the crate knows no key of a document. The policy crate validates the result.
+//! Apart from consumers, their keys, domains and values, the crate knows no key of a document. The policy crate validates the result.
 
 mod domains;
 mod edit;
 mod json;
 mod pointer;
 mod precondition;
+mod revocation;
 mod text;
+mod transplant;
+mod values;
 
 pub use domains::{PROOFS, has_same_hosts, set_proof};
 pub use edit::{Action, Edit, EditError, Target, consumers, keys};
 pub use json::{InvalidValue, Object, parse_object};
 pub use pointer::pointer_of;
 pub use precondition::{Precondition, entity_tag};
+pub use revocation::{digest_of, keep_expiries, key_digests, remove_keys, restrictions_of};
 pub use text::{from_toml, is_managed, to_toml, unmanaged};
+pub use transplant::transplant;
+pub use values::{METADATA, OWNER, date_billing_day, date_top_ups};

@@ -8,6 +8,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::values::TenantValues;
 use crate::confirmation::UnconfirmedNode;
 use crate::domains::Domain;
 use crate::types::Problem;
@@ -24,14 +25,20 @@ pub struct TenantResource {
     pub version: u64,
     /// The plan, if it has one.
     pub plan: Option<String>,
+    /// Whose tokens manage it. Those of other owners get an empty `document`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// Whether the tenant API manages it, and not `graticule apply`.
     pub managed: bool,
-    /// Its own keys, without those of its plan. During a rollout, this is the new document.
+    /// Its own keys, without those of its plan. During a rollout and after a halt, this is the new document.
     #[schemars(with = "TenantDocument")]
     pub document: Map<String, Value>,
     /// The result of this call if it is a change; otherwise the rollout in progress, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
+    /// Its last staged change, if that has failed: it is `rolled-back`, `halted`, or `active` because it only permits less.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_change: Option<Rollout>,
 }
 
 /// A consumer of a tenant.
@@ -56,6 +63,10 @@ pub struct KeyResource {
     pub digest: String,
     /// When it stops working.
     pub expires: Option<String>,
+    /// The hour in which the reachable nodes of the tenant's regions last saw it; missing if they never have, and in the
+    /// response to a change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_used: Option<String>,
     /// The key itself. Only the response that creates it has it, because it is stored nowhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
@@ -95,7 +106,7 @@ pub struct Rollout {
     pub state: RolloutState,
     /// Whether this was a dry run.
     pub dry_run: bool,
-    /// The reason if the rollout was halted or rolled back.
+    /// The reason if the rollout was halted or rolled back; otherwise the failures of a change that only permits less.
     pub reason: Option<String>,
     /// The nodes on which the change is in force, if these are not all.
     pub nodes: Vec<String>,
@@ -236,6 +247,7 @@ macro_rules! schemas {
         }
     )*};
 }
+pub(super) use schemas;
 
 schemas! {
     TenantDocument(schemas): {
@@ -243,6 +255,10 @@ schemas! {
         "type": "object",
         "properties": {
             "plan": { "type": "string", "pattern": NAME_PATTERN },
+            "owner": { "type": "string", "pattern": NAME_PATTERN },
+            "within_plan": { "type": "boolean" },
+            "values": schemas.subschema_for::<TenantValues>(),
+            "metadata": { "type": "object", "additionalProperties": { "type": "string" } },
             "suspended": { "type": "boolean" },
             "unconfirmed_max": { "type": "string", "examples": ["5m"] },
             "residency": {
@@ -284,11 +300,6 @@ schemas! {
             "expires": { "type": "string", "examples": ["2030-01-31T12:00:00Z"] },
         },
         "additionalProperties": false,
-    };
-    MergePatch(_): {
-        "description": "A merge patch (RFC 7396): objects are merged, other values are replaced, and null removes a key.",
-        "type": "object",
-        "additionalProperties": true,
     };
 }
 

@@ -14,13 +14,14 @@ use graticule_node_reader::diagnostics::{Cause, Diagnostic, Diagnostics, Locatio
 use graticule_node_reader::source::{MANAGED_MARK, Source};
 
 use super::admission::Admissions;
+use super::amendment::check_amendment;
 use super::catalogue::Catalogue;
 use super::claim_index::ClaimIndex;
 use super::document_path::{DocumentKind, DocumentPath};
 use super::entry::Change;
 use super::messages::CONFLICT_TAG;
 use super::outcome::{Outcome, first_error, valid};
-use super::permission::{is_routine, permits_more};
+use super::permission::needs_stages;
 use super::signature::SignedDocument;
 use super::signer_rights::{RootSigners, SignerRights};
 
@@ -76,6 +77,10 @@ pub fn check_change_with(
         .try_for_each(check_identity)?;
     proposal.check_fallbacks()?;
     proposal.check_fleet_change(fleet)?;
+    if change.is_amendment() {
+        proposal.check_admissions(&Outcome::active(catalogue))?;
+        return Ok(check_amendment(catalogue, &proposal.rights, change)?);
+    }
     proposal.check_count()?;
     proposal.check_conflicts(&Outcome::active(catalogue))?;
     // After the conflicts, because no grant helps a claim that another tenant has.
@@ -295,7 +300,7 @@ impl Proposal<'_> {
             plans_after: &plans,
         };
         let is_limited =
-            |signed: &&SignedDocument| self.rights.listed(&signed.key).is_some() || plans.has_binding();
+            |signed: &&SignedDocument| self.rights.listed(&signed.key).is_some() || plans.has_limits();
         for signed in self.tenants().filter(is_limited) {
             let Some(source) = signed.source() else { continue };
             let tenant = valid(plans.check_tenant(&source, Some(&fleet)))?;
@@ -402,8 +407,10 @@ impl Proposal<'_> {
             return Err(ChangeRefusal::Conflict(format!("{problem}; make them more specific")));
         };
         pairs.retain(|(to, from)| {
-            !(self.manages_both(to, from)
-                && loaded.is_some_and(|(old, new)| gains_only_proven_hosts(to, old, new)))
+            !loaded.is_some_and(|(old, new)| {
+                are_siblings(to, from, new)
+                    || self.manages_both(to, from) && gains_only_proven_hosts(to, old, new)
+            })
         });
         let is_refused = |id| {
             is_immediate
@@ -491,11 +498,7 @@ impl Proposal<'_> {
 
     /// Checks that a change without a staged rollout permits nothing new, or is routine.
     fn check_immediate(&self) -> Result<(), String> {
-        let Self { catalogue, change, .. } = self;
-        if change.immediate
-            && !is_routine(catalogue, &change.revisions)
-            && permits_more(catalogue, &change.revisions)
-        {
+        if self.change.immediate && needs_stages(self.catalogue, &self.change.revisions) {
             let problem = "the documents permit something new or replace a halted change";
             return Err(format!("{problem}, so they need a staged rollout"));
         }
@@ -515,6 +518,13 @@ impl Proposal<'_> {
     fn tenants(&self) -> impl Iterator<Item = &SignedDocument> {
         self.change.documents().filter(|new| new.path.is_tenant())
     }
+}
+
+/// Returns whether two tenants have the same owner and plan.
+fn are_siblings(one: &TenantId, other: &TenantId, loaded: &LoadedDocuments) -> bool {
+    let [one, other] =
+        [one, other].map(|id| loaded.documents.tenants.iter().find(|tenant| tenant.id() == id));
+    one.zip(other).is_some_and(|(one, other)| one.is_sibling_of(other))
 }
 
 /// Returns whether DNS has proven the hosts of all claims that a tenant gains.

@@ -14,7 +14,7 @@ use super::messages::{Answer, Call, Grants, Listing, Report, ReportNumber};
 use super::{CUT_OFF_TIME, IDLE_TIME, SWEEP_LENGTH, take_turn};
 use crate::codec;
 use crate::count::{Count, CountKey};
-use crate::history::Catalogue;
+use crate::history::{Catalogue, Erasures};
 
 mod account;
 
@@ -139,7 +139,8 @@ impl Bookkeeper {
     pub fn attend(&mut self, tally: &Arc<Tally>, surroundings: &Surroundings<'_>) {
         tally.dequeue();
         let key = CountKey::of(tally, surroundings.now_s);
-        if ![0, key.end_s].contains(&tally.until_s())
+        let end_s = tally.schedule().end_s(key.window());
+        if ![0, end_s].contains(&tally.until_s())
             && let Some(former) = self.accounts.get_mut(&CountKey::of(tally, tally.until_s() - 1))
             && former.is_bound_to(tally)
         {
@@ -155,10 +156,12 @@ impl Bookkeeper {
                 account.collect(tally);
             }
         }
+        let refunds = tally.take_refunds(end_s);
+        account.refund(refunds);
         self.supply(&key, surroundings);
         let Some(account) = self.accounts.get(&key) else { return };
         let (listed_spent, listed_at) = account.listed;
-        let unlisted = account.spent().saturating_sub(listed_spent);
+        let unlisted = account.spent().saturating_sub(listed_spent).saturating_add(refunds);
         if unlisted > 0 {
             self.unsaved.insert(key.clone());
         }
@@ -319,7 +322,8 @@ impl Bookkeeper {
             return true;
         };
         let is_logged = |(key, account): (&CountKey, &Account)| {
-            key.end_s <= surroundings.now_s || account.is_logged(catalogue.count(key), &self.node)
+            key.window().latest_end_s() <= surroundings.now_s
+                || account.is_logged(catalogue.count(key), &self.node)
         };
         self.agenda.unlisted.is_none() && self.accounts.iter().all(is_logged)
     }
@@ -339,6 +343,12 @@ impl Bookkeeper {
         let figures =
             |key: &CountKey| self.accounts.get(key).map(|account| codec::encode(&account.figures()));
         keys.map(|key| (codec::encode(&key), figures(&key))).collect()
+    }
+
+    /// Returns whether the key of a saved account is that of an erased tenant.
+    pub fn is_erased(key: &[u8], erasures: &Erasures) -> bool {
+        !erasures.is_empty()
+            && codec::decode::<CountKey>(key).is_ok_and(|key| erasures.covers_count(&key.name))
     }
 
     /// Returns what is used of a count, as far as this node knows. Without a history, that is its own part.
@@ -396,12 +406,16 @@ impl Bookkeeper {
         self.has_news |= account.supply(key, supply) && account.is_wanted();
     }
 
-    /// Returns the allowances of some idle accounts, and drops those that are past or in the log.
+    /// Returns the allowances of some idle accounts, and drops those that are past, erased or in the log.
     fn sweep(&mut self, surroundings: &Surroundings<'_>) {
         let mut obsolete = Vec::new();
         let from = std::mem::replace(&mut self.swept, Bound::Unbounded);
         for (key, account) in self.accounts.range_mut((from, Bound::Unbounded)).take(SWEEP_LENGTH) {
             self.swept = Bound::Excluded(key.clone());
+            if surroundings.catalogue.is_some_and(|catalogue| catalogue.erasures().covers_count(&key.name)) {
+                obsolete.push(key.clone());
+                continue;
+            }
             let is_idle = surroundings.now.since(account.used_at) >= IDLE_TIME;
             let Some(catalogue) =
                 surroundings.catalogue.filter(|_| is_idle && !key.is_past(surroundings.passed_s))
@@ -472,6 +486,25 @@ mod tests {
             assert_eq!(bookkeeper.used(&CountKey::of(&tally, now_s), &alone(now_s)), used);
         }
         assert_eq!(tally.remaining(61), Some(9));
+    }
+
+    #[test]
+    fn refund_makes_room_for_one_request_also_after_a_restart() {
+        let mut bookkeeper = Bookkeeper::new("n".parse().unwrap(), Generation(1), &[], Moment::default());
+        let new_tally = || Arc::new(Tally::new(CountName::new("acme", "all", None), 10, Period::Minute));
+        let admit = |bookkeeper: &mut Bookkeeper, tally: &Arc<Tally>| {
+            bookkeeper.attend(tally, &alone(1));
+            (0..20).filter(|_| tally.take(1, 1).is_ok()).count()
+        };
+        let tally = new_tally();
+        assert_eq!(admit(&mut bookkeeper, &tally), 10);
+        (0..3).for_each(|_| tally.refund(1));
+        bookkeeper.attend(&tally, &alone(1));
+        assert_eq!(bookkeeper.used(&CountKey::of(&tally, 1), &alone(1)), 7);
+        let saved = bookkeeper.take_unsaved(9).into_iter().map(|(key, figures)| (key, figures.unwrap()));
+        let saved: Vec<_> = saved.collect();
+        let mut restarted = Bookkeeper::new("n".parse().unwrap(), Generation(2), &saved, Moment::default());
+        assert_eq!(admit(&mut restarted, &new_tally()), 3);
     }
 
     #[test]
