@@ -1,0 +1,39 @@
+//! What the operator of the cluster decides.
+
+/// The settings of a translation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Settings {
+    /// `spec.controllerName` of the gateway classes, and `spec.controller` of the ingress classes, that are served.
+    pub controller_name: String,
+    /// The region of this cluster's nodes.
+    pub region: String,
+    /// The plan of namespaces without [`PLAN_LABEL`].
+    pub default_plan: String,
+    /// Whether routes may apply to all hosts.
+    pub allow_any_host: bool,
+    /// Whether Services of the type `ExternalName` may be backends.
+    pub allow_external_names: bool,
+    /// The port on which clients reach the nodes' HTTP listener.
+    pub http_port: u16,
+    pub https_port: u16,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            controller_name: CONTROLLER_NAME.to_owned(),
+            region: String::new(),
+            default_plan: "default".to_owned(),
+            allow_any_host: false,
+            allow_external_names: false,
+            http_port: 80,
+            https_port: 443,
+        }
+    }
+}
+
+pub const CONTROLLER_NAME: &str = "graticule.example/controller";
+/// The label of a namespace that names the plan of its hosts.
+pub const PLAN_LABEL: &str = "graticule.example/plan";
+/// The annotation of a namespace that lists the regions in which its Services run, separated by commas.
+pub const REGIONS_ANNOTATION: &str = "graticule.example/regions";
