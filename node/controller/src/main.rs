@@ -1,3 +1,50 @@
 //! The program `graticule-controller`.
 
-fn main() {}
+mod admin;
+mod cluster;
+mod election;
+mod health;
+mod leader;
+mod publish;
+mod queue;
+mod run;
+mod watch;
+mod writes;
+
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+use tracing_subscriber::EnvFilter;
+
+/// Serves the Ingresses and Gateway API routes of a Kubernetes cluster with a Graticule fleet.
+#[derive(Debug, Parser)]
+#[command(version)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Watch the cluster, and publish its routes as tenants
+    Run(Box<run::Options>),
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    // It fails only if there is one already.
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let result = match arguments.command {
+        Command::Run(options) => run::run(*options).await,
+    };
+    result.unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::from(2)
+    })
+}
+
+/// The libraries repeat failures that the controller reports itself.
+const LOG_FILTER: &str = "warn,graticule_controller=info,kube_client=off,kube_runtime=off";

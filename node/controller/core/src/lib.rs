@@ -1,9 +1,29 @@
 //! Translates Kubernetes resources into tenants and statuses.
 
+mod certificates;
 mod digest;
+mod gateway;
+mod gateway_api;
+mod hosts;
+mod key_pair;
+mod ledger;
 pub mod model;
+mod report;
 mod resources;
+mod salvage;
 mod settings;
+mod status;
+mod tenant;
+#[cfg(test)]
+mod tests;
+mod translation;
 
+pub use key_pair::KeyPair;
+pub use ledger::{Failure, Ledger, Served};
+pub use report::{Key, Objection, Report};
 pub use resources::{BackendError, Port, Resources};
+pub use salvage::Salvage;
 pub use settings::{CONTROLLER_NAME, PLAN_LABEL, REGIONS_ANNOTATION, Settings};
+pub use status::{Statuses, service_addresses};
+pub use tenant::{Certificate, Tenant, is_written_by};
+pub use translation::{Translation, translate};

@@ -1,14 +1,17 @@
 //! The resources of a cluster, and the references to Services and Secrets among them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Secret, Service};
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::model::{Kind, Name, Pool, Table};
-use crate::settings::Settings;
+use crate::gateway_api::{BackendTlsPolicy, GROUP, Gateway, GatewayClass, Object, ReferenceGrant, Route};
+use crate::key_pair::{KeyPair, PairError};
+use crate::model::{Kind, Name, Pool, Source, Table};
+use crate::settings::{PLAN_LABEL, REGIONS_ANNOTATION, Settings};
 
 /// All resources that a translation reads.
 #[derive(Debug, Default)]
@@ -19,6 +22,13 @@ pub struct Resources {
     pub config_maps: BTreeMap<Name, ConfigMap>,
     pub ingress_classes: BTreeMap<Name, IngressClass>,
     pub ingresses: BTreeMap<Name, Ingress>,
+    pub(crate) gateway_classes: BTreeMap<Name, Object<GatewayClass>>,
+    pub(crate) gateways: BTreeMap<Name, Object<Gateway>>,
+    pub(crate) routes: BTreeMap<Kind, BTreeMap<Name, Object<Route>>>,
+    pub(crate) backend_tls_policies: BTreeMap<Name, Object<BackendTlsPolicy>>,
+    grants: BTreeMap<Name, Object<ReferenceGrant>>,
+    /// Each is read once, when its Secret changes.
+    key_pairs: BTreeMap<Name, Result<Arc<KeyPair>, PairError>>,
 }
 
 /// A port of a Service.
@@ -41,15 +51,32 @@ pub enum BackendError {
 
 impl Resources {
     /// Adds or replaces a resource, or removes it for `None`. Returns whether that has changed anything.
+    /// An unreadable resource is removed.
     pub fn set(&mut self, kind: Kind, name: Name, object: Option<Value>) -> Result<bool, serde_json::Error> {
         match kind {
             Kind::Namespace => set(&mut self.namespaces, name, object),
             Kind::Service => set(&mut self.services, name, object),
-            Kind::Secret => set(&mut self.secrets, name, object),
+            Kind::Secret => {
+                let has_changed = set(&mut self.secrets, name.clone(), object);
+                match self.secret_text(&name, "tls.crt").zip(self.secret_text(&name, "tls.key")) {
+                    Some((certificate, key)) => {
+                        let pair = KeyPair::parse(certificate, key).map(Arc::new);
+                        self.key_pairs.insert(name, pair)
+                    }
+                    None => self.key_pairs.remove(&name),
+                };
+                has_changed
+            }
             Kind::ConfigMap => set(&mut self.config_maps, name, object),
             Kind::IngressClass => set(&mut self.ingress_classes, name, object),
             Kind::Ingress => set(&mut self.ingresses, name, object),
-            _ => Ok(false),
+            Kind::GatewayClass => set(&mut self.gateway_classes, name, object),
+            Kind::Gateway => set(&mut self.gateways, name, object),
+            Kind::HttpRoute | Kind::GrpcRoute | Kind::TlsRoute => {
+                set(self.routes.entry(kind).or_default(), name, object)
+            }
+            Kind::ReferenceGrant => set(&mut self.grants, name, object),
+            Kind::BackendTlsPolicy => set(&mut self.backend_tls_policies, name, object),
         }
     }
 
@@ -90,6 +117,41 @@ impl Resources {
         let bytes = &self.secrets.get(secret)?.data.as_ref()?.get(key)?.0;
         str::from_utf8(bytes).ok().filter(|text| !text.is_empty())
     }
+
+    pub(crate) fn key_pair(&self, secret: &Name) -> Result<&Arc<KeyPair>, PairError> {
+        self.key_pairs.get(secret).ok_or(PairError::Missing)?.as_ref().map_err(|error| *error)
+    }
+
+    pub(crate) fn namespace(&self, name: &str) -> Option<&Namespace> {
+        self.namespaces.get(&Name::new("", name))
+    }
+
+    /// Returns the plan of a namespace. One that has not been seen yet has none, because its label may restrict it.
+    pub(crate) fn plan<'a>(&'a self, namespace: &str, settings: &'a Settings) -> Option<&'a str> {
+        let labels = self.namespace(namespace)?.metadata.labels.as_ref();
+        Some(labels.and_then(|labels| labels.get(PLAN_LABEL)).unwrap_or(&settings.default_plan))
+    }
+
+    /// Returns the regions in which the Services of a namespace run.
+    pub(crate) fn regions<'a>(&'a self, namespace: &str, settings: &'a Settings) -> BTreeSet<&'a str> {
+        let annotations = self.namespace(namespace).and_then(|found| found.metadata.annotations.as_ref());
+        let list = annotations.and_then(|all| all.get(REGIONS_ANNOTATION)).map_or("", String::as_str);
+        let listed: BTreeSet<_> = list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
+        if listed.is_empty() { [settings.region.as_str()].into() } else { listed }
+    }
+
+    /// Returns whether a resource of the Gateway API may refer to a Service or Secret.
+    pub(crate) fn may_refer(&self, from: &Source, kind: Kind, to: &Name) -> bool {
+        let grants = self.grants.range(Name::new(&to.namespace, "")..);
+        from.name.namespace == to.namespace
+            || grants.take_while(|(name, _)| name.namespace == to.namespace).any(|(_, grant)| {
+                let is_from = grant.spec.from.iter().any(|one| {
+                    one.is(GROUP, from.kind.name()) && one.namespace.as_ref() == Some(&from.name.namespace)
+                });
+                let mut targets = grant.spec.to.iter().filter(|one| one.is("", kind.name()));
+                is_from && targets.any(|one| one.name.is_empty() || one.name == to.name)
+            })
+    }
 }
 
 fn set<T: DeserializeOwned + PartialEq>(
@@ -97,9 +159,9 @@ fn set<T: DeserializeOwned + PartialEq>(
     name: Name,
     object: Option<Value>,
 ) -> Result<bool, serde_json::Error> {
-    let Some(object) = object else { return Ok(all.remove(&name).is_some()) };
-    let resource = serde_json::from_value(object)?;
-    let has_changed = all.get(&name) != Some(&resource);
-    all.insert(name, resource);
+    let previous = all.remove(&name);
+    let resource = object.map(serde_json::from_value).transpose()?;
+    let has_changed = previous != resource;
+    all.extend(resource.map(|resource| (name, resource)));
     Ok(has_changed)
 }

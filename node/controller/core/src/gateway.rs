@@ -1,0 +1,123 @@
+//! Translates the resources of the Gateway API: which routes attach to which listeners, and for which hosts.
+
+mod backends;
+mod filters;
+mod listeners;
+mod rules;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::backends::Backends;
+use self::listeners::{Attachment, ServedGateway};
+use crate::gateway_api::{GROUP, Object, Route};
+use crate::model::{Host, HostCertificate, Kind, Name, Passthrough, Routing, Scheme, Source, Table};
+use crate::report::{Details, Objection, ParentReport, Reports, Verdict};
+use crate::resources::Resources;
+use crate::settings::Settings;
+
+pub(crate) fn translate(
+    resources: &Resources,
+    settings: &Settings,
+    routing: &mut Routing,
+    reports: &mut Reports,
+) {
+    let classes = translate_classes(resources, settings, reports);
+    let gateways = resources.gateways.iter().filter_map(|(name, gateway)| {
+        let class = classes.get(gateway.spec.gateway_class_name.as_str())?;
+        Some((name, ServedGateway::new(gateway, class, resources, settings)))
+    });
+    let mut translator =
+        Translator { resources, gateways: gateways.collect(), backends: Backends::new(resources, settings) };
+    for (kind, routes) in &resources.routes {
+        for route in routes.values() {
+            translator.translate_route(&Source::new(*kind, &route.metadata), route, routing, reports);
+        }
+    }
+    translator.backends.report(reports);
+    for gateway in translator.gateways.into_values() {
+        if settings.allow_any_host {
+            routing.certificates.extend(gateway.certificates_for_any_host());
+        }
+        gateway.report(reports);
+    }
+}
+
+/// Returns whether each class of this controller is accepted.
+fn translate_classes<'a>(
+    resources: &'a Resources,
+    settings: &Settings,
+    reports: &mut Reports,
+) -> BTreeMap<&'a str, Verdict> {
+    let mut classes = BTreeMap::new();
+    for (name, class) in &resources.gateway_classes {
+        if class.spec.controller_name == settings.controller_name {
+            let accepted = match class.spec.parameters_ref {
+                Some(_) => Err(Objection::new("InvalidParameters", "the class cannot have parameters")),
+                None => Ok(()),
+            };
+            let source = Source::new(Kind::GatewayClass, &class.metadata);
+            reports.add(source, class.metadata.generation, Details::Class(accepted.clone()));
+            classes.insert(name.name.as_str(), accepted);
+        }
+    }
+    classes
+}
+
+struct Translator<'a> {
+    resources: &'a Resources,
+    gateways: BTreeMap<&'a Name, ServedGateway<'a>>,
+    backends: Backends<'a>,
+}
+
+impl Translator<'_> {
+    fn translate_route(
+        &mut self,
+        source: &Source,
+        route: &Object<Route>,
+        routing: &mut Routing,
+        reports: &mut Reports,
+    ) {
+        let mut parents = Vec::new();
+        let mut gateways = BTreeSet::new();
+        let mut hosts = BTreeMap::<Host, BTreeSet<Scheme>>::new();
+        for reference in route.spec.parent_refs.iter().filter(|parent| parent.is(GROUP, "Gateway")) {
+            let name =
+                Name::new(reference.namespace.as_ref().unwrap_or(&source.name.namespace), &reference.name);
+            let Some(gateway) = self.gateways.get_mut(&name) else { continue };
+            let attached = gateway.attach(source, &route.spec, reference, self.resources);
+            for Attachment { host, scheme, secrets } in attached.iter().flatten() {
+                hosts.entry(host.clone()).or_default().insert(*scheme);
+                gateways.insert(name.clone());
+                routing.certificates.extend(secrets.iter().map(|secret| HostCertificate {
+                    source: gateway.source.clone(),
+                    host: host.clone(),
+                    secret: secret.clone(),
+                }));
+            }
+            parents.push((reference, attached.map(drop)));
+        }
+        if parents.is_empty() {
+            return;
+        }
+        let translated = rules::translate(source, &route.spec, &gateways, &mut self.backends);
+        for (host, schemes) in hosts {
+            if source.kind == Kind::TlsRoute {
+                let (source, shares) = (source.clone(), translated.shares.clone());
+                routing.passthroughs.push(Passthrough { source, host, shares, tenant: Table::new() });
+                continue;
+            }
+            routing.rules.extend(translated.rules.iter().cloned().map(|mut rule| {
+                rule.host = host.clone();
+                rule.condition.scheme = if schemes.len() == 1 { schemes.first().copied() } else { None };
+                rule
+            }));
+        }
+        let parents = parents.into_iter().map(|(reference, attached)| ParentReport {
+            reference: reference.clone(),
+            accepted: attached.and_then(|()| translated.accepted.clone()),
+            resolved: translated.resolved.clone(),
+            partly_invalid: translated.partly_invalid.clone(),
+        });
+        reports.add(source.clone(), route.metadata.generation, Details::Route(parents.collect()));
+    }
+}

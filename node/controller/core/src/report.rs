@@ -1,0 +1,107 @@
+//! What a translation has to say about a resource, before anything is published.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::gateway_api::Reference;
+use crate::model::{Kind, Name, Source};
+
+/// Identifies a resource.
+pub type Key = (Kind, Name);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Report {
+    pub(crate) source: Source,
+    /// The generation of the resource that was translated.
+    pub(crate) generation: Option<i64>,
+    pub(crate) details: Details,
+    /// The tenants that have its rules.
+    pub(crate) tenants: BTreeSet<String>,
+    /// Why some of its hosts do not get its rules.
+    pub(crate) objection: Option<Objection>,
+    pub(crate) notes: BTreeSet<Objection>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Details {
+    Ingress,
+    Class(Verdict),
+    Gateway { accepted: Verdict, listeners: Vec<ListenerReport> },
+    Route(Vec<ParentReport>),
+    Policy { ancestors: Vec<ParentReport>, routes: BTreeSet<Key> },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ListenerReport {
+    pub(crate) name: String,
+    pub(crate) kinds: Vec<Kind>,
+    pub(crate) attached_routes: usize,
+    pub(crate) secrets: Vec<Name>,
+    pub(crate) accepted: Verdict,
+    pub(crate) resolved: Verdict,
+    pub(crate) programmed: Verdict,
+}
+
+/// The conditions of a route or policy for one Gateway.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ParentReport {
+    pub(crate) reference: Reference,
+    pub(crate) accepted: Verdict,
+    pub(crate) resolved: Verdict,
+    /// Why some rules are closed, while others are served.
+    pub(crate) partly_invalid: Option<Objection>,
+}
+
+/// Whether a condition holds.
+pub(crate) type Verdict = Result<(), Objection>;
+
+/// The reason and message of a condition or an Event.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Objection {
+    pub reason: &'static str,
+    pub message: String,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Reports(pub(crate) BTreeMap<Key, Report>);
+
+impl Objection {
+    pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
+
+    pub(crate) fn unsupported(what: &str) -> Self {
+        Self::new("UnsupportedValue", format!("{what} is not supported"))
+    }
+}
+
+impl Source {
+    pub fn key(&self) -> Key {
+        (self.kind, self.name.clone())
+    }
+}
+
+impl Reports {
+    pub(crate) fn add(&mut self, source: Source, generation: Option<i64>, details: Details) {
+        let (tenants, notes) = (BTreeSet::new(), BTreeSet::new());
+        self.0.insert(source.key(), Report { source, generation, details, tenants, objection: None, notes });
+    }
+
+    pub(crate) fn serve(&mut self, source: &Source, tenant: &str) {
+        if let Some(report) = self.0.get_mut(&source.key()) {
+            report.tenants.insert(tenant.to_owned());
+        }
+    }
+
+    pub(crate) fn refuse(&mut self, source: &Source, objection: Objection) {
+        if let Some(report) = self.0.get_mut(&source.key()) {
+            report.notes.insert(objection.clone());
+            report.objection.get_or_insert(objection);
+        }
+    }
+
+    pub(crate) fn note(&mut self, source: &Source, note: Objection) {
+        if let Some(report) = self.0.get_mut(&source.key()) {
+            report.notes.insert(note);
+        }
+    }
+}

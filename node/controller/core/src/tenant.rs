@@ -1,0 +1,343 @@
+//! The tenant of one host, and its document.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use crate::key_pair::KeyPair;
+use crate::model::{
+    Action, Condition, Host, Kind, Name, Passthrough, PathMatch, Pool, Rule, Scheme, Share, Source, Table,
+};
+use crate::settings::Settings;
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Tenant {
+    pub id: String,
+    pub host: Host,
+    pub plan: String,
+    pub certificate: Option<Certificate>,
+    /// The narrower hosts with another plan. The tenant API accepts them only while this one does not exist.
+    pub comes_after: Vec<String>,
+    pub(crate) traffic: Traffic,
+    controller_name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Certificate {
+    pub source: Source,
+    pub secret: Name,
+    pub pair: Arc<KeyPair>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Traffic {
+    /// The host's own rules, the oldest first, and then those of wider hosts.
+    Http(Vec<Entry>),
+    Tls {
+        passthrough: Passthrough,
+        regions: Regions,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Entry {
+    pub(crate) rule: Rule,
+    pub(crate) regions: Regions,
+}
+
+/// The regions of each backend.
+type Regions = BTreeMap<String, BTreeSet<String>>;
+
+/// How much of a rule a document has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Whole,
+    /// Its requests are refused.
+    Closed,
+    /// The requests for its path are refused, unless another rule has the same path.
+    ClosedPath,
+    Absent,
+}
+
+impl Tenant {
+    pub(crate) fn new(host: Host, plan: &str, settings: &Settings) -> Self {
+        Self {
+            id: host.tenant_id(),
+            host,
+            plan: plan.to_owned(),
+            certificate: None,
+            comes_after: Vec::new(),
+            traffic: Traffic::Http(Vec::new()),
+            controller_name: settings.controller_name.clone(),
+        }
+    }
+
+    /// Returns the body for the tenant API.
+    pub fn document(&self) -> Table {
+        self.partial_document(&vec![Extent::Whole; self.sources().count()])
+    }
+
+    /// Returns a body that refuses all requests, for the plan that the tenant has in the fleet.
+    pub fn closed_document(&self, plan: &str) -> Table {
+        let mut document = self.head();
+        document.insert("plan".to_owned(), plan.into());
+        document.insert("content".to_owned(), json!([{"path_prefix": "/", "respond": {"status": 503}}]));
+        document
+    }
+
+    /// Returns the source of each rule.
+    pub fn sources(&self) -> impl Iterator<Item = &Source> {
+        let (entries, passthrough) = match &self.traffic {
+            Traffic::Http(entries) => (entries.as_slice(), None),
+            Traffic::Tls { passthrough, .. } => (&[][..], Some(&passthrough.source)),
+        };
+        entries.iter().map(|entry| &entry.rule.source).chain(passthrough)
+    }
+
+    /// Returns whether both tenants do the same for a source.
+    pub(crate) fn agrees_about(&self, source: &Source, other: &Self) -> bool {
+        let is_own = |entry: &&Entry| entry.rule.source == *source;
+        self.plan == other.plan
+            && match (&self.traffic, &other.traffic) {
+                (Traffic::Http(own), Traffic::Http(others)) => {
+                    own.iter().filter(is_own).eq(others.iter().filter(is_own))
+                }
+                (own, others) => own == others,
+            }
+    }
+
+    /// Returns the body with one extent for each of [`Self::sources`].
+    pub(crate) fn partial_document(&self, extents: &[Extent]) -> Table {
+        let mut body = Body::default();
+        let mut document = self.head();
+        match &self.traffic {
+            Traffic::Http(entries) => body.add_rules(entries, extents),
+            Traffic::Tls { passthrough, regions } => {
+                document.insert("mode".to_owned(), "tls".into());
+                let target =
+                    if extents == [Extent::Whole] { body.target(&passthrough.shares, regions) } else { None };
+                if let Some(target) = target {
+                    body.content.push(target);
+                    body.keys.clone_from(&passthrough.tenant);
+                } else {
+                    body.refuse_connections(&passthrough.source, regions);
+                }
+            }
+        }
+        if body.keys.contains_key("consumers") {
+            body.keys.entry("access").or_insert("anyone".into());
+        }
+        if !body.pools.is_empty() {
+            document.insert("named_pools".to_owned(), body.pools.into());
+        }
+        document.insert("content".to_owned(), body.content.into_iter().map(Value::Object).collect());
+        body.keys.extend(document);
+        body.keys
+    }
+
+    fn head(&self) -> Table {
+        let claim = if self.host.is_any() {
+            json!({"path_prefix": "/"})
+        } else {
+            json!({"host": self.host.as_str()})
+        };
+        table([
+            ("plan", json!(self.plan)),
+            ("within_plan", json!(true)),
+            ("metadata", json!({CONTROLLER_KEY: self.controller_name})),
+            ("match", json!([claim])),
+        ])
+    }
+}
+
+/// Returns whether a controller with this name has written a document.
+pub fn is_written_by(controller_name: &str, document: &Table) -> bool {
+    document.get("metadata").is_some_and(|metadata| metadata[CONTROLLER_KEY] == controller_name)
+}
+
+/// Returns the pool of a TLS service that refuses all connections. It cannot respond, and so needs one.
+pub(crate) fn closing_pool(source: &Source) -> Pool {
+    Pool { backend: format!("kubernetes:{}/none", source.name.namespace), settings: Table::new() }
+}
+
+impl Rule {
+    /// Returns a rule that refuses the same requests.
+    pub(crate) fn closed(&self) -> Self {
+        let status = if self.source.kind == Kind::Ingress { 503 } else { 500 };
+        let rule =
+            Self::new(self.source.clone(), self.host.clone(), self.condition.clone(), Action::Close(status));
+        Self { yields: self.yields, ..rule }
+    }
+}
+
+#[derive(Default)]
+struct Body {
+    content: Vec<Table>,
+    pools: Table,
+    keys: Table,
+}
+
+impl Body {
+    fn add_rules(&mut self, entries: &[Entry], extents: &[Extent]) {
+        let rules = entries.iter().zip(extents).filter_map(|(Entry { rule, regions }, extent)| {
+            let rule = match extent {
+                Extent::Whole => rule.clone(),
+                Extent::Closed => rule.closed(),
+                Extent::ClosedPath => {
+                    let Condition { path, scheme, .. } = rule.condition.clone();
+                    Rule {
+                        condition: Condition { path, scheme, ..Condition::default() },
+                        yields: true,
+                        ..rule.closed()
+                    }
+                }
+                Extent::Absent => return None,
+            };
+            Some((rule, regions))
+        });
+        let mut rules: Vec<_> = rules.collect();
+        rules.sort_by_cached_key(|(rule, _)| precedence(rule));
+        for (index, (rule, regions)) in rules.iter().enumerate() {
+            if !rules[..index].iter().any(|(earlier, _)| shadows(&earlier.condition, &rule.condition)) {
+                self.add_rule(rule, regions);
+            }
+        }
+        if self.content.is_empty() {
+            self.content.push(table([("path_prefix", json!("/")), ("respond", json!({"status": 404}))]));
+        }
+    }
+
+    fn add_rule(&mut self, rule: &Rule, regions: &Regions) {
+        let refusal = |status: u16| table([("respond", json!({"status": status}))]);
+        let target = match &rule.action {
+            Action::Forward(shares) => self.target(shares, regions),
+            Action::Respond(respond) => Some(table([("respond", respond.clone())])),
+            Action::Close(status) => Some(refusal(*status)),
+        };
+        let unavailable = if rule.source.kind == Kind::HttpRoute { 500 } else { 503 };
+        let mut keys = rule.policies.clone();
+        keys.extend(condition_keys(&rule.condition));
+        keys.extend(target.unwrap_or_else(|| refusal(unavailable)));
+        self.content.push(keys);
+        for pool in &rule.pools {
+            self.add_pool(pool, regions);
+        }
+        for (key, value) in &rule.tenant {
+            if let (Value::Object(all), Value::Object(own)) =
+                (self.keys.entry(key).or_insert(value.clone()), value)
+            {
+                all.extend(own.clone());
+            }
+        }
+    }
+
+    /// Returns the keys that send requests to some pools, unless none of them has a weight.
+    fn target(&mut self, shares: &[Share], regions: &Regions) -> Option<Table> {
+        let mut weights = BTreeMap::<String, u32>::new();
+        let mut failing = 0_u32;
+        for Share { weight, pool } in shares.iter().filter(|share| share.weight > 0) {
+            let sum = match pool {
+                Some(pool) => weights.entry(self.add_pool(pool, regions)).or_default(),
+                None => &mut failing,
+            };
+            *sum = sum.saturating_add(*weight).min(WEIGHT_MAX);
+        }
+        let first = weights.keys().next()?;
+        Some(match (weights.len(), failing) {
+            (1, 0) => table([("pool", json!(first))]),
+            (_, 0) => table([("split", json!(weights))]),
+            _ => table([("split", json!(weights)), ("fail", json!({"weight": failing}))]),
+        })
+    }
+
+    fn add_pool(&mut self, pool: &Pool, regions: &Regions) -> String {
+        let mut keys = pool.settings.clone();
+        keys.insert("backends".to_owned(), json!([pool.backend]));
+        let regions = regions.get(&pool.backend).into_iter().flatten();
+        let name = pool.name();
+        self.pools.insert(
+            name.clone(),
+            regions.map(|region| (region.clone(), Value::from(keys.clone()))).collect(),
+        );
+        name
+    }
+
+    fn refuse_connections(&mut self, source: &Source, regions: &Regions) {
+        let name = self.add_pool(&closing_pool(source), regions);
+        self.content.push(table([("pool", json!(name))]));
+        self.keys.insert("networks".to_owned(), json!({"deny": ["0.0.0.0/0", "::/0"]}));
+    }
+}
+
+/// Orders rules as the Gateway API does. Rules that no request can share are ordered by their text and not by their age,
+/// so that all clusters arrive at the same document.
+fn precedence(rule: &Rule) -> impl Ord + use<> {
+    let Condition { path, method, headers, query, cookie, .. } = &rule.condition;
+    let (key, text) = path_key(path);
+    let host = (*path == PathMatch::Rest, Reverse(rule.host.and_wider().len()));
+    let path = (key != "path", Reverse(text.len()), text.to_owned());
+    let method = (method.is_none(), method.clone());
+    let others = Reverse((headers.len() + usize::from(cookie.is_some()), query.len()));
+    (host, path, method, others, rule.yields, rule.source.clone())
+}
+
+fn shadows(earlier: &Condition, later: &Condition) -> bool {
+    path_key(&earlier.path) == path_key(&later.path)
+        && (earlier.scheme.is_none() || earlier.scheme == later.scheme)
+        && earlier.method == later.method
+        && earlier.headers == later.headers
+        && earlier.query == later.query
+        && earlier.cookie == later.cookie
+}
+
+fn path_key(path: &PathMatch) -> (&'static str, &str) {
+    match path {
+        PathMatch::Exact(path) => ("path", path),
+        PathMatch::Prefix(prefix) if !prefix.trim_end_matches('/').is_empty() => {
+            ("path_prefix", prefix.trim_end_matches('/'))
+        }
+        PathMatch::Prefix(_) | PathMatch::Rest => ("path_prefix", "/"),
+    }
+}
+
+fn condition_keys(condition: &Condition) -> Table {
+    let pair = |name: &str, value: &str| json!({"name": name, "value": value});
+    let list = |pairs: Vec<Value>| (!pairs.is_empty()).then_some(Value::Array(pairs));
+    let (key, path) = path_key(&condition.path);
+    let query =
+        condition.query.iter().map(|(name, value)| pair(&percent_encoded(name), &percent_encoded(value)));
+    let keys = [
+        (key, Some(json!(path))),
+        (
+            "scheme",
+            condition.scheme.map(|scheme| json!(if scheme == Scheme::Http { "http" } else { "https" })),
+        ),
+        ("methods", condition.method.as_ref().map(|method| json!([method]))),
+        ("header", list(condition.headers.iter().map(|(name, value)| pair(name, value)).collect())),
+        ("query", list(query.collect())),
+        ("cookie", condition.cookie.as_ref().map(|(name, value)| pair(name, value))),
+    ];
+    keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
+
+fn percent_encoded(text: &str) -> String {
+    text.bytes().fold(String::new(), |mut encoded, byte| {
+        if byte.is_ascii_alphanumeric() || b"._~-".contains(&byte) {
+            encoded.push(byte.into());
+        } else {
+            let _ = write!(encoded, "%{byte:02X}");
+        }
+        encoded
+    })
+}
+
+fn table<const N: usize>(keys: [(&str, Value); N]) -> Table {
+    keys.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
+/// The key of `metadata` that names the controller.
+const CONTROLLER_KEY: &str = "controller";
+const WEIGHT_MAX: u32 = 1_000_000;

@@ -1,0 +1,156 @@
+//! A client of the tenant API that moves on to another node when one fails.
+
+use std::cell::Cell;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use bytes::Bytes;
+use graticule_node_api::tenants::{TenantCall, TenantProblem};
+use http::{Method, Request, Uri, header};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+pub(crate) struct Admin {
+    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    urls: Vec<Uri>,
+    /// The index of the URL that is tried first.
+    preferred: Cell<usize>,
+    token_file: PathBuf,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdminError {
+    #[error("no admin API responds: {0:#}")]
+    Unreachable(anyhow::Error),
+    /// `kind` is the end of the problem's type, such as `match-taken`.
+    #[error("{detail}")]
+    Problem { status: u16, kind: String, detail: String },
+}
+
+impl AdminError {
+    pub(crate) fn is(&self, wanted: &str) -> bool {
+        matches!(self, Self::Problem { kind, .. } if kind == wanted)
+    }
+
+    /// Returns whether the same body would be refused again.
+    pub(crate) fn is_about_body(&self) -> bool {
+        matches!(self, Self::Problem { status: 400 | 413 | 422, .. })
+            || ["signer", "match-taken", "domain-of-zone", "rejected", "not-managed"]
+                .iter()
+                .any(|kind| self.is(kind))
+    }
+}
+
+impl Admin {
+    pub(crate) fn new(
+        urls: Vec<Uri>,
+        ca: Option<&Path>,
+        server_name: Option<String>,
+        token_file: PathBuf,
+    ) -> anyhow::Result<Self> {
+        for url in &urls {
+            ensure!(
+                matches!(url.scheme_str(), Some("http" | "https")),
+                "--admin {url} must begin with https:// or http://"
+            );
+        }
+        let read =
+            |path: &Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+        read(&token_file)?;
+        let tls = graticule_node_api::client_tls(ca.map(read).transpose()?.as_deref());
+        let tls = tls.map_err(|error| anyhow!("cannot use --admin-ca: {error}"))?;
+        let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+        if let Some(name) = server_name {
+            let name = name.try_into().context("--admin-name is no host name")?;
+            builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
+        }
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_DURATION_MAX));
+        let client = Client::builder(TokioExecutor::new()).build(builder.enable_http1().wrap_connector(tcp));
+        Ok(Self { client, urls, preferred: Cell::new(0), token_file })
+    }
+
+    /// Returns whether no call crosses a network in cleartext.
+    pub(crate) fn is_confidential(&self) -> bool {
+        self.urls.iter().all(|url| {
+            let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+            url.scheme_str() == Some("https")
+                || host == "localhost"
+                || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        })
+    }
+
+    /// Makes a call that can be repeated, at each node until one is able to respond.
+    pub(crate) async fn call<T: DeserializeOwned>(&self, call: &TenantCall<T>) -> Result<T, AdminError> {
+        let first = self.preferred.get();
+        let mut error = AdminError::Unreachable(anyhow!("there is no --admin"));
+        for index in (first..self.urls.len()).chain(0..first) {
+            let url = &self.urls[index];
+            error = match self.exchange(url, call).await {
+                Ok((status, body)) => match call.read(status, &body) {
+                    Ok(response) => {
+                        self.preferred.set(index);
+                        return Ok(response);
+                    }
+                    Err(error) => {
+                        let problem = serde_json::from_slice::<TenantProblem>(&body).ok();
+                        let kind = problem.as_ref().and_then(|one| one.problem.r#type.rsplit(':').next());
+                        let kind = kind.unwrap_or_default().to_owned();
+                        let is_about_node = status >= 500
+                            || matches!(status, 200..300 | 401 | 429)
+                            || kind == "no-signing-key";
+                        let error = AdminError::Problem { status, kind, detail: error.to_string() };
+                        if !is_about_node {
+                            self.preferred.set(index);
+                            return Err(error);
+                        }
+                        error
+                    }
+                },
+                Err(error) => AdminError::Unreachable(error.context(url.to_string())),
+            };
+        }
+        Err(error)
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        url: &Uri,
+        call: &TenantCall<T>,
+    ) -> anyhow::Result<(u16, Bytes)> {
+        // The file is read each time, because the kubelet replaces it.
+        let token = std::fs::read_to_string(&self.token_file).context("cannot read --token-file")?;
+        let mut request = Request::builder()
+            .method(call.method())
+            .uri(format!("{}{}", url.to_string().trim_end_matches('/'), call.path()))
+            .header(header::AUTHORIZATION, format!("Bearer {}", token.trim()))
+            .header(header::CONTENT_TYPE, "application/json");
+        if let Some((name, value)) = call.condition() {
+            request = request.header(name, value);
+        }
+        let request = request.body(Full::new(Bytes::copy_from_slice(call.body())))?;
+        let duration_max = if call.method() == Method::GET { READ_DURATION_MAX } else { CHANGE_DURATION_MAX };
+        let exchange = async {
+            let (head, body) = self.client.request(request).await?.into_parts();
+            let body =
+                Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
+            Ok((head.status.as_u16(), body.to_bytes()))
+        };
+        timeout(duration_max, exchange).await.context("timed out")?
+    }
+}
+
+const CONNECT_DURATION_MAX: Duration = Duration::from_secs(2);
+const READ_DURATION_MAX: Duration = Duration::from_secs(10);
+/// A node takes up to 30 s to publish, and waits up to 20 s for the others.
+const CHANGE_DURATION_MAX: Duration = Duration::from_secs(55);
+const RESPONSE_BYTES_MAX: usize = 128 << 20;

@@ -1,0 +1,117 @@
+//! The loop of the leading replica: translate, publish, and report.
+
+mod reporting;
+mod tenants;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use graticule_controller_core::model::{Kind, Name};
+use graticule_controller_core::{Settings, Translation, service_addresses, translate};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
+
+use self::reporting::Reporting;
+use self::tenants::Tenants;
+use crate::admin::Admin;
+use crate::cluster::Cluster;
+use crate::health::Health;
+use crate::publish::Publisher;
+use crate::watch::Update;
+
+/// What stays the same while the process runs.
+pub(crate) struct Environment {
+    pub(crate) settings: Settings,
+    pub(crate) addresses: Addresses,
+    pub(crate) admin: Admin,
+    pub(crate) client: kube::Client,
+    pub(crate) health: Arc<Health>,
+}
+
+/// Where the addresses in statuses come from.
+pub(crate) enum Addresses {
+    Fixed(Vec<String>),
+    OfService(Name),
+}
+
+/// Dropping it cancels all calls in progress.
+pub(crate) struct Leader<'a> {
+    environment: &'a Environment,
+    translation: Translation,
+    /// When the resources that have changed are translated.
+    translation_due: Option<Instant>,
+    translation_pause: Duration,
+    tenants: Tenants<'a>,
+    reporting: Reporting<'a>,
+    ticks: Interval,
+}
+
+impl<'a> Leader<'a> {
+    /// `cluster` must be complete.
+    pub(crate) fn new(environment: &'a Environment, cluster: &Cluster) -> Self {
+        let Environment { settings, admin, client, health, .. } = environment;
+        let controller_name = &settings.controller_name;
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut leader = Self {
+            environment,
+            translation: Translation::default(),
+            translation_due: None,
+            translation_pause: TRANSLATION_PAUSE_MIN,
+            tenants: Tenants::new(Publisher { admin, controller_name }, health),
+            reporting: Reporting::new(client, controller_name, health),
+            ticks,
+        };
+        leader.translate(cluster);
+        leader.reporting.review(cluster.objects.keys().cloned());
+        leader
+    }
+
+    /// Starts what can be started, and handles one occurrence.
+    pub(crate) async fn step(&mut self, cluster: &mut Cluster, updates: &mut mpsc::Receiver<Update>) {
+        self.tenants.start(&self.translation);
+        self.reporting.start(cluster, &self.translation, &self.tenants.ledger);
+        tokio::select! {
+            Some(update) = updates.recv() => {
+                let changes = cluster.apply(update);
+                if changes.needs_translation {
+                    self.translation_due.get_or_insert(Instant::now() + self.translation_pause);
+                    self.reporting.review_after_translation(changes.keys);
+                } else {
+                    self.reporting.review(changes.keys);
+                }
+            }
+            () = sleep_until(self.translation_due.unwrap_or_else(Instant::now)), if self.translation_due.is_some() => {
+                self.translate(cluster);
+            }
+            Some(keys) = self.tenants.next(&self.translation) => {
+                let policies = self.translation.reports.range((Kind::BackendTlsPolicy, Name::default())..);
+                self.reporting.review(keys.into_iter().chain(policies.map(|(key, _)| key.clone())));
+            }
+            Some(()) = self.reporting.next() => {}
+            now = self.ticks.tick() => {
+                self.tenants.advance(now);
+                self.reporting.advance(now);
+            }
+        }
+    }
+
+    fn translate(&mut self, cluster: &Cluster) {
+        let began = Instant::now();
+        let mut translation = translate(&cluster.resources, &self.environment.settings);
+        self.tenants.follow(&self.translation, &mut translation);
+        let addresses = match &self.environment.addresses {
+            Addresses::Fixed(addresses) => addresses.clone(),
+            Addresses::OfService(name) => service_addresses(&cluster.resources, name),
+        };
+        self.reporting.follow(&self.translation, &translation, addresses);
+        self.translation = translation;
+        self.translation_due = None;
+        // While resources change constantly, most of the time remains for publishing.
+        self.translation_pause = TRANSLATION_PAUSE_MIN.max(began.elapsed() * 2);
+    }
+}
+
+/// Resources that are applied together arrive on different watches, but within this time.
+const TRANSLATION_PAUSE_MIN: Duration = Duration::from_millis(50);
+const TICK: Duration = Duration::from_millis(250);

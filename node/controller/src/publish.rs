@@ -1,0 +1,291 @@
+//! Brings one tenant of the fleet in line with its translation.
+//!
+//! Each attempt begins by reading the tenant, and changes only the version that it has read. So it needs no memory of
+//! earlier ones, and never overwrites a tenant that somebody else has created meanwhile.
+
+use std::collections::BTreeMap;
+
+use graticule_controller_core::model::Table;
+use graticule_controller_core::{Failure, KeyPair, Objection, Salvage, Served, Tenant, is_written_by};
+use graticule_node_api::tenants::{
+    CertificateRemoval, CertificateResource, Parameter, Removal, RolloutState, TenantCall, TenantPage,
+    TenantResource, TenantRoute,
+};
+use serde_json::json;
+
+use crate::admin::{Admin, AdminError};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Publisher<'a> {
+    pub(crate) admin: &'a Admin,
+    pub(crate) controller_name: &'a str,
+}
+
+/// How an attempt has ended, unless a call has failed.
+#[derive(Debug, Clone)]
+pub(crate) enum Publication {
+    Served {
+        served: Served,
+        version: u64,
+        is_own: bool,
+    },
+    /// A change is being rolled out in stages.
+    Staged,
+    Failed(Failure),
+}
+
+impl Publisher<'_> {
+    /// Returns the versions of the tenants that this controller has created.
+    pub(crate) async fn list(self) -> Result<BTreeMap<String, u64>, AdminError> {
+        let mut versions = BTreeMap::new();
+        let mut after = None;
+        loop {
+            let call = TenantCall::<TenantPage>::new(TenantRoute::ListTenants, &[]);
+            let page = self.admin.call(&call.with(Parameter::After, after.as_deref())).await?;
+            let own = page.items.into_iter().filter(|tenant| self.is_own(tenant));
+            versions.extend(own.map(|tenant| (tenant.id, tenant.version)));
+            if page.next <= after {
+                return Ok(versions);
+            }
+            after = page.next;
+        }
+    }
+
+    pub(crate) async fn remove(self, id: &str) -> Result<(), AdminError> {
+        if let Some(tenant) = self.read(id).await?.filter(|tenant| self.is_own(tenant)) {
+            let call =
+                TenantCall::<Removal>::new(TenantRoute::DeleteTenant, &[id]).expecting(Some(tenant.version));
+            self.admin.call(&call).await?;
+            tracing::info!(tenant = id, "removed a tenant");
+        }
+        Ok(())
+    }
+
+    /// `last` is the result of the previous attempt, if that was for the same translation.
+    pub(crate) async fn publish(
+        self,
+        tenant: &Tenant,
+        last: Option<Publication>,
+    ) -> Result<Publication, AdminError> {
+        let current = self.read(&tenant.id).await?;
+        if let Some(current) = &current
+            && let Some(publication) = self.without_change(tenant, current, last)
+        {
+            return Ok(publication);
+        }
+        let attempt = Attempt { admin: self.admin, tenant, current: current.as_ref() };
+        match attempt.publish().await {
+            Err(error) if error.is("other-owner") => {
+                let owner = "another cluster or owner serves it with other rules, regions or another plan";
+                Ok(refused("HostConflict", tenant, owner))
+            }
+            Err(error) if error.is_about_body() => {
+                attempt.close_under_old_plan().await?;
+                let reason = if error.is("match-taken") { "HostConflict" } else { "PublicationRefused" };
+                Ok(refused(reason, tenant, &error.to_string()))
+            }
+            result => result,
+        }
+    }
+
+    /// Returns the result if reading the tenant is enough to know it.
+    fn without_change(
+        self,
+        tenant: &Tenant,
+        current: &TenantResource,
+        last: Option<Publication>,
+    ) -> Option<Publication> {
+        if !current.document.is_empty() && !self.is_own(current) {
+            return Some(refused(
+                "HostConflict",
+                tenant,
+                "a tenant that no controller has created has this id",
+            ));
+        }
+        if current.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Rolling) {
+            return Some(Publication::Staged);
+        }
+        match last? {
+            Publication::Staged => {
+                let failed =
+                    current.failed_change.as_ref().filter(|change| change.state != RolloutState::Active)?;
+                let reason = failed.reason.as_deref().unwrap_or_default();
+                let message = format!("the change of {} was rolled back: {reason}", tenant.host);
+                Some(Publication::Failed(Failure::RolledBack(message)))
+            }
+            last @ Publication::Served { version, is_own: false, .. } if version == current.version => {
+                Some(last)
+            }
+            _ => None,
+        }
+    }
+
+    async fn read(self, id: &str) -> Result<Option<TenantResource>, AdminError> {
+        match self.admin.call(&TenantCall::new(TenantRoute::GetTenant, &[id])).await {
+            Err(error) if error.is("unknown-tenant") => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// The documents of other owners are empty.
+    fn is_own(self, tenant: &TenantResource) -> bool {
+        tenant.managed && is_written_by(self.controller_name, &tenant.document)
+    }
+}
+
+struct Attempt<'a> {
+    admin: &'a Admin,
+    tenant: &'a Tenant,
+    current: Option<&'a TenantResource>,
+}
+
+impl Attempt<'_> {
+    async fn publish(&self) -> Result<Publication, AdminError> {
+        let mut served = Served::default();
+        let result = match self.put(self.tenant.document()).await {
+            Err(error) if error.is_about_body() => {
+                let salvage = self.salvage().await?;
+                let document = salvage.document();
+                served.refused = salvage.into_refusals();
+                self.put(document).await?
+            }
+            result => result?,
+        };
+        match &result.rollout {
+            Some(rollout) if rollout.state == RolloutState::Rolling => return Ok(Publication::Staged),
+            Some(rollout) if rollout.state != RolloutState::Active => {
+                let reason = rollout.reason.clone().unwrap_or_default();
+                return Ok(Publication::Failed(Failure::RolledBack(reason)));
+            }
+            Some(rollout) if !rollout.pending_nodes.is_empty() => {
+                return Ok(unconfirmed(&rollout.pending_nodes));
+            }
+            _ => {}
+        }
+        if self.current.is_none_or(|current| current.version != result.version) {
+            tracing::info!(tenant = self.tenant.id, version = result.version, "published a tenant");
+        }
+        let is_own = self.current.map_or(!result.document.is_empty(), |current| !current.document.is_empty());
+        if is_own {
+            match self.set_certificate().await {
+                Ok(pending_nodes) if pending_nodes.is_empty() => {}
+                Ok(pending_nodes) => return Ok(unconfirmed(&pending_nodes)),
+                Err(AdminError::Problem { status: 400 | 409 | 413 | 422 | 507, detail, .. }) => {
+                    served.certificate_error = Some(detail);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Publication::Served { served, version: result.version, is_own })
+    }
+
+    /// Fails if even a document without rules is refused.
+    async fn salvage(&self) -> Result<Salvage<'_>, AdminError> {
+        let mut salvage = Salvage::new(self.tenant);
+        self.try_out(salvage.document()).await?;
+        while let Some(document) = salvage.trial() {
+            match self.try_out(document).await {
+                Ok(()) => salvage.conclude(None),
+                Err(error) if error.is_about_body() => salvage.conclude(Some(error.to_string())),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(salvage)
+    }
+
+    /// A host whose new plan is refused must not stay open under the old one, which may permit more.
+    async fn close_under_old_plan(&self) -> Result<(), AdminError> {
+        let plan = self.current.and_then(|current| current.plan.as_ref());
+        let Some(plan) = plan.filter(|plan| **plan != self.tenant.plan) else { return Ok(()) };
+        match self.put(self.tenant.closed_document(plan)).await {
+            Err(error) if !error.is_about_body() && !error.is("other-owner") => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn try_out(&self, document: Table) -> Result<(), AdminError> {
+        match self.admin.call(&self.call(document).with(Parameter::DryRun, Some("true"))).await {
+            Err(error) if !error.is("other-owner") => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn put(&self, document: Table) -> Result<TenantResource, AdminError> {
+        let call = self.call(document);
+        match self.admin.call(&call.clone().with(Parameter::Now, Some("true"))).await {
+            Err(error) if error.is("needs-stages") => self.admin.call(&call).await,
+            result => result,
+        }
+    }
+
+    fn call(&self, mut document: Table) -> TenantCall<TenantResource> {
+        // The API keeps consumers that a body does not mention.
+        if self.current.is_some_and(|current| current.document.contains_key("consumers")) {
+            document.entry("consumers").or_insert(json!({}));
+        }
+        let call = TenantCall::new(TenantRoute::PutTenant, &[&self.tenant.id]);
+        call.with_body(&document.into()).expecting(self.current.map(|current| current.version))
+    }
+
+    /// Uploads or removes the certificate if necessary, and returns the nodes that have not confirmed that.
+    async fn set_certificate(&self) -> Result<Vec<String>, AdminError> {
+        let id = [self.tenant.id.as_str()];
+        let mut uploaded = None;
+        if self.current.is_some() {
+            match self
+                .admin
+                .call(&TenantCall::<CertificateResource>::new(TenantRoute::GetCertificate, &id))
+                .await
+            {
+                Err(error) if error.is("unknown-certificate") => {}
+                result => uploaded = Some(result?),
+            }
+        }
+        match (&self.tenant.certificate, uploaded) {
+            (Some(wanted), Some(uploaded)) if is_in_use(&wanted.pair, &uploaded) => Ok(Vec::new()),
+            (Some(wanted), _) => self.upload(&wanted.pair).await,
+            (None, Some(_)) => {
+                let call = TenantCall::<CertificateRemoval>::new(TenantRoute::DeleteCertificate, &id);
+                Ok(self.admin.call(&call).await?.spread.pending_nodes)
+            }
+            (None, None) => Ok(Vec::new()),
+        }
+    }
+
+    async fn upload(&self, pair: &KeyPair) -> Result<Vec<String>, AdminError> {
+        if !self.admin.is_confidential() {
+            let detail = "the controller sends keys only over TLS; use https:// in --admin".to_owned();
+            return Err(AdminError::Problem { status: 400, kind: String::new(), detail });
+        }
+        let call = TenantCall::<CertificateResource>::new(TenantRoute::PutCertificate, &[&self.tenant.id]);
+        // A node that may not have the key says so before it reads the body, and thus never gets it.
+        match self.admin.call(&call.clone().with_body(&json!({}))).await {
+            Err(error) if !error.is("bad-body") => return Err(error),
+            _ => {}
+        }
+        let call = call.with_body(&json!({"certificate": pair.certificate, "key": pair.key}));
+        let uploaded = self.admin.call(&call).await?;
+        tracing::info!(tenant = self.tenant.id, serial = pair.serial, "uploaded a certificate");
+        Ok(uploaded.spread.pending_nodes)
+    }
+}
+
+fn is_in_use(pair: &KeyPair, uploaded: &CertificateResource) -> bool {
+    matches!(uploaded.state.as_str(), "active" | "expiring")
+        && uploaded.serial.eq_ignore_ascii_case(&pair.serial)
+        && i64::try_from(uploaded.expires) == Ok(pair.expires)
+}
+
+fn refused(reason: &'static str, tenant: &Tenant, why: &str) -> Publication {
+    Publication::Failed(Failure::Refused(Objection::new(
+        reason,
+        format!("{} is not published: {why}", tenant.host),
+    )))
+}
+
+fn unconfirmed(nodes: &[String]) -> Publication {
+    Publication::Failed(Failure::Pending(format!(
+        "these nodes have not confirmed the change: {}",
+        nodes.join(", ")
+    )))
+}

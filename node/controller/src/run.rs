@@ -1,0 +1,169 @@
+//! The command `run`: its options, and the loop that follows the cluster.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::Context;
+use futures_util::future::join_all;
+use graticule_controller_core::model::{Kind, Name};
+use graticule_controller_core::{CONTROLLER_NAME, Settings};
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{mpsc, watch};
+
+use crate::admin::Admin;
+use crate::cluster::Cluster;
+use crate::election::Election;
+use crate::health::{self, Health};
+use crate::leader::{Addresses, Environment, Leader};
+use crate::watch::{Update, follow};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The admin APIs of this region's nodes, which are tried in turn
+    #[arg(
+        long,
+        required = true,
+        value_name = "URL",
+        value_delimiter = ',',
+        env = "GRATICULE_CONTROLLER_ADMIN"
+    )]
+    admin: Vec<http::Uri>,
+    /// The CA of the admin APIs' certificates
+    #[arg(long, value_name = "FILE", env = "GRATICULE_CONTROLLER_ADMIN_CA")]
+    admin_ca: Option<PathBuf>,
+    /// The name in those certificates, if it is not the host of the URL
+    #[arg(long, value_name = "NAME", env = "GRATICULE_CONTROLLER_ADMIN_NAME")]
+    admin_name: Option<String>,
+    /// A token with the role `tenants`, and an owner that no other cluster has
+    #[arg(long, value_name = "FILE", env = "GRATICULE_CONTROLLER_TOKEN_FILE")]
+    token_file: PathBuf,
+    /// The region of this cluster's nodes
+    #[arg(long, value_name = "NAME", env = "GRATICULE_CONTROLLER_REGION")]
+    region: String,
+    /// The plan of namespaces that name none
+    #[arg(long, value_name = "NAME", default_value = "default", env = "GRATICULE_CONTROLLER_DEFAULT_PLAN")]
+    default_plan: String,
+    /// The name by which classes select this controller
+    #[arg(long, value_name = "NAME", default_value = CONTROLLER_NAME, env = "GRATICULE_CONTROLLER_CONTROLLER_NAME")]
+    controller_name: String,
+    /// Accept rules without a host
+    #[arg(long, env = "GRATICULE_CONTROLLER_ALLOW_ANY_HOST")]
+    allow_any_host: bool,
+    /// Accept Services that are only a name in DNS, which can point anywhere
+    #[arg(long, env = "GRATICULE_CONTROLLER_ALLOW_EXTERNAL_NAMES")]
+    allow_external_names: bool,
+    /// The Service whose addresses are written to statuses
+    #[arg(long, value_name = "NAMESPACE/NAME", value_parser = service_name, env = "GRATICULE_CONTROLLER_PUBLISH_SERVICE")]
+    publish_service: Option<Name>,
+    /// Addresses or names to write to statuses instead
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', env = "GRATICULE_CONTROLLER_PUBLISH_ADDRESS")]
+    publish_address: Vec<String>,
+    /// The port on which clients reach the nodes with HTTP
+    #[arg(long, value_name = "PORT", default_value_t = 80, env = "GRATICULE_CONTROLLER_HTTP_PORT")]
+    http_port: u16,
+    /// The port on which clients reach the nodes with TLS
+    #[arg(long, value_name = "PORT", default_value_t = 443, env = "GRATICULE_CONTROLLER_HTTPS_PORT")]
+    https_port: u16,
+    /// The Lease with which replicas elect their leader, in their own namespace
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "graticule-controller",
+        env = "GRATICULE_CONTROLLER_LEASE"
+    )]
+    lease: String,
+    /// The name of this replica [default: the host name]
+    #[arg(long, value_name = "NAME", env = "GRATICULE_CONTROLLER_IDENTITY")]
+    identity: Option<String>,
+    /// The address for /healthz, /readyz and /metrics
+    #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:9902", env = "GRATICULE_CONTROLLER_LISTEN")]
+    listen: SocketAddr,
+}
+
+pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let admin =
+        Admin::new(options.admin, options.admin_ca.as_deref(), options.admin_name, options.token_file)?;
+    let client = kube::Client::try_default().await.context("cannot find the cluster; set KUBECONFIG")?;
+    let listener = TcpListener::bind(options.listen).await;
+    let listener = listener.with_context(|| format!("cannot listen on {}", options.listen))?;
+    let identity = options.identity.or_else(|| std::env::var("HOSTNAME").ok());
+    let identity = identity.unwrap_or_else(|| format!("process-{}", std::process::id()));
+    let election = Election::new(client.clone(), options.lease, identity);
+    let environment = Environment {
+        settings: Settings {
+            controller_name: options.controller_name,
+            region: options.region,
+            default_plan: options.default_plan,
+            allow_any_host: options.allow_any_host,
+            allow_external_names: options.allow_external_names,
+            http_port: options.http_port,
+            https_port: options.https_port,
+        },
+        addresses: match options.publish_service {
+            Some(service) if options.publish_address.is_empty() => Addresses::OfService(service),
+            _ => Addresses::Fixed(options.publish_address),
+        },
+        admin,
+        client,
+        health: Arc::new(Health::default()),
+    };
+    let (update_sender, updates) = mpsc::channel(UPDATES_MAX);
+    let (leading_sender, leading) = watch::channel(false);
+    let watches =
+        join_all(Kind::ALL.map(|kind| follow(environment.client.clone(), kind, update_sender.clone())));
+    let campaign = async {
+        // A replica that cannot list the resources must not keep another from leading.
+        environment.health.until_ready().await;
+        election.campaign(leading_sender).await;
+    };
+    tokio::select! {
+        _ = watches => {}
+        () = campaign => {}
+        () = Box::pin(control(&environment, updates, leading)) => {}
+        result = health::serve(listener, Arc::clone(&environment.health)) => result?,
+        _ = terminate.recv() => {}
+        _ = tokio::signal::ctrl_c() => {}
+    }
+    election.resign().await;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Keeps the resources up to date, and acts on them while this replica leads.
+async fn control(
+    environment: &Environment,
+    mut updates: mpsc::Receiver<Update>,
+    mut leading: watch::Receiver<bool>,
+) {
+    let mut cluster = Cluster::default();
+    loop {
+        environment.health.leading.set(0);
+        while !(cluster.is_complete() && *leading.borrow_and_update()) {
+            tokio::select! {
+                Some(update) = updates.recv() => drop(cluster.apply(update)),
+                _ = leading.changed() => {}
+            }
+            environment.health.ready.set(cluster.is_complete().into());
+        }
+        environment.health.leading.set(1);
+        let mut leader = Leader::new(environment, &cluster);
+        let mut deposed = pin!(leading.wait_for(|is_leading| !is_leading));
+        loop {
+            tokio::select! {
+                biased;
+                _ = &mut deposed => break,
+                () = leader.step(&mut cluster, &mut updates) => {}
+            }
+        }
+    }
+}
+
+fn service_name(text: &str) -> Result<Name, &'static str> {
+    text.split_once('/').map(|(namespace, name)| Name::new(namespace, name)).ok_or("expected NAMESPACE/NAME")
+}
+
+const UPDATES_MAX: usize = 1_024;
