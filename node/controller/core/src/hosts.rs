@@ -6,7 +6,7 @@ use crate::model::{Action, Host, Passthrough, PathMatch, Pool, Routing, Rule, So
 use crate::report::{Objection, Reports};
 use crate::resources::Resources;
 use crate::settings::{PLAN_LABEL, Settings};
-use crate::tenant::{Entry, Tenant, Traffic, closing_pool};
+use crate::tenant::{Entry, Tenant, Traffic, closing_pool, shadows};
 
 pub(crate) struct Hosts<'a> {
     resources: &'a Resources,
@@ -21,6 +21,19 @@ pub(crate) struct Hosts<'a> {
 struct Claims {
     rules: BTreeMap<Source, Vec<Rule>>,
     passthroughs: BTreeMap<Source, Passthrough>,
+}
+
+impl Claims {
+    /// Removes the newest route that only answers challenges, and returns its backend.
+    fn take_solver(&mut self) -> Option<Pool> {
+        let (source, rules) = self.rules.iter().rfind(|(_, rules)| rules.iter().all(is_challenge))?;
+        let pool = rules.iter().find_map(|rule| match &rule.action {
+            Action::Forward(shares) => shares.first()?.pool.clone(),
+            _ => None,
+        });
+        self.rules.remove(&source.clone());
+        pool
+    }
 }
 
 impl<'a> Hosts<'a> {
@@ -94,9 +107,11 @@ impl<'a> Hosts<'a> {
                 passthrough.shares.clear();
                 passthrough.tenant.clear();
             }
+            let solver = claims.take_solver();
             let closing = closing_pool(&oldest);
-            let pools = passthrough.shares.iter().filter_map(|share| share.pool.as_ref()).chain([&closing]);
-            tenant.traffic = Traffic::Tls { regions: self.regions(&oldest, pools), passthrough };
+            let pools = passthrough.shares.iter().filter_map(|share| share.pool.as_ref());
+            let regions = self.regions(&oldest, pools.chain(&solver).chain([&closing]));
+            tenant.traffic = Traffic::Tls { passthrough, regions, solver };
             for source in claims.rules.keys().filter(|source| **source != oldest) {
                 reports.refuse(source, taken.clone());
             }
@@ -111,6 +126,9 @@ impl<'a> Hosts<'a> {
                     reports.refuse(&source, Objection::new("TooManyRules", message));
                 } else if self.plan(&source) == Some(plan) || rules.iter().all(is_challenge) {
                     reports.serve(&source, &tenant.id);
+                    if let Some(note) = shadowing(entries, &rules) {
+                        reports.note(&source, note);
+                    }
                     entries.extend(rules.into_iter().map(|rule| self.entry(rule)));
                 } else {
                     reports.refuse(&source, other_plan.clone());
@@ -181,8 +199,19 @@ impl<'a> Hosts<'a> {
 /// Returns whether a rule only answers one challenge of a CA. cert-manager creates such a route in the namespace of the
 /// Gateway, whose plan need not be that of the host.
 fn is_challenge(rule: &Rule) -> bool {
-    let PathMatch::Exact(path) = &rule.condition.path else { return false };
+    let (PathMatch::Exact(path) | PathMatch::Prefix(path)) = &rule.condition.path else { return false };
     path.starts_with("/.well-known/acme-challenge/") && !rule.policies.contains_key("rewrite")
+}
+
+/// Returns a warning if an older resource gets all requests of one of these rules.
+fn shadowing(older: &[Entry], rules: &[Rule]) -> Option<Objection> {
+    let is_rest = |rule: &Rule| rule.condition.path == PathMatch::Rest;
+    let winner = older.iter().map(|entry| &entry.rule).find(|old| {
+        !old.yields && rules.iter().any(|rule| shadows(old, rule) && (is_rest(rule) || !is_rest(old)))
+    })?;
+    let message =
+        format!("a rule for {} gets no requests, because {} has the same", winner.host, winner.source);
+    Some(Objection::new("Shadowed", message))
 }
 
 /// The most that a document can have.
