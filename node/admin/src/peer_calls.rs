@@ -12,7 +12,7 @@ use super::purge::Order;
 use super::remote::send;
 use super::{
     AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
-    history_use, lists, problem, survey, tenants, why,
+    history_use, lists, missing_endpoints, problem, survey, tenants, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
@@ -29,6 +29,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let role = if is_change { AdminRole::Operator } else { AdminRole::Viewer };
     let is_about_history = tenants::is_remote_call(&call.path)
         || tenants::is_about_upload(&call.path)
+        || tenants::erasure::is_remote_call(&call.path)
         || history_use::is_remote_call(&call.path)
         || history_position::is_remote_call(&call.path)
         || current_rules::is_remote_call(&call.path);
@@ -40,6 +41,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     // Membership in the mesh does not give a node the permissions of an operator.
     if !is_about_history
         && !lists::is_for_metrics(&call.path)
+        && !missing_endpoints::is_remote_call(&call.path)
         && let Err(problem) = checked
     {
         return for_peer(&problem);
@@ -68,6 +70,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     if tenants::is_about_upload(&call.path) {
         return tenants::answer_about_upload(state, &call.path).await;
     }
+    if tenants::erasure::is_remote_call(&call.path) {
+        return tenants::erasure::answer_remote(state, &call.path).await;
+    }
     if history_use::is_remote_call(&call.path) {
         return history_use::answer_remote(state, &call.path).await;
     }
@@ -76,6 +81,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if current_rules::is_remote_call(&call.path) {
         return current_rules::answer_remote(state);
+    }
+    if missing_endpoints::is_remote_call(&call.path) {
+        return success(&missing_endpoints::answer_remote(state, &call.path).await);
     }
     if let Some(demand) = demand::answer_remote(state, &call.path) {
         return demand.map_or_else(|problem| for_peer(&problem), |demand| success(&demand));

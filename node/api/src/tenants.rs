@@ -3,14 +3,18 @@
 mod calls;
 mod certificate;
 mod description;
+mod erasure;
 mod routes;
 mod types;
+mod values;
 
 pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;
+pub use erasure::ErasureResource;
 pub use routes::{Parameter, TenantRoute};
 pub use types::{
     ConsumerPage, ConsumerResource, DomainResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey,
     ResolvedTenant, Rollout, RolloutState, TenantPage, TenantProblem, TenantResource,
 };
+pub use values::TopUpResource;
