@@ -49,7 +49,7 @@ impl Cluster {
             Change::Listed(objects) => {
                 let names: BTreeSet<_> = objects.iter().map(|object| Name::of(&object.metadata)).collect();
                 let gone = self.objects.keys().filter(|(own, name)| *own == kind && !names.contains(name));
-                for key in Vec::from_iter(gone.cloned()) {
+                for key in gone.cloned().collect::<Vec<_>>() {
                     self.remove(key, &mut changes);
                 }
                 for object in objects {

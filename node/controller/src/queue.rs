@@ -32,7 +32,7 @@ impl<K: Clone + Ord> Queue<K> {
     /// Adds the postponed keys whose time has come.
     pub(crate) fn advance(&mut self, now: Instant) {
         let due = self.postponed.iter().filter(|(_, time)| **time <= now).map(|(key, _)| key.clone());
-        for key in Vec::from_iter(due) {
+        for key in due.collect::<Vec<_>>() {
             self.push(key);
         }
     }

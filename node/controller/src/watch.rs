@@ -151,16 +151,16 @@ fn versions(kind: Kind) -> (ApiResource, &'static [&'static str]) {
         Kind::Ingress => (ApiResource::erase::<Ingress>(&()), &[]),
         Kind::GatewayClass => (ApiResource::erase::<gateway::gatewayclasses::GatewayClass>(&()), &[]),
         Kind::Gateway => (ApiResource::erase::<gateway::gateways::Gateway>(&()), &[]),
-        Kind::HttpRoute => (ApiResource::erase::<gateway::httproutes::HTTPRoute>(&()), &[]),
-        Kind::GrpcRoute => (ApiResource::erase::<gateway::grpcroutes::GRPCRoute>(&()), &[]),
+        Kind::HttpRoute => (ApiResource::erase::<gateway::httproutes::HttpRoute>(&()), &[]),
+        Kind::GrpcRoute => (ApiResource::erase::<gateway::grpcroutes::GrpcRoute>(&()), &[]),
         Kind::TlsRoute => {
-            (ApiResource::erase::<gateway::tlsroutes::TLSRoute>(&()), &["v1alpha3", "v1alpha2"])
+            (ApiResource::erase::<gateway::tlsroutes::TlsRoute>(&()), &["v1alpha3", "v1alpha2"])
         }
         Kind::ReferenceGrant => {
             (ApiResource::erase::<gateway::referencegrants::ReferenceGrant>(&()), &["v1beta1"])
         }
         Kind::BackendTlsPolicy => {
-            (ApiResource::erase::<gateway::backendtlspolicies::BackendTLSPolicy>(&()), &["v1alpha3"])
+            (ApiResource::erase::<gateway::backendtlspolicies::BackendTlsPolicy>(&()), &["v1alpha3"])
         }
     }
 }

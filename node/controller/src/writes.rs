@@ -36,8 +36,8 @@ impl Write {
     async fn send_status(&self, client: &kube::Client) -> kube::Result<()> {
         let Some(status) = &self.status else { return Ok(()) };
         let api: Api<DynamicObject> = match self.name.namespace.as_str() {
-            "" => Api::all_with(client.clone(), &self.observed.resource),
-            namespace => Api::namespaced_with(client.clone(), namespace, &self.observed.resource),
+            "" => Api::all_with(client.clone(), &*self.observed.resource),
+            namespace => Api::namespaced_with(client.clone(), namespace, &*self.observed.resource),
         };
         // The version keeps the patch from undoing what another controller has just written.
         let patch =

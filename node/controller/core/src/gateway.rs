@@ -23,7 +23,7 @@ pub(crate) fn translate(
 ) {
     let classes = translate_classes(resources, settings, reports);
     let gateways = resources.gateways.iter().filter_map(|(name, gateway)| {
-        let class = classes.get(gateway.spec.gateway_class_name.as_str())?;
+        let class = classes.get(gateway.spec.class.as_str())?;
         Some((name, ServedGateway::new(gateway, class, resources, settings)))
     });
     let mut translator =

@@ -26,7 +26,8 @@ macro_rules! specs {
 specs! {
     GatewayClass { controller_name: String, parameters_ref: Option<Value>, }
     Gateway {
-        gateway_class_name: String,
+        #[serde(rename = "gatewayClassName")]
+        class: String,
         listeners: Vec<Listener>,
         addresses: Vec<Address>,
         infrastructure: Infrastructure,

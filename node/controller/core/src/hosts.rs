@@ -23,19 +23,6 @@ struct Claims {
     passthroughs: BTreeMap<Source, Passthrough>,
 }
 
-impl Claims {
-    /// Removes the newest route that only answers challenges, and returns its backend.
-    fn take_solver(&mut self) -> Option<Pool> {
-        let (source, rules) = self.rules.iter().rfind(|(_, rules)| rules.iter().all(is_challenge))?;
-        let pool = rules.iter().find_map(|rule| match &rule.action {
-            Action::Forward(shares) => shares.first()?.pool.clone(),
-            _ => None,
-        });
-        self.rules.remove(&source.clone());
-        pool
-    }
-}
-
 impl<'a> Hosts<'a> {
     pub(crate) fn group(
         routing: &mut Routing,
@@ -107,11 +94,9 @@ impl<'a> Hosts<'a> {
                 passthrough.shares.clear();
                 passthrough.tenant.clear();
             }
-            let solver = claims.take_solver();
             let closing = closing_pool(&oldest);
-            let pools = passthrough.shares.iter().filter_map(|share| share.pool.as_ref());
-            let regions = self.regions(&oldest, pools.chain(&solver).chain([&closing]));
-            tenant.traffic = Traffic::Tls { passthrough, regions, solver };
+            let pools = passthrough.shares.iter().filter_map(|share| share.pool.as_ref()).chain([&closing]);
+            tenant.traffic = Traffic::Tls { regions: self.regions(&oldest, pools), passthrough };
             for source in claims.rules.keys().filter(|source| **source != oldest) {
                 reports.refuse(source, taken.clone());
             }
@@ -207,7 +192,10 @@ fn is_challenge(rule: &Rule) -> bool {
 fn shadowing(older: &[Entry], rules: &[Rule]) -> Option<Objection> {
     let is_rest = |rule: &Rule| rule.condition.path == PathMatch::Rest;
     let winner = older.iter().map(|entry| &entry.rule).find(|old| {
-        !old.yields && rules.iter().any(|rule| shadows(old, rule) && (is_rest(rule) || !is_rest(old)))
+        !old.yields
+            && rules
+                .iter()
+                .any(|rule| shadows(&old.condition, &rule.condition) && is_rest(rule) == is_rest(old))
     })?;
     let message =
         format!("a rule for {} gets no requests, because {} has the same", winner.host, winner.source);

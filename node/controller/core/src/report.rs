@@ -74,13 +74,6 @@ impl Objection {
     }
 }
 
-impl Report {
-    /// Returns the warnings about the resource, also those for which rules of it are refused.
-    pub fn notes(&self) -> impl Iterator<Item = &Objection> {
-        self.notes.iter()
-    }
-}
-
 impl Source {
     pub fn key(&self) -> Key {
         (self.kind, self.name.clone())

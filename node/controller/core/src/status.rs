@@ -37,7 +37,7 @@ impl Statuses<'_> {
                     _ => return None,
                 };
                 items(&current[list]).iter().find(|entry| self.is_own(entry))?;
-                json!({list: Vec::from_iter(items(&current[list]).iter().filter(|entry| !self.is_own(entry)))})
+                json!({list: items(&current[list]).iter().filter(|entry| !self.is_own(entry)).collect::<Vec<_>>()})
             }
         };
         let differs = patch.as_object()?.iter().any(|(field, value)| current[field] != *value);
@@ -136,7 +136,7 @@ impl Statuses<'_> {
                 listener.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind.name()})).collect();
             status
         });
-        let mut status = json!({"listeners": Vec::from_iter(listeners)});
+        let mut status = json!({"listeners": listeners.collect::<Value>()});
         status["conditions"] =
             writer.conditions(current, vec![accepted, Condition::of("Programmed", &programmed)]);
         if !self.addresses.is_empty() && programmed.is_ok() {
@@ -203,7 +203,7 @@ impl Statuses<'_> {
 
     fn load_balancer(&self) -> Value {
         let typed = |address: &String| json!({if is_ip(address) { "ip" } else { "hostname" }: address});
-        json!({"ingress": Vec::from_iter(self.addresses.iter().map(typed))})
+        json!({"ingress": self.addresses.iter().map(typed).collect::<Value>()})
     }
 }
 
@@ -263,7 +263,7 @@ impl Writer<'_> {
                 "type": kind,
                 "status": status,
                 "reason": reason,
-                "message": String::from_iter(message.chars().take(MESSAGE_CHARS_MAX)),
+                "message": message.chars().take(MESSAGE_CHARS_MAX).collect::<String>(),
                 "observedGeneration": self.generation.unwrap_or_default(),
                 "lastTransitionTime": unchanged.and_then(|old| old["lastTransitionTime"].as_str()).unwrap_or(self.now),
             });

@@ -39,8 +39,6 @@ pub(crate) enum Traffic {
     Tls {
         passthrough: Passthrough,
         regions: Regions,
-        /// The backend for the challenges of a CA, which arrive in cleartext.
-        solver: Option<Pool>,
     },
 }
 
@@ -117,18 +115,13 @@ impl Tenant {
         let mut document = self.head();
         match &self.traffic {
             Traffic::Http(entries) => body.add_rules(entries, extents),
-            Traffic::Tls { passthrough, regions, solver } => {
+            Traffic::Tls { passthrough, regions } => {
                 document.insert("mode".to_owned(), "tls".into());
                 let target =
                     if extents == [Extent::Whole] { body.target(&passthrough.shares, regions) } else { None };
                 if let Some(target) = target {
                     body.content.push(target);
                     body.keys.clone_from(&passthrough.tenant);
-                    if let Some(solver) = solver {
-                        let name = body.add_pool(solver, regions);
-                        body.keys
-                            .extend(table([("forward_http", json!(name)), ("redirect_http", json!(true))]));
-                    }
                 } else {
                     body.refuse_connections(&passthrough.source, regions);
                 }
@@ -176,8 +169,7 @@ impl Rule {
         let status = if self.source.kind == Kind::Ingress { 503 } else { 500 };
         let rule =
             Self::new(self.source.clone(), self.host.clone(), self.condition.clone(), Action::Close(status));
-        let labels = self.policies.get(HOST_LABELS).map(|labels| (HOST_LABELS.to_owned(), labels.clone()));
-        Self { yields: self.yields, policies: labels.into_iter().collect(), ..rule }
+        Self { yields: self.yields, ..rule }
     }
 }
 
@@ -209,7 +201,7 @@ impl Body {
         let mut rules: Vec<_> = rules.collect();
         rules.sort_by_cached_key(|(rule, _)| precedence(rule));
         for (index, (rule, regions)) in rules.iter().enumerate() {
-            if !rules[..index].iter().any(|(earlier, _)| shadows(earlier, rule)) {
+            if !rules[..index].iter().any(|(earlier, _)| shadows(&earlier.condition, &rule.condition)) {
                 self.add_rule(rule, regions);
             }
         }
@@ -292,13 +284,8 @@ fn precedence(rule: &Rule) -> impl Ord + use<> {
     (host, path, method, others, rule.yields, rule.source.clone())
 }
 
-/// Returns whether a rule gets all requests of a later one that is equally specific.
-pub(crate) fn shadows(earlier: &Rule, later: &Rule) -> bool {
-    let labels = earlier.policies.get(HOST_LABELS);
-    let covers_host = labels.is_none() || labels == later.policies.get(HOST_LABELS);
-    let (earlier, later) = (&earlier.condition, &later.condition);
-    covers_host
-        && path_key(&earlier.path) == path_key(&later.path)
+pub(crate) fn shadows(earlier: &Condition, later: &Condition) -> bool {
+    path_key(&earlier.path) == path_key(&later.path)
         && (earlier.scheme.is_none() || earlier.scheme == later.scheme)
         && earlier.method == later.method
         && earlier.headers == later.headers
@@ -353,6 +340,4 @@ fn table<const N: usize>(keys: [(&str, Value); N]) -> Table {
 
 /// The key of `metadata` that names the controller.
 const CONTROLLER_KEY: &str = "controller";
-/// The one key among the policies of a rule that selects requests.
-const HOST_LABELS: &str = "host_labels";
 const WEIGHT_MAX: u32 = 1_000_000;

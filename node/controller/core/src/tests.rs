@@ -278,7 +278,10 @@ fn salvage_closes_only_the_rules_that_are_refused() {
         summary(&salvage.document().into()),
         ["/filter 500", "/header 500", "/ kubernetes:shop/web:http"]
     );
-    assert_eq!(Vec::from_iter(salvage.into_refusals().keys().map(ToString::to_string)), ["HTTPRoute shop/a"]);
+    assert_eq!(
+        salvage.into_refusals().keys().map(ToString::to_string).collect::<Vec<_>>(),
+        ["HTTPRoute shop/a"]
+    );
 }
 
 #[test]

@@ -22,10 +22,10 @@ impl Effects {
         for filter in &rule.filters {
             match filter.r#type.as_str() {
                 "RequestHeaderModifier" => {
-                    put(&mut headers, "request", changes(&filter.request_header_modifier))
+                    put(&mut headers, "request", changes(&filter.request_header_modifier));
                 }
                 "ResponseHeaderModifier" => {
-                    put(&mut headers, "response", changes(&filter.response_header_modifier))
+                    put(&mut headers, "response", changes(&filter.response_header_modifier));
                 }
                 "RequestRedirect" => effects.respond = Some(redirect(&filter.request_redirect)?),
                 "URLRewrite" => put(&mut effects.policies, "rewrite", url_parts(&filter.url_rewrite)),

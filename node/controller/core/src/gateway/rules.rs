@@ -112,10 +112,10 @@ fn condition(matching: &Match) -> (Condition, Verdict) {
     }
     let mut pairs = |comparisons: &[Comparison], normalize: fn(&str) -> String| {
         let mut pairs = Vec::<(String, String)>::new();
-        for Comparison { r#type, name, value } in comparisons {
+        for Comparison { r#type: kind, name, value } in comparisons {
             let name = normalize(name);
-            if !matches!(r#type.as_str(), "" | "Exact") {
-                understood = Err(Objection::unsupported(&format!("a match of the type {}", r#type)));
+            if !matches!(kind.as_str(), "" | "Exact") {
+                understood = Err(Objection::unsupported(&format!("a match of the type {kind}")));
             } else if pairs.iter().all(|(earlier, _)| *earlier != name) {
                 pairs.push((name, value.clone()));
             }
