@@ -1,0 +1,45 @@
+//! Translates Ingresses, with the meaning that ingress-nginx gives to their annotations.
+
+use crate::model::{HostCertificate, Name, Routing};
+use crate::resources::Resources;
+use crate::settings::Settings;
+
+mod annotations;
+mod authorizer;
+mod backend;
+mod canary;
+mod cors;
+mod paths;
+mod policies;
+mod redirect;
+mod rules;
+mod served;
+
+pub use annotations::is_loss;
+use canary::Canary;
+use served::Cluster;
+pub use served::class_of;
+
+/// Adds what the Ingresses of the controller's classes ask for.
+pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mut Routing) {
+    let cluster = Cluster::new(resources, settings);
+    let (canaries, mains): (Vec<_>, Vec<_>) = cluster.ingresses.iter().partition(|ingress| ingress.is_canary);
+    let canaries = Canary::read_all(&cluster, &canaries, &mut routing.notes);
+    let first = routing.rules.len();
+    let mut guards = Vec::new();
+    for ingress in mains {
+        guards.extend(rules::translate(&cluster, ingress, &canaries, routing));
+        for (host, secret) in ingress.certificates() {
+            let Some(secret) = secret else { continue };
+            let secret = Name::new(&ingress.source.name.namespace, secret);
+            routing.certificates.push(HostCertificate { source: ingress.source.clone(), host, secret });
+        }
+    }
+    for guard in guards {
+        guard.close_bypasses(&mut routing.rules[first..], &mut routing.notes);
+    }
+    routing.ingresses.extend(cluster.ingresses.iter().map(|ingress| ingress.source.clone()));
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,245 @@
+//! Turns the path of an Ingress and its `rewrite-target` into matches and rewrites, without regular expressions.
+
+use graticule_node_http::path;
+use k8s_openapi::api::networking::v1::HTTPIngressPath;
+use serde_json::{Value, json};
+
+use crate::model::PathMatch;
+
+/// What one path of an Ingress means.
+#[derive(Debug, PartialEq)]
+pub(super) struct Translated {
+    pub(super) routes: Vec<PathRoute>,
+    /// Whether nginx also matches paths whose last segment only begins like this one.
+    pub(super) is_narrower: bool,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) struct PathRoute {
+    pub(super) path: PathMatch,
+    /// The key `rewrite`.
+    pub(super) rewrite: Option<Value>,
+}
+
+/// A path that cannot be translated.
+#[derive(Debug, PartialEq)]
+pub(super) struct Untranslatable {
+    /// They match at least the requests that it does.
+    pub(super) covers: Vec<PathMatch>,
+    pub(super) why: &'static str,
+}
+
+/// What follows the literal beginning of a regular expression.
+#[derive(Clone, Copy)]
+struct Tail {
+    text: &'static str,
+    /// What a target ends with to keep the rest of the path.
+    rests: &'static [&'static str],
+    /// Whether it matches only where a segment ends.
+    is_bounded: bool,
+}
+
+/// Returns the path as it is written.
+pub(super) fn written(path: &HTTPIngressPath) -> &str {
+    path.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/")
+}
+
+/// Translates a path. `is_regex` says whether its host has regular expressions.
+pub(super) fn translate(
+    path: &HTTPIngressPath,
+    is_regex: bool,
+    target: Option<&str>,
+) -> Result<Translated, Untranslatable> {
+    let text = written(path);
+    let target = target.filter(|target| *target != text);
+    let is_pattern = is_regex && path.path_type != "Exact";
+    let unsupported =
+        |why| Untranslatable { covers: vec![PathMatch::Prefix(directory(text, is_pattern))], why };
+    let (literals, tail) = if is_pattern {
+        parse(text).ok_or_else(|| unsupported("this regular expression is not supported"))?
+    } else {
+        (vec![text.to_owned()], PLAIN)
+    };
+    let literals: Option<Vec<_>> = literals.iter().map(|literal| normalized(literal)).collect();
+    let literals = literals
+        .ok_or_else(|| unsupported("a path with `//`, `;`, `?`, `#` or dot segments cannot be matched"))?;
+    let is_exact = path.path_type == "Exact" || tail.text == "$";
+    let matched =
+        |literal: &String| if is_exact { PathMatch::Exact(literal.clone()) } else { prefix(literal) };
+    let mut routes = Vec::new();
+    for literal in &literals {
+        let has_groups = literals.len() > 1 && !text.contains("(?:");
+        let rewrite = target
+            .map(|target| rewrite(tail, target, has_groups).ok_or("this `rewrite-target` is not supported"));
+        let rewrite = rewrite
+            .transpose()
+            .map_err(|why| Untranslatable { covers: literals.iter().map(matched).collect(), why })?;
+        // `/a` becomes `/b/`, for which backends would otherwise redirect.
+        if let Some(Rewrite::Prefix { replacement, has_slash: true }) = &rewrite
+            && !replacement.is_empty()
+            && literal != "/"
+        {
+            let rewrite = Some(json!({ "path": format!("{replacement}/") }));
+            routes.push(PathRoute {
+                path: PathMatch::Exact(literal.trim_end_matches('/').to_owned()),
+                rewrite,
+            });
+        }
+        let rewrite = rewrite.and_then(|rewrite| match rewrite {
+            Rewrite::Whole(path) => Some(json!({ "path": path })),
+            Rewrite::Prefix { replacement, .. } if replacement == literal.trim_end_matches('/') => None,
+            Rewrite::Prefix { replacement, .. } if replacement.is_empty() => Some(json!({ "prefix": "/" })),
+            Rewrite::Prefix { replacement, .. } => Some(json!({ "prefix": replacement })),
+        });
+        routes.push(PathRoute { path: matched(literal), rewrite });
+    }
+    let is_bounded = is_exact || tail.is_bounded || path.path_type == "Prefix" && tail.text.is_empty();
+    Ok(Translated {
+        routes,
+        is_narrower: !is_bounded && literals.iter().any(|literal| !literal.ends_with('/')),
+    })
+}
+
+/// Returns whether documents accept a path.
+pub(super) fn is_plain(path: &str) -> bool {
+    path.starts_with('/')
+        && path.len() <= PATH_BYTES_MAX
+        && path.bytes().all(|byte| byte.is_ascii_graphic() && !b";?#\\$".contains(&byte))
+        && !path.contains("//")
+        && !path.split('/').any(|segment| matches!(segment, "." | ".."))
+}
+
+fn prefix(literal: &str) -> PathMatch {
+    PathMatch::Prefix(if literal == "/" { literal } else { literal.trim_end_matches('/') }.to_owned())
+}
+
+/// Returns a path in the form that nodes match. nginx compares decoded paths, so it may have spaces and other letters.
+fn normalized(literal: &str) -> Option<String> {
+    let encode = |byte: u8| {
+        if byte.is_ascii_graphic() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    let encoded: String = literal.bytes().map(encode).collect();
+    let is_legal = is_plain(&encoded.replace('$', "_"));
+    let read = path::read(&encoded).ok()?;
+    (is_legal && read.alternatives.is_empty()).then(|| read.path.into_owned())
+}
+
+/// Returns the whole segments that every match of a path begins with.
+fn directory(text: &str, is_pattern: bool) -> String {
+    let text = text.trim_start_matches('^');
+    let mut end = if is_pattern { text.find(SPECIAL).unwrap_or(text.len()) } else { text.len() };
+    if is_pattern && has_outer_alternative(text) {
+        end = 0;
+    } else if text[end..].starts_with(['?', '*', '{']) {
+        // The letter before it is optional.
+        end = text[..end].char_indices().next_back().map_or(0, |(at, _)| at);
+    }
+    let start = if text[end..].starts_with("(/|$)") { &format!("{}/", &text[..end]) } else { &text[..end] };
+    let mut ancestors = start.rmatch_indices('/').map(|(slash, _)| &start[..slash]);
+    ancestors.find_map(normalized).unwrap_or_else(|| "/".to_owned())
+}
+
+fn has_outer_alternative(pattern: &str) -> bool {
+    let mut depth = 0_i32;
+    pattern.chars().any(|letter| {
+        depth += i32::from(letter == '(') - i32::from(letter == ')');
+        letter == '|' && depth <= 0
+    })
+}
+
+/// Splits a regular expression into the literal paths that it begins with, and its end.
+fn parse(pattern: &str) -> Option<(Vec<String>, Tail)> {
+    let pattern = pattern.strip_prefix('^').unwrap_or(pattern).replace("\\/", "/");
+    TAILS.iter().find_map(|tail| {
+        let is_open_ended = tail.text.contains(".*");
+        let whole = if is_open_ended { pattern.strip_suffix('$').unwrap_or(&pattern) } else { &pattern };
+        let start = whole.strip_suffix(tail.text)?;
+        let mut literals = alternatives(if start.is_empty() { "/" } else { start })?;
+        if tail.text.starts_with('/') && !start.is_empty() {
+            literals.retain(|literal| !literal.ends_with('/'));
+        }
+        (!literals.is_empty()).then_some((literals, *tail))
+    })
+}
+
+/// Returns the texts that a pattern matches, if it is literal apart from one group such as `(a|b)`.
+fn alternatives(pattern: &str) -> Option<Vec<String>> {
+    let Some((before, rest)) = pattern.split_once('(') else { return Some(vec![literal(pattern)?]) };
+    let (group, after) = rest.split_once(')')?;
+    let choices: Vec<_> = group.trim_start_matches("?:").split('|').collect();
+    if !(2..=ALTERNATIVES_MAX).contains(&choices.len()) {
+        return None;
+    }
+    choices.iter().map(|choice| literal(&format!("{before}{choice}{after}"))).collect()
+}
+
+/// A dot counts as itself, as nearly all who write one mean it.
+fn literal(pattern: &str) -> Option<String> {
+    let text = pattern.replace("\\.", ".").replace("\\-", "-");
+    (!text.contains(SPECIAL)).then_some(text)
+}
+
+enum Rewrite {
+    Whole(String),
+    /// `replacement` has no slash at its end. `has_slash` says whether one follows it even if nothing else does.
+    Prefix {
+        replacement: String,
+        has_slash: bool,
+    },
+}
+
+/// nginx replaces the whole path by the target. `has_groups` says whether the literal part captures too.
+fn rewrite(tail: Tail, target: &str, has_groups: bool) -> Option<Rewrite> {
+    if !target.contains('$') {
+        return is_plain(target).then(|| Rewrite::Whole(target.to_owned()));
+    } else if has_groups {
+        return None;
+    } else if !tail.text.contains('(') {
+        // Groups that do not exist are empty.
+        let path = (1..=9).fold(target.to_owned(), |path, group| path.replace(&format!("${group}"), ""));
+        return is_plain(&path).then_some(Rewrite::Whole(path));
+    }
+    let rests = tail.rests;
+    let target = if target.starts_with('$') && rests.first()?.starts_with('/') {
+        &format!("/{target}")
+    } else {
+        target
+    };
+    let (start, rest) = rests.iter().find_map(|rest| Some((target.strip_suffix(rest)?, rest)))?;
+    let replacement = start.trim_end_matches('/').to_owned();
+    let has_slash = rest.starts_with('/') && tail.text != "/(.*)";
+    (replacement.is_empty() || is_plain(&replacement)).then_some(Rewrite::Prefix { replacement, has_slash })
+}
+
+const fn tail(text: &'static str, rests: &'static [&'static str], is_bounded: bool) -> Tail {
+    Tail { text, rests, is_bounded }
+}
+
+const PLAIN: Tail = tail("", &[], false);
+/// Longer ones come first.
+const TAILS: [Tail; 21] = [
+    tail("(?:/|$)(.*)", &["/$1"], true),
+    tail("(/|$)(.*)", &["/$2", "$1$2"], true),
+    tail("($|/)(.*)", &["/$2", "$1$2"], true),
+    tail("/()(.*)", &["/$2", "/$1$2"], true),
+    tail("(/.*|$)", &["$1"], true),
+    tail("($|/.*)", &["$1"], true),
+    tail("(/.*)?", &["$1"], true),
+    tail("/?(.*)", &["/$1"], false),
+    tail("(/|$).*", &[], true),
+    tail("(/.*)", &["$1"], true),
+    tail("(/|$)", &[], true),
+    tail("/(.*)", &["/$1"], true),
+    tail("/(.+)", &["/$1"], true),
+    tail("(.*)", &["$1"], false),
+    tail("/.*", &[], true),
+    tail("/.+", &[], true),
+    tail(".*", &[], false),
+    tail("/*", &[], false),
+    tail("/?", &[], false),
+    tail("$", &[], true),
+    PLAIN,
+];
+const SPECIAL: [char; 13] = ['(', ')', '[', ']', '{', '}', '|', '?', '*', '+', '^', '$', '\\'];
+const ALTERNATIVES_MAX: usize = 16;
+const PATH_BYTES_MAX: usize = 512;

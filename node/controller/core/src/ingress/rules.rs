@@ -1,0 +1,369 @@
+//! Puts the rules of one Ingress together.
+
+use std::collections::BTreeSet;
+
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, IngressBackend};
+use serde_json::Value;
+
+use super::annotations::{Annotations, CLOSED, DIFFERENT};
+use super::authorizer::Authorizer;
+use super::backend::{Balancing, Connections};
+use super::canary::{Canaries, Canary};
+use super::paths::{self, PathRoute};
+use super::policies::Policies;
+use super::redirect::{self, Redirect};
+use super::served::{Cluster, Served};
+use crate::model::{
+    Action, Condition, Host, Note, Passthrough, PathMatch, Routing, Rule, Scheme, Share, Source, Table,
+};
+
+/// A restricted path that cannot be translated. Its requests must not get to a backend by a rule without the restriction.
+pub(super) struct Guard {
+    source: Source,
+    host: Host,
+    path: PathMatch,
+}
+
+/// An Ingress whose annotations have been read.
+struct Translation<'t, 'r> {
+    cluster: &'t Cluster<'r>,
+    ingress: &'t Served<'r>,
+    annotations: Annotations<'r>,
+    policies: Policies,
+    connections: Connections,
+    balancing: Balancing,
+    authorizer: Option<Authorizer<'r>>,
+    redirect: Option<Redirect<'r>>,
+    rewrite_target: Option<&'r str>,
+    forwarded_prefix: Option<&'r str>,
+    /// `None` if cleartext is redirected only for hosts with `tls`.
+    redirects_cleartext: Option<bool>,
+    is_closed: bool,
+    rules: Vec<Rule>,
+}
+
+/// Adds the rules and notes of an Ingress that is no canary.
+pub(super) fn translate<'r>(
+    cluster: &Cluster<'r>,
+    ingress: &Served<'r>,
+    canaries: &Canaries<'r>,
+    routing: &mut Routing,
+) -> Vec<Guard> {
+    let mut annotations = ingress.annotations();
+    let restrictions = annotations.restrictions();
+    let app_root = redirect::app_root(&mut annotations);
+    let is_passthrough = annotations.flag("ssl-passthrough") == Some(true);
+    if is_passthrough
+        && let Some((name, _)) =
+            restrictions.iter().find(|(name, _)| ["auth-type", "auth-url"].contains(name))
+    {
+        annotations.close(name, "nodes cannot read the requests of `ssl-passthrough`");
+    }
+    let mut translation = Translation::read(cluster, ingress, annotations);
+    if let Some((name, _)) =
+        restrictions.iter().find(|(name, _)| ["server-snippet", "auth-tls-secret"].contains(name))
+    {
+        translation.warn_neighbours(name, &mut routing.notes);
+    }
+
+    let mut untranslatable = Vec::new();
+    if !translation.is_closed
+        && !is_passthrough
+        && let Some(respond) = app_root
+    {
+        for host in ingress.hosts() {
+            translation.push(&host, PathMatch::Exact("/".to_owned()), Action::Respond(respond.clone()));
+        }
+    }
+    for (host, path) in ingress.paths() {
+        if paths::written(path)
+            .strip_prefix(CHALLENGES)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            && translation.add_challenge(&host, path)
+        {
+            continue;
+        }
+        if is_passthrough && !translation.is_closed {
+            routing.passthroughs.extend(translation.passthrough(&host, paths::written(path), &path.backend));
+            continue;
+        }
+        let key = (ingress.source.name.clone(), host.clone(), paths::written(path), path.path_type.as_str());
+        let covers = translation.add_path(&host, path, canaries.get(&key));
+        untranslatable.extend(covers.into_iter().map(|path| Guard {
+            source: ingress.source.clone(),
+            host: host.clone(),
+            path,
+        }));
+    }
+    if let Some(backend) = &ingress.spec.default_backend {
+        for host in ingress.hosts() {
+            if is_passthrough && !translation.is_closed {
+                routing.passthroughs.extend(translation.passthrough(&host, "/", backend));
+            } else {
+                translation.add(&host, PathRoute { path: PathMatch::Rest, rewrite: None }, backend, None);
+            }
+        }
+    }
+    // These match more than their paths did, so they come after every other rule for the same path.
+    for Guard { host, path, .. } in &untranslatable {
+        translation.push(host, path.clone(), Action::Close(UNAVAILABLE)).yields = true;
+    }
+    routing.rules.append(&mut translation.rules);
+    routing.notes.extend(translation.annotations.into_notes(&ingress.source));
+    if restrictions.is_empty() { Vec::new() } else { untranslatable }
+}
+
+impl<'t, 'r> Translation<'t, 'r> {
+    fn read(cluster: &'t Cluster<'r>, ingress: &'t Served<'r>, mut annotations: Annotations<'r>) -> Self {
+        annotations.skip("canary");
+        annotations.flag("use-regex");
+        let is_forced = annotations.flag("force-ssl-redirect") == Some(true);
+        let is_off = annotations.flag("ssl-redirect") == Some(false);
+        if annotations.text("satisfy") == Some("any") {
+            annotations
+                .differ("`satisfy: any` is not supported: a request must pass every restriction".to_owned());
+        }
+        Self {
+            cluster,
+            ingress,
+            policies: Policies::read(cluster, ingress, &mut annotations),
+            connections: Connections::read(cluster, ingress, &mut annotations),
+            balancing: Balancing::read(&mut annotations),
+            authorizer: Authorizer::read(&mut annotations),
+            redirect: Redirect::read(&mut annotations),
+            rewrite_target: annotations.text("rewrite-target"),
+            forwarded_prefix: annotations.text("x-forwarded-prefix"),
+            redirects_cleartext: (is_forced || is_off).then_some(is_forced),
+            is_closed: annotations.conclude(),
+            annotations,
+            rules: Vec::new(),
+        }
+    }
+
+    /// Adds the rules of a path. If it cannot be translated, returns the matches that cover it.
+    fn add_path(&mut self, host: &Host, path: &HTTPIngressPath, canary: Option<&Canary>) -> Vec<PathMatch> {
+        let written = paths::written(path);
+        let target = if self.redirect.is_some() { None } else { self.rewrite_target };
+        match paths::translate(path, self.cluster.with_regex.contains(host), target) {
+            Ok(translated) => {
+                if translated.is_narrower {
+                    self.annotations.differ(format!(
+                        "`{written}` matches whole segments only, as with `pathType: Prefix`"
+                    ));
+                }
+                for route in translated.routes {
+                    self.add(host, route, &path.backend, canary);
+                }
+                Vec::new()
+            }
+            Err(untranslatable) => {
+                self.annotations.close_part(
+                    &format!("{host}{written}"),
+                    &format!("{}; paths that other rules match go to those", untranslatable.why),
+                );
+                untranslatable.covers
+            }
+        }
+    }
+
+    fn add(&mut self, host: &Host, route: PathRoute, backend: &IngressBackend, canary: Option<&Canary>) {
+        let path = route.path.clone();
+        let rules = if self.is_closed { Ok(Vec::new()) } else { self.serving(host, route, backend, canary) };
+        let rules = rules.unwrap_or_else(|why| {
+            let part = match &path {
+                PathMatch::Exact(path) | PathMatch::Prefix(path) => format!("{host}{path}"),
+                PathMatch::Rest => format!("the default backend of {host}"),
+            };
+            self.annotations.close_part(&part, &why);
+            Vec::new()
+        });
+        if rules.is_empty() {
+            self.push(host, path, Action::Close(UNAVAILABLE));
+        }
+        self.rules.extend(rules);
+    }
+
+    /// Returns the rules of an open path, or why it has to be closed.
+    fn serving(
+        &mut self,
+        host: &Host,
+        route: PathRoute,
+        backend: &IngressBackend,
+        canary: Option<&Canary>,
+    ) -> Result<Vec<Rule>, String> {
+        let PathRoute { path, rewrite } = route;
+        if let Some(respond) = self.redirect.as_ref().and_then(|redirect| redirect.respond(&path)) {
+            let mut rule = self.rule(host, path, None, Action::Respond(respond));
+            rule.policies.extend(self.policies.networks());
+            return Ok(vec![rule]);
+        }
+        let ask = self
+            .authorizer
+            .as_ref()
+            .map(|authorizer| authorizer.ask(self.cluster, self.ingress, host))
+            .transpose()?;
+        let (service, mut main) = self.cluster.backend(self.ingress, backend)?;
+        self.connections.apply(&service, &mut main);
+        self.balancing.apply(&path, &mut main);
+        let actions = match canary {
+            None => vec![(Condition::default(), Action::forward(main))],
+            Some(Canary { service, pool, selection }) => {
+                let mut pool = pool.clone();
+                self.connections.apply(service, &mut pool);
+                selection.balancing.apply(&path, &mut pool);
+                selection.actions(&main, &pool)
+            }
+        };
+        self.check_forwarded_prefix(&path, rewrite.as_ref());
+
+        let mut rules = Vec::new();
+        let is_redirected = self.is_redirected(host);
+        if is_redirected {
+            let respond = redirect::to_https(self.cluster.settings.https_port);
+            rules.push(self.rule(host, path.clone(), Some(Scheme::Http), Action::Respond(respond)));
+        }
+        for (Condition { headers, cookie, .. }, action) in actions {
+            // A header or cookie takes precedence over the redirect.
+            let needs_scheme = is_redirected && (cookie.is_some() || !headers.is_empty());
+            let mut rule = self.rule(host, path.clone(), needs_scheme.then_some(Scheme::Https), action);
+            rule.condition.headers = headers;
+            rule.condition.cookie = cookie;
+            rule.policies.extend(self.policies.rule.clone());
+            rule.policies.extend(rewrite.clone().map(|rewrite| ("rewrite".to_owned(), rewrite)));
+            rule.policies.extend(ask.iter().map(|(ask, _)| ("ask".to_owned(), ask.clone())));
+            rule.pools.extend(ask.iter().map(|(_, pool)| pool.clone()));
+            rule.tenant.clone_from(&self.policies.tenant);
+            rules.push(rule);
+        }
+        Ok(rules)
+    }
+
+    /// Adds a path for challenges of ACME without redirects and authentication. Returns `false` if it is an ordinary one.
+    fn add_challenge(&mut self, host: &Host, path: &HTTPIngressPath) -> bool {
+        let Ok((service, mut pool)) = self.cluster.backend(self.ingress, &path.backend) else { return false };
+        let Ok(translated) = paths::translate(path, false, None) else { return false };
+        // cert-manager can add its path to an Ingress whose annotations are meant for another backend.
+        if !service.name.starts_with(SOLVERS) {
+            if self.is_closed
+                || self.cluster.with_regex.contains(host) && paths::written(path).contains(['(', '*'])
+            {
+                return false;
+            }
+            self.connections.apply(&service, &mut pool);
+        }
+        let networks = self.policies.networks();
+        for route in translated.routes {
+            self.push(host, route.path, Action::forward(pool.clone())).policies.extend(networks.clone());
+        }
+        true
+    }
+
+    /// Connections go to the backend of the path `/`.
+    fn passthrough(&mut self, host: &Host, path: &str, backend: &IngressBackend) -> Option<Passthrough> {
+        let pool = if path == "/" && !host.is_any() {
+            self.cluster.backend(self.ingress, backend)
+        } else {
+            Err("`ssl-passthrough` needs a host, and serves only the path `/`".to_owned())
+        };
+        let (_, mut pool) =
+            pool.map_err(|why| self.annotations.omit(format!("{host}{path} is not served: {why}"))).ok()?;
+        pool.settings.clear();
+        if self.policies.tenant.contains_key("budgets") {
+            self.annotations.differ("rate limits do not apply to `ssl-passthrough`".to_owned());
+        }
+        if self.redirects_cleartext == Some(false) {
+            self.annotations
+                .differ("with `ssl-passthrough`, cleartext requests are always redirected".to_owned());
+        }
+        let mut tenant = self.policies.networks();
+        tenant.insert("redirect_http".to_owned(), true.into());
+        let shares = vec![Share { weight: 1, pool: Some(pool) }];
+        Some(Passthrough { source: self.ingress.source.clone(), host: host.clone(), shares, tenant })
+    }
+
+    fn is_redirected(&self, host: &Host) -> bool {
+        self.redirects_cleartext.unwrap_or_else(|| self.cluster.secured.contains(host))
+    }
+
+    /// Nodes send the prefix that they have removed, and no other.
+    fn check_forwarded_prefix(&mut self, path: &PathMatch, rewrite: Option<&Value>) {
+        if let (Some(wanted), PathMatch::Prefix(prefix), Some(rewrite)) =
+            (self.forwarded_prefix, path, rewrite)
+            && (rewrite.get("prefix").is_none()
+                || wanted.trim_end_matches('/') != prefix.trim_end_matches('/'))
+        {
+            self.annotations
+                .ignore("x-forwarded-prefix", "backends get the prefix that a rewrite has replaced");
+        }
+    }
+
+    /// Tells the other Ingresses of its hosts that nginx has applied an annotation to them too.
+    fn warn_neighbours(&self, name: &str, notes: &mut Vec<Note>) {
+        let own = &self.ingress.source;
+        let hosts = self.ingress.hosts();
+        let paths = hosts.iter().flat_map(|host| self.cluster.paths_of(host));
+        let others: BTreeSet<_> =
+            paths.map(|(other, _)| &other.source).filter(|other| *other != own).collect();
+        let message =
+            format!("`{name}` of {own} has applied to the whole host, and does not protect this Ingress");
+        notes.extend(others.into_iter().map(|other| Note {
+            source: other.clone(),
+            reason: DIFFERENT,
+            message: message.clone(),
+        }));
+    }
+
+    fn push(&mut self, host: &Host, path: PathMatch, action: Action) -> &mut Rule {
+        let at = self.rules.len();
+        self.rules.push(self.rule(host, path, None, action));
+        &mut self.rules[at]
+    }
+
+    fn rule(&self, host: &Host, path: PathMatch, scheme: Option<Scheme>, action: Action) -> Rule {
+        let condition = Condition { path, scheme, ..Condition::default() };
+        let mut rule = Rule::new(self.ingress.source.clone(), host.clone(), condition, action);
+        rule.policies = host_labels(host);
+        rule
+    }
+}
+
+impl Guard {
+    /// Closes the rules of other Ingresses that would get its requests, if they can have the same backends.
+    pub(super) fn close_bypasses(&self, rules: &mut [Rule], notes: &mut Vec<Note>) {
+        let is_bypass = |rule: &&mut Rule| {
+            rule.host == self.host
+                && rule.condition.path == self.path
+                && rule.source != self.source
+                && rule.source.name.namespace == self.source.name.namespace
+                && matches!(rule.action, Action::Forward(_))
+        };
+        for rule in rules.iter_mut().filter(is_bypass) {
+            let closed = Rule::new(
+                rule.source.clone(),
+                rule.host.clone(),
+                rule.condition.clone(),
+                Action::Close(UNAVAILABLE),
+            );
+            *rule = Rule { policies: host_labels(&self.host), ..closed };
+            let message = format!(
+                "a path of {} gets 503: it would serve the requests that {} restricts with an untranslatable path",
+                self.host, self.source
+            );
+            let note = Note { source: rule.source.clone(), reason: CLOSED, message };
+            if !notes.contains(&note) {
+                notes.push(note);
+            }
+        }
+    }
+}
+
+/// Returns the key that limits a wildcard to one label. That of a tenant stands for any number.
+fn host_labels(host: &Host) -> Table {
+    let labels = host.as_str().starts_with("*.").then(|| host.as_str().split('.').count());
+    labels.map(|labels| ("host_labels".to_owned(), labels.into())).into_iter().collect()
+}
+
+const CHALLENGES: &str = "/.well-known/acme-challenge";
+/// The beginning of the names of cert-manager's Services.
+const SOLVERS: &str = "cm-acme-http-solver-";
+const UNAVAILABLE: u16 = 503;

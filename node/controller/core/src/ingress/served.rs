@@ -1,0 +1,178 @@
+//! The Ingresses of the controller's classes, and what they refer to.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressSpec};
+
+use super::annotations::Annotations;
+use crate::model::{Host, Kind, Name, Pool, Source, Table};
+use crate::resources::{BackendError, Port, Resources};
+use crate::settings::Settings;
+
+/// What the translation of one Ingress needs to know of all others.
+pub(super) struct Cluster<'r> {
+    pub(super) resources: &'r Resources,
+    pub(super) settings: &'r Settings,
+    /// In the order of precedence.
+    pub(super) ingresses: Vec<Served<'r>>,
+    /// The paths of each host, with the positions of their Ingresses, which are no canaries.
+    paths: BTreeMap<Host, Vec<(usize, &'r HTTPIngressPath)>>,
+    /// The hosts that any Ingress has `tls` for.
+    pub(super) secured: BTreeSet<Host>,
+    /// The hosts on which all paths are regular expressions, because those of one Ingress are.
+    pub(super) with_regex: BTreeSet<Host>,
+}
+
+pub(super) struct Served<'r> {
+    pub(super) source: Source,
+    pub(super) spec: &'r IngressSpec,
+    pub(super) is_canary: bool,
+    ingress: &'r Ingress,
+}
+
+impl<'r> Cluster<'r> {
+    pub(super) fn new(resources: &'r Resources, settings: &'r Settings) -> Self {
+        let ours = resources.ingresses.values().filter(|ingress| is_served(ingress, resources, settings));
+        let mut ingresses: Vec<_> = ours.filter_map(Served::of).collect();
+        ingresses.sort_by(|one, other| one.source.cmp(&other.source));
+        let mut paths = BTreeMap::<_, Vec<_>>::new();
+        let mut secured = BTreeSet::new();
+        let mut with_regex = BTreeSet::new();
+        for (at, ingress) in ingresses.iter().enumerate().filter(|(_, ingress)| !ingress.is_canary) {
+            for (host, path) in ingress.paths() {
+                paths.entry(host).or_default().push((at, path));
+            }
+            let certified: Vec<_> = ingress.certificates().into_iter().map(|(host, _)| host).collect();
+            let is_certified = |host: &Host| certified.iter().any(|wider| wider.covers(host));
+            secured.extend(ingress.hosts().into_iter().filter(is_certified));
+            let mut annotations = ingress.annotations();
+            if annotations.flag("use-regex") == Some(true) || annotations.text("rewrite-target").is_some() {
+                with_regex.extend(ingress.hosts());
+            }
+        }
+        Self { resources, settings, ingresses, paths, secured, with_regex }
+    }
+
+    /// Returns the paths of a host in the order of their Ingresses, without those of canaries.
+    pub(super) fn paths_of(&self, host: &Host) -> impl Iterator<Item = (&Served<'r>, &'r HTTPIngressPath)> {
+        self.paths.get(host).into_iter().flatten().map(|(at, path)| (&self.ingresses[*at], *path))
+    }
+
+    /// Returns the Service of a backend of `ingress` with its pool, or why it has none.
+    pub(super) fn backend(
+        &self,
+        ingress: &Served<'_>,
+        backend: &IngressBackend,
+    ) -> Result<(Name, Pool), String> {
+        let service = backend.service.as_ref().ok_or("only a Service can be a backend")?;
+        let name = Name::new(&ingress.source.name.namespace, &service.name);
+        let port = service.port.as_ref().and_then(|port| match port.name.as_deref() {
+            None | Some("") => port.number.map(Port::Number),
+            Some(name) => Some(Port::Name(name)),
+        });
+        let pool = self.pool(&name, port.ok_or("the backend has no port")?)?;
+        Ok((name, pool))
+    }
+
+    pub(super) fn pool(&self, service: &Name, port: Port<'_>) -> Result<Pool, String> {
+        match self.resources.pool(service, port, self.settings) {
+            Err(BackendError::NoService(_)) if self.resources.is_partial => {
+                Ok(Pool { backend: format!("kubernetes:{service}"), settings: Table::new() })
+            }
+            found => found.map_err(|error| error.to_string()),
+        }
+    }
+
+    /// Returns the name of a Secret that an annotation of `ingress` refers to, or `None` if it is assumed to be usable.
+    pub(super) fn secret(&self, ingress: &Served<'_>, reference: &str) -> Result<Option<Name>, String> {
+        let own = ingress.source.name.namespace.as_str();
+        let (namespace, name) = reference.split_once('/').unwrap_or((own, reference));
+        let name = Name::new(namespace, name);
+        if namespace != own && !self.is_granted(ingress, Kind::Secret, &name) {
+            Err(format!("the Secret {name} is in another namespace, and no ReferenceGrant permits its use"))
+        } else if self.resources.secrets.contains_key(&name) {
+            Ok(Some(name))
+        } else if self.resources.is_partial {
+            Ok(None)
+        } else {
+            Err(format!("the Secret {name} does not exist"))
+        }
+    }
+
+    /// Returns whether a `ReferenceGrant` lets `ingress` refer to a resource of another namespace.
+    pub(super) fn is_granted(&self, ingress: &Served<'_>, kind: Kind, name: &Name) -> bool {
+        self.resources.permits(&ingress.source, kind, name)
+    }
+}
+
+impl<'r> Served<'r> {
+    fn of(ingress: &'r Ingress) -> Option<Self> {
+        let is_canary = Annotations::of(&ingress.metadata).flag("canary") == Some(true);
+        let source = Source::new(Kind::Ingress, &ingress.metadata);
+        Some(Self { source, spec: ingress.spec.as_ref()?, is_canary, ingress })
+    }
+
+    pub(super) fn annotations(&self) -> Annotations<'r> {
+        Annotations::of(&self.ingress.metadata)
+    }
+
+    /// Returns the hosts of its rules. Without rules, its default backend is for all hosts.
+    pub(super) fn hosts(&self) -> BTreeSet<Host> {
+        let rules = self.spec.rules.iter().flatten();
+        let mut hosts: BTreeSet<_> =
+            rules.map(|rule| Host::new(rule.host.as_deref().unwrap_or_default())).collect();
+        if hosts.is_empty() {
+            hosts.insert(Host::ANY);
+        }
+        hosts
+    }
+
+    pub(super) fn paths(&self) -> impl Iterator<Item = (Host, &'r HTTPIngressPath)> + use<'r> {
+        self.spec.rules.iter().flatten().flat_map(|rule| {
+            let host = Host::new(rule.host.as_deref().unwrap_or_default());
+            rule.http.iter().flat_map(|http| &http.paths).map(move |path| (host.clone(), path))
+        })
+    }
+
+    /// Returns each host of its rules that `tls` covers, with the Secret if one is named. An entry that names the host
+    /// comes before a wildcard, and that before an entry without hosts.
+    pub(super) fn certificates(&self) -> Vec<(Host, Option<&'r str>)> {
+        let mut entries = Vec::new();
+        for tls in self.spec.tls.iter().flatten() {
+            let secret = tls.secret_name.as_deref().filter(|name| !name.is_empty());
+            match tls.hosts.as_deref() {
+                None | Some([]) => entries.push((Host::ANY, secret)),
+                Some(hosts) => entries.extend(hosts.iter().map(|host| (Host::new(host), secret))),
+            }
+        }
+        let mut certificates = Vec::new();
+        for host in self.hosts() {
+            let found =
+                host.and_wider().into_iter().find_map(|wider| entries.iter().find(|entry| entry.0 == wider));
+            // Rules for a wildcard, or for all hosts, also serve the names below it.
+            let narrower = entries.iter().filter(|entry| entry.0 != host && host.covers(&entry.0));
+            certificates.extend(narrower.cloned());
+            certificates.extend(found.map(|entry| (host, entry.1)));
+        }
+        certificates
+    }
+}
+
+/// Returns the class that an Ingress names in its field, or else in the annotation that preceded it.
+pub fn class_of(ingress: &Ingress) -> Option<&str> {
+    let field = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
+    let annotation = || ingress.metadata.annotations.as_ref()?.get("kubernetes.io/ingress.class");
+    field.or_else(annotation).map(String::as_str).filter(|class| !class.is_empty())
+}
+
+fn is_served(ingress: &Ingress, resources: &Resources, settings: &Settings) -> bool {
+    let wanted = class_of(ingress);
+    resources.ingress_classes.iter().any(|(name, class)| {
+        let controller = class.spec.as_ref().and_then(|spec| spec.controller.as_ref());
+        let default = class.metadata.annotations.as_ref().and_then(|all| all.get(DEFAULT_CLASS));
+        controller == Some(&settings.controller_name)
+            && wanted.map_or(default.is_some_and(|value| value == "true"), |wanted| wanted == name.name)
+    })
+}
+
+const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
