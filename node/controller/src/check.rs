@@ -14,9 +14,10 @@ mod report;
 use inventory::Inventory;
 use report::{Report, Verdict};
 
-/// Exits with 0 if nothing would be lost, with 1 if something would, and with 2 if an input cannot be read or has no
-/// Ingress.
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Exits with 0 if nothing would be lost, 1 if something would, and 2 if an input cannot be read or has no Ingress."
+)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(crate) struct Options {
     /// Files or directories with YAML or JSON, or `-` for the standard input. Without any, reads the current cluster

@@ -1,6 +1,7 @@
 //! The program `graticule-controller`.
 
 mod admin;
+mod check;
 mod cluster;
 mod election;
 mod health;
@@ -28,6 +29,8 @@ struct Arguments {
 enum Command {
     /// Watch the cluster, and publish its routes as tenants
     Run(Box<run::Options>),
+    /// Say what each Ingress would lose if this controller served it
+    Check(check::Options),
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -39,6 +42,7 @@ async fn main() -> ExitCode {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let result = match arguments.command {
         Command::Run(options) => run::run(*options).await,
+        Command::Check(options) => check::run(options).await,
     };
     result.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");

@@ -103,7 +103,13 @@ impl Translator<'_> {
         for (host, schemes) in hosts {
             if source.kind == Kind::TlsRoute {
                 let (source, shares) = (source.clone(), translated.shares.clone());
-                routing.passthroughs.push(Passthrough { source, host, shares, tenant: Table::new() });
+                routing.passthroughs.push(Passthrough {
+                    source,
+                    host,
+                    shares,
+                    challenges: None,
+                    tenant: Table::new(),
+                });
                 continue;
             }
             routing.rules.extend(translated.rules.iter().cloned().map(|mut rule| {

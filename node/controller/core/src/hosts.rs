@@ -95,7 +95,12 @@ impl<'a> Hosts<'a> {
                 passthrough.tenant.clear();
             }
             let closing = closing_pool(&oldest);
-            let pools = passthrough.shares.iter().filter_map(|share| share.pool.as_ref()).chain([&closing]);
+            let pools = passthrough
+                .shares
+                .iter()
+                .filter_map(|share| share.pool.as_ref())
+                .chain(&passthrough.challenges)
+                .chain([&closing]);
             tenant.traffic = Traffic::Tls { regions: self.regions(&oldest, pools), passthrough };
             for source in claims.rules.keys().filter(|source| **source != oldest) {
                 reports.refuse(source, taken.clone());

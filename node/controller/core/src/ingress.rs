@@ -8,6 +8,7 @@ mod annotations;
 mod authorizer;
 mod backend;
 mod canary;
+mod conflicts;
 mod cors;
 mod paths;
 mod policies;
@@ -35,9 +36,8 @@ pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mu
             routing.certificates.push(HostCertificate { source: ingress.source.clone(), host, secret });
         }
     }
-    for guard in guards {
-        guard.close_bypasses(&mut routing.rules[first..], &mut routing.notes);
-    }
+    let own = routing.rules.split_off(first);
+    routing.rules.extend(conflicts::resolve(&own, &guards, &routing.passthroughs, &mut routing.notes));
     routing.ingresses.extend(cluster.ingresses.iter().map(|ingress| ingress.source.clone()));
 }
 

@@ -5,6 +5,7 @@ mod digest;
 mod gateway;
 mod gateway_api;
 mod hosts;
+mod ingress;
 mod key_pair;
 mod ledger;
 pub mod model;
@@ -18,6 +19,7 @@ mod tenant;
 mod tests;
 mod translation;
 
+pub use ingress::{class_of, is_loss};
 pub use key_pair::KeyPair;
 pub use ledger::{Failure, Ledger, Served};
 pub use report::{Key, Objection, Report};

@@ -84,6 +84,8 @@ pub struct Rule {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Condition {
     pub path: PathMatch,
+    /// The number of labels of the host, which limits a wildcard.
+    pub host_labels: Option<usize>,
     pub scheme: Option<Scheme>,
     pub method: Option<String>,
     pub headers: Vec<(String, String)>,
@@ -139,6 +141,8 @@ pub struct Passthrough {
     pub source: Source,
     pub host: Host,
     pub shares: Vec<Share>,
+    /// The pool for the challenges of a CA, which arrive in cleartext.
+    pub challenges: Option<Pool>,
     /// Further keys of the tenant, such as `networks` and `redirect_http`.
     pub tenant: Table,
 }

@@ -74,6 +74,13 @@ impl Objection {
     }
 }
 
+impl Report {
+    /// Returns what its Events say.
+    pub fn notes(&self) -> impl Iterator<Item = &Objection> {
+        self.notes.iter()
+    }
+}
+
 impl Source {
     pub fn key(&self) -> Key {
         (self.kind, self.name.clone())

@@ -22,6 +22,8 @@ pub struct Resources {
     pub config_maps: BTreeMap<Name, ConfigMap>,
     pub ingress_classes: BTreeMap<Name, IngressClass>,
     pub ingresses: BTreeMap<Name, Ingress>,
+    /// Whether the Services and Secrets that Ingresses refer to are assumed to exist if they are missing, for a check of files.
+    pub is_partial: bool,
     pub(crate) gateway_classes: BTreeMap<Name, Object<GatewayClass>>,
     pub(crate) gateways: BTreeMap<Name, Object<Gateway>>,
     pub(crate) routes: BTreeMap<Kind, BTreeMap<Name, Object<Route>>>,
@@ -140,13 +142,14 @@ impl Resources {
         if listed.is_empty() { [settings.region.as_str()].into() } else { listed }
     }
 
-    /// Returns whether a resource of the Gateway API may refer to a Service or Secret.
+    /// Returns whether a resource may refer to a Service or Secret.
     pub(crate) fn may_refer(&self, from: &Source, kind: Kind, to: &Name) -> bool {
+        let group = if from.kind == Kind::Ingress { "networking.k8s.io" } else { GROUP };
         let grants = self.grants.range(Name::new(&to.namespace, "")..);
         from.name.namespace == to.namespace
             || grants.take_while(|(name, _)| name.namespace == to.namespace).any(|(_, grant)| {
                 let is_from = grant.spec.from.iter().any(|one| {
-                    one.is(GROUP, from.kind.name()) && one.namespace.as_ref() == Some(&from.name.namespace)
+                    one.is(group, from.kind.name()) && one.namespace.as_ref() == Some(&from.name.namespace)
                 });
                 let mut targets = grant.spec.to.iter().filter(|one| one.is("", kind.name()));
                 is_from && targets.any(|one| one.name.is_empty() || one.name == to.name)

@@ -122,6 +122,9 @@ impl Tenant {
                 if let Some(target) = target {
                     body.content.push(target);
                     body.keys.clone_from(&passthrough.tenant);
+                    if let Some(pool) = &passthrough.challenges {
+                        document.insert("forward_http".to_owned(), body.add_pool(pool, regions).into());
+                    }
                 } else {
                     body.refuse_connections(&passthrough.source, regions);
                 }
@@ -287,6 +290,7 @@ fn precedence(rule: &Rule) -> impl Ord + use<> {
 fn shadows(earlier: &Condition, later: &Condition) -> bool {
     path_key(&earlier.path) == path_key(&later.path)
         && (earlier.scheme.is_none() || earlier.scheme == later.scheme)
+        && (earlier.host_labels.is_none() || earlier.host_labels == later.host_labels)
         && earlier.method == later.method
         && earlier.headers == later.headers
         && earlier.query == later.query
@@ -315,6 +319,7 @@ fn condition_keys(condition: &Condition) -> Table {
             "scheme",
             condition.scheme.map(|scheme| json!(if scheme == Scheme::Http { "http" } else { "https" })),
         ),
+        ("host_labels", condition.host_labels.map(Value::from)),
         ("methods", condition.method.as_ref().map(|method| json!([method]))),
         ("header", list(condition.headers.iter().map(|(name, value)| pair(name, value)).collect())),
         ("query", list(query.collect())),

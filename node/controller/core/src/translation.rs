@@ -9,7 +9,7 @@ use crate::report::{Details, Key, Objection, Report, Reports};
 use crate::resources::Resources;
 use crate::settings::Settings;
 use crate::tenant::Tenant;
-use crate::{certificates, gateway};
+use crate::{certificates, gateway, ingress};
 
 #[derive(Debug, Default)]
 pub struct Translation {
@@ -23,6 +23,7 @@ pub fn translate(resources: &Resources, settings: &Settings) -> Translation {
     let mut routing = Routing::default();
     let mut reports = Reports::default();
     gateway::translate(resources, settings, &mut routing, &mut reports);
+    ingress::translate(resources, settings, &mut routing);
     for source in &routing.ingresses {
         let generation =
             resources.ingresses.get(&source.name).and_then(|ingress| ingress.metadata.generation);

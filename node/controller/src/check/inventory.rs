@@ -3,7 +3,7 @@
 use graticule_controller_core::Resources;
 use graticule_controller_core::model::{Kind, Name};
 use k8s_openapi::ByteString;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub(super) struct Inventory {
     pub(super) resources: Resources,
@@ -85,6 +85,17 @@ impl Inventory {
                 }
             }
         }
+        if kind == Kind::Secret
+            && let Value::Object(written) = object["stringData"].take()
+        {
+            let mut data = object["data"].as_object().cloned().unwrap_or_default();
+            data.extend(
+                written
+                    .iter()
+                    .filter_map(|(key, text)| Some((key.clone(), json!(ByteString(text.as_str()?.into()))))),
+            );
+            object["data"] = data.into();
+        }
         match self.resources.set(kind, name.clone(), Some(object)) {
             Ok(_) => {}
             // The error could quote a value. Without the Secret, its contents are not checked.
@@ -92,15 +103,6 @@ impl Inventory {
             Err(error) => {
                 self.errors.push(format!("{origin}: the {} {name} is invalid: {error}", kind.name()));
             }
-        }
-        if kind == Kind::Secret
-            && let Some(secret) = self.resources.secrets.get_mut(&name)
-        {
-            let written = secret.string_data.take().into_iter().flatten();
-            secret
-                .data
-                .get_or_insert_default()
-                .extend(written.map(|(key, text)| (key, ByteString(text.into_bytes()))));
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use graticule_controller_core::model::{Name, Note};
-use graticule_controller_core::{Resources, Settings, class_of, is_loss, notes_of};
+use graticule_controller_core::model::{Kind, Name};
+use graticule_controller_core::{Objection, Resources, Settings, class_of, is_loss, translate};
 use k8s_openapi::api::networking::v1::{IngressClass, IngressClassSpec};
 use serde::Serialize;
 
@@ -63,9 +63,11 @@ impl Report {
             .map(|(name, ingress)| (name.clone(), Checked::new(name.clone(), class_of(ingress))))
             .collect();
         adopt_all(&mut resources, settings);
-        for note in notes_of(&resources, settings) {
-            if let Some(checked) = by_name.get_mut(&note.source.name) {
-                checked.add(note);
+        for ((kind, name), report) in translate(&resources, settings).reports {
+            if kind == Kind::Ingress
+                && let Some(checked) = by_name.get_mut(&name)
+            {
+                report.notes().for_each(|note| checked.add(note));
             }
         }
         if by_name.is_empty() && errors.is_empty() {
@@ -90,22 +92,29 @@ impl Checked {
         }
     }
 
-    fn add(&mut self, note: Note) {
-        let verdict = if is_loss(&note) { Verdict::Loses } else { Verdict::Fails };
+    fn add(&mut self, note: &Objection) {
+        let verdict = if is_loss(note.reason) { Verdict::Loses } else { Verdict::Fails };
         self.verdict = self.verdict.max(verdict);
         let at = self.findings.partition_point(|earlier| earlier.verdict >= verdict);
-        self.findings.insert(at, Finding { verdict, reason: note.reason, message: note.message });
+        self.findings.insert(at, Finding { verdict, reason: note.reason, message: note.message.clone() });
     }
 }
 
-/// Moves every Ingress to a class of the controller.
+/// Moves every Ingress to a class of the controller, and leaves out the TLS Secrets that are assumed to be usable.
 fn adopt_all(resources: &mut Resources, settings: &Settings) {
     let spec = IngressClassSpec { controller: Some(settings.controller_name.clone()), parameters: None };
     resources
         .ingress_classes
         .insert(Name::new("", CLASS), IngressClass { spec: Some(spec), ..IngressClass::default() });
-    for ingress in resources.ingresses.values_mut() {
-        ingress.spec.get_or_insert_default().ingress_class_name = Some(CLASS.to_owned());
+    for (name, ingress) in &mut resources.ingresses {
+        resources.namespaces.entry(Name::new("", &name.namespace)).or_default();
+        let spec = ingress.spec.get_or_insert_default();
+        spec.ingress_class_name = Some(CLASS.to_owned());
+        for tls in spec.tls.iter_mut().flatten() {
+            tls.secret_name.take_if(|secret| {
+                resources.is_partial && !resources.secrets.contains_key(&Name::new(&name.namespace, secret))
+            });
+        }
     }
 }
 

@@ -18,9 +18,9 @@ pub(super) struct Annotations<'r> {
     is_closed: bool,
 }
 
-/// Returns whether a note is about an Ingress that is served, but not exactly as by ingress-nginx.
-pub fn is_loss(note: &Note) -> bool {
-    [IGNORED, DIFFERENT].contains(&note.reason)
+/// Returns whether the reason of an Event says that an Ingress is served, but not exactly as by ingress-nginx.
+pub fn is_loss(reason: &str) -> bool {
+    [IGNORED, DIFFERENT, "InvalidCertificateRef"].contains(&reason)
 }
 
 impl<'r> Annotations<'r> {
@@ -241,4 +241,4 @@ const UNKNOWN_RESTRICTION: &str = "it may restrict access, and is not supported"
 const IGNORED: &str = "IgnoredAnnotation";
 pub(super) const DIFFERENT: &str = "DifferentBehaviour";
 pub(super) const CLOSED: &str = "PathsClosed";
-const NOT_SERVED: &str = "NotServed";
+pub(super) const NOT_SERVED: &str = "NotServed";

@@ -79,7 +79,6 @@ impl<'r> Authorizer<'r> {
         let has_tls = self.url.scheme != Some("http");
         let port = self.url.port.unwrap_or(if has_tls { 443 } else { 80 });
         let may_reach_all = cluster.settings.allow_external_names;
-        let own = ingress.source.name.namespace.as_str();
         let labels: Vec<_> = host.as_str().split('.').collect();
         let service = match labels[..] {
             [name, namespace, "svc", ..] => Some(Name::new(namespace, name)),
@@ -89,10 +88,7 @@ impl<'r> Authorizer<'r> {
             _ => None,
         };
         let (mut pool, tls) = if let Some(service) = service {
-            if service.namespace != own
-                && !may_reach_all
-                && !cluster.is_granted(ingress, Kind::Service, &service)
-            {
+            if !may_reach_all && !cluster.resources.may_refer(&ingress.source, Kind::Service, &service) {
                 return Err(format!(
                     "`auth-url` names the Service {service} of another namespace, which needs a ReferenceGrant"
                 ));

@@ -215,6 +215,8 @@ const fn tail(text: &'static str, rests: &'static [&'static str], is_bounded: bo
     Tail { text, rests, is_bounded }
 }
 
+/// Where a CA fetches the answers to its challenges.
+pub(super) const CHALLENGES: &str = "/.well-known/acme-challenge";
 const PLAIN: Tail = tail("", &[], false);
 /// Longer ones come first.
 const TAILS: [Tail; 21] = [

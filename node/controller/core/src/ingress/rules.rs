@@ -5,24 +5,16 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, IngressBackend};
 use serde_json::Value;
 
-use super::annotations::{Annotations, CLOSED, DIFFERENT};
+use super::annotations::{Annotations, DIFFERENT};
 use super::authorizer::Authorizer;
 use super::backend::{Balancing, Connections};
 use super::canary::{Canaries, Canary};
-use super::paths::{self, PathRoute};
+use super::conflicts::Guard;
+use super::paths::{self, CHALLENGES, PathRoute};
 use super::policies::Policies;
 use super::redirect::{self, Redirect};
 use super::served::{Cluster, Served};
-use crate::model::{
-    Action, Condition, Host, Note, Passthrough, PathMatch, Routing, Rule, Scheme, Share, Source, Table,
-};
-
-/// A restricted path that cannot be translated. Its requests must not get to a backend by a rule without the restriction.
-pub(super) struct Guard {
-    source: Source,
-    host: Host,
-    path: PathMatch,
-}
+use crate::model::{Action, Condition, Host, Note, Passthrough, PathMatch, Routing, Rule, Scheme, Share};
 
 /// An Ingress whose annotations have been read.
 struct Translation<'t, 'r> {
@@ -76,11 +68,7 @@ pub(super) fn translate<'r>(
         }
     }
     for (host, path) in ingress.paths() {
-        if paths::written(path)
-            .strip_prefix(CHALLENGES)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-            && translation.add_challenge(&host, path)
-        {
+        if is_challenge(path) && translation.add_challenge(&host, path) {
             continue;
         }
         if is_passthrough && !translation.is_closed {
@@ -243,7 +231,8 @@ impl<'t, 'r> Translation<'t, 'r> {
         let Ok((service, mut pool)) = self.cluster.backend(self.ingress, &path.backend) else { return false };
         let Ok(translated) = paths::translate(path, false, None) else { return false };
         // cert-manager can add its path to an Ingress whose annotations are meant for another backend.
-        if !service.name.starts_with(SOLVERS) {
+        let is_solver = service.name.starts_with(SOLVERS);
+        if !is_solver {
             if self.is_closed
                 || self.cluster.with_regex.contains(host) && paths::written(path).contains(['(', '*'])
             {
@@ -253,7 +242,11 @@ impl<'t, 'r> Translation<'t, 'r> {
         }
         let networks = self.policies.networks();
         for route in translated.routes {
-            self.push(host, route.path, Action::forward(pool.clone())).policies.extend(networks.clone());
+            let path = match route.path {
+                PathMatch::Prefix(path) if is_solver && path != CHALLENGES => PathMatch::Exact(path),
+                path => path,
+            };
+            self.push(host, path, Action::forward(pool.clone())).policies.extend(networks.clone());
         }
         true
     }
@@ -277,8 +270,19 @@ impl<'t, 'r> Translation<'t, 'r> {
         }
         let mut tenant = self.policies.networks();
         tenant.insert("redirect_http".to_owned(), true.into());
+        let challenges = self.cluster.paths_of(host).find_map(|(other, path)| {
+            let is_own =
+                other.source.name.namespace == self.ingress.source.name.namespace && is_challenge(path);
+            if is_own { self.cluster.backend(other, &path.backend).ok().map(|(_, pool)| pool) } else { None }
+        });
         let shares = vec![Share { weight: 1, pool: Some(pool) }];
-        Some(Passthrough { source: self.ingress.source.clone(), host: host.clone(), shares, tenant })
+        Some(Passthrough {
+            source: self.ingress.source.clone(),
+            host: host.clone(),
+            shares,
+            challenges,
+            tenant,
+        })
     }
 
     fn is_redirected(&self, host: &Host) -> bool {
@@ -320,50 +324,17 @@ impl<'t, 'r> Translation<'t, 'r> {
     }
 
     fn rule(&self, host: &Host, path: PathMatch, scheme: Option<Scheme>, action: Action) -> Rule {
-        let condition = Condition { path, scheme, ..Condition::default() };
-        let mut rule = Rule::new(self.ingress.source.clone(), host.clone(), condition, action);
-        rule.policies = host_labels(host);
-        rule
+        // The wildcard of a tenant stands for any number of labels.
+        let host_labels = host.as_str().starts_with("*.").then(|| host.as_str().split('.').count());
+        let condition = Condition { path, host_labels, scheme, ..Condition::default() };
+        Rule::new(self.ingress.source.clone(), host.clone(), condition, action)
     }
 }
 
-impl Guard {
-    /// Closes the rules of other Ingresses that would get its requests, if they can have the same backends.
-    pub(super) fn close_bypasses(&self, rules: &mut [Rule], notes: &mut Vec<Note>) {
-        let is_bypass = |rule: &&mut Rule| {
-            rule.host == self.host
-                && rule.condition.path == self.path
-                && rule.source != self.source
-                && rule.source.name.namespace == self.source.name.namespace
-                && matches!(rule.action, Action::Forward(_))
-        };
-        for rule in rules.iter_mut().filter(is_bypass) {
-            let closed = Rule::new(
-                rule.source.clone(),
-                rule.host.clone(),
-                rule.condition.clone(),
-                Action::Close(UNAVAILABLE),
-            );
-            *rule = Rule { policies: host_labels(&self.host), ..closed };
-            let message = format!(
-                "a path of {} gets 503: it would serve the requests that {} restricts with an untranslatable path",
-                self.host, self.source
-            );
-            let note = Note { source: rule.source.clone(), reason: CLOSED, message };
-            if !notes.contains(&note) {
-                notes.push(note);
-            }
-        }
-    }
+fn is_challenge(path: &HTTPIngressPath) -> bool {
+    paths::written(path).strip_prefix(CHALLENGES).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Returns the key that limits a wildcard to one label. That of a tenant stands for any number.
-fn host_labels(host: &Host) -> Table {
-    let labels = host.as_str().starts_with("*.").then(|| host.as_str().split('.').count());
-    labels.map(|labels| ("host_labels".to_owned(), labels.into())).into_iter().collect()
-}
-
-const CHALLENGES: &str = "/.well-known/acme-challenge";
 /// The beginning of the names of cert-manager's Services.
 const SOLVERS: &str = "cm-acme-http-solver-";
 const UNAVAILABLE: u16 = 503;

@@ -88,7 +88,7 @@ impl<'r> Cluster<'r> {
         let own = ingress.source.name.namespace.as_str();
         let (namespace, name) = reference.split_once('/').unwrap_or((own, reference));
         let name = Name::new(namespace, name);
-        if namespace != own && !self.is_granted(ingress, Kind::Secret, &name) {
+        if !self.resources.may_refer(&ingress.source, Kind::Secret, &name) {
             Err(format!("the Secret {name} is in another namespace, and no ReferenceGrant permits its use"))
         } else if self.resources.secrets.contains_key(&name) {
             Ok(Some(name))
@@ -97,11 +97,6 @@ impl<'r> Cluster<'r> {
         } else {
             Err(format!("the Secret {name} does not exist"))
         }
-    }
-
-    /// Returns whether a `ReferenceGrant` lets `ingress` refer to a resource of another namespace.
-    pub(super) fn is_granted(&self, ingress: &Served<'_>, kind: Kind, name: &Name) -> bool {
-        self.resources.permits(&ingress.source, kind, name)
     }
 }
 

@@ -24,7 +24,8 @@ fn ingress(name: &str, annotations: &[(&str, &str)], paths: &[&str]) -> Value {
 
 fn translated(ingresses: &[Value]) -> Routing {
     let settings = Settings::default();
-    let mut resources = Resources { is_partial: true, ..Resources::default() };
+    let mut resources = Resources::default();
+    resources.is_partial = true;
     let class = json!({
         "metadata": { "annotations": { "ingressclass.kubernetes.io/is-default-class": "true" } },
         "spec": { "controller": settings.controller_name },
