@@ -22,7 +22,6 @@ use program::Program;
 use settings::{InvalidSettings, Settings};
 use store::Store;
 
-/// Create the missing keys and tokens of a Helm release, and begin its history; the chart runs this as a Job
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The values of the release, as the chart writes them

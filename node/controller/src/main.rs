@@ -1,6 +1,7 @@
 //! The program `graticule-controller`.
 
 mod admin;
+mod bootstrap;
 mod check;
 mod cluster;
 mod election;
@@ -31,6 +32,8 @@ enum Command {
     Run(Box<run::Options>),
     /// Say what each Ingress would lose if this controller served it
     Check(check::Options),
+    /// Create the missing keys of a Helm release, and begin its history; the chart runs this as a Job
+    Bootstrap(bootstrap::Options),
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -43,6 +46,7 @@ async fn main() -> ExitCode {
     let result = match arguments.command {
         Command::Run(options) => run::run(*options).await,
         Command::Check(options) => check::run(options).await,
+        Command::Bootstrap(options) => bootstrap::run(options).await,
     };
     result.unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
