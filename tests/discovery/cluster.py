@@ -21,33 +21,37 @@ CONTROLLERS = "deployment,replicaset,statefulset,endpointslice,serviceaccount,ro
 class Cluster(contextlib.ExitStack):
     """Sets KUBECONFIG, with the contexts `eu` and `us` for the same server."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, address=ADDRESS):
         super().__init__()
+        self.address = address
         self.home = directory / "cluster"
-        self.home.mkdir()
+        self.home.mkdir(parents=True)
         self.ca = self.home / "apiserver.crt"
         self.connections = threading.local()
         key = self.home / "accounts.key"
         run("openssl", "ecparam", "-genkey", "-noout", "-name", "prime256v1", "-out", key)
-        run("ip", "address", "add", ADDRESS, "dev", "lo")
+        run("ip", "address", "add", address, "dev", "lo")
         (self.home / "tokens.csv").write_text(f"{TOKEN},admin,1,system:masters\n")
         self.write_kubeconfig()
-        self.enter_context(Process(self.home / "etcd.out", "etcd", f"--data-dir={self.home}/etcd", "--unsafe-no-fsync"))
+        etcd = f"http://{address}:2379"
+        urls = f"--listen-client-urls={etcd}", f"--advertise-client-urls={etcd}", f"--listen-peer-urls=http://{address}:2380"
+        self.enter_context(Process(self.home / "etcd.out", "etcd", f"--data-dir={self.home}/etcd", "--unsafe-no-fsync", *urls))
         self.server = Process(
             self.home / "apiserver.out",
-            *("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--endpoint-reconciler-type=none"),
-            *(f"--bind-address={ADDRESS}", f"--advertise-address={ADDRESS}", "--secure-port=443", f"--cert-dir={self.home}"),
+            *("kube-apiserver", f"--etcd-servers={etcd}", "--endpoint-reconciler-type=none"),
+            *(f"--bind-address={address}", f"--advertise-address={address}", "--secure-port=443", f"--cert-dir={self.home}"),
             *(f"--token-auth-file={self.home}/tokens.csv", "--authorization-mode=RBAC"),
             *(f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}"),
-            *(f"--service-account-issuer=https://{ADDRESS}", "--service-cluster-ip-range=10.96.0.0/24"),
+            *(f"--service-account-issuer=https://{address}", "--service-cluster-ip-range=10.96.0.0/24"),
         )
         self.push(self.server)
         self.start_server()
 
     def write_kubeconfig(self):
+        server = {"server": f"https://{self.address}", "certificate-authority": str(self.ca)}
         config = {
             "current-context": "eu",
-            "clusters": [{"name": "test", "cluster": {"server": f"https://{ADDRESS}", "certificate-authority": str(self.ca)}}],
+            "clusters": [{"name": "test", "cluster": server}],
             "users": [{"name": "test", "user": {"token": TOKEN}}],
             "contexts": [{"name": name, "context": {"cluster": "test", "user": "test"}} for name in ("eu", "us")],
         }
@@ -58,15 +62,17 @@ class Cluster(contextlib.ExitStack):
         self.server.start()
         self.server.until("the API server is ready", lambda: self.call("GET", "/readyz"))
 
-    def start_controllers(self):
+    def start_controllers(self, *others):
         options = [f"--kubeconfig={self.home}/kubeconfig", f"--root-ca-file={self.ca}", f"--controllers={CONTROLLERS}"]
+        options += [f"--controllers={name}" for name in others]
         options += ["--secure-port=0", "--leader-elect=false"]
         self.enter_context(Process(self.home / "controllers.out", "kube-controller-manager", *options))
 
     def call(self, method, path, body=None):
         """Calls the API as an administrator. Raises OSError unless the call succeeds."""
         if not hasattr(self.connections, "own"):
-            self.connections.own = HTTPSConnection(ADDRESS, context=ssl.create_default_context(cafile=self.ca), timeout=TIMEOUT_S)
+            context = ssl.create_default_context(cafile=self.ca)
+            self.connections.own = HTTPSConnection(self.address, context=context, timeout=TIMEOUT_S)
             self.callback(self.connections.own.close)
         connection = self.connections.own
         # The server closes idle connections.
@@ -98,7 +104,8 @@ class Cluster(contextlib.ExitStack):
         (self.home / "token").write_text(self.token("shop", account))
 
     def settings(self):
-        return f'discovery.kubernetes = {{ url = "https://{ADDRESS}", ca = "{self.ca}", token_file = "{self.home}/token" }}'
+        url = f"https://{self.address}"
+        return f'discovery.kubernetes = {{ url = "{url}", ca = "{self.ca}", token_file = "{self.home}/token" }}'
 
     def add_slice(self, name, service, endpoints, **fields):
         metadata = {"name": name, "labels": {"kubernetes.io/service-name": service}}

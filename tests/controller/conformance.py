@@ -1,0 +1,149 @@
+"""Runs the conformance suite of the Gateway API, with its backends in network namespaces. `.ci/conformance` starts it."""
+
+import base64
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import threading
+from pathlib import Path
+
+from cluster import ROOT
+from container import create_bridge
+from controlled import sites
+from fleet import REGIONS
+from harness import Process, run, tail
+
+TOOLS = Path(os.environ["GATEWAY_API"])
+REPORT = ROOT / "docs/reference/gateway-api-conformance.yaml"
+REGION = "eu-central"
+# These need an address for each Gateway.
+SKIPPED = ("HTTPRouteMultipleGateways", "TLSRouteHostnameIntersection")
+EXTENDED = (
+    "BackendTLSPolicy",
+    "GRPCRouteNamedRouteRule",
+    "HTTPRoute303RedirectStatusCode",
+    "HTTPRoute307RedirectStatusCode",
+    "HTTPRoute308RedirectStatusCode",
+    "HTTPRouteBackendProtocolH2C",
+    "HTTPRouteBackendProtocolWebSocket",
+    "HTTPRouteBackendTimeout",
+    "HTTPRouteCORS",
+    "HTTPRouteDestinationPortMatching",
+    "HTTPRouteHostRewrite",
+    "HTTPRouteMethodMatching",
+    "HTTPRouteNamedRouteRule",
+    "HTTPRoutePathRedirect",
+    "HTTPRoutePathRewrite",
+    "HTTPRoutePortRedirect",
+    "HTTPRouteQueryParamMatching",
+    "HTTPRouteRequestTimeout",
+    "HTTPRouteResponseHeaderModification",
+    "HTTPRouteSchemeRedirect",
+)
+
+
+class EchoKubelet(threading.Thread):
+    """Runs the suite's backend for each pod, with its variables and Secrets. Pods with other images only count as ready."""
+
+    def __init__(self, cluster):
+        super().__init__(daemon=True)
+        self.cluster = cluster
+        self.started = set()
+        self.stopped = threading.Event()
+        create_bridge()
+        cluster.call("POST", "/api/v1/nodes", {"metadata": {"name": "machine"}})
+
+    def run(self):
+        while not self.stopped.wait(1):
+            for pod in self.cluster.call("GET", "/api/v1/pods?fieldSelector=status.phase=Pending")["items"]:
+                try:
+                    self.start_pod(pod)
+                except OSError as error:
+                    # The suite creates Secrets after the pods that mount them.
+                    print(f"kubelet: {error}"[:200])
+
+    def start_pod(self, pod):
+        metadata = pod["metadata"]
+        home = self.cluster.home / metadata["name"]
+        home.mkdir(exist_ok=True)
+        for volume in (volume["secret"] for volume in pod["spec"].get("volumes", []) if "secret" in volume):
+            data = self.cluster.call("GET", f"/api/v1/namespaces/{metadata['namespace']}/secrets/{volume['secretName']}")["data"]
+            for item in volume.get("items") or [{"key": key, "path": key} for key in data]:
+                (home / item["path"]).write_bytes(base64.b64decode(data[item["key"]]))
+        self.started.add(metadata["uid"])
+        network, address = f"pod{len(self.started)}", f"10.244.0.{len(self.started)}"
+        run("ip", "netns", "add", network)
+        run("ip", "link", "add", network, "up", "master", "pods", "type", "veth", "peer", "name", "eth0", "netns", network)
+        run("ip", "-netns", network, "-batch", "-", stdin=f"link set eth0 up\naddress add {address}/24 dev eth0\n")
+        container = pod["spec"]["containers"][0]
+        if "echo" in container["image"]:
+            variables = {one["name"]: value(one, metadata, home) for one in container.get("env", [])}
+            command = "nsenter", f"--net=/run/netns/{network}", TOOLS / "echo"
+            self.cluster.enter_context(Process(home / "echo.out", *command, **variables))
+        path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}"
+        self.cluster.call("POST", f"{path}/binding", {"metadata": {"name": metadata["name"]}, "target": {"name": "machine"}})
+        status = {"phase": "Running", "podIP": address, "conditions": [{"type": "Ready", "status": "True"}]}
+        self.cluster.call("PATCH", f"{path}/status", {"status": status})
+
+
+def value(variable, metadata, home):
+    """Returns the value of a container's variable. Its files are in `home`."""
+    text = variable.get("value") or metadata[variable["valueFrom"]["fieldRef"]["fieldPath"].removeprefix("metadata.")]
+    return str(home / Path(text).name) if text.startswith("/") else text
+
+
+def run_suite(directory, tests):
+    """Prints the result of each test, and the output of those that fail. Returns whether all have passed."""
+    version = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
+    command = [
+        *(TOOLS / "suite", "-test.v", "-test.run=^TestConformance$" + (f"/^({'|'.join(tests)})$" if tests else "")),
+        *("--gateway-class=graticule", "--conformance-profiles=GATEWAY-HTTP,GATEWAY-GRPC,GATEWAY-TLS"),
+        *(f"--supported-features={','.join(EXTENDED)}", f"--skip-tests={','.join(SKIPPED)}"),
+        # The Gateways share their address, so the routes of one test would get the requests of another.
+        *("--disable-parallel-tests", "--cleanup-base-resources=false", f"--report-output={directory}/report.yaml"),
+        *("--organization=graticule", "--project=graticule", f"--version={version}"),
+        *("--url=https://graticule.example", "--contact=https://graticule.example"),
+    ]
+    lines = {}
+    current = lines.setdefault("", [])
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as suite:
+        for line in suite.stdout:
+            if started := re.match(r"=== \w+ +TestConformance/(\w+)", line):
+                current = lines.setdefault(started[1], [])
+            elif ended := re.match(r" {4}--- (PASS|FAIL): TestConformance/(\w+)", line):
+                print(line, *(lines[ended[2]][-30:] if ended[1] == "FAIL" else []), sep="", end="")
+            elif "---" not in line:
+                current.append(line[:600].rstrip() + "\n")
+    if suite.returncode:
+        print(*lines[""][-20:], *current[-20:], sep="")
+    return suite.returncode == 0
+
+
+def without_date(report):
+    return re.sub(r"^date: .*\n", "", report, flags=re.MULTILINE)
+
+
+def main(arguments):
+    tests = [argument for argument in arguments if argument != "--write"]
+    flags = "--allow-any-host", f"--publish-address={REGIONS[REGION][0]}"
+    with tempfile.TemporaryDirectory() as name, sites(Path(name), [REGION], flags) as (site,):
+        site.cluster.start_controllers("namespace", "garbagecollector")
+        site.install_gateway_api()
+        kubelet = EchoKubelet(site.cluster)
+        kubelet.start()
+        has_passed = run_suite(name, tests)
+        kubelet.stopped.set()
+        kubelet.join()
+        if not has_passed:
+            sys.exit(f"{tail(site.controller.log)}\n{tail(site.node.log)}")
+        report = (Path(name) / "report.yaml").read_text()
+    if arguments == ["--write"]:
+        REPORT.write_text(report)
+    elif not tests and without_date(report) != without_date(REPORT.read_text()):
+        sys.exit(f"{report}\nthis report differs from {REPORT}; run .ci/conformance --write")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
