@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 REFERENCE = Path(__file__).resolve().parents[2] / "docs/reference"
-PROGRAMS = ("graticule", "graticule-sim", "graticule-tui")
+PROGRAMS = ("graticule", "graticule-controller", "graticule-sim", "graticule-tui")
 FLAG = re.compile(r"^ {2,6}((?:-\w, )?--[\w-]+(?:\[?[ =]\[?<[^>]+>\]?)*|[<\[][A-Z_]+[>\]])", re.MULTILINE)
 # The first heading of the tables that are listed, and their other columns that programs rely on.
 TABLES = ("key", "policy", "format")
