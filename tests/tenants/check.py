@@ -1,4 +1,4 @@
-"""Signs up tenants with a generated client while the leader is killed, and runs Schemathesis. `.ci/tenants` runs it."""
+"""Signs up tenants with a generated client while the leader is killed, bills one, and runs Schemathesis, for `.ci/tenants`."""
 
 import argparse
 import importlib
@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import httpx
+from customer import Customer
 from fleet import Fleet, eventually
 
 CALLERS = 20
@@ -102,7 +103,12 @@ def fuzz(fleet, examples):
 values = ["new-0", "new-1", "new-2", "new-3", "new-4", "new-5", "new-6", "new-7"]
 [dictionaries.names]
 values = ["a", "b"]
+[dictionaries.quotas]
+values = ["monthly"]
 [parameters]
+"path.top_up" = { dictionary = "names", probability = 0.8 }
+"path.budget" = { dictionary = "quotas", probability = 0.8 }
+"body.budget" = { dictionary = "quotas", probability = 0.8 }
 "path.id" = { dictionary = "tenants", probability = 0.8 }
 "path.consumer" = { dictionary = "names", probability = 0.8 }
 "path.key" = { dictionary = "names", probability = 0.8 }
@@ -127,7 +133,9 @@ def main():
         fleet = Fleet(Path(directory), options.port)
         try:
             fleet.start(options.existing)
-            SignUps(fleet, options.tenants).run()
+            sign_ups = SignUps(fleet, options.tenants)
+            sign_ups.run()
+            Customer(fleet, sign_ups.clients[1]).run()
             if options.examples:
                 fuzz(fleet, options.examples)
             for node in fleet.nodes:

@@ -180,6 +180,7 @@ data = "data"
 workers = 1
 ingress.http = "127.0.0.1:{node.http}"
 history.root = ["{root}"]
+[usage]
 [mesh]
 listen = "127.0.0.1:{node.mesh}"
 seeds = {json.dumps(seeds)}
