@@ -131,6 +131,7 @@ def main():
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         fleet = Fleet(Path(directory), options.port)
+        fleet.settings = "[usage]"
         try:
             fleet.start(options.existing)
             sign_ups = SignUps(fleet, options.tenants)

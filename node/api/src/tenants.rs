@@ -3,6 +3,7 @@
 mod calls;
 mod certificate;
 mod description;
+mod erasure;
 mod routes;
 mod types;
 mod values;
@@ -10,6 +11,7 @@ mod values;
 pub use calls::TenantCall;
 pub use certificate::{CertificateRemoval, CertificateResource, CertificateSpread, CertificateUpload};
 pub(crate) use description::describe;
+pub use erasure::ErasureResource;
 pub use routes::{Parameter, TenantRoute};
 pub use types::{
     ConsumerPage, ConsumerResource, DomainResource, FieldError, KeyPage, KeyResource, Removal, ResolvedKey,

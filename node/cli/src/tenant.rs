@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use graticule_node_api::QuotaUsage;
 use graticule_node_api::tenants::{
-    Parameter, Removal, ResolvedTenant, TenantCall, TenantPage, TenantResource, TenantRoute,
+    Parameter, Removal, ResolvedTenant, RolloutState, TenantCall, TenantPage, TenantResource, TenantRoute,
 };
 use graticule_node_editing::{Object, from_toml, parse_object, to_toml, unmanaged};
 use graticule_node_policy::policy::TenantId;
@@ -23,7 +23,7 @@ mod domains;
 mod settings;
 mod top_up;
 
-use change::{ChangeOptions, all_pages, find, get};
+use change::{ChangeOptions, all_pages, described_failure, find, get};
 use consumers::{ConsumerCommand, KeyCommand};
 use settings::Settings;
 
@@ -90,9 +90,19 @@ pub(super) enum TenantCommand {
     Remove {
         #[command(flatten)]
         tenant: TenantChange,
-        /// Also reset its quotas, and erase its earlier texts from the history
+        /// Also erase its texts, keys, counts and metrics on all nodes
         #[arg(long)]
         erase: bool,
+    },
+    /// Show which nodes have not erased a tenant yet
+    Erasure {
+        /// The tenant
+        id: TenantId,
+        /// Wait up to 20 s for the live nodes
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        admin: AdminOptions,
     },
     /// Add amounts to quotas, and take them back
     #[command(subcommand)]
@@ -163,6 +173,7 @@ pub(super) fn run(command: &TenantCommand) -> Result<(), Failure> {
         TenantCommand::Disconnect(options) => disconnect::run(options),
         TenantCommand::Deprecate(deprecation) => deprecate(deprecation),
         TenantCommand::Remove { tenant: TenantChange { id, change }, erase } => remove(id, *erase, change),
+        TenantCommand::Erasure { id, wait, admin } => super::erasure::show(id, *wait, admin),
         TenantCommand::TopUp(command) => top_up::run(command),
         TenantCommand::Certificate(command) => certificate::run(command),
         TenantCommand::Domain(command) => domains::run(command),
@@ -178,10 +189,12 @@ fn list(call: &TenantCall<TenantPage>, admin: &AdminOptions) -> Result<(), Failu
     }
     let row = |tenant: TenantResource| {
         let is_suspended = tenant.document.get("suspended") == Some(&Value::Bool(true));
-        let state = match tenant.rollout {
-            Some(_) => "rolling",
-            None if is_suspended => "suspended",
-            None => "active",
+        let state = match tenant.failed_change.map(|failed| failed.state) {
+            _ if tenant.rollout.is_some() => "rolling",
+            Some(RolloutState::Halted) => "halted",
+            _ if is_suspended => "suspended",
+            Some(RolloutState::RolledBack) => "rolled-back",
+            _ => "active",
         };
         let manager = if tenant.managed { "API" } else { "apply" };
         let manager = tenant.owner.map_or_else(|| manager.to_owned(), |owner| format!("{manager} ({owner})"));
@@ -200,6 +213,9 @@ fn show(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
     }
     if let Some(change) = tenant.rollout.and_then(|rollout| rollout.change) {
         print_error(format_args!("change {change} is rolling this version out"));
+    }
+    if let Some(failed) = &tenant.failed_change {
+        print_error(format_args!("warning: {}", described_failure(failed)));
     }
     let comment = tenant.life.map(|life| format!("# life: {life}\n")).unwrap_or_default();
     print(comment + unmanaged(&to_toml(id.as_str(), tenant.version, &tenant.document)).trim_end());
@@ -251,7 +267,10 @@ fn remove(id: &TenantId, erase: bool, change: &ChangeOptions) -> Result<(), Fail
     if removal.existed {
         change.report_step(id, &removal)?;
     }
-    change.send(id, call(TenantRoute::EraseTexts))
+    let erasure = change.request(call(TenantRoute::EraseTexts))?;
+    change.report(id, &erasure)?;
+    // The only warnings of an erasure are about files that remain.
+    if erasure.rollout.warnings.is_empty() { Ok(()) } else { Err(Failure::Found) }
 }
 
 /// Sets all counts of a tenant to 0, because nodes of earlier releases would go on with them for the next tenant with its id.

@@ -4,6 +4,7 @@ use http::Method;
 use schemars::{Schema, SchemaGenerator};
 
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
+use super::erasure::ErasureResource;
 use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
     NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
@@ -88,8 +89,10 @@ routes! {
         &[Parameter::Wait, Parameter::RequireAll], => Rollout;
     ListTexts: GET "/v1/tenants/{id}/texts", "The last 100 texts of a tenant's document, also after its removal",
         &[], => DocumentTexts;
-    EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases the texts of a removed tenant",
+    EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases a removed tenant from all nodes; `rollout.unconfirmed_nodes` names those that have not erased yet",
         &[Parameter::DryRun, Parameter::Adopt, Parameter::RequireAll], => Removal;
+    GetErasure: GET "/v1/tenants/{id}/erasure", "The last erasure of an id, and the nodes that have not erased yet; `wait` waits up to 20 s for the live ones",
+        &[Parameter::Wait], => ErasureResource;
     GetCertificate: GET "/v1/tenants/{id}/certificate", "The certificate that was uploaded for a tenant, without its key",
         &[], => CertificateResource;
     PutCertificate: PUT "/v1/tenants/{id}/certificate", "Uploads or replaces the certificate for a tenant's own hosts; the node must be in its receiving regions",
@@ -130,13 +133,13 @@ routes! {
         PAGE, => KeyPage;
     CreateKey: POST "/v1/tenants/{id}/consumers/{consumer}/keys", "Generates an API key and returns it once; creates the consumer if necessary",
         CHANGE, NewKey => KeyResource;
-    GetKey: GET "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "The digest and expiry of an API key",
+    GetKey: GET "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "The digest, expiry and last use of an API key",
         &[], => KeyResource;
     PutKey: PUT "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Adds or replaces an API key that the caller has generated",
         CHANGE, KeyDocument => KeyResource;
     PatchKey: PATCH "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Changes the expiry of an API key",
         CHANGE, KeyPatch => KeyResource;
-    DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key",
+    DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key under all its names, for good",
         CHANGE, => Removal;
 }
 
@@ -161,6 +164,8 @@ pub enum Parameter {
     DryRun,
     /// Waits for rollouts.
     Wait,
+    /// Changes all nodes at once, or fails if the change needs stages.
+    Now,
     /// Takes over a tenant that `graticule apply` manages.
     Adopt,
     /// Waits for rollouts, and fails unless all known nodes confirm the change.
@@ -183,6 +188,7 @@ impl Parameter {
             Self::Check => "check",
             Self::DryRun => "dry_run",
             Self::Wait => "wait",
+            Self::Now => "now",
             Self::Adopt => "adopt",
             Self::RequireAll => crate::confirmation::REQUIRE_ALL,
         }
@@ -190,4 +196,5 @@ impl Parameter {
 }
 
 const PAGE: &[Parameter] = &[Parameter::After, Parameter::Limit];
-const CHANGE: &[Parameter] = &[Parameter::DryRun, Parameter::Wait, Parameter::Adopt, Parameter::RequireAll];
+const CHANGE: &[Parameter] =
+    &[Parameter::DryRun, Parameter::Wait, Parameter::Now, Parameter::Adopt, Parameter::RequireAll];

@@ -21,10 +21,12 @@ mod accounting;
 mod capacity;
 mod documents_in_use;
 mod drain_control;
+mod erasure_control;
 mod export_queue;
 pub mod fair_queue;
 mod fleet_time;
 mod issuer_keys;
+mod key_uses;
 mod lease_control;
 mod liveness;
 mod log_sender;
@@ -44,9 +46,11 @@ pub use accounting::{Accounting, UsageQueue};
 pub use capacity::Capacity;
 pub use documents_in_use::DocumentsInUse;
 pub use drain_control::DrainControl;
+pub use erasure_control::{ErasedLives, ErasureControl, ErasureOrder, ErasureOrders, ErasureProgress};
 pub use export_queue::{ExportCounts, ExportQueue};
 pub use fleet_time::FleetTime;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
+pub use key_uses::{KeyHours, KeyUse, KeyUseTable, KeyUses};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use log_sender::LogSender;
@@ -86,6 +90,7 @@ pub struct NodeState {
     pub confirmations: RuleConfirmations,
     /// The tenants whose secret files may be those of a predecessor, each with what the operator can do.
     pub withheld_files: ArcSwap<Vec<(String, String)>>,
+    pub erasure: ErasureControl,
     /// The subscriptions of operators to finished requests.
     pub request_tails: RequestTails,
     /// The counts by tenant and consumer.
@@ -94,6 +99,7 @@ pub struct NodeState {
     pub quotas: QuotaControl,
     pub time: FleetTime,
     pub issuers: IssuerKeys,
+    pub key_uses: KeyUses,
     pub passwords: PasswordChecks,
     pub cache: ResponseCache,
     pub models: ModelState,
@@ -176,12 +182,14 @@ impl NodeState {
             documents_in_use: DocumentsInUse::default(),
             confirmations: RuleConfirmations::default(),
             withheld_files: ArcSwap::default(),
+            erasure: ErasureControl::default(),
             request_tails: RequestTails::default(),
             accounting: Accounting::default(),
             leases: LeaseControl::default(),
             quotas: QuotaControl::default(),
             time: FleetTime::default(),
             issuers: IssuerKeys::default(),
+            key_uses: KeyUses::default(),
             passwords: PasswordChecks::default(),
             cache: ResponseCache::default(),
             models: ModelState::default(),
