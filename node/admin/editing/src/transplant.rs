@@ -7,12 +7,22 @@ use crate::json::Object;
 /// Changes in `other` the values in which `new` differs from `old`. Lists are replaced as a whole. A table that only
 /// `old` and `new` have is not created, because it would lack its other keys.
 pub fn transplant(old: &Object, new: &Object, other: &mut Object) {
+    // Each key of these tables stands for itself.
+    for key in ["values", "top_ups", "metadata"] {
+        if old.get(key).zip(new.get(key)).is_some_and(|(old, new)| old != new) {
+            other.entry(key).or_insert_with(|| Object::new().into());
+        }
+    }
+    transplant_table(old, new, other);
+}
+
+fn transplant_table(old: &Object, new: &Object, other: &mut Object) {
     other.retain(|key, _| new.contains_key(key) || !old.contains_key(key));
     let empty = Object::new();
     for (key, value) in new.iter().filter(|(key, value)| old.get(*key) != Some(*value)) {
         match (old.get(key), value, other.get_mut(key)) {
             (old, Value::Object(new), Some(Value::Object(other))) => {
-                transplant(old.and_then(Value::as_object).unwrap_or(&empty), new, other);
+                transplant_table(old.and_then(Value::as_object).unwrap_or(&empty), new, other);
             }
             (Some(Value::Object(_)), Value::Object(_), None) => {}
             _ => drop(other.insert(key.clone(), value.clone())),
@@ -25,6 +35,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn size_reaches_a_version_without_values() {
+        let old = json!({"values": {"networks": ["::1"]}});
+        let new = json!({"values": {"networks": ["::1"], "budgets": {"m": 5}}});
+        let mut other = Object::new();
+        transplant(old.as_object().unwrap(), new.as_object().unwrap(), &mut other);
+        assert_eq!(Value::Object(other), json!({"values": {"budgets": {"m": 5}}}));
+    }
 
     #[test]
     fn other_version_gets_the_change_and_keeps_its_own_values() {

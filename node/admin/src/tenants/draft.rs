@@ -207,6 +207,10 @@ impl Proposal<'_> {
             warnings: Vec::new(),
             kind: DraftKind::Whole,
         };
+        // Another owner only learns that the document is the same, also if a halt has left other versions in force.
+        if old.as_ref().is_some_and(|old| !owners::shows(&self.call.caller, old)) {
+            return Ok(draft);
+        }
         if new == old && !is_erasure && !is_adoption {
             match &amendment {
                 Some(amendment) if amendment.is_empty() => {
