@@ -26,6 +26,7 @@ mod export_queue;
 pub mod fair_queue;
 mod fleet_time;
 mod issuer_keys;
+mod key_uses;
 mod lease_control;
 mod liveness;
 mod log_sender;
@@ -49,6 +50,7 @@ pub use erasure_control::{ErasedLives, ErasureControl, ErasureOrder, ErasureOrde
 pub use export_queue::{ExportCounts, ExportQueue};
 pub use fleet_time::FleetTime;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
+pub use key_uses::{KeyHours, KeyUse, KeyUseTable, KeyUses};
 pub use lease_control::{LeaseControl, LeaseStatus};
 pub use liveness::WorkerLiveness;
 pub use log_sender::LogSender;
@@ -97,6 +99,7 @@ pub struct NodeState {
     pub quotas: QuotaControl,
     pub time: FleetTime,
     pub issuers: IssuerKeys,
+    pub key_uses: KeyUses,
     pub passwords: PasswordChecks,
     pub cache: ResponseCache,
     pub models: ModelState,
@@ -186,6 +189,7 @@ impl NodeState {
             quotas: QuotaControl::default(),
             time: FleetTime::default(),
             issuers: IssuerKeys::default(),
+            key_uses: KeyUses::default(),
             passwords: PasswordChecks::default(),
             cache: ResponseCache::default(),
             models: ModelState::default(),

@@ -132,7 +132,7 @@ impl Catalogue {
         if change.state.is_rolling() || !paths.clone().any(is_erased) {
             return None;
         }
-        let mut erased = change.clone();
+        let mut erased = ChangeRecord { failures: None, ..change.clone() };
         if paths.all(|path| is_erased(path) || path.is_file()) {
             erased.note.clear();
         }
