@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use graticule_gossip_core::NodeName;
 use graticule_node_control::state_file::StateFile;
 use graticule_node_mesh::framing::AdminCall;
 use graticule_node_policy::policy::{Consumers, Life, TenantId};
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_state::{KeyHours, KeyUse, KeyUseTable};
+use graticule_node_state::{ErasureOrder, KeyHours, KeyUse, KeyUseTable};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{AdminState, remote};
 
@@ -37,14 +38,20 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
     let own = Arc::clone(state);
     let text = state.background.run(move || restore(&own)).await.unwrap_or_default();
     let mut reports = Vec::new();
+    let erasures = &state.shared.erasure.key_uses;
     if text.is_empty() {
-        queue.recv_many(&mut reports, 1).await;
+        while let Either::Right((order, _)) =
+            select(pin!(queue.recv_many(&mut reports, 1)), pin!(erasures.next())).await
+        {
+            order.finish(Ok(()));
+        }
     }
     let place = &state.symptom_file;
     let file = StateFile::new(Arc::clone(&state.world.disk), &place.data, FILE, text, place.threads);
     let mut checked = std::sync::Weak::new();
     let mut is_saved = false;
     let mut has_warned = false;
+    let mut erasure: Option<ErasureOrder> = None;
     loop {
         uses.set_time(state.clock.wall_s());
         reports.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(BATCH_MAX));
@@ -59,22 +66,23 @@ pub(super) async fn keep(state: &Arc<AdminState>) {
                 let is_changed = update(&own, &snapshot, reports, is_new_policy);
                 (is_changed || !is_saved).then(|| encode(&own))
             });
-            if let Some((text, tenants)) = updating.await.flatten() {
+            if let Some(text) = updating.await.flatten() {
                 let result = file.save(|| text).await;
                 is_saved = result.is_ok();
-                match result {
-                    Ok(()) => uses.saved.store(tenants),
-                    Err(_) if has_warned => {}
-                    Err(error) => {
-                        has_warned = true;
-                        tracing::warn!(path = %file.path().display(), %error, "cannot save the last uses of keys");
-                    }
+                if let Err(error) = result
+                    && !std::mem::replace(&mut has_warned, true)
+                {
+                    tracing::warn!(path = %file.path().display(), %error, "cannot save the last uses of keys");
                 }
             }
         } else {
             drop(snapshot);
         }
-        sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        if let Some(order) = erasure {
+            order.finish(if is_saved { Ok(()) } else { Err(format!("{FILE} cannot be saved")) });
+        }
+        let pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        erasure = timeout(pause, erasures.next()).await.ok();
     }
 }
 
@@ -171,21 +179,16 @@ fn consumers_here<'s>(snapshot: &'s Snapshot, id: &TenantId, life: &Life) -> Opt
     is_permitted.then_some(&tenant.gate.as_ref()?.consumers)
 }
 
-/// Returns the text of the file with its tenants, which count as saved from now on.
-fn encode(state: &AdminState) -> (String, Arc<BTreeSet<TenantId>>) {
-    let uses = &state.shared.key_uses;
-    let table = uses.table.load();
-    let ids: BTreeSet<_> = table.keys().map(|(id, _)| id.clone()).collect();
-    uses.saved.store(Arc::new(ids.union(&uses.saved.load()).cloned().collect()));
+/// Returns the text of the file.
+fn encode(state: &AdminState) -> String {
+    let table = state.shared.key_uses.table.load();
     let tenants = table.iter().map(|((id, life), hours)| SavedTenant {
         id: id.to_string(),
         life: life.name().map(str::to_owned),
         hours: KeyHours::clone(hours),
     });
     let saved = Saved { format: FORMAT, tenants: tenants.collect() };
-    let text =
-        if table.is_empty() { String::new() } else { serde_json::to_string(&saved).unwrap_or_default() };
-    (text, Arc::new(ids))
+    if table.is_empty() { String::new() } else { serde_json::to_string(&saved).unwrap_or_default() }
 }
 
 /// Reads the file into the table. Returns its text, or another one that is not empty if it has to be replaced.
@@ -209,9 +212,7 @@ fn restore(state: &AdminState) -> String {
         Some(((id.parse::<TenantId>().ok()?, life), Arc::new(hours)))
     };
     let table: KeyUseTable = tenants.filter_map(entry).collect();
-    let uses = &state.shared.key_uses;
-    uses.saved.store(Arc::new(table.keys().map(|(id, _)| id.clone()).collect()));
-    uses.table.store(Arc::new(table));
+    state.shared.key_uses.table.store(Arc::new(table));
     text
 }
 

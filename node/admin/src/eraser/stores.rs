@@ -23,6 +23,7 @@ pub(super) enum Store {
     Certificates,
     Uploads,
     Symptoms,
+    KeyUses,
     /// What crashes have left, and the documents from before the history.
     Leftovers,
     Quotas,
@@ -39,6 +40,7 @@ impl Store {
         Self::Certificates,
         Self::Uploads,
         Self::Symptoms,
+        Self::KeyUses,
         Self::Leftovers,
         Self::Quotas,
         Self::Usage,
@@ -81,6 +83,7 @@ impl Round<'_> {
             },
             Store::Uploads => state.uploads.erase(Arc::clone(&self.tenants)).await.map_err(in_acme),
             Store::Symptoms => control.symptoms.order(self.thread).await,
+            Store::KeyUses => control.key_uses.order(self.thread).await,
             Store::Leftovers => self.erase_leftovers().await,
             Store::Quotas => control.quotas.order(self.thread).await,
             Store::Usage => {

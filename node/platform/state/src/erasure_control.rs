@@ -16,6 +16,7 @@ pub struct ErasureControl {
     pub progress: watch::Sender<ErasureProgress>,
     /// The orders for the owners of files.
     pub history: ErasureOrders,
+    pub key_uses: ErasureOrders,
     pub quotas: ErasureOrders,
     pub symptoms: ErasureOrders,
 }

@@ -2,7 +2,7 @@
 //!
 //! A worker reports a key whenever it verifies it anew, which its cache of credentials makes it do once a minute.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -19,8 +19,6 @@ pub struct KeyUses {
     /// Only the task that keeps the table locks it.
     pub reports: Mutex<mpsc::Receiver<KeyUse>>,
     pub table: ArcSwap<KeyUseTable>,
-    /// The tenants that the file of the table may have.
-    pub saved: ArcSwap<BTreeSet<TenantId>>,
 }
 
 /// A request with a listed key.
@@ -54,23 +52,12 @@ impl KeyUses {
     pub fn set_time(&self, now_s: u64) {
         self.minute.store(now_s / 60, Ordering::Relaxed);
     }
-
-    /// Returns whether the file may still have a tenant with this id.
-    pub fn has_saved(&self, tenant: &TenantId) -> bool {
-        self.saved.load().contains(tenant)
-    }
 }
 
 impl Default for KeyUses {
     fn default() -> Self {
         let (sender, reports) = mpsc::channel(REPORTS_MAX);
-        Self {
-            minute: AtomicU64::new(0),
-            sender,
-            reports: Mutex::new(reports),
-            table: ArcSwap::default(),
-            saved: ArcSwap::default(),
-        }
+        Self { minute: AtomicU64::new(0), sender, reports: Mutex::new(reports), table: ArcSwap::default() }
     }
 }
 
