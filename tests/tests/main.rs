@@ -11,6 +11,7 @@ mod client_certificates;
 mod client_limits;
 mod compression;
 mod connections;
+mod content_rules;
 mod cordon;
 mod cycles;
 mod demo;

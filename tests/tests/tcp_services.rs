@@ -48,6 +48,30 @@ fn either_side_may_speak_first_and_close_its_half() {
 }
 
 #[test]
+fn connections_are_split_among_named_pools() {
+    run_test(LIMIT, async {
+        let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let service = Service::start(&format!(
+            "{}\nnamed_pools.b.eu-central.backends = ['{}']\ncontent = [{{ split = {{ a = 1, b = 1 }} }}]",
+            TCP.replace("pools.", "named_pools.a."),
+            other.local_addr().unwrap()
+        ))
+        .await;
+        for edge in [NEAR, FAR] {
+            let mut counts = [0; 2];
+            for _ in 0..32 {
+                let _client = service.connect(edge, CLIENT).await.unwrap();
+                tokio::select! {
+                    _ = service.accept() => counts[0] += 1,
+                    _ = other.accept() => counts[1] += 1,
+                }
+            }
+            assert!(!counts.contains(&0), "{counts:?} through node {edge}");
+        }
+    });
+}
+
+#[test]
 fn reset_stays_a_reset() {
     run_test(LIMIT, async {
         let service = Service::start(TCP).await;

@@ -211,6 +211,12 @@ FEATURES = (
         shows=lambda exchange: any(arrival.values("x-forwarded-prefix") for arrival in exchange.arrivals),
     ),
     Feature(
+        "routing rule with policies",
+        plan={"content": [{"path_prefix": "/ruled", "pool": "default", "rewrite": "/new", "headers": {"request": {"x-rule": "1"}}}]},
+        requests=(Request("/ruled/{marker}"),),
+        shows=lambda exchange: any(arrival.values("x-rule") for arrival in exchange.arrivals),
+    ),
+    Feature(
         "rate limit",
         plan={"budgets": {"scarce": {"rate": "1/h", "burst": 2, "per": "consumer", "path_prefix": "/scarce", "expose": True}}},
         requests=(Request("/scarce", burst=2),),

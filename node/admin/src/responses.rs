@@ -142,7 +142,7 @@ pub(super) fn tenants(state: &AdminState) -> Vec<api::Tenant> {
             Receive::Any => "any".to_owned(),
             Receive::Allowed => "allowed".to_owned(),
         },
-        pools: names(tenant.pool_regions),
+        pools: names(tenant.backend_regions()),
         shared_pool: tenant.shared_pool.as_ref().map(ToString::to_string),
     };
     snapshot.policy.tenants.iter().map(tenant).collect()

@@ -102,10 +102,13 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     }
     let limiters = snapshot.budgets.of(tenant).iter();
     let leases = state.shared.leases.status();
-    let limiters =
-        limiters.filter(|limiter| limiter.budget.covers_path(&request.path.path, &request.path.alternatives));
+    let rule = document.rule_name(&request.content());
+    let limiters = limiters.filter(|limiter| {
+        limiter.budget.covers_rule(rule)
+            && limiter.budget.covers_path(&request.path.path, &request.path.alternatives)
+    });
     let quotas = budget_states::describe_quotas(state, &snapshot, tenant, |quota| {
-        quota.covers_path(&request.path.path, &request.path.alternatives)
+        quota.covers_rule(rule) && quota.covers_path(&request.path.path, &request.path.alternatives)
     });
     let budgets = limiters.map(|limiter| budget_states::describe(limiter, &leases)).chain(quotas).collect();
     let tunnels = Arc::clone(&state.tunnels.borrow());

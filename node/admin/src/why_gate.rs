@@ -5,11 +5,12 @@ use std::borrow::Cow;
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_base::Reason;
 use graticule_node_base::waf_outcome::WafResult;
+use graticule_node_http::headers::Headers;
 use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
-use graticule_node_policy::policy::{ClaimName, Consumer, Gate, TokenKeys, Waf};
+use graticule_node_policy::policy::{ClaimName, Consumer, Content, Gate, TokenKeys, Waf};
 use graticule_node_reader::diagnostics::listed;
-use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict};
+use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict, explained_headers};
 use graticule_node_state::IssuerKeys;
 use http::Method;
 use http::uri::PathAndQuery;
@@ -23,6 +24,7 @@ pub(super) struct Request<'q> {
     /// The path with its query string, as it was given.
     pub(super) target: &'q str,
     pub(super) path: NormalizedPath<'q>,
+    headers: Headers,
 }
 
 impl<'q> Request<'q> {
@@ -35,7 +37,17 @@ impl<'q> Request<'q> {
         let method =
             query.method.as_deref().map_or(Ok(Method::GET), |method| method.to_ascii_uppercase().parse());
         let method = method.map_err(|_| "`method` is not the name of a method")?;
-        Ok(Self { query, method, target, path })
+        Ok(Self { query, method, target, path, headers: explained_headers() })
+    }
+
+    /// Returns the properties that content rules match.
+    pub(super) fn content(&self) -> Content<'_> {
+        Content {
+            method: &self.method,
+            path: &self.path.path,
+            query: self.query_string(),
+            headers: &self.headers,
+        }
     }
 
     /// Returns the part of the target after the first `?`.
@@ -137,7 +149,7 @@ pub(super) fn explain(
 ) -> Result<GateExplanation, String> {
     let Credentials { consumer, scopes, claims } = Credentials::read(gate, request.query)?;
     let Some(gate) = gate else { return Ok(GateExplanation::default()) };
-    let routes = gate.match_routes(&request.path.path);
+    let routes = gate.match_request(&request.content());
     let target = request.target.parse().unwrap_or(PathAndQuery::from_static("/"));
     let found = |name: &ClaimName| Some((name.clone(), name.find(&claims)?.clone()));
     let claims: Vec<_> = gate.rule_claims.iter().filter_map(found).collect();

@@ -34,7 +34,7 @@ pub(super) struct PlannedChange {
     #[serde(skip)]
     title: String,
     text: String,
-    /// `widens`, `narrows` or `neutral`.
+    /// `widens`, `opens`, `narrows` or `neutral`.
     effect: &'static str,
 }
 
@@ -78,6 +78,7 @@ impl PlannedChange {
         };
         let effect = match change.effect {
             Effect::Widens => "widens",
+            Effect::Opens => "opens",
             Effect::Narrows => "narrows",
             Effect::Neutral => "neutral",
         };

@@ -41,7 +41,11 @@ impl Call {
         let tenant = directory.tenant(request.tenant);
         let port = match request.matched(directory).port {
             Some(port) => service_port(port),
-            None if tenant.mode == Mode::Tls || tenant.redirect_http || Receiving::of(tenant).is_some() => {
+            None if tenant.mode == Mode::Tls
+                || tenant.redirect_http
+                || tenant.content.iter().any(|rule| rule.condition.scheme.is_some())
+                || Receiving::of(tenant).is_some() =>
+            {
                 HTTPS_PORT
             }
             None => HTTP_PORT,

@@ -157,11 +157,12 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
     let tenant = directory.tenant(position);
     let of_budgets = tenant.budgets.iter().map(|budget| &budget.condition);
     let conditions: Vec<_> = tenant.content.iter().map(|rule| &rule.condition).chain(of_budgets).collect();
-    let gate_routes = || tenant.gate.iter().flat_map(|gate| gate.all_routes());
+    let gate_routes = || tenant.gate.iter().flat_map(|gate| gate.all_tables());
     let prefixes = (tenant.routes.iter().map(|route| &route.path_prefix))
         .chain(gate_routes().map(|route| &route.path_prefix))
         .chain(conditions.iter().filter_map(|condition| condition.path_prefix.as_ref()));
-    let paths: BTreeSet<_> = prefixes.map(PathPrefix::as_path).collect();
+    let exact = conditions.iter().filter_map(|condition| condition.path.as_deref());
+    let paths: BTreeSet<_> = prefixes.map(PathPrefix::as_path).chain(exact).collect();
 
     let by_access =
         gate_routes().filter_map(|route| route.access.as_ref()).flat_map(|access| &access.table.by_method);
@@ -171,7 +172,7 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
 
     let plain = ContentCondition::default();
     let has_fields = |condition: &&ContentCondition| {
-        condition.header.is_some() || condition.query.is_some() || condition.cookie.is_some()
+        !condition.headers.is_empty() || !condition.queries.is_empty() || condition.cookie.is_some()
     };
     let fields: Vec<_> = [&plain].into_iter().chain(conditions.into_iter().filter(has_fields)).collect();
     let mut requests = Vec::new();
@@ -179,10 +180,7 @@ fn candidates(directory: &Directory, position: usize) -> Vec<TenantRequest> {
         for path in
             [first.path.as_str()].into_iter().chain(paths.iter().copied().filter(|path| *path != first.path))
         {
-            for condition in fields
-                .iter()
-                .filter(|condition| condition.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path)))
-            {
+            for condition in fields.iter().filter(|condition| condition.covers_path(path)) {
                 for method in &methods {
                     let mut request = first.clone().with_fields(condition);
                     path.clone_into(&mut request.path);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use graticule_node_base::RegionSet;
-use graticule_node_http::headers::Headers;
+use graticule_node_http::headers::{Headers, X_FORWARDED_PROTO};
 use graticule_node_policy::policy::{
     AccessRule, BudgetLimit, ClaimCondition, ClaimName, Consumer, Consumers, Content, ContentCondition,
     Credential, CredentialMatch, HostPattern, Mode, Recognition, Tenant, TenantIndex, TenantMatch, TokenKeys,
@@ -77,15 +77,15 @@ impl TenantRequest {
                 prompt: None,
             };
             request.with_fields(&ContentCondition {
-                header: claim.header.clone(),
+                headers: claim.header.iter().cloned().collect(),
                 ..ContentCondition::default()
             })
         })
     }
 
-    /// Adds the header, query and cookie of a condition.
+    /// Adds the headers, query and cookie of a condition.
     pub(super) fn with_fields(mut self, condition: &ContentCondition) -> Self {
-        if let Some(header) = &condition.header {
+        for header in &condition.headers {
             let line =
                 (header.name.to_string(), String::from_utf8_lossy(header.value.as_bytes()).into_owned());
             if !self.headers.contains(&line) {
@@ -95,8 +95,9 @@ impl TenantRequest {
         if let Some(cookie) = &condition.cookie {
             self.headers.push(("cookie".to_owned(), format!("{}={}", cookie.name, cookie.value)));
         }
-        if let Some(query) = &condition.query {
-            self.query = format!("{}={}", query.name, query.value);
+        if !condition.queries.is_empty() {
+            let pairs = condition.queries.iter().map(|query| format!("{}={}", query.name, query.value));
+            self.query = pairs.collect::<Vec<_>>().join("&");
         }
         self
     }
@@ -105,13 +106,19 @@ impl TenantRequest {
         &directory.tenant(self.tenant).claims[self.matched]
     }
 
-    /// Returns what it depends on, or `None` if it does not belong to its tenant.
-    pub(crate) fn outlook(&self, directory: &Directory) -> Option<Outlook> {
-        let tenant = directory.tenant(self.tenant);
-        let mut headers = Headers::new();
+    /// Returns its headers as rules see them. Tenants whose rules depend on the scheme are called over TLS.
+    fn forwarded_headers(&self) -> Headers {
+        let mut headers = Headers::from_iter([(X_FORWARDED_PROTO, "https")]);
         for (name, value) in &self.headers {
             headers.append(name, value);
         }
+        headers
+    }
+
+    /// Returns what it depends on, or `None` if it does not belong to its tenant.
+    pub(crate) fn outlook(&self, directory: &Directory) -> Option<Outlook> {
+        let tenant = directory.tenant(self.tenant);
+        let headers = self.forwarded_headers();
         let matched = self.matched(directory);
         let is_own = if matched.credential.is_some() || tenant.mode == Mode::Tcp {
             matched.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(&self.path))
@@ -121,10 +128,11 @@ impl TenantRequest {
         };
         let content =
             Content { method: &self.method, path: &self.path, query: &self.query, headers: &headers };
-        // A tenant that has only models has nothing at other paths.
-        let has_only_models = tenant.models.is_some() && tenant.all_pools().next().is_none();
+        // A tenant that has only models or rules has nothing for other requests.
+        let lacks_default =
+            tenant.models.is_some() && tenant.all_pools().next().is_none() || tenant.has_only_rules();
         let outlook = is_own.then(|| self.outlook_of(directory, tenant, &content));
-        outlook.filter(|outlook| !has_only_models || outlook.is_fixed || !outlook.pools.is_empty())
+        outlook.filter(|outlook| !lacks_default || outlook.is_fixed || !outlook.pools.is_empty())
     }
 
     fn outlook_of(&self, directory: &Directory, tenant: &Tenant, content: &Content<'_>) -> Outlook {
@@ -138,6 +146,7 @@ impl TenantRequest {
             tenant.budgets.iter().filter(|budget| {
                 !budget.shadow
                     && (split.is_models() || !budget.is_for_models())
+                    && budget.covers_rule(tenant.rule_name(content))
                     && budget.applies_to(content, &[])
             })
         };
@@ -152,16 +161,17 @@ impl TenantRequest {
             deadline: tenant.limits.request_timeout,
         };
         if let Some(gate) = &tenant.gate {
-            let routes = gate.match_routes(&self.path);
-            let route = gate.route(routes.exact);
+            let routes = gate.match_request(content);
+            let mut tables =
+                [gate.route(routes.exact)].into_iter().chain(gate.rule(&routes).map(|rule| &rule.tables));
             outlook.is_fixed = gate.redirect_host.as_deref().is_some_and(|host| host != self.host)
-                || route.respond.as_ref().is_some_and(|respond| respond.table.except.is_empty());
+                || tables
+                    .any(|own| own.respond.as_ref().is_some_and(|respond| respond.table.except.is_empty()));
             outlook.authorizers = gate.ask(&routes).map(|ask| tenant.regions_of(ask.pool));
-            if let Some(ask) = gate.ask(&routes) {
+            for ask in gate.ask(&routes).into_iter().chain(gate.second_ask(&routes)) {
                 outlook.down = outlook.down.union(down(ask.pool).intersection(pools));
             }
-            outlook.deadline =
-                route.limits.as_ref().map_or(outlook.deadline, |limits| limits.table.request_timeout);
+            outlook.deadline = gate.limits(&routes, tenant.limits).request_timeout;
         }
         outlook.deadline = outlook.deadline.filter(|deadline| *deadline < RELEVANT_DEADLINE_MAX);
         outlook
@@ -227,10 +237,19 @@ impl TenantRequest {
 
     fn rules<'d>(&self, directory: &'d Directory) -> Vec<&'d AccessRule> {
         let Some(gate) = &directory.tenant(self.tenant).gate else { return Vec::new() };
-        let routes = gate.match_routes(&self.path);
+        let headers = &self.forwarded_headers();
+        let routes = gate.match_request(&Content {
+            method: &self.method,
+            path: &self.path,
+            query: &self.query,
+            headers,
+        });
+        let rules = routes.rule.iter().chain(&routes.similar_rules).filter_map(|index| gate.rule_at(*index));
         let tables = gate
             .applying(&routes, |depths| depths.access)
-            .filter_map(|(index, _)| gate.route(index).access.as_ref());
+            .map(|(index, _)| gate.route(index))
+            .chain(rules.map(|rule| &rule.tables))
+            .filter_map(|tables| tables.access.as_ref());
         tables.flat_map(|access| access.table.rules(&self.method)).collect()
     }
 }

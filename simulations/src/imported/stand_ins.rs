@@ -152,6 +152,16 @@ impl Rewriter<'_> {
         for route in listed(&mut tenant, "route") {
             self.policies(route);
         }
+        for rule in listed(&mut tenant, "content") {
+            self.policies(rule);
+            // A share that fails by intent would look like an outage, and simulated backends know a tenant by its host.
+            rule.remove("fail");
+            if table(rule, "rewrite")
+                .is_some_and(|rewrite| rewrite.remove("host").is_some() && rewrite.is_empty())
+            {
+                rule.remove("rewrite");
+            }
+        }
         self.policies(&mut tenant);
         tenant.to_string()
     }

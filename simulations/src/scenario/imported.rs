@@ -125,7 +125,7 @@ pub(super) fn add_tenants(context: &mut Context<'_>, directory: &Directory) {
             id: tenant.id.to_string(),
             residency: String::new(),
             gate: String::new(),
-            pools: directory.region_names(tenant.pool_regions),
+            pools: directory.region_names(tenant.backend_regions()),
             response_timeout: tenant.all_pools().map(|(_, pool)| pool.response_timeout()).min(),
             budget: tenant.budgets.iter().find_map(strict_budget),
             shared_weight: tenant.shared_pool.as_ref().map(|_| tenant.weight),
@@ -138,6 +138,7 @@ fn strict_budget(budget: &policy::Budget) -> Option<BudgetPlan> {
     let BudgetLimit::Fleet { quota, strict: true } = budget.limit else { return None };
     let is_general = !budget.shadow
         && budget.condition == ContentCondition::default()
+        && budget.rule.is_none()
         && budget.consumer.is_none()
         && budget.except == policy::BudgetExceptions::default();
     is_general.then(|| BudgetPlan {

@@ -8,10 +8,11 @@ use std::sync::{Arc, LazyLock};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_policy::document::load_with_files;
-use graticule_node_policy::gate::{issuer, rewritten_target, verify_token};
-use graticule_node_policy::policy::{Gate, KeySet};
+use graticule_node_policy::gate::{issuer, prepare_with_rule, rewritten_target, verify_token};
+use graticule_node_policy::policy::{Content, Gate, KeySet};
 use graticule_node_reader::source::Source;
 use http::uri::PathAndQuery;
 
@@ -49,7 +50,16 @@ fn key_set(json: &[u8]) {
 fn target(input: &[u8]) {
     let Ok(target) = PathAndQuery::try_from(input) else { return };
     let Ok(path) = path::read(target.path()) else { return };
-    let Some(routes) = GATE.unambiguous_routes(&path.path, &path.alternatives) else { return };
+    let mut headers = Headers::new();
+    let query = target.query().unwrap_or_default();
+    let content = Content { method: &http::Method::GET, path: &path.path, query, headers: &headers };
+    let Some(routes) = GATE.unambiguous_request(&content, &path.alternatives) else { return };
+    if let Some(rule) = GATE.rule(&routes) {
+        let mut sent = target.clone();
+        let mut authority = http::uri::Authority::from_static("a.example");
+        prepare_with_rule(GATE.route(routes.exact), rule, &mut authority, &mut sent, &mut headers);
+        assert_eq!(path::read(sent.path()).unwrap().path, path.path.replacen("/c/d", "/v3", 1));
+    }
     let rewritten = rewritten_target(GATE.route(routes.exact), &target);
     assert_eq!(rewritten.is_some(), format!("{}/", path.path).starts_with("/a/b/"));
     if let Some(rewritten) = rewritten {
@@ -72,6 +82,7 @@ const FLEET: &str = "version = 1\nmesh = 'm'\nregions.de = { country = 'DE', lat
 const TENANT: &str = "version = 1\nid = 'a'\nmatch = [{ host = 'a.example' }]\nresidency.allow = ['any']
 pools.de.backends = ['127.0.0.1:1']\naccess = 'consumers'\nnetworks.deny = ['file:list.txt']
 consumers.staff = { issuer = 'i', audience = ['a'], claims.realm.roles = 'r', jwks = 'file:keys.json' }
-route = [{ path_prefix = '/a/b', rewrite = '/v2' }]";
+route = [{ path_prefix = '/a/b', rewrite = '/v2' }]
+content = [{ path_prefix = '/c/d', query = { name = 'v', value = '3' }, rewrite = '/v3', pool = 'default' }]";
 const KEYS: &str =
     r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;

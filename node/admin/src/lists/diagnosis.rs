@@ -63,7 +63,7 @@ fn departed(state: &AdminState) -> Vec<(String, String)> {
 fn unused_regions(state: &AdminState) -> Vec<String> {
     let policy = &state.shared.snapshot().policy;
     let used =
-        policy.tenants.iter().map(|tenant| tenant.pool_regions).fold(RegionSet::EMPTY, RegionSet::union);
+        policy.tenants.iter().map(|tenant| tenant.backend_regions()).fold(RegionSet::EMPTY, RegionSet::union);
     let names = policy.fleet.regions.iter().map(|region| &region.name);
     let unused =
         names.filter(|name| policy.fleet.region_by_name(name).is_some_and(|region| !used.contains(region)));

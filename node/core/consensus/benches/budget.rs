@@ -58,6 +58,7 @@ fn admit_many(budgets: &Budgets, start: Instant) -> Vec<Duration> {
         let request = BudgetRequest {
             content,
             alternatives: &[],
+            rule: None,
             client,
             address: None,
             consumer: None,

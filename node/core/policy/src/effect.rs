@@ -6,6 +6,9 @@
 pub enum Effect {
     /// It permits something that was not permitted before, or it is not certain that it does not.
     Widens,
+    /// It permits more of the requests of a content rule, but nothing that the tenant, its plan or its routes forbid.
+    /// Such a change needs no stages, but a rollback never makes one.
+    Opens,
     /// It only forbids something.
     Narrows,
     /// It does not affect permissions.
@@ -13,6 +16,11 @@ pub enum Effect {
 }
 
 impl Effect {
+    /// Returns the effect of the same change to what only a content rule has.
+    pub(crate) fn within_rule(self) -> Self {
+        if self == Self::Widens { Self::Opens } else { self }
+    }
+
     /// Returns `Narrows` if the new version is known to permit nothing further, otherwise `Widens`.
     pub(crate) fn narrows_if(is_within: bool) -> Self {
         if is_within { Self::Narrows } else { Self::Widens }

@@ -31,14 +31,15 @@ pub use challenge::challenge;
 pub use credential_cache::CredentialCache;
 pub use fingerprint::Fingerprint;
 pub use forwarding::{
-    CONSUMER, SUBJECT, add_identity, prepare_for_backend, remove_api_keys, remove_reserved_headers,
+    CONSUMER, SUBJECT, add_identity, prepare_for_backend, prepare_with_rule, remove_api_keys,
+    remove_reserved_headers,
 };
 pub use held_credential::{HeldCredential, Secrets};
 pub use idempotency_key::{IDEMPOTENCY_KEY, passes_on_idempotency_key};
 pub use own_response::own_response;
 pub use presented::verified_token_field;
 pub use response::finish_response;
-pub use screening::{Answer, ScreenedRequest, screen};
+pub use screening::{Answer, ScreenedRequest, screen, screen_unattested};
 pub use token::{MissingKey, TokenError, VerifiedToken, WantedKey, verify_token, verify_token_within};
 
 pub use crate::rules::access::explain_access;

@@ -37,7 +37,10 @@ pub use certificate_requirements::{
 pub use client_authorities::{AuthorityNames, ClientAuthorities};
 pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
-pub use content::{Content, ContentCondition, ContentRule, CookieMatch, PoolShare, QueryMatch, TrafficSplit};
+pub use content::{
+    Content, ContentCondition, ContentRule, CookieMatch, FailingShare, PoolShare, QueryMatch, Scheme,
+    TrafficSplit,
+};
 pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
 pub use fleet::{Fleet, Region};
@@ -71,6 +74,7 @@ pub use crate::rules::{
     RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };
 pub use crate::rules::{FieldKind, Waf, WafField};
+pub use crate::rules::{GateRule, Relocation, RuleIndex};
 pub use crate::rules::{ModelRoute, Prompt};
 pub(crate) use crate::rules::{Repeated, granted_names};
 

@@ -22,6 +22,7 @@ pub(crate) mod ask;
 mod cache;
 pub(crate) mod compression;
 pub(crate) mod consumers;
+mod content_rule;
 mod cors;
 mod deprecated;
 pub(crate) mod error_pages;
@@ -36,6 +37,7 @@ pub(crate) mod rewrite;
 pub(crate) mod rewrite_responses;
 pub(crate) mod route_policy;
 pub(crate) mod shared;
+pub(crate) mod url_rewrite;
 mod waf;
 
 pub use access::{Access, AccessRule, Grant};
@@ -48,6 +50,7 @@ pub use consumers::{
     SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind,
 };
 pub(crate) use consumers::{Repeated, granted_names};
+pub use content_rule::{GateRule, RuleIndex};
 pub use cors::{Cors, OriginPattern};
 pub use deprecated::Deprecation;
 pub use error_pages::ErrorPages;
@@ -59,6 +62,7 @@ pub use networks::{NetworkDenial, Networks};
 pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
 pub use shared::{NetworkList, Page};
+pub use url_rewrite::Relocation;
 pub use waf::{FieldKind, Waf, WafField};
 
 /// Declares [`GateRoute`] and [`POLICIES`] from one list, so that no field lacks its policy.
@@ -131,6 +135,10 @@ pub struct Gate {
     pub general: GateRoute,
     /// The routes that have tables of the gate, longest path prefix first.
     pub routes: Vec<GateRoute>,
+    /// All content rules in their order, if any of them has a policy.
+    pub rules: Vec<GateRule>,
+    /// The digest of the matches and policies of `rules`.
+    pub rules_digest: Digest,
     /// The request headers that only the gate may set. They are removed from the requests of clients.
     pub reserved_headers: Vec<Box<str>>,
     /// The claims of tokens that access rules depend on.
@@ -171,13 +179,21 @@ pub struct MatchedRoutes {
     /// The routes whose prefix some backends read the path as. Their
     /// restrictions apply as well, but they permit nothing.
     pub similar: Vec<GateRouteIndex>,
+    /// The content rule of the request, if the gate has rules.
+    pub rule: Option<RuleIndex>,
+    /// The earlier rules that match the path as some backends read it. Their restrictions apply as well.
+    pub similar_rules: Vec<RuleIndex>,
 }
 
 impl Gate {
-    /// Returns the routes for a normalized path.
+    /// Returns the routes for a normalized path, without content rules: see [`match_request`](Self::match_request).
     pub fn match_routes(&self, path: &str) -> MatchedRoutes {
-        let mut matched =
-            MatchedRoutes { exact: GateRouteIndex(self.routes.len() as u16), similar: Vec::new() };
+        let mut matched = MatchedRoutes {
+            exact: GateRouteIndex(self.routes.len() as u16),
+            similar: Vec::new(),
+            rule: None,
+            similar_rules: Vec::new(),
+        };
         for (index, route) in (0..).map(GateRouteIndex).zip(&self.routes) {
             match PrefixMatch::of(&route.path_prefix, path) {
                 Some(PrefixMatch::Exact) => matched.exact.0 = matched.exact.0.min(index.0),
@@ -206,6 +222,16 @@ impl Gate {
         is_clear.then_some(routes)
     }
 
+    /// Returns the access tables that a request must pass.
+    pub fn access_tables<'g>(
+        &'g self,
+        routes: &'g MatchedRoutes,
+    ) -> impl Iterator<Item = &'g Inherited<Access>> + Clone {
+        let of_routes = self.applying(routes, |depths| depths.access).map(|(_, route)| route);
+        let of_rules = self.restricting_rules(routes).map(|rule| &rule.tables);
+        of_routes.chain(of_rules).filter_map(|tables| tables.access.as_ref())
+    }
+
     /// Returns whether `passes` holds for all access rules that apply to a request.
     pub fn passes_access(
         &self,
@@ -213,15 +239,13 @@ impl Gate {
         method: &Method,
         passes: impl Fn(&AccessRule) -> bool,
     ) -> bool {
-        self.all_pass(
-            routes,
-            |depths| depths.access,
-            |route| match &route.access {
-                None => true,
-                Some(access) if access.table.by_method.is_empty() => passes(&access.table.otherwise),
-                Some(access) => access.table.rules(method).all(&passes),
-            },
-        )
+        let permits = |route: &GateRoute| match &route.access {
+            None => true,
+            Some(access) if access.table.by_method.is_empty() => passes(&access.table.otherwise),
+            Some(access) => access.table.rules(method).all(&passes),
+        };
+        self.all_pass(routes, |depths| depths.access, permits)
+            && (self.rules.is_empty() || self.restricting_rules(routes).all(|rule| permits(&rule.tables)))
     }
 
     /// Returns whether `passes` holds for all routes that are [`applying`](Self::applying). Nearly all paths have no
@@ -240,8 +264,19 @@ impl Gate {
         }
     }
 
-    /// Returns the external authorizer of a request.
+    /// Returns the first external authorizer of a request: that of its routes, or else that of its rule.
     pub fn ask<'g>(&'g self, routes: &'g MatchedRoutes) -> Option<&'g Ask> {
+        self.route_ask(routes).or_else(|| self.rule_ask(routes))
+    }
+
+    /// Returns the authorizer of the rule of a request whose routes have another one.
+    #[inline]
+    pub fn second_ask<'g>(&'g self, routes: &'g MatchedRoutes) -> Option<&'g Ask> {
+        let second = self.rule_ask(routes)?;
+        (self.route_ask(routes)?.digest != second.digest).then_some(second)
+    }
+
+    fn route_ask<'g>(&'g self, routes: &'g MatchedRoutes) -> Option<&'g Ask> {
         self.applying(routes, |depths| depths.ask).find_map(|(_, route)| Some(&route.ask.as_ref()?.table))
     }
 
@@ -257,6 +292,7 @@ impl Gate {
             || !self.reserved_headers.is_empty()
             || self.route(routes.exact).request_headers.is_some()
             || !self.route(routes.exact).withheld_headers.is_empty()
+            || self.rule(routes).is_some_and(|rule| rule.tables.request_headers.is_some())
             || self.waf(routes).is_some_and(|waf| waf.blocks)
     }
 
@@ -308,13 +344,17 @@ pub fn explain_stages(gate: &Gate, routes: &MatchedRoutes, request: &Hypothesis<
     for policy in POLICIES {
         (policy.explain)(&mut explanation);
     }
+    content_rule::explain(&mut explanation);
     explanation.into_stages()
 }
 
 /// Returns the request headers that clients must not send: those that authorizers set, and those with which
 /// some backends let a client replace the method or path that the rules were checked for.
-pub(crate) fn reserved_headers(general: &GateRoute, routes: &[GateRoute]) -> Vec<Box<str>> {
-    let all = || std::iter::once(general).chain(routes);
+pub(crate) fn reserved_headers<'g>(
+    general: &'g GateRoute,
+    routes: &(impl Iterator<Item = &'g GateRoute> + Clone),
+) -> Vec<Box<str>> {
+    let all = || std::iter::once(general).chain(routes.clone());
     let asks = all().filter_map(|route| route.ask.as_ref());
     let mut names: Vec<Box<str>> = asks.flat_map(|ask| ask.table.headers.iter().cloned()).collect();
     // The authorizer needs the client's credentials. It can replace them in its approval.
@@ -324,7 +364,7 @@ pub(crate) fn reserved_headers(general: &GateRoute, routes: &[GateRoute]) -> Vec
     }
     let is_guarded =
         |route: &GateRoute| route.access.is_some() || route.ask.is_some() || !route.networks.is_empty();
-    if routes.iter().any(|route| is_guarded(route) || route.depths.waf > 0) {
+    if routes.clone().any(|route| is_guarded(route) || route.depths.waf > 0) {
         names.extend(["x-original-url", "x-rewrite-url"].map(Into::into));
     }
     names.sort_unstable();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use graticule_geo::Locator;
 use graticule_gossip_core::NodeName;
 use graticule_node_base::{Reason, RegionIndex, RegionSet};
-use graticule_node_http::headers::Headers;
+use graticule_node_http::headers::{Headers, X_FORWARDED_PROTO};
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_mesh::cordons::Cordons;
 use graticule_node_mesh::framing::ConnectionHead;
@@ -16,7 +16,7 @@ use graticule_node_mesh::mesh::{Condition, MeshState, PeerState, TenantLookup};
 use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
 use graticule_node_policy::policy::{
     AddressMask, ClientCountry, Content, Mode, Permission, Policy, PoolIndex, Residency, Tenant, TenantId,
-    TenantIndex,
+    TenantIndex, TrafficSplit,
 };
 use graticule_node_shared::{Moment, PeerId};
 use http::Method;
@@ -140,6 +140,9 @@ impl Stages<'_> {
             Some(split) if request.arrival == ClientTransport::Cleartext => split,
             _ => document.split_for(&request.content()),
         };
+        if let Some(status) = split.draw_failure(request.random) {
+            return Ok(Decision::Respond { tenant, answer: Answer::Failure(status) });
+        }
         let input =
             routing::RoutingInput { snapshot, tenant, document, tenant_lookup, split, permission, request };
         let region = routing::choose(&input);
@@ -147,9 +150,10 @@ impl Stages<'_> {
             rationale.candidates = routing::candidates(&input, region);
         }
         let Some(region) = region else {
-            // A tenant that has only models has nothing at other paths.
+            // A tenant that has only models or rules has nothing for other requests.
             let is_unknown =
-                document.models.is_some() && !split.is_models() && document.all_pools().next().is_none();
+                document.models.is_some() && !split.is_models() && document.all_pools().next().is_none()
+                    || document.has_only_rules() && split == TrafficSplit::UNNAMED;
             return Err(if is_unknown { Reason::UnknownTenant } else { Reason::NoCompliantRegion });
         };
         if region != snapshot.here.region {
@@ -172,7 +176,7 @@ pub fn explain(
 ) -> ExplainedDecision {
     let mut rationale = Rationale { tenant: Some(tenant), ..Rationale::default() };
     let decision = snapshot.policy.tenant(tenant).ok_or(Reason::UnknownTenant).and_then(|document| {
-        let headers = Headers::new();
+        let headers = explained_headers();
         let host = document.gate.as_ref().and_then(|gate| gate.redirect_host.as_deref()).unwrap_or_default();
         let arrival = match document.mode {
             Mode::Http => ClientTransport::Secured { server_name: None },
@@ -183,6 +187,11 @@ pub fn explain(
         Stages { snapshot, request: &request, tenant, document, is_explained: true }.run(&mut rationale)
     });
     ExplainedDecision { decision: decision.unwrap_or_else(Decision::Refuse), rationale }
+}
+
+/// Returns the headers of a hypothetical request, which has arrived over TLS.
+pub fn explained_headers() -> Headers {
+    Headers::from_iter([(X_FORWARDED_PROTO, "https")])
 }
 
 /// Returns until when a request for which no region was found waits for a suspect node that could serve it; `None` if
@@ -245,6 +254,14 @@ pub fn serves_connection(snapshot: &Snapshot, head: &ConnectionHead) -> Option<T
     let is_permitted = admits_connection(document, &head.server_name, Some(head.addresses.source.ip()));
     let is_same = document.mode == head.mode && !document.follows_version(head.tenant_version);
     (is_permitted && is_same && !document.suspended).then_some(tenant)
+}
+
+/// Selects the pool of this region for a connection of a TCP or TLS service, whose one content rule matches all.
+pub fn connection_pool(snapshot: &Snapshot, tenant: TenantIndex, random: u32) -> Option<PoolIndex> {
+    match snapshot.policy.tenant(tenant)?.content.first() {
+        Some(rule) => snapshot.pools.draw(tenant, &rule.split, random),
+        None => Some(PoolIndex::UNNAMED),
+    }
 }
 
 /// Returns whether the networks of a TCP or TLS service admit a client.

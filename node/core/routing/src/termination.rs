@@ -75,7 +75,7 @@ pub fn receiver<'s>(
     let best_in = |region: RegionIndex| {
         let tier = tenant.residency.permission.tiers.iter().position(|tier| tier.contains(region));
         let rank = |peer: &PeerState| {
-            let can_serve = tenant.pool_regions.contains(region) && peer.can_serve(&lookup);
+            let can_serve = tenant.backend_regions().contains(region) && peer.can_serve(&lookup);
             (peer.condition, snapshot.is_cordoned(&peer.node, region), !can_serve, tier.unwrap_or(0))
         };
         let peers = snapshot.mesh.region(region)?.peers.iter().filter(is_candidate);

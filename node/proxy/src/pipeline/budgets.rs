@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_policy::policy::{BudgetUnit, Life, TenantId, TenantIndex};
+use graticule_node_policy::policy::{BudgetUnit, Life, Tenant, TenantId, TenantIndex};
 use graticule_node_routing::budget::{BudgetRequest, Budgets, Exceeded, Permits, Remaining};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::quota::{CountName, Tally};
@@ -71,7 +71,7 @@ impl EdgeBudgets {
         let Some(tenant) = tenant.filter(|tenant| snapshot.budgets.quotas.of(index, tenant).next().is_some())
         else {
             let Charging { gateway, facts, subject, record } = charging;
-            let request = budget_request(gateway, facts, record, subject);
+            let request = budget_request(gateway, tenant.map(Arc::as_ref), facts, record, subject);
             record.permits = self.charge_rates(&snapshot.budgets, index, &request)?;
             return Ok(());
         };
@@ -129,7 +129,7 @@ impl EdgeBudgets {
         may_wait: bool,
     ) -> Result<(), QuotaStop> {
         let Some(tenant) = snapshot.policy.tenant(index) else { return Ok(()) };
-        let request = budget_request(gateway, facts, record, *subject);
+        let request = budget_request(gateway, Some(tenant), facts, record, *subject);
         let quotas = EdgeQuotas {
             quotas: snapshot.budgets.quotas.of(index, tenant).filter(|(budget, _)| !budget.is_for_models()),
             request: &request,
@@ -165,7 +165,7 @@ impl EdgeBudgets {
     pub(super) fn charge_refused(
         &mut self,
         gateway: &Gateway,
-        budgets: &Budgets,
+        snapshot: &Snapshot,
         tenant: Option<TenantIndex>,
         facts: &RequestFacts,
         record: &RequestRecord,
@@ -173,7 +173,9 @@ impl EdgeBudgets {
     ) -> Reason {
         // An issuer that is down is not the client's fault.
         let Some(tenant) = tenant.filter(|_| reason != Reason::IssuerUnavailable) else { return reason };
-        match budgets.charge_refused(tenant, &budget_request(gateway, facts, record, None)) {
+        let document = snapshot.policy.tenant(tenant).map(Arc::as_ref);
+        match snapshot.budgets.charge_refused(tenant, &budget_request(gateway, document, facts, record, None))
+        {
             Ok(()) => reason,
             Err(exceeded) => self.reject(&exceeded),
         }
@@ -210,12 +212,15 @@ impl EdgeBudgets {
 
 fn budget_request<'r>(
     gateway: &Gateway,
+    tenant: Option<&'r Tenant>,
     facts: &'r RequestFacts,
     record: &'r RequestRecord,
     subject: Option<&'r str>,
 ) -> BudgetRequest<'r> {
+    let content = facts.content();
     BudgetRequest {
-        content: facts.content(),
+        content,
+        rule: tenant.and_then(|tenant| tenant.rule_name(&content)),
         alternatives: &facts.alternatives,
         client: record.slot().client(),
         address: facts.client,

@@ -13,8 +13,8 @@ use graticule_node_policy::gate::{
     self, Answer, Attestation, Caller, EdgeCaching, HeldCredential, RequestUrl, ask,
 };
 use graticule_node_policy::policy::{
-    Cache, Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, Inherited, MatchedRoutes,
-    TenantIndex,
+    Cache, Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, GateRule, Inherited,
+    MatchedRoutes, RequestLimits, TenantIndex,
 };
 use graticule_node_routing::decide::{ClientTransport, Rationale, Snapshot};
 use http::{Method, StatusCode};
@@ -89,16 +89,22 @@ impl EdgeGate {
             Box::new(GateState {
                 active: gateway.snapshots.active(snapshot),
                 tenant,
-                routes: gate.match_routes(facts.path()),
+                routes: gate.match_request(&facts.content()),
                 caller: None,
                 is_authorized: false,
                 is_selected: rationale.selected_by.is_some(),
                 key_deadline: None,
-                outcome: AuthorizerOutcome { cookies: RefCell::new(cookies), is_rejected: false.into() },
+                outcome: AuthorizerOutcome { cookies: RefCell::new(cookies), ..AuthorizerOutcome::default() },
             })
         });
         let cookies = state.outcome.cookies.get_mut();
         if cookies.lines().is_some() {
+            // A renewed cookie may have selected another content rule.
+            let routes = gate.match_request(&facts.content());
+            if routes != state.routes {
+                state.routes = routes;
+                state.is_authorized = false;
+            }
             let request = Rc::make_mut(&mut facts.request);
             cookies.renew(request.target.path(), &mut request.headers);
         }
@@ -183,7 +189,8 @@ impl EdgeGate {
             return RegionalHead::Plain(request);
         };
         let guarded = applied.is_guarded().then_some(applied.routes);
-        let stages = RegionalStages { route: applied.route(), guarded, outcome, edge: None };
+        let stages =
+            RegionalStages { route: applied.route(), rule: applied.rule(), guarded, outcome, edge: None };
         RegionalHead::Gated(copy.insert(applied.for_this_region(request)), stages)
     }
 
@@ -230,13 +237,19 @@ impl EdgeGate {
         if applied.route().model.is_some() {
             own_responses::finish(applied.route(), facts.path(), facts.request_id(), record, response);
         }
-        if let Some(body) = applied.replace_error(request, url, outcome.is_rejected.get(), response) {
+        if let Some(body) = applied.replace_error(request, url, outcome, response) {
             record.meter_replaced(std::mem::replace(response.body_mut(), ResponseBody::own(body)));
         }
         // Before the header rules, which can replace `cache-control`.
         let compression =
             applied.gate.compression(applied.routes).filter(|_| !forbids_transformation(response.headers()));
-        gate::finish_response(applied.route(), &request.headers, url.is_secure, response.headers_mut());
+        gate::finish_response(
+            applied.route(),
+            applied.rule(),
+            &request.headers,
+            url.is_secure,
+            response.headers_mut(),
+        );
         if let Some(settings) = compression
             && let Some(tenant) = self.0.as_ref().and_then(|state| state.active.policy.tenant(state.tenant))
             && let Some((encoding, slot)) =
@@ -252,6 +265,15 @@ impl<'g> AppliedGate<'g> {
     /// Returns the route whose tables change the request and its response.
     pub(super) fn route(self) -> &'g GateRoute {
         self.gate.route(self.routes.exact)
+    }
+
+    /// Returns the content rule whose policies apply as well.
+    fn rule(self) -> Option<&'g GateRule> {
+        self.gate.rule(self.routes)
+    }
+
+    pub(super) fn limits(self, of_tenant: RequestLimits) -> RequestLimits {
+        self.gate.limits(self.routes, of_tenant)
     }
 
     pub(super) fn cache(self) -> Option<&'g Inherited<Cache>> {
@@ -341,23 +363,28 @@ impl<'g> AppliedGate<'g> {
         attestation.plan_version = plan_version;
         attestation.caching = caching;
         attestation.write(&mut request.headers);
+        self.gate.attest_rule(self.routes, &mut request.headers);
         Attestation::enclose_keys(self.gate, &mut request.headers);
         request
     }
 
     /// Adapts the head of an error response that browsers get a page or a redirect for, and returns the new body.
-    /// `is_rejected` says whether the response is an authorizer's.
     fn replace_error(
         self,
         request: &UpstreamRequest,
         url: RequestUrl<'_>,
-        is_rejected: bool,
+        outcome: &AuthorizerOutcome,
         response: &mut Response<ResponseBody>,
     ) -> Option<Bytes> {
         let status = response.status();
-        if is_rejected {
+        if outcome.is_rejected.get() {
+            let rejecting = if outcome.is_by_second.get() {
+                self.gate.second_ask(self.routes)
+            } else {
+                self.gate.ask(self.routes)
+            };
             if status == StatusCode::UNAUTHORIZED
-                && let Some(sign_in) = self.gate.ask(self.routes).and_then(|ask| ask.sign_in.as_deref())
+                && let Some(sign_in) = rejecting.and_then(|ask| ask.sign_in.as_deref())
                 && let Some(redirect) = ask::redirect_to_sign_in(
                     sign_in,
                     &request.method,

@@ -1,4 +1,4 @@
-//! The checks that only the serving node makes, in their order: the external authorizer, then the firewall.
+//! The checks that only the serving node makes, in their order: the external authorizers, then the firewall.
 
 use graticule_node_base::Reason;
 use graticule_node_policy::policy::MatchedRoutes;
@@ -24,6 +24,12 @@ pub(super) async fn check(
     if let Some(ask) = gate.ask(routes)
         && let Some(rejection) = authorizer::authorize(scope, ask, stages, request).await?
     {
+        return Ok(Some(rejection));
+    }
+    if let Some(ask) = gate.second_ask(routes)
+        && let Some(rejection) = Box::pin(authorizer::authorize(scope, ask, stages, request)).await?
+    {
+        stages.outcome.is_by_second.set(true);
         return Ok(Some(rejection));
     }
     if let Some(waf) = gate.waf(routes) {

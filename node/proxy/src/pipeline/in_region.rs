@@ -5,6 +5,7 @@ use graticule_node_routing::retry::Failure;
 
 use super::regional::{RegionalHead, RegionalRequest};
 use super::{AttemptResult, guards, pool, responses};
+use crate::message::UpstreamRequest;
 use crate::upstream::OutgoingRequest;
 
 /// Serves an authenticated and admitted request, of a client or of another node, with a pool of this region. The
@@ -29,8 +30,14 @@ pub(super) async fn serve(
             }
 
             // Rewrite the request.
-            gate::prepare_for_backend(stages.route, &mut request.target, &mut request.headers);
-            (&*request, Some(stages.route))
+            let UpstreamRequest { authority, target, headers, .. } = &mut *request;
+            let has_route_paths = if let Some(rule) = stages.rule {
+                gate::prepare_with_rule(stages.route, rule, authority, target, headers)
+            } else {
+                gate::prepare_for_backend(stages.route, target, headers);
+                true
+            };
+            (&*request, has_route_paths.then_some(stages.route))
         }
     };
 

@@ -200,6 +200,7 @@ impl ModelStage<'_> {
         BudgetRequest {
             content: Content { method, path: &path.path, query: target.query().unwrap_or_default(), headers },
             alternatives: &path.alternatives,
+            rule: None,
             client: self.record.slot().client(),
             address: self.address,
             consumer: self.record.consumer.as_ref(),

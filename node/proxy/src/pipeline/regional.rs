@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use graticule_node_policy::gate::ask::ApprovalCookies;
-use graticule_node_policy::policy::{GateRoute, MatchedRoutes, TenantIndex};
+use graticule_node_policy::policy::{GateRoute, GateRule, MatchedRoutes, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 
 use crate::body::RequestBody;
@@ -58,6 +58,8 @@ pub(super) enum RegionalHead<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct RegionalStages<'a> {
     pub(super) route: &'a GateRoute,
+    /// The request's content rule, if the tenant's rules have policies.
+    pub(super) rule: Option<&'a GateRule>,
     /// The request's routes, if their authorizer or firewall has yet to check it.
     pub(super) guarded: Option<&'a MatchedRoutes>,
     pub(super) outcome: &'a AuthorizerOutcome,
@@ -82,6 +84,8 @@ pub(super) struct AuthorizerOutcome {
     pub(super) cookies: RefCell<ApprovalCookies>,
     /// Whether the response is that of an authorizer, which has rejected the request.
     pub(super) is_rejected: Cell<bool>,
+    /// Whether that is the second of two authorizers.
+    pub(super) is_by_second: Cell<bool>,
 }
 
 impl<'a> RegionalRequest<'a> {

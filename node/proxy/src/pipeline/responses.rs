@@ -165,13 +165,18 @@ pub(super) fn from_backend(response: Response<PooledBody>) -> Response<ResponseB
 
 /// Tells the edge that a response is an authorizer's. The mark is in `x-graticule-region`, which nodes of all releases
 /// remove from the responses of backends and replace at the edge. So no backend can set it, and no client gets it.
-pub(super) fn mark_as_rejection(response: &mut Headers) {
-    response.insert_known(REGION, REJECTION_MARK);
+pub(super) fn mark_as_rejection(response: &mut Headers, is_by_second: bool) {
+    response.insert_known(REGION, if is_by_second { SECOND_REJECTION_MARK } else { REJECTION_MARK });
 }
 
 /// Returns whether a response from a tunnel is an authorizer's.
 pub(super) fn is_marked_as_rejection(response: &Headers) -> bool {
-    response.get(REGION.name()) == Some(REJECTION_MARK)
+    matches!(response.get(REGION.name()), Some(REJECTION_MARK | SECOND_REJECTION_MARK))
+}
+
+/// Returns whether a response from a tunnel is that of the second of two authorizers.
+pub(super) fn is_marked_as_second_rejection(response: &Headers) -> bool {
+    response.get(REGION.name()) == Some(SECOND_REJECTION_MARK)
 }
 
 /// Tells an edge that caches not to store a response, because it was made under other rules. The mark is in the same
@@ -218,6 +223,7 @@ const GRPC: &[u8] = b"application/grpc";
 const PROBLEM_BYTES_USUAL: usize = 384;
 const PROBLEM_HEADERS_USUAL: usize = 8;
 const REJECTION_MARK: &[u8] = b"(authorizer)";
+const SECOND_REJECTION_MARK: &[u8] = b"(second authorizer)";
 const SKEW_MARK: &[u8] = b"(skew)";
 const PROVIDER_MARK: &str = "(provider) ";
 const PROXY_STATUS: &str = "proxy-status";

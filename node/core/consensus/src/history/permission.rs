@@ -40,7 +40,7 @@ pub fn is_routine(catalogue: &Catalogue, revisions: &[Revision]) -> bool {
 pub fn rollback_permits_more(catalogue: &Catalogue, change: u64) -> bool {
     let candidates = catalogue.candidates(change);
     match versions(catalogue, &candidates) {
-        [Some(old), Some(new)] => widens(&new, &old),
+        [Some(old), Some(new)] => changes::widens_or_opens(&new, &old),
         [_, None] => false,
         [None, _] => true,
     }

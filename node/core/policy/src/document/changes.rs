@@ -21,6 +21,7 @@ mod plan;
 mod pool;
 mod requests;
 mod residency;
+mod rule_policies;
 mod takeover;
 mod tenant;
 mod versions;
@@ -73,6 +74,11 @@ pub fn changes(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<Change>
 /// `true`.
 pub fn widens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
     changes(before, after).iter().any(|change| change.effect == Effect::Widens)
+}
+
+/// Like [`widens`], but also if only a content rule permits more.
+pub fn widens_or_opens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
+    changes(before, after).iter().any(|change| matches!(change.effect, Effect::Widens | Effect::Opens))
 }
 
 /// Returns whether the documents differ only in what a service does to its customers every day: it adds, suspends,

@@ -55,6 +55,11 @@ impl DocumentFormat {
     }
 
     fn search(self, table: &str, node: &Node) -> Option<String> {
+        if self.0 < 6
+            && let Some(key) = later_rule_value(table, node)
+        {
+            return Some(key.to_owned());
+        }
         match &node.value {
             Value::List(items) => items.iter().find_map(|item| self.search(table, item)),
             Value::Table(_)
@@ -124,6 +129,39 @@ fn cleartext_key_source(consumer: &Node) -> Option<&'static str> {
 
 fn is_redirecting_service(tenant: &Node) -> bool {
     tenant.get("redirect_http").is_some() && tenant.get("mode").and_then(Node::as_text) == Some("tls")
+}
+
+/// Returns the key of a table whose value format 6 has permitted for content rules and their policies.
+fn later_rule_value(table: &str, node: &Node) -> Option<&'static str> {
+    let has = |key| node.get(key).is_some();
+    let exceeds =
+        |key, max| node.get(key).and_then(Node::as_table).is_some_and(|entries| entries.len() > max);
+    let is_later_match = |key, bytes_max| {
+        node.get(key).is_some_and(|pair: &Node| {
+            let is_long =
+                |part| pair.get(part).and_then(Node::as_text).is_some_and(|text| text.len() > bytes_max);
+            pair.as_list().is_some() || is_long("name") || is_long("value")
+        })
+    };
+    match table {
+        "tenant" if exceeds("named_pools", 16) => Some("named_pools"),
+        "tenant" if has("content") => {
+            let is_service = node.get("mode").and_then(Node::as_text).is_some_and(|mode| mode != "http");
+            let lacks_pools = has("id") && !has("pools") && !has("models") && !has("plan");
+            (is_service || lacks_pools).then_some("content")
+        }
+        "content" | "budget" if is_later_match("header", 256) => Some("header"),
+        "content" | "budget" if is_later_match("query", 128) => Some("query"),
+        "headers" => ["request", "response"].into_iter().find(|key| {
+            let mut rules = node.get(key).and_then(Node::as_table).into_iter().flatten();
+            exceeds(key, 32) || rules.any(|rule| rule.node.as_table().is_some())
+        }),
+        "cors" => {
+            let origins = node.get("origins")?.as_list()?;
+            origins.iter().filter_map(Node::as_text).any(|origin| origin.contains("**")).then_some("origins")
+        }
+        _ => None,
+    }
 }
 
 /// Returns the key of a budget whose value format 4 has added: a period other than these, or `subject`.
@@ -226,6 +264,11 @@ const KEYS: &[FormatRow] = &[
     (5, "claim", "port"),
     (5, "pool", "proxy_protocol wait_for_backends host secret_headers:free"),
     (5, "signer", "backends"),
+    (6, "content", "name path scheme fail:fail rewrite:url_rewrite limits:limits networks:networks"),
+    (6, "content", "access:access ask:ask cors:cors headers:headers respond:respond"),
+    (6, "fail", "weight status"),
+    (6, "url_rewrite", "prefix path host"),
+    (6, "budget", "rule"),
     (6, "tenant", "idempotency_keys"),
     (6, "tenant", "forward_http"),
     (6, "fleet", "detours:detours"),
@@ -268,6 +311,15 @@ mod tests {
             (3, "budgets.a.except.networks = []", "budgets.a.except"),
             (3, "budgets.a.rate = '60/60s'", "budgets.a.rate"),
             (3, "budgets.a.per = 'subject'", "budgets.a.per"),
+            (5, "content = [{ path = '/a' }]", "content.path"),
+            (5, "content = [{ networks.deny = [] }]", "content.networks"),
+            (5, "content = [{ header = [{ name = 'a', value = 'b' }] }]", "content.header"),
+            (5, "id = 'a'\ncontent = [{ pool = 'a' }]", "content"),
+            (5, "mode = 'tls'\ncontent = [{ pool = 'a' }]", "content"),
+            (5, "headers.request.a.append = 'b'", "headers.request"),
+            (5, "respond.redirect.scheme = 'https'", "respond.redirect.scheme"),
+            (5, "cors.origins = ['https://**.a.example']", "cors.origins"),
+            (5, "budgets.a.rule = 'a'", "budgets.a.rule"),
             (5, "residency.binding = true", "residency.binding"),
             (5, "mode = 'tls'\nredirect_http = true", "redirect_http"),
             (5, "mode = 'tls'\nforward_http = 'web'", "forward_http"),

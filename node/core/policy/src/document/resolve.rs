@@ -159,7 +159,7 @@ impl Resolver<'_> {
             return;
         };
         let served = tenant.pool_regions.intersection(tenant.permitted_regions());
-        let asks = gate.all_routes().filter_map(|route| route.ask.as_ref());
+        let asks = gate.all_tables().filter_map(|route| route.ask.as_ref());
         let missing = |ask: &Inherited<Ask>| served.difference(tenant.regions_of(ask.table.pool));
         if let Some(ask) = { asks }.find(|ask| !missing(ask).is_empty()) {
             let message =
@@ -189,10 +189,11 @@ impl Resolver<'_> {
 
     /// Warns about permitted regions without a pool.
     fn warn_about_missing_pools(&self, document: &TenantDocument, tenant: &Tenant) {
-        let without_pool = tenant.permitted_regions().difference(tenant.pool_regions);
+        let without_pool = tenant.permitted_regions().difference(tenant.backend_regions());
         // A tenant does not choose the regions of pools that it shares or inherits.
         let has_own = document.pools.values().any(|pool| !pool.location.is_inherited());
         if without_pool.is_empty()
+            || tenant.has_only_rules() && tenant.named.is_empty()
             || !has_own && (self.models.is_some() || without_pool != tenant.permitted_regions())
         {
             return;
@@ -336,13 +337,17 @@ fn content_rule(rule: &RawContentRule, named: &[NamedPools]) -> ContentRule {
     };
     let share =
         |(name, weight): &(Option<PoolName>, u32)| Some(PoolShare { pool: index(name)?, weight: *weight });
-    let split = TrafficSplit::new(rule.shares.iter().filter_map(share));
-    ContentRule { condition: rule.condition.clone(), split }
+    let split = if rule.shares.is_empty() {
+        TrafficSplit::all_to(PoolIndex::NONE)
+    } else {
+        TrafficSplit::new(rule.shares.iter().filter_map(share)).with_failing(rule.failing)
+    };
+    ContentRule { name: rule.name.clone(), condition: rule.condition.clone(), split }
 }
 
 fn named_index(named: &[NamedPools], name: &PoolName) -> Option<PoolIndex> {
     // The number of names is limited, so the index fits.
-    named.iter().position(|known| known.name == *name).map(|at| PoolIndex(at as u8 + 1))
+    named.iter().position(|known| known.name == *name).map(|at| PoolIndex(at as u16 + 1))
 }
 
 fn check_permitted_regions(rules: &Rules, residency: &Residency, diagnostics: &Diagnostics) {

@@ -78,7 +78,7 @@ pub fn must_authorize_again(
 
 fn guards(gate: &Gate, routes: &MatchedRoutes) -> [Option<Fingerprint>; 2] {
     [
-        gate.ask(routes).map(|ask| Fingerprint::of(ask.digest)),
+        combined([gate.ask(routes), gate.second_ask(routes)].map(|ask| Some(Fingerprint::of(ask?.digest)))),
         gate.waf(routes).filter(|waf| waf.blocks).map(|waf| Fingerprint::of(waf.digest())),
     ]
 }

@@ -42,7 +42,7 @@ pub fn challenge(
 
 /// Returns the scopes that the rules for a request demand, if there are any and the attribute can hold them.
 fn required_scopes(gate: &Gate, routes: &MatchedRoutes, method: &Method) -> Option<String> {
-    let tables = gate.applying(routes, |depths| depths.access).filter_map(|(_, route)| route.access.as_ref());
+    let tables = gate.access_tables(routes);
     let scopes = tables.flat_map(|access| access.table.rules(method)).flat_map(|rule| match rule {
         AccessRule::Consumers { scopes, .. } => scopes.as_slice(),
         AccessRule::Anyone => &[],

@@ -1,11 +1,11 @@
 //! Changes the head of a request on its way to a backend: identity, credentials, header rules and path.
 
 use graticule_node_http::headers::{Headers, KnownName};
-use http::uri::PathAndQuery;
+use http::uri::{Authority, PathAndQuery};
 
 use super::authorization::Caller;
 use super::presented::API_KEY;
-use crate::policy::{Gate, GateRoute};
+use crate::policy::{Gate, GateRoute, GateRule};
 use crate::rules::rewrite;
 
 /// The header with the name of the authenticated consumer.
@@ -68,13 +68,39 @@ pub(super) fn has_key_in_authorization(gate: &Gate, caller: Option<&Caller>, hea
 
 /// Applies the header rules and the rewrite of a route.
 pub fn prepare_for_backend(route: &GateRoute, target: &mut PathAndQuery, headers: &mut Headers) {
+    apply_header_rules(route, headers);
+    rewrite::apply(route, target, headers);
+}
+
+/// Like [`prepare_for_backend`], for a request with a content rule. The route's header rules come last, because backends
+/// trust what they set. Returns whether the route's rewrite applies, and not one of the rule.
+pub fn prepare_with_rule(
+    route: &GateRoute,
+    rule: &GateRule,
+    authority: &mut Authority,
+    target: &mut PathAndQuery,
+    headers: &mut Headers,
+) -> bool {
+    apply_header_rules(&rule.tables, headers);
+    apply_header_rules(route, headers);
+    let keeps_path = rule.rewrite.as_ref().is_none_or(|own| !own.changes_path());
+    if keeps_path {
+        rewrite::apply(route, target, headers);
+    }
+    if let Some(own) = &rule.rewrite {
+        own.apply(&rule.tables.path_prefix, authority, target, headers);
+    }
+    keeps_path
+}
+
+#[inline]
+fn apply_header_rules(route: &GateRoute, headers: &mut Headers) {
     for name in &route.withheld_headers {
         headers.remove_in_any_spelling(name);
     }
     if let Some(rules) = &route.request_headers {
         rules.table.apply_to_request(headers);
     }
-    rewrite::apply(route, target, headers);
 }
 
 #[cfg(test)]

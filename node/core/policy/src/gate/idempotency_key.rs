@@ -23,7 +23,10 @@ fn gate_passes_on_key(gate: &Gate, path: &str) -> bool {
     let route = gate.route(gate.match_routes(path).exact);
     let reserved = gate.reserved_headers.iter().map(AsRef::as_ref);
     let api_keys = gate.consumers.key_headers().map(|place| &*place.name);
-    let changed = route.controlled_request_headers().chain(reserved).chain(api_keys);
+    // The rule of a request can depend on more than its path, so all that cover the path count.
+    let rules = gate.rules.iter().filter(|rule| rule.condition.covers_path(path));
+    let of_rules = rules.flat_map(|rule| rule.tables.controlled_request_headers());
+    let changed = route.controlled_request_headers().chain(of_rules).chain(reserved).chain(api_keys);
     // The providers of models are not the tenant's backends, and get no key.
     route.model.is_none() && !has_name(changed, IDEMPOTENCY_KEY)
 }

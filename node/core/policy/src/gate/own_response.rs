@@ -15,6 +15,18 @@ pub fn own_response(gate: &Gate, answer: Answer, url: RequestUrl<'_>, request: &
         Answer::Respond(route) => {
             gate.route(route).respond.as_deref().map(|written| respond::response(written, url))
         }
+        Answer::RulePreflight(rule) => gate
+            .rule_at(rule)
+            .and_then(|rule| rule.tables.cors.as_ref())
+            .map(|cors| cors.table.preflight(request)),
+        Answer::RuleRespond(rule) => {
+            let written = gate.rule_at(rule).and_then(|rule| rule.tables.respond.as_deref());
+            written.map(|written| respond::response(written, url))
+        }
+        Answer::Failure(status) => {
+            let headers = Headers::from_iter([("cache-control", "no-store")]);
+            Some(OwnResponse { status, headers, ..OwnResponse::default() })
+        }
     };
     response.unwrap_or_default()
 }

@@ -2,22 +2,35 @@
 
 use graticule_node_http::headers::Headers;
 
-use crate::policy::GateRoute;
+use crate::policy::{GateRoute, GateRule};
 
-/// Applies the header rules and CORS of a route to the headers of a response. `is_secure` says whether the client
+/// Applies the header rules and CORS of a route and a content rule to the headers of a response. `is_secure` says whether the client
 /// uses TLS.
-pub fn finish_response(route: &GateRoute, request: &Headers, is_secure: bool, response: &mut Headers) {
+pub fn finish_response(
+    route: &GateRoute,
+    rule: Option<&GateRule>,
+    request: &Headers,
+    is_secure: bool,
+    response: &mut Headers,
+) {
     if let Some(deprecated) = &route.deprecated {
         deprecated.table.announce(response);
     }
-    if let Some(rules) = &route.response_headers {
-        rules.table.apply_to_response(response);
-        if !is_secure {
-            // RFC 6797, section 7.2.
-            response.remove("strict-transport-security");
+    let mut apply = |tables: &GateRoute| {
+        if let Some(rules) = &tables.response_headers {
+            rules.table.apply_to_response(response);
+            if !is_secure {
+                // RFC 6797, section 7.2.
+                response.remove("strict-transport-security");
+            }
         }
+    };
+    // The route comes last, so that a rule cannot undo what it sets.
+    if let Some(rule) = rule {
+        apply(&rule.tables);
     }
-    if let Some(cors) = &route.cors {
+    apply(route);
+    if let Some(cors) = rule.and_then(|rule| rule.tables.cors.as_ref()).or(route.cors.as_ref()) {
         cors.table.apply(request.get_only("origin"), response);
     }
 }
@@ -33,7 +46,7 @@ mod tests {
 
     fn finished(policies: &str, request: &[(&str, &str)], response: &[(&str, &str)]) -> Headers {
         let mut response = lines(response);
-        finish_response(&gate(policies).general, &lines(request), false, &mut response);
+        finish_response(&gate(policies).general, None, &lines(request), false, &mut response);
         response
     }
 

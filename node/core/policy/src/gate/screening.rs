@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use graticule_node_base::Reason;
-use http::Method;
+use http::{Method, StatusCode};
 
-use crate::policy::{Content, Gate, GateRoute, GateRouteIndex};
+use crate::policy::{Content, Gate, GateRoute, GateRouteIndex, MatchedRoutes, RuleIndex};
 use crate::rules::respond;
 
 /// The properties of a request that [`screen`] depends on.
@@ -32,30 +32,66 @@ pub enum Answer {
     HostRedirect,
     /// The `respond` of this route.
     Respond(GateRouteIndex),
+    /// Like `Preflight`, by the `cors` of this content rule.
+    RulePreflight(RuleIndex),
+    /// The `respond` of this content rule.
+    RuleRespond(RuleIndex),
+    /// The status of the failing share of a split.
+    Failure(StatusCode),
 }
 
 /// Refuses a request, or returns the response that the edge gives itself, or `None` if a backend is needed.
 pub fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answer>, Reason> {
-    let Content { method, path, headers, .. } = request.content;
-    let routes = gate.unambiguous_routes(path, request.alternatives).ok_or(Reason::BadRequest)?;
-    let permits = |route: &GateRoute| {
-        route.networks.iter().all(|networks| networks.table.check(request.client).is_ok())
-    };
+    let Content { method, headers, .. } = request.content;
+    let routes =
+        gate.unambiguous_request(&request.content, request.alternatives).ok_or(Reason::BadRequest)?;
+    let permits = |route: &GateRoute| admits(route, request.client);
+    let has_rules = !gate.rules.is_empty();
     // No route replaces the networks of another, so all have the same depth.
-    if !gate.all_pass(&routes, |_| 0, permits) {
+    if !gate.all_pass(&routes, |_| 0, permits)
+        || has_rules && !gate.restricting_rules(&routes).all(|rule| permits(&rule.tables))
+    {
         return Err(Reason::NetworkNotPermitted);
     }
     // Browsers follow no redirect of a preflight request, so it comes first.
     let is_preflight = method == Method::OPTIONS
         && headers.contains("origin")
         && headers.contains("access-control-request-method");
+    if is_preflight && gate.rule(&routes).is_some_and(|rule| rule.tables.cors.is_some()) {
+        return Ok(routes.rule.map(Answer::RulePreflight));
+    }
     if is_preflight && gate.route(routes.exact).cors.is_some() {
         return Ok(Some(Answer::Preflight(routes.exact)));
     }
     if gate.redirect_host.as_deref().is_some_and(|host| host != request.host) && !request.is_acme_challenge {
         return Ok(Some(Answer::HostRedirect));
     }
-    Ok(respond::responding_route(gate, &routes, request.client).map(Answer::Respond))
+    Ok(match respond::responding_route(gate, &routes, request.client) {
+        Some(route) => Some(Answer::Respond(route)),
+        None if has_rules => respond::responding_rule(gate, &routes, request.client).map(Answer::RuleRespond),
+        None => None,
+    })
+}
+
+/// Screens a relayed request whose edge has other content rules, and so may have applied others. Returns whether it must
+/// also pass the access rules again.
+pub fn screen_unattested(
+    gate: &Gate,
+    routes: &MatchedRoutes,
+    client: Option<IpAddr>,
+) -> Result<bool, Reason> {
+    let mut rules = gate.restricting_rules(routes).map(|rule| &rule.tables);
+    if !rules.clone().all(|tables| admits(tables, client))
+        || respond::responding_rule(gate, routes, client).is_some()
+    {
+        return Err(Reason::PolicySkew);
+    }
+    Ok(rules.any(|tables| tables.access.is_some()))
+}
+
+#[inline]
+fn admits(tables: &GateRoute, client: Option<IpAddr>) -> bool {
+    tables.networks.iter().all(|networks| networks.table.check(client).is_ok())
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ use crate::policy::{
 
 mod access;
 mod changes;
+mod content_rules;
 mod documents;
 mod held_credentials;
 mod issuers;
@@ -158,7 +159,7 @@ fn pass(gate: &Gate, line: &str, headers: &[(&str, &str)]) -> Passage {
         }
         Ok(None) => {}
     }
-    let routes = gate.match_routes(&path.path);
+    let routes = gate.match_request(&content);
     let caller = match authorize(gate, &routes, &method, &headers, &mut Node) {
         Ok(caller) => caller,
         Err(denial) => return Passage::Refused(denial.reason(), denial.fault()),

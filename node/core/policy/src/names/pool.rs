@@ -7,12 +7,14 @@ use std::sync::Arc;
 /// The position of a pool among a tenant's pools in one region: 0 is the unnamed one, the others are
 /// ordered by name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct PoolIndex(pub u8);
+pub struct PoolIndex(pub u16);
 
 impl PoolIndex {
     pub const UNNAMED: Self = Self(0);
     /// Stands for the providers of models, which every region can call.
-    pub const MODELS: Self = Self(u8::MAX);
+    pub const MODELS: Self = Self(u16::MAX);
+    /// Stands for the pool of a rule that only responds, which no region has.
+    pub const NONE: Self = Self(u16::MAX - 1);
 
     /// Returns the position among the named pools; `None` for the unnamed one.
     pub fn named(self) -> Option<usize> {

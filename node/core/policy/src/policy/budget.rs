@@ -21,6 +21,8 @@ pub struct Budget {
     pub name: Box<str>,
     /// The requests that it counts.
     pub condition: ContentCondition,
+    /// The name of the content rules whose requests it counts; `None` for all requests.
+    pub rule: Option<Box<str>>,
     /// The consumer whose requests it counts; `None` for all requests.
     pub consumer: Option<ConsumerName>,
     /// The clients whose requests it does not count.
@@ -130,6 +132,12 @@ impl Budget {
             && self.condition.matches_fields(content)
     }
 
+    /// Returns whether the budget counts the requests of a content rule with this name.
+    #[inline]
+    pub fn covers_rule(&self, name: Option<&str>) -> bool {
+        self.rule.as_deref().is_none_or(|only| name == Some(only))
+    }
+
     /// Returns whether the budget counts the requests of a client, whose address may be unknown.
     #[inline]
     pub fn covers_client(&self, consumer: Option<&ConsumerName>, address: Option<IpAddr>) -> bool {
@@ -156,6 +164,7 @@ impl Budget {
     /// Returns whether it counts at least the requests that `other` counts.
     pub(crate) fn counts_requests_of(&self, other: &Self) -> bool {
         self.condition == other.condition
+            && self.rule == other.rule
             && self.consumer == other.consumer
             && self.except.consumers.is_subset(&other.except.consumers)
             && self.except.networks.is_within(&other.except.networks)

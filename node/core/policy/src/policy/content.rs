@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use graticule_node_http::headers::Headers;
+use graticule_node_http::headers::{Headers, forwarded_proto_is_tls};
 use graticule_node_http::path_prefix::PathPrefix;
-use http::Method;
+use http::{Method, StatusCode};
 
 use super::{HeaderMatch, PoolIndex};
 
@@ -21,6 +21,8 @@ pub struct Content<'a> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentRule {
+    /// The name by which budgets refer to it. Several rules can have the same.
+    pub name: Option<Box<str>>,
     pub condition: ContentCondition,
     pub split: TrafficSplit,
 }
@@ -30,14 +32,36 @@ pub struct ContentRule {
 pub struct ContentCondition {
     /// The paths; `None` for all.
     pub path_prefix: Option<PathPrefix>,
+    /// The only path, normalized.
+    pub path: Option<Box<str>>,
+    /// The scheme that the client has used.
+    pub scheme: Option<Scheme>,
     /// The methods; empty for all.
     pub methods: Vec<Method>,
-    /// The required header, with a value.
-    pub header: Option<HeaderMatch>,
-    /// The required query parameter, with a value.
-    pub query: Option<QueryMatch>,
+    /// The required headers, with their values.
+    pub headers: Vec<HeaderMatch>,
+    /// The required query parameters, with their values.
+    pub queries: Vec<QueryMatch>,
     /// The required cookie, with a value.
     pub cookie: Option<CookieMatch>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scheme {
+    Http,
+    Https,
+}
+
+impl Scheme {
+    pub(crate) const KEYWORDS: &'static [(&'static str, Self)] =
+        &[("http", Self::Http), ("https", Self::Https)];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Https => "https",
+        }
+    }
 }
 
 /// A cookie `name=value`.
@@ -57,7 +81,15 @@ pub struct QueryMatch {
 
 /// One or more pools with their shares of the requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TrafficSplit(Vec<PoolShare>);
+pub struct TrafficSplit(Vec<PoolShare>, Option<FailingShare>);
+
+/// The share of a split that reaches no pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FailingShare {
+    /// The weight, relative to the sum of all weights.
+    pub weight: u32,
+    pub status: StatusCode,
+}
 
 /// One pool's share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +101,7 @@ pub struct PoolShare {
 
 impl TrafficSplit {
     /// Sends all requests to the unnamed pool.
-    pub const UNNAMED: &'static Self = &Self(Vec::new());
+    pub const UNNAMED: &'static Self = &Self(Vec::new(), None);
 
     /// Sends all requests to the providers of models.
     pub fn models() -> &'static Self {
@@ -83,12 +115,26 @@ impl TrafficSplit {
 
     /// Creates a split among these pools. Those with a weight of 0 are omitted.
     pub fn new(shares: impl IntoIterator<Item = PoolShare>) -> Self {
-        Self(shares.into_iter().filter(|share| share.weight > 0).collect())
+        Self(shares.into_iter().filter(|share| share.weight > 0).collect(), None)
+    }
+
+    #[must_use]
+    pub fn with_failing(self, failing: Option<FailingShare>) -> Self {
+        Self(self.0, failing)
+    }
+
+    /// Returns the status of a request that falls into the failing share. That share does not grow if pools are
+    /// unusable. `random` is uniform over all values.
+    #[inline]
+    pub fn draw_failure(&self, random: u32) -> Option<StatusCode> {
+        let FailingShare { weight, status } = self.1?;
+        let total = self.0.iter().map(|share| u64::from(share.weight)).sum::<u64>() + u64::from(weight);
+        ((u64::from(random) * total) >> 32 < u64::from(weight)).then_some(status)
     }
 
     /// Sends all requests to one pool.
     pub fn all_to(pool: PoolIndex) -> Self {
-        Self(vec![PoolShare { pool, weight: 1 }])
+        Self(vec![PoolShare { pool, weight: 1 }], None)
     }
 
     pub fn shares(&self) -> &[PoolShare] {
@@ -115,15 +161,33 @@ impl TrafficSplit {
 impl ContentCondition {
     /// Returns whether a request matches.
     pub fn matches(&self, content: &Content<'_>) -> bool {
-        self.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(content.path))
-            && (self.methods.is_empty() || self.methods.contains(content.method))
+        self.covers_path(content.path) && self.matches_any_path(content)
+    }
+
+    /// Returns whether a request matches, whatever its path is.
+    pub(crate) fn matches_any_path(&self, content: &Content<'_>) -> bool {
+        // The edge has set this header, and has removed that of an untrusted client.
+        let is_used = |scheme| (scheme == Scheme::Https) == forwarded_proto_is_tls(content.headers);
+        (self.methods.is_empty() || self.methods.contains(content.method))
+            && self.scheme.is_none_or(is_used)
             && self.matches_fields(content)
     }
 
-    /// Returns whether the header, query and cookie of a request match.
+    /// Returns whether it can match a request for `path`.
+    pub fn covers_path(&self, path: &str) -> bool {
+        self.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path))
+            && self.path.as_deref().is_none_or(|only| only == path)
+    }
+
+    /// Returns the prefix that all its paths have.
+    pub(crate) fn prefix(&self) -> PathPrefix {
+        self.path_prefix.clone().or_else(|| PathPrefix::new(self.path.as_deref()?)).unwrap_or_default()
+    }
+
+    /// Returns whether the headers, query and cookie of a request match.
     pub(super) fn matches_fields(&self, content: &Content<'_>) -> bool {
-        self.header.as_ref().is_none_or(|header| has(content.headers, header))
-            && self.query.as_ref().is_none_or(|query| query.matches(content.query))
+        self.headers.iter().all(|header| has(content.headers, header))
+            && self.queries.iter().all(|query| query.matches(content.query))
             && self.cookie.as_ref().is_none_or(|cookie| cookie.matches(content.headers))
     }
 }
@@ -179,12 +243,12 @@ mod tests {
         ContentCondition {
             path_prefix: PathPrefix::new("/api"),
             methods: vec![Method::GET, Method::POST],
-            header: Some(HeaderMatch {
+            headers: vec![HeaderMatch {
                 name: HeaderName::from_static("x-canary"),
                 value: HeaderValue::from_static("1"),
-            }),
-            query: Some(QueryMatch { name: "v".into(), value: "2".into() }),
-            cookie: None,
+            }],
+            queries: vec![QueryMatch { name: "v".into(), value: "2".into() }],
+            ..ContentCondition::default()
         }
     }
 
@@ -241,10 +305,19 @@ mod tests {
         assert_eq!(TrafficSplit::UNNAMED.draw(|_| false, 0), None);
     }
 
+    #[test]
+    fn failing_share_is_relative_to_all_weights() {
+        let failing = FailingShare { weight: 1, status: StatusCode::INTERNAL_SERVER_ERROR };
+        let split =
+            TrafficSplit::new([PoolShare { pool: PoolIndex(1), weight: 3 }]).with_failing(Some(failing));
+        let drawn = [0, (1 << 30) - 1, 1 << 30, u32::MAX].map(|random| split.draw_failure(random));
+        assert_eq!(drawn, [Some(failing.status), Some(failing.status), None, None]);
+    }
+
     proptest! {
         #[test]
         fn shares_are_kept_among_able_pools(weights in prop::collection::vec(0u32..1_000, 1..6), able: u8) {
-            let share = |(at, weight): (usize, &u32)| PoolShare { pool: PoolIndex(at as u8), weight: *weight };
+            let share = |(at, weight): (usize, &u32)| PoolShare { pool: PoolIndex(at as u16), weight: *weight };
             let split = TrafficSplit::new(weights.iter().enumerate().map(share));
             let is_able = |pool: PoolIndex| able & (1 << pool.0) != 0;
             let draws = 10_000u32;
@@ -256,7 +329,7 @@ mod tests {
                 }
             }
             if weights.iter().any(|weight| *weight > 0) {
-                let usable = |at: &usize| is_able(PoolIndex(*at as u8));
+                let usable = |at: &usize| is_able(PoolIndex(*at as u16));
                 let total: u64 = (0..weights.len()).filter(usable).map(|at| u64::from(weights[at])).sum();
                 for at in 0..weights.len() {
                     let weight = if usable(&at) { u64::from(weights[at]) } else { 0 };

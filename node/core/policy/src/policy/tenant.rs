@@ -196,7 +196,10 @@ impl Tenant {
     /// Returns whether the same rules apply to a request under its own path and under each of the
     /// `alternatives`.
     pub fn rules_agree(&self, content: &Content<'_>, alternatives: &[String]) -> bool {
-        let rules = |path: &str| (self.residency_for(path), self.split_for(&Content { path, ..*content }));
+        let rules = |path: &str| {
+            let content = Content { path, ..*content };
+            (self.residency_for(path), self.split_for(&content), self.rule_name(&content))
+        };
         alternatives.iter().all(|path| rules(path) == rules(content.path))
     }
 
@@ -204,7 +207,7 @@ impl Tenant {
     pub const WEIGHT_MAX: u32 = 1_000;
 
     /// Maximum number of pool names of a tenant.
-    pub const NAMED_POOLS_MAX: usize = 16;
+    pub const NAMED_POOLS_MAX: usize = 256;
 
     /// Returns the unnamed pool in `region`.
     pub fn pool(&self, region: RegionIndex) -> Option<&Pool> {
@@ -218,9 +221,23 @@ impl Tenant {
         pools.iter().find_map(|(at, pool)| (*at == region).then_some(pool))
     }
 
-    /// Returns the regions that have a pool or call providers, and are permitted for some request.
+    /// Returns whether only its content rules serve requests, so that those without a rule get 404.
+    pub fn has_only_rules(&self) -> bool {
+        self.pools.is_empty() && !self.content.is_empty()
+    }
+
+    /// Returns the regions of its unnamed pools, or of its named ones if it [has only rules](Self::has_only_rules).
+    pub fn backend_regions(&self) -> RegionSet {
+        if self.has_only_rules() {
+            self.named.iter().map(|named| named.regions).fold(RegionSet::EMPTY, RegionSet::union)
+        } else {
+            self.pool_regions
+        }
+    }
+
+    /// Returns the regions that have a pool or need none, and are permitted for some request.
     pub fn served_in(&self) -> RegionSet {
-        if self.models.is_some() {
+        if self.models.is_some() || self.has_only_rules() && self.named.is_empty() {
             return self.permitted_regions();
         }
         let pools = self.pool_indexes().map(|index| self.regions_of(index));
@@ -257,7 +274,7 @@ impl Tenant {
 
     /// Returns every pool index of this tenant, the unnamed pool first.
     pub fn pool_indexes(&self) -> impl Iterator<Item = PoolIndex> {
-        (0..=self.named.len()).map(|at| PoolIndex(at as u8))
+        (0..=self.named.len()).map(|at| PoolIndex(at as u16))
     }
 
     /// Returns the regions that have a pool at `index`.
@@ -274,9 +291,26 @@ impl Tenant {
         self.named.get(index.named()?).map(|named| &named.name)
     }
 
-    /// Returns the position of the first content rule that matches a request.
+    /// Returns the position of the first content rule that matches a request. For a relayed one, that is the rule whose
+    /// policies the edge has applied.
+    #[inline]
     pub fn content_rule(&self, content: &Content<'_>) -> Option<usize> {
-        self.content.iter().position(|rule| rule.condition.matches(content))
+        if self.content.is_empty() {
+            return None;
+        }
+        match self.gate.as_deref().and_then(|gate| gate.attested_rule(content.headers)) {
+            Some(attested) => attested.0.map(usize::from),
+            None => self.content.iter().position(|rule| rule.condition.matches(content)),
+        }
+    }
+
+    /// Returns the name of the content rule of a request, if it has one.
+    #[inline]
+    pub fn rule_name(&self, content: &Content<'_>) -> Option<&str> {
+        if self.content.iter().all(|rule| rule.name.is_none()) {
+            return None;
+        }
+        self.content.get(self.content_rule(content)?)?.name.as_deref()
     }
 
     /// Returns the pools for a request with their shares: those of the first content rule that matches
@@ -286,7 +320,7 @@ impl Tenant {
         {
             return TrafficSplit::models();
         }
-        let rule = self.content.iter().find(|rule| rule.condition.matches(content));
+        let rule = self.content_rule(content).and_then(|at| self.content.get(at));
         rule.map_or(TrafficSplit::UNNAMED, |rule| &rule.split)
     }
 }

@@ -146,7 +146,7 @@ fn pool(reader: &GateReader<'_>, name: &Located<PoolName>) -> Option<PoolIndex> 
         reader.diagnostics.error_with(name.location, message, help);
     }
     // The number of names is limited, so the index fits.
-    Some(PoolIndex(at as u8 + 1))
+    Some(PoolIndex(at as u16 + 1))
 }
 
 fn target(diagnostics: &Diagnostics, node: &Node) -> Option<PathAndQuery> {

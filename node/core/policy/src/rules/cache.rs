@@ -125,6 +125,10 @@ impl Gate {
     pub fn cache(&self, routes: &MatchedRoutes) -> Option<&Inherited<Cache>> {
         let route = self.route(routes.exact);
         let exact = route.cache.as_ref().filter(|_| route.model.is_none())?;
+        // The key tells callers apart by the headers of one authorizer.
+        if self.second_ask(routes).is_some() {
+            return None;
+        }
         let permits = |other: &Inherited<Cache>| exact.table.is_per_caller || !other.table.is_per_caller;
         routes
             .similar

@@ -11,7 +11,7 @@ use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, duration, expecting, list, parsed};
-use http::{HeaderName, StatusCode};
+use http::{HeaderName, Method, StatusCode};
 
 use super::GateRoute;
 use super::explanation::{Explanation, Phase};
@@ -29,6 +29,10 @@ pub struct Cors {
     pub credentials: bool,
     /// The value of `access-control-expose-headers`: the document's names and [`OWN_HEADERS`](Self::OWN_HEADERS).
     pub expose: Box<str>,
+    /// The value of `access-control-allow-methods`; `None` for the method that a preflight request asks for.
+    pub methods: Option<Box<str>>,
+    /// The value of `access-control-allow-headers`; `None` for the headers that a preflight request asks for.
+    pub headers: Option<Box<str>>,
     /// How long browsers may cache the response to a preflight request.
     pub max_age: Duration,
 }
@@ -45,13 +49,19 @@ pub enum OriginPattern {
         /// The rest of the host with its leading dot, and the port.
         suffix: Box<str>,
     },
+    /// Like `OneLabel`, with one or more labels. An empty suffix stands for every host and port.
+    Labels {
+        scheme: Box<str>,
+        suffix: Box<str>,
+    },
 }
 
 impl RoutePolicy for Cors {
     const KEY: &'static str = "cors";
     const SCOPE: Scope = Scope::TenantAndRoutes;
     const FORMAT: u32 = 2;
-    const INNER_KEYS: &'static [FormatRow] = &[(2, "cors", "origins credentials expose max_age")];
+    const INNER_KEYS: &'static [FormatRow] =
+        &[(2, "cors", "origins credentials expose max_age"), (6, "cors", "methods headers expose_own")];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.cors, Self::KEY, |node| read(section.diagnostics(), node));
@@ -96,20 +106,33 @@ impl Cors {
                 let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_".contains(byte);
                 origin.filter(|_| !label.is_empty() && label.iter().all(is_legal))
             }
+            OriginPattern::Labels { scheme, suffix } => {
+                let labels = origin?.strip_prefix(scheme.as_bytes())?.strip_suffix(suffix.as_bytes())?;
+                let others: &[u8] = if suffix.is_empty() { b"-_.:[]" } else { b"-_." };
+                let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || others.contains(byte);
+                if !labels.is_empty() && labels.iter().all(is_legal) { origin } else { None }
+            }
         })
     }
 
-    /// Permits every method and header to a permitted origin: access rules decide about the request itself.
+    /// Tells a permitted origin the methods and headers, by default all. Access rules decide about the request itself.
     pub(crate) fn preflight(&self, request: &Headers) -> OwnResponse {
         let mut headers = Headers::new();
         headers.append("vary", "Access-Control-Request-Method, Access-Control-Request-Headers");
         if self.allowed_origin(request.get_only("origin")).is_some() {
-            headers.append(
-                "access-control-allow-methods",
-                request.get("access-control-request-method").unwrap_or_default(),
-            );
-            for names in request.get_all("access-control-request-headers") {
-                headers.append("access-control-allow-headers", names);
+            let requested = request.get("access-control-request-method").unwrap_or_default();
+            let methods = self.methods.as_deref().map_or(requested, str::as_bytes);
+            if self.methods.as_deref() != Some("") {
+                headers.append("access-control-allow-methods", methods);
+            }
+            match self.headers.as_deref() {
+                Some("") => {}
+                Some(names) => headers.append("access-control-allow-headers", names),
+                None => {
+                    for names in request.get_all("access-control-request-headers") {
+                        headers.append("access-control-allow-headers", names);
+                    }
+                }
             }
             headers.append("access-control-max-age", self.max_age.as_secs().to_string());
         }
@@ -129,7 +152,10 @@ impl Cors {
         if self.credentials {
             response.append_known(ALLOW_CREDENTIALS, b"true");
         }
-        response.append_known(EXPOSE_HEADERS, exposed.as_deref().unwrap_or(self.expose.as_bytes()));
+        let exposed = exposed.as_deref().unwrap_or(self.expose.as_bytes());
+        if !exposed.is_empty() {
+            response.append_known(EXPOSE_HEADERS, exposed);
+        }
     }
 
     /// Returns the exposed headers of the document, followed by the further ones that the backend exposes.
@@ -140,7 +166,9 @@ impl Cors {
                 self.expose.split(", ").any(|listed| name.eq_ignore_ascii_case(listed.as_bytes()));
             // Browsers ignore the whole list if one name is invalid.
             if !is_listed && HeaderName::from_bytes(name).is_ok() {
-                names.extend_from_slice(b", ");
+                if !names.is_empty() {
+                    names.extend_from_slice(b", ");
+                }
                 names.extend_from_slice(name);
             }
         }
@@ -158,8 +186,15 @@ impl FromStr for OriginPattern {
             _ => {}
         }
         let (scheme, authority) = scheme_and_authority(text)?;
-        let (host, port) = host_and_port(&scheme, authority)?;
+        if authority == "**" {
+            return Ok(Self::Labels { scheme: scheme.into(), suffix: "".into() });
+        }
+        let has_labels = authority.starts_with("**.");
+        let (host, port) = host_and_port(&scheme, &authority[usize::from(has_labels)..])?;
         Ok(match host {
+            HostPattern::Wildcard(rest) if has_labels => {
+                Self::Labels { scheme: scheme.into(), suffix: format!(".{rest}{port}").into() }
+            }
             HostPattern::Exact(host) => Self::Exact(format!("{scheme}{host}{port}").into()),
             HostPattern::Wildcard(rest) => {
                 Self::OneLabel { scheme: scheme.into(), suffix: format!(".{rest}{port}").into() }
@@ -174,6 +209,7 @@ impl fmt::Display for OriginPattern {
             Self::Any => f.write_str("*"),
             Self::Exact(origin) => f.write_str(origin),
             Self::OneLabel { scheme, suffix } => write!(f, "{scheme}*{suffix}"),
+            Self::Labels { scheme, suffix } => write!(f, "{scheme}**{suffix}"),
         }
     }
 }
@@ -218,6 +254,9 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Cors> {
     let expose: Vec<Located<HeaderName>> =
         table.or("expose", Vec::new(), list(EXPOSED_MAX, expecting("the name of a header")));
     let max_age = table.or("max_age", MAX_AGE_DEFAULT, duration(Duration::ZERO..=Duration::from_hours(24)));
+    let exposes_own = table.or("expose_own", true, boolean);
+    let methods = permitted::<Method>(&table, "methods", "a method");
+    let headers = permitted::<HeaderName>(&table, "headers", "the name of a header");
     let origins = origins?.value;
     if let Some(any) = origins.iter().find(|origin| credentials && origin.value == OriginPattern::Any) {
         let message = "`*` with `credentials` would let every page act for the tenant's users";
@@ -227,19 +266,38 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Cors> {
         let message = "browsers ignore `*` in `expose` for requests with credentials";
         diagnostics.warn(any.location, message, "list the headers that pages need");
     }
-    let listed =
-        expose.iter().map(|name| name.value.as_str()).filter(|name| !Cors::OWN_HEADERS.contains(name));
-    let expose = listed.chain(Cors::OWN_HEADERS).collect::<Vec<_>>().join(", ").into();
+    let is_every_host =
+        |origin: &OriginPattern| matches!(origin, OriginPattern::Labels { suffix, .. } if suffix.is_empty());
+    if let Some(any) = origins.iter().find(|origin| credentials && is_every_host(&origin.value)) {
+        let message = "`**` with `credentials` lets every page act for the tenant's users";
+        diagnostics.warn(any.location, message, "list the origins, or remove `credentials`");
+    }
+    let own: &[&str] = if exposes_own { &Cors::OWN_HEADERS } else { &[] };
+    let listed = expose.iter().map(|name| name.value.as_str()).filter(|name| !own.contains(name));
+    let expose = listed.chain(own.iter().copied()).collect::<Vec<_>>().join(", ").into();
     Some(Cors {
         origins: origins.into_iter().map(|origin| origin.value).collect(),
         credentials,
         expose,
+        methods,
+        headers,
         max_age,
     })
 }
 
-const KEYS: &[Key] = &[key("origins", "[\"https://app.example\"]"), keys("credentials expose max_age")];
+/// Reads a list of methods or headers as the value of a header. Returns `None` if all are permitted.
+fn permitted<T: FromStr + AsRef<str>>(table: &Table<'_>, key: &str, expected: &str) -> Option<Box<str>> {
+    let listed = table.optional(key, list(PERMITTED_MAX, expecting::<T>(expected)))?.value;
+    let names: Vec<&str> = listed.iter().map(|name| name.value.as_ref()).collect();
+    (!names.contains(&"*")).then(|| names.join(", ").into())
+}
+
+const KEYS: &[Key] = &[
+    key("origins", "[\"https://app.example\"]"),
+    keys("credentials methods headers expose expose_own max_age"),
+];
 const ORIGINS_MAX: usize = 256;
+const PERMITTED_MAX: usize = 64;
 const EXPOSED_MAX: usize = 64;
 const MAX_AGE_DEFAULT: Duration = Duration::from_mins(10);
 

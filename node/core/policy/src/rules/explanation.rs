@@ -104,6 +104,15 @@ impl<'a> Explanation<'a> {
         }
     }
 
+    /// Removes the stages of a table that a content rule replaces.
+    pub(super) fn remove(&mut self, name: &str) {
+        self.stages.retain(|(_, stage)| stage.name != name);
+    }
+
+    pub(super) fn into_phases(self) -> Vec<(Phase, Stage)> {
+        self.stages
+    }
+
     pub(super) fn into_stages(mut self) -> Vec<Stage> {
         self.stages.sort_by_key(|(phase, _)| *phase);
         self.stages.into_iter().map(|(_, stage)| stage).collect()

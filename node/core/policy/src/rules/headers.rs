@@ -1,8 +1,8 @@
-//! `headers.request` and `headers.response`: headers that are set or removed.
+//! `headers.request` and `headers.response`: headers that are set, appended or removed.
 
-use graticule_node_http::headers::{Headers, Kind};
+use graticule_node_http::headers::{Headers, Kind, join_cookies};
 use graticule_node_reader::diagnostics::{Diagnostics, Location, shortened};
-use graticule_node_reader::table_reader::{Key, Table, at_most, entries, keys};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{mismatch_with, text};
 use http::HeaderName;
@@ -18,6 +18,8 @@ use crate::effect::Effect;
 pub struct HeaderRules {
     /// The names, in lower case, of all headers that are removed or replaced.
     pub names: Vec<Box<str>>,
+    /// The names of those that get a further line.
+    pub appended: Vec<Box<str>>,
     /// The lines that are added.
     pub lines: Headers,
 }
@@ -71,6 +73,9 @@ impl HeaderRules {
             headers.remove_in_any_spelling(name);
         }
         headers.append_all(&self.lines);
+        if self.appended.iter().any(|name| &**name == "cookie") {
+            join_cookies(headers);
+        }
     }
 
     pub fn apply_to_response(&self, headers: &mut Headers) {
@@ -113,7 +118,8 @@ pub(crate) fn lost_request_header<'r>(old: &'r GateRoute, new: &'r GateRoute) ->
 fn describe(rules: &HeaderRules) -> String {
     let change =
         |name: &str| format!("{} {name}", if rules.lines.contains(name) { "sets" } else { "removes" });
-    rules.names.iter().map(|name| change(name)).collect::<Vec<_>>().join(", ")
+    let appended = rules.appended.iter().map(|name| format!("appends {name}"));
+    rules.names.iter().map(|name| change(name)).chain(appended).collect::<Vec<_>>().join(", ")
 }
 
 /// Reads the rules for one direction.
@@ -121,9 +127,17 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
     let mut rules = HeaderRules::default();
     for entry in at_most(diagnostics, entries(diagnostics, node)?, RULES_MAX, "headers") {
         let Some(name) = header_name(diagnostics, &entry.key, entry.location) else { continue };
-        if rules.names.contains(&name) {
+        if rules.names.contains(&name) || rules.appended.contains(&name) {
             diagnostics
                 .error(entry.location, format!("`{name}` is written twice; letter case does not count"));
+        }
+        if entry.node.get("append").is_some() {
+            let table = Table::open(diagnostics, &entry.node, APPEND_KEYS);
+            if let Some(value) = table.and_then(|table| table.required("append", value)) {
+                rules.lines.append(&name, value.value);
+            }
+            rules.appended.push(name);
+            continue;
         }
         if entry.node.as_boolean() != Some(false)
             && let Some(value) = value(diagnostics, &entry.node)
@@ -175,9 +189,10 @@ fn value(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
 }
 
 const KEYS: &[Key] = &[keys("request response")];
+const APPEND_KEYS: &[Key] = &[key("append", "\"1\"")];
 const MANAGED: [&str; 7] =
     ["content-length", "content-encoding", "content-range", "expect", "host", "trailer", "via"];
-const RULES_MAX: usize = 32;
+const RULES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 128;
 
 #[cfg(test)]
@@ -230,8 +245,8 @@ mod tests {
     }
 
     #[test]
-    fn each_direction_has_at_most_32_headers() {
-        assert_limit("headers = { response.a = 'b', request = { .. } }", "x-# = 'a'", 32);
-        assert_limit("headers.response = { .. }", "x-# = false", 32);
+    fn each_direction_has_at_most_64_headers() {
+        assert_limit("headers = { response.a = 'b', request = { .. } }", "x-# = 'a'", 64);
+        assert_limit("headers.response = { .. }", "x-# = false", 64);
     }
 }

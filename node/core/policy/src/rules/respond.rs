@@ -15,7 +15,8 @@ use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope
 use super::shared::{
     GateReader, NetworkList, OwnResponse, PLAIN_TEXT, Page, RequestUrl, read_page, read_redirect,
 };
-use super::{Gate, GateRoute, GateRouteIndex, MatchedRoutes, Written, networks};
+use super::url_rewrite::{Relocation, read_relocation};
+use super::{Gate, GateRoute, GateRouteIndex, GateRule, MatchedRoutes, RuleIndex, Written, networks};
 use crate::effect::Effect;
 
 /// A response in place of a backend's.
@@ -34,6 +35,8 @@ pub struct Respond {
 pub enum FixedResponse {
     /// A redirect to a path or URL, which replaces the route's prefix.
     Redirect(Box<str>),
+    /// A redirect to the requested URL with some other parts.
+    Relocate(Relocation),
     Page(Page),
     Empty,
 }
@@ -42,8 +45,11 @@ impl RoutePolicy for Respond {
     const KEY: &'static str = "respond";
     const SCOPE: Scope = Scope::TenantAndRoutes;
     const FORMAT: u32 = 2;
-    const INNER_KEYS: &'static [FormatRow] =
-        &[(2, "respond", "status redirect file body retry_after except")];
+    const INNER_KEYS: &'static [FormatRow] = &[
+        (6, "respond", "redirect:relocation"),
+        (6, "relocation", "scheme host port prefix path"),
+        (2, "respond", "status redirect file body retry_after except"),
+    ];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         section.replace(&mut route.respond, Self::KEY, |node| read(section.reader, node));
@@ -107,12 +113,29 @@ pub(crate) fn responding_route(
     })
 }
 
+/// Returns the content rule whose `respond` a client gets, if any.
+pub(crate) fn responding_rule(
+    gate: &Gate,
+    routes: &MatchedRoutes,
+    client: Option<IpAddr>,
+) -> Option<RuleIndex> {
+    let closing =
+        routes.similar_rules.iter().map(|index| (*index, gate.rule_at(*index).and_then(GateRule::refusal)));
+    let own = routes.rule.map(|index| {
+        (index, gate.rule_at(index).and_then(|rule| Some(&rule.tables.respond.as_ref()?.table)))
+    });
+    closing.chain(own).find_map(|(index, respond)| respond?.applies_to(client).then_some(index))
+}
+
 pub(crate) fn response(written: &Written<Respond>, url: RequestUrl<'_>) -> OwnResponse {
     let respond = &written.table;
     let mut response = OwnResponse { status: respond.status, ..OwnResponse::default() };
     match &respond.response {
         FixedResponse::Redirect(to) => {
             response.headers.append("location", url.redirected(&written.path_prefix, to));
+        }
+        FixedResponse::Relocate(relocation) => {
+            response.headers.append("location", relocation.location(&written.path_prefix, url));
         }
         FixedResponse::Page(page) => {
             response.headers.append("content-type", page.content_type);
@@ -134,6 +157,7 @@ fn describe(respond: &Respond, client: Option<IpAddr>) -> (&'static str, String)
     match &respond.response {
         _ if !respond.applies_to(client) => (verdict(true), "the client is in `except`".to_owned()),
         FixedResponse::Redirect(target) => ("responds", format!("status {status}, to {target}")),
+        FixedResponse::Relocate(target) => ("responds", format!("status {status}, to {target}")),
         FixedResponse::Page(_) | FixedResponse::Empty => ("responds", format!("status {status}")),
     }
 }
@@ -154,9 +178,12 @@ fn read(reader: &GateReader<'_>, node: &Node) -> Option<Respond> {
 }
 
 fn redirect_response(reader: &GateReader<'_>, table: &Table<'_>) -> Option<(StatusCode, FixedResponse)> {
-    let target = table.optional("redirect", |_, node| read_redirect(reader, node));
+    let target = table.optional("redirect", |diagnostics, node| match node.as_table() {
+        Some(_) => read_relocation(diagnostics, node).map(FixedResponse::Relocate),
+        None => read_redirect(reader, node).map(FixedResponse::Redirect),
+    });
     let status = table.or("status", StatusCode::TEMPORARY_REDIRECT, redirect_status);
-    Some((status, FixedResponse::Redirect(target?.value)))
+    Some((status, target?.value))
 }
 
 /// Reads a response with `file`, with `body`, or without a body.

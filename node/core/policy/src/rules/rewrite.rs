@@ -62,7 +62,7 @@ pub fn rewritten_target(route: &GateRoute, target: &PathAndQuery) -> Option<Path
 }
 
 /// Appends `prefix` to those that proxies in front have removed. The edge keeps the header only from trusted ones.
-fn extend_forwarded_prefix(prefix: &PathPrefix, headers: &mut Headers) {
+pub(super) fn extend_forwarded_prefix(prefix: &PathPrefix, headers: &mut Headers) {
     let mut extended = Vec::new();
     for mut outer in headers.elements(FORWARDED_PREFIX) {
         while let Some(shorter) = outer.strip_suffix(b"/") {
@@ -85,11 +85,16 @@ fn extend_forwarded_prefix(prefix: &PathPrefix, headers: &mut Headers) {
 }
 
 fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    Some(read_path(diagnostics, node)?.trim_end_matches('/').into())
+}
+
+/// Reads a path that replaces another, or its prefix.
+pub(super) fn read_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
     let written = text(diagnostics, node)?;
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}*$".contains(&byte);
     let is_path = path::read(&written).is_ok_and(|read| !path::has_dot_segments(&read.alternatives));
     if written.bytes().all(is_plain) && !written.contains("//") && is_path {
-        return Some(written.trim_end_matches('/').into());
+        return Some(written);
     }
     let message = format!("expected a path such as `/v2/orders` or `/`, found `{}`", shortened(&written));
     diagnostics.error_with(

@@ -179,6 +179,7 @@ impl Gate {
             || exact.waf.is_some()
             || !routes.similar.is_empty()
                 && (self.ask(routes).is_some() || self.firewalls(routes).next().is_some())
+            || self.rule_ask(routes).is_some()
     }
 
     /// Returns whether any route has a firewall.

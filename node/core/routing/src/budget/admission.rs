@@ -23,6 +23,8 @@ pub struct BudgetRequest<'a> {
     pub content: Content<'a>,
     /// Other paths that backends may interpret its path as.
     pub alternatives: &'a [String],
+    /// The name of its content rule, if that has one.
+    pub rule: Option<&'a str>,
     pub client: ClientKey,
     /// The client's address, if it is known.
     pub address: Option<IpAddr>,
@@ -196,6 +198,7 @@ impl BudgetRequest<'_> {
     #[inline]
     pub fn is_counted_by(&self, budget: &Budget) -> bool {
         budget.covers_client(self.consumer, self.address)
+            && budget.covers_rule(self.rule)
             && budget.applies_to(&self.content, self.alternatives)
     }
 

@@ -21,6 +21,7 @@ fn admit<'b>(budgets: &'b Budgets, target: &str, client: u8) -> Result<Permits, 
     let request = BudgetRequest {
         content,
         alternatives: &path.alternatives,
+        rule: None,
         client,
         address: None,
         consumer: None,

@@ -474,6 +474,7 @@ mod content {
             regions: set(regions),
         };
         let rule = ContentRule {
+            name: None,
             condition: ContentCondition {
                 path_prefix: PathPrefix::new("/api"),
                 ..ContentCondition::default()

@@ -58,6 +58,7 @@ fn gates_agree(old: &Gate, new: &Gate) -> bool {
     }
     // Variants were told apart by the old places of credentials.
     old.consumers.places() == new.consumers.places()
+        && old.rules_digest == new.rules_digest
         && old.all_routes().chain(new.all_routes()).all(|route| {
             let [old, new] =
                 [old, new].map(|gate| gate.route(gate.match_routes(route.path_prefix.as_path()).exact));

@@ -13,7 +13,7 @@ use crate::pipeline::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
 /// Returns whether a request without a usable region is one that caches respond to. It must then pass all checks.
 pub(in crate::pipeline) fn applies(edge: &EdgeRequest, routed: &Routed) -> bool {
     let gate = routed.tenant().and_then(|tenant| tenant.gate.as_deref());
-    gate.is_some_and(|gate| gate.cache(&gate.match_routes(edge.facts.path())).is_some())
+    gate.is_some_and(|gate| gate.cache(&gate.match_request(&edge.facts.content())).is_some())
         && bypass_reason(edge).is_none()
 }
 

@@ -40,6 +40,8 @@ struct RegionOrigin<'a> {
     request: CachedInRegion<'a>,
     head: &'a UpstreamRequest,
     route: GateRouteIndex,
+    /// The position of the content rule.
+    rule: Option<usize>,
 }
 
 /// Returns one of a request's pools in `region`, whatever the state of its backends.
@@ -108,7 +110,8 @@ impl CachedInRegion<'_> {
         if let Some(served) = Served::if_fresh(gateway, &lookup, head) {
             return Ok(served.finish(record));
         }
-        let origin = RegionOrigin { request: self, head, route: gate.match_routes(&path).exact };
+        let origin =
+            RegionOrigin { request: self, head, route: gate.match_routes(&path).exact, rule: content_rule };
         let request = CacheRequest {
             gateway: Rc::clone(gateway),
             policy: Arc::clone(&snapshot.policy),
@@ -156,6 +159,7 @@ impl Origin for RegionOrigin<'_> {
         let Self {
             request: CachedInRegion { gateway, snapshot, tenant, pool, informational, .. },
             route,
+            rule,
             ..
         } = self;
         let gateway = Rc::clone(gateway);
@@ -167,6 +171,7 @@ impl Origin for RegionOrigin<'_> {
             };
             let stages = RegionalStages {
                 route: gate.route(route),
+                rule: rule.and_then(|at| gate.rules.get(at)),
                 guarded: None,
                 outcome: &AuthorizerOutcome::default(),
                 edge: None,

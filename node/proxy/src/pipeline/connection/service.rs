@@ -8,8 +8,9 @@ use graticule_node_base::outcome::Protocol;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::Headers;
 use graticule_node_mesh::framing::ConnectionHead;
-use graticule_node_policy::policy::{PoolIndex, Tenant, TenantIndex};
-use graticule_node_routing::decide::{Decision, Snapshot, peers, serves_connection};
+use graticule_node_policy::gate::Answer;
+use graticule_node_policy::policy::{Tenant, TenantIndex};
+use graticule_node_routing::decide::{Decision, Snapshot, connection_pool, peers, serves_connection};
 use graticule_node_routing::retry::{Failure, Replay, Step};
 use graticule_node_routing::slots::Admission;
 use http::StatusCode;
@@ -139,6 +140,9 @@ impl EdgeConnection<'_> {
                     continue;
                 }
                 Decision::Refuse(reason) => return Err(reason),
+                Decision::Respond { answer: Answer::Failure(_), .. } => {
+                    return Err(Reason::BackendUnreachable);
+                }
                 Decision::Redirect { .. } | Decision::Respond { .. } => return Err(Reason::Misdirected),
             };
             if !is_admitted {
@@ -227,7 +231,8 @@ async fn connect(
     record: &RequestRecord,
     may_wait: impl FnOnce() -> bool,
 ) -> Result<BackendConnection, Failure> {
-    let target = pool::target(gateway, snapshot, tenant, PoolIndex::UNNAMED, &Headers::new());
+    let pool = connection_pool(snapshot, tenant, gateway.random.next_u32());
+    let target = pool.and_then(|pool| pool::target(gateway, snapshot, tenant, pool, &Headers::new()));
     let mut target = target.ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
     // Admin APIs recognise the requests of tenants by a header, which cannot be added to bytes that are passed on.
     if target.state.members().iter().any(|member| member.address.port() == gateway.settings.admin_port) {

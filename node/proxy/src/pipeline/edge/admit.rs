@@ -39,7 +39,7 @@ pub(super) fn needs_access(edge: &EdgeRequest, routed: &Routed) -> bool {
 pub(super) fn charge_unauthorized(edge: &mut EdgeRequest, routed: &Routed, reason: Reason) -> Reason {
     let EdgeRequest { gateway, facts, record, budgets, .. } = edge;
     let tenant = routed.explained.rationale.tenant;
-    budgets.charge_refused(gateway, &routed.snapshot.budgets, tenant, facts, record, reason)
+    budgets.charge_refused(gateway, &routed.snapshot, tenant, facts, record, reason)
 }
 
 /// Lets a request without a usable region wait for a suspect node, unless a cache can respond. Returns whether the
@@ -63,8 +63,7 @@ async fn await_region(edge: &mut EdgeRequest, routed: &mut Routed) -> Result<boo
 fn apply_limits(edge: &mut EdgeRequest, routed: &Routed, is_served: bool) -> Result<(), BudgetStop> {
     let EdgeRequest { gateway, facts, body, gate, budgets, failover, record, deadline } = edge;
     let Some((index, tenant)) = routed.explained.rationale.tenant.zip(routed.tenant()) else { return Ok(()) };
-    let route_limits = gate.applied().and_then(|gate| gate.route().limits.as_ref());
-    let limits = route_limits.map_or(tenant.limits, |limits| limits.table);
+    let limits = gate.applied().map_or(tenant.limits, |gate| gate.limits(tenant.limits));
     *deadline =
         limits.request_timeout.map(|timeout| failover.waiting_since().unwrap_or_else(Instant::now) + timeout);
     body.limit(limits.body_bytes_max)?;

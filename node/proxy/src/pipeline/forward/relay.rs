@@ -137,6 +137,7 @@ impl RelayAttempt<'_> {
             && responses::is_marked_as_rejection(response.headers())
         {
             outcome.is_rejected.set(true);
+            outcome.is_by_second.set(responses::is_marked_as_second_rejection(response.headers()));
         }
         Ok(response)
     }

@@ -80,16 +80,17 @@ pub(super) fn relayed(
     idempotency::check_relayed(document, head, &path.path)?;
     let is_deduplicated = idempotency::is_deduplicated(document, &head.method, &path.path, &head.headers);
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
-    let mut gate = RelayedGate::of(&snapshot, tenant, head, &path)?;
+    let with_keys = RelayedGate::headers_with_keys(document, head);
+    let content = Content { headers: with_keys.as_ref().unwrap_or(&head.headers), ..content };
+    let relayed = RelayedRequest { content, ..relayed };
+    let mut gate = RelayedGate::of(&snapshot, tenant, head, &relayed, client)?;
     let mut cache_duty = None;
     if let Some(gate) = &mut gate {
         if let Some(waf) = gate.waf(&snapshot) {
             firewall::admit(gateway, &head.tenant, &waf)?;
         }
-        let with_keys = gate.headers_with_keys(&snapshot, head);
-        let content = Content { headers: with_keys.as_ref().unwrap_or(&head.headers), ..content };
         if with_keys.is_some() {
-            (_, pool) = select(&RelayedRequest { content, ..relayed })?;
+            (_, pool) = select(&relayed)?;
         }
         cache_duty = gate.cache_duty(&snapshot, &content);
         if let Some(CacheDuty::Serve { .. }) = cache_duty {

@@ -2,20 +2,20 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_http::path::NormalizedPath;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::{
     self, Attestation, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching, HeldCredential, SUBJECT,
     Secrets, must_authorize_again,
 };
 use graticule_node_policy::policy::{
-    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, TenantIndex, Waf,
+    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, Tenant, TenantIndex, Waf,
 };
-use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::decide::{RelayedRequest, Snapshot};
 
 use crate::gateway::{Authenticator, Evidence, NotAuthorized, RequestRecord};
 use crate::informational::InformationalSender;
@@ -52,7 +52,8 @@ impl RelayedGate {
         snapshot: &Snapshot,
         index: TenantIndex,
         head: &RequestHead,
-        path: &NormalizedPath<'_>,
+        request: &RelayedRequest<'_>,
+        client: Option<IpAddr>,
     ) -> Result<Option<Box<Self>>, Reason> {
         let tenant = snapshot.policy.tenant(index).ok_or(Reason::PolicySkew)?;
         let gate = tenant.gate.as_deref();
@@ -60,14 +61,20 @@ impl RelayedGate {
         if gate.is_none() && attestation.is_none() {
             return Ok(None);
         }
-        let routes = gate
-            .map(|gate| gate.unambiguous_routes(&path.path, &path.alternatives).ok_or(Reason::PolicySkew));
+        let routes = gate.map(|gate| {
+            gate.unambiguous_request(&request.content, request.alternatives).ok_or(Reason::PolicySkew)
+        });
         let routes = routes.transpose()?;
         let own = gate.zip(routes.as_ref());
         let plan =
             attestation.map(|attestation| attestation.compare_plan(snapshot.policy.plan_version(tenant)));
         let version = tenant.version.0.cmp(&head.tenant_version).then(plan.unwrap_or(Ordering::Equal));
-        let must_authorize = must_authorize_again(attestation, version, own)?;
+        let mut must_authorize = must_authorize_again(attestation, version, own)?;
+        if let Some((gate, routes)) = own
+            && gate.has_other_rules_than_edge(&head.headers)
+        {
+            must_authorize |= gate::screen_unattested(gate, routes, client)?;
+        }
         let is_guarded = own.is_some_and(|(gate, routes)| gate.is_guarded(routes));
         let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());
         let calls_providers = own.is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
@@ -203,6 +210,7 @@ impl RelayedGate {
             request,
             RegionalStages {
                 route,
+                rule: gate.rule(routes),
                 guarded: self.is_guarded.then_some(routes),
                 outcome: &self.outcome,
                 edge,
@@ -220,7 +228,7 @@ impl RelayedGate {
             }
         }
         if self.outcome.is_rejected.get() {
-            responses::mark_as_rejection(response);
+            responses::mark_as_rejection(response, self.outcome.is_by_second.get());
         } else {
             // Edges of release 0.2.0, and those without a gate for the tenant, ignore the cookies that were sent ahead.
             self.outcome.cookies.borrow().add_to(response);
@@ -233,11 +241,14 @@ impl RelayedGate {
     }
 
     /// Returns the headers with the keys that the edge has enclosed in its attestation, if a content rule matches one.
-    pub(super) fn headers_with_keys(&self, snapshot: &Snapshot, head: &RequestHead) -> Option<Headers> {
-        let tenant = snapshot.policy.tenant(self.tenant)?;
+    #[inline]
+    pub(super) fn headers_with_keys(tenant: &Tenant, head: &RequestHead) -> Option<Headers> {
+        if tenant.content.is_empty() {
+            return None;
+        }
         let gate = tenant.gate.as_deref()?;
         let is_matched = |place: &CredentialPlace| {
-            let mut matched = tenant.content.iter().filter_map(|rule| rule.condition.header.as_ref());
+            let mut matched = tenant.content.iter().flat_map(|rule| &rule.condition.headers);
             place.kind == PlaceKind::KeyHeader && matched.any(|header| header.name == *place.name)
         };
         gate.consumers.places().iter().any(is_matched).then(|| {

@@ -258,6 +258,7 @@ mod tests {
                     headers: &Headers::new(),
                 },
                 alternatives: &[],
+                rule: None,
                 client: ClientKey::of([192, 0, 2, 1].into()),
                 address: None,
                 consumer: None,

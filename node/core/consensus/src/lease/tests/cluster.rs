@@ -315,6 +315,7 @@ impl Node {
             subject: None,
             content,
             alternatives: &[],
+            rule: None,
             client: ClientKey::of([0; 4].into()),
             now: self.clock,
         };

@@ -18,6 +18,8 @@ pub(super) fn differences(before: &[Budget], after: &[Budget]) -> Vec<Difference
             }
             Versions::Removed(old) => (unless_shadow(old, Effect::Widens), "removed".to_owned()),
         };
+        let is_of_rule = versions.before().is_some_and(|old| old.rule.is_some());
+        let effect = if is_of_rule { effect.within_rule() } else { effect };
         Some(Difference::new(effect, format!("budget {name} {text}")))
     };
     paired(before, after).filter_map(difference).collect()
@@ -35,7 +37,8 @@ fn change(old: &Budget, new: &Budget) -> String {
     let before = limit(old);
     let after = limit(new);
     let limits = (before != after).then(|| format!("allows {after} instead of {before}"));
-    let is_selection_changed = old.condition != new.condition || old.consumer != new.consumer;
+    let is_selection_changed =
+        old.condition != new.condition || old.rule != new.rule || old.consumer != new.consumer;
     let requests = is_selection_changed.then(|| "counts other requests".to_owned());
     let except = (old.except != new.except).then(|| format!("leaves out {}", new.except));
     let count = (old.count != new.count).then(|| format!("counts {} requests", new.count.label()));

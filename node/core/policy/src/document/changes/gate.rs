@@ -27,8 +27,12 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
         let (effect, keys) = match name {
             TableName::Consumer(name) => {
                 let [old, new] = [before, after].map(|gate| gate.map(|gate| &gate.consumers));
-                (consumers::changes::effect(old, new, name), consumers::changes::changed_keys(old, new, name))
+                let effect = consumers::changes::effect(old, new, name);
+                let is_for_rules = after.is_some_and(Gate::has_access_only_in_rules);
+                let effect = if is_for_rules { effect.within_rule() } else { effect };
+                (effect, consumers::changes::changed_keys(old, new, name))
             }
+            TableName::Rule(..) => return None,
             TableName::Tenant(key) => (policy_effect(before, after, None, *key), String::new()),
             TableName::Route(prefix, key) => {
                 (policy_effect(before, after, Some(prefix), *key), String::new())
@@ -66,7 +70,7 @@ pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocumen
             let [old, new] = documents.map(|document| document?.gate.consumers.named(name));
             consumers::changes::is_about_keys(old, new)
         }
-        (TableName::Tenant(_) | TableName::Route(..), _) => false,
+        (TableName::Tenant(_) | TableName::Route(..) | TableName::Rule(..), _) => false,
     })
 }
 
@@ -78,6 +82,7 @@ fn title(name: &TableName) -> String {
     match name {
         TableName::Consumer(name) => format!("consumer {name}"),
         TableName::Tenant(key) => key.name.to_owned(),
+        TableName::Rule(position, key) => format!("rule {}: {key}", position + 1),
         TableName::Route(prefix, key) => format!("path {}: {}", prefix.as_path(), key.name),
     }
 }

@@ -22,16 +22,22 @@ pub(super) fn claim(claim: &TenantMatch) -> String {
 
 /// Describes the requests of a content rule: `rule for GET /api?version=2 with x-beta: 1`.
 pub(super) fn rule(rule: &RawContentRule) -> String {
-    let ContentCondition { path_prefix, methods, header, query, cookie } = &rule.condition;
+    let ContentCondition { path_prefix, path, scheme, methods, headers, queries, cookie } = &rule.condition;
     let mut methods: Vec<&str> = methods.iter().map(http::Method::as_str).collect();
     methods.sort_unstable();
     let methods = if methods.is_empty() { String::new() } else { format!("{} ", methods.join(",")) };
-    let path = path_prefix.as_ref().map_or("any path", |prefix| path_text(prefix.as_str()));
-    let query = query.as_ref().map_or_else(String::new, |query| format!("?{}={}", query.name, query.value));
+    let prefix = path_prefix.as_ref().map_or("any path", |prefix| path_text(prefix.as_str()));
+    let path = path.as_ref().map_or_else(|| prefix.to_owned(), |path| format!("exactly {path}"));
+    let mut queries: Vec<_> = queries.iter().map(|query| format!("{}={}", query.name, query.value)).collect();
+    queries.sort_unstable();
+    let query = if queries.is_empty() { String::new() } else { format!("?{}", queries.join("&")) };
+    let mut headers: Vec<_> = headers.iter().map(|header| with_header(Some(header))).collect();
+    headers.sort_unstable();
+    let scheme = scheme.map_or_else(String::new, |scheme| format!(" over {}", scheme.name()));
     let cookie = cookie
         .as_ref()
         .map_or_else(String::new, |cookie| format!(" with cookie {}={}", cookie.name, cookie.value));
-    format!("rule for {methods}{path}{query}{}{cookie}", with_header(header.as_ref()))
+    format!("rule for {methods}{path}{query}{}{cookie}{scheme}", headers.concat())
 }
 
 /// Describes the pools of a content rule.
@@ -42,7 +48,9 @@ pub(super) fn pools(rule: &RawContentRule) -> Part {
         [(pool, 1)] => name(pool),
         shares => shares.iter().map(share).collect::<Vec<_>>().join(", "),
     };
-    Part::default().with("pool", value(&pools))
+    Part::default()
+        .with("pool", (!pools.is_empty()).then(|| value(&pools)))
+        .with("name", rule.name.as_deref().map(value))
 }
 
 /// Returns whether the rules that both versions have are in another order.
@@ -100,7 +108,7 @@ mod tests {
             let path_prefix = PathPrefix::new(path);
             let methods = vec![Method::POST, Method::GET];
             let condition = ContentCondition { path_prefix, methods, ..ContentCondition::default() };
-            RawContentRule { condition, shares: vec![(None, 1)] }
+            RawContentRule { name: None, condition, shares: vec![(None, 1)], failing: None }
         };
         assert_eq!(super::rule(&rule("/api")), "rule for GET,POST /api");
         let rules = |paths: &[&'static str]| paths.iter().copied().map(rule).collect::<Vec<_>>();

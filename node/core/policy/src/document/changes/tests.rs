@@ -16,6 +16,7 @@ fn documents(fleet: &str, tenants: &[Source]) -> LoadedDocuments {
 fn described(before: &LoadedDocuments, after: &LoadedDocuments) -> Vec<String> {
     let mark = |effect| match effect {
         Effect::Widens => "+ ",
+        Effect::Opens => "~ ",
         Effect::Narrows => "- ",
         Effect::Neutral => "",
     };

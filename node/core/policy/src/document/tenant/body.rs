@@ -71,7 +71,7 @@ impl TenantBody {
                 || route.ask.as_ref().is_some_and(|ask| ask.table.sign_in.is_some())
         };
         let gate = self.gate.as_ref().map(|written| &*written.gate);
-        gate.is_some_and(|gate| gate.redirect_host.is_some() || gate.all_routes().any(redirects))
+        gate.is_some_and(|gate| gate.redirect_host.is_some() || gate.all_tables().any(redirects))
             || self.all_pools().any(|(_, pool)| pool.value.secrets().next().is_some())
             || self
                 .all_pools()

@@ -11,7 +11,7 @@ use graticule_node_reader::value_readers::{
 };
 use graticule_node_shared::{Quota, Rate};
 
-use super::{TenantDocument, content};
+use super::{RawContentRule, TenantDocument, content};
 use crate::digest::Canonical;
 use crate::policy::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, ConsumerName, Counted, Gate};
 
@@ -46,6 +46,19 @@ pub(super) fn check_consumers(diagnostics: &Diagnostics, budgets: &[Located<Budg
         }
         for name in named.filter(|name| !known.clone().any(|known| known == *name)) {
             diagnostics.unknown(*location, "consumer", name, known.clone());
+        }
+    }
+}
+
+/// Reports budgets for content rules that the tenant does not have.
+pub(super) fn check_rules(diagnostics: &Diagnostics, budgets: &[Located<Budget>], rules: &[RawContentRule]) {
+    let known = rules.iter().filter_map(|rule| rule.name.as_deref());
+    // A plan may refer to rules that a tenant does not have.
+    for budget in budgets.iter().filter(|budget| !budget.location.is_inherited()) {
+        if let Some(name) = budget.value.rule.as_deref()
+            && !known.clone().any(|known| known == name)
+        {
+            diagnostics.unknown(budget.location, "rule", name, known.clone());
         }
     }
 }
@@ -91,6 +104,7 @@ fn budget(diagnostics: &Diagnostics, entry: &Entry) -> Option<Budget> {
     Some(Budget {
         name: name?,
         condition: condition?,
+        rule: table.optional("rule", content::rule_name).map(|rule| rule.value),
         consumer,
         except,
         count,
@@ -113,7 +127,7 @@ fn unit(table: &Table<'_>) -> Option<BudgetUnit> {
         return None;
     }
     if unit != BudgetUnit::Requests {
-        for entry in ["in_flight_max", "count"].into_iter().filter_map(|key| table.entry(key)) {
+        for entry in ["in_flight_max", "count", "rule"].into_iter().filter_map(|key| table.entry(key)) {
             let message = format!("`{}` does not apply to a budget of {}", entry.key, unit.label());
             let help = "remove it, or move it to a budget of its own without `unit`";
             table.diagnostics().error_with(entry.location, message, help);
@@ -341,6 +355,8 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
         .list([limit])
         .number(budget.shadow.into());
     let canonical = budget.consumer.iter().fold(canonical, |all, consumer| all.text(consumer.as_str()));
+    let canonical =
+        budget.rule.iter().fold(canonical, |all, rule| Canonical::of("rule").text(rule).list([all]));
     // Budgets without these keys have the same digest as in releases without them.
     if budget.except == BudgetExceptions::default() && budget.count == Counted::Authorized && !budget.expose {
         return canonical;
@@ -355,7 +371,7 @@ pub(super) fn canonical(budget: &Budget) -> Canonical {
 const KEYS: &[Key] = &[
     key("rate", "\"1000/s\""),
     keys("burst per strict shadow in_flight_max path_prefix methods header query cookie consumer"),
-    keys("except count expose quota first_day unit"),
+    keys("except count expose quota first_day unit rule"),
 ];
 const EXCEPT_KEYS: &[Key] = &[keys("consumers networks")];
 /// Creates the limit for each client.

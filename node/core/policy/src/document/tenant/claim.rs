@@ -204,6 +204,14 @@ pub(in crate::document) fn path_prefix(diagnostics: &Diagnostics, node: &Node) -
     PathPrefix::new(&normalized)
 }
 
+/// Reads a whole path, in the form that rules match. A trailing `/` is part of it.
+pub(super) fn exact_path(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = text(diagnostics, node)?;
+    let report =
+        |problem| diagnostics.error(node.location, format!("{problem}, found `{}`", shortened(&written)));
+    normalized_prefix(&written).map_err(report).ok().map(Into::into)
+}
+
 /// Returns the normalized form of a path prefix, or what is wrong with it.
 fn normalized_prefix(written: &str) -> Result<Cow<'_, str>, &'static str> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"<>\\^`{|}".contains(&byte);
@@ -252,7 +260,7 @@ settings! {
     }
 }
 
-fn header_name(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderName> {
+pub(super) fn header_name(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderName> {
     let written = text(diagnostics, node)?;
     let (message, help) = match HeaderName::from_bytes(written.as_bytes()) {
         Ok(name) if HOP_HEADERS.contains(&name.as_str()) => {

@@ -2,73 +2,164 @@
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
 use graticule_node_reader::settings::{required, settings};
-use graticule_node_reader::table_reader::{Key, Table, entries, keys, name, tables};
+use graticule_node_reader::table_reader::{Key, Table, entries, key, keys, name, tables};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{count, parsed, text, values};
-use http::Method;
+use graticule_node_reader::value_readers::{count, non_empty, one_of, parsed, text, values};
+use http::{HeaderValue, Method, StatusCode};
 
+use super::claim::{exact_path, header_name};
 use super::pool::UNNAMED;
 use super::{TenantDocument, path_prefix};
 use crate::digest::Canonical;
-use crate::policy::{ContentCondition, CookieMatch, HeaderMatch, PoolName, QueryMatch};
+use crate::policy::{ContentCondition, CookieMatch, FailingShare, HeaderMatch, PoolName, QueryMatch, Scheme};
 
 /// A content rule as written in the document.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::document) struct RawContentRule {
+    pub(in crate::document) name: Option<Box<str>>,
     pub(in crate::document) condition: ContentCondition,
+    /// Empty if it only responds.
     pub(in crate::document) shares: Vec<Share>,
+    /// Its digest is part of the gate's.
+    pub(in crate::document) failing: Option<FailingShare>,
+}
+
+/// The table of a content rule, from which the gate reads its policies.
+pub(super) struct RuleTable<'d> {
+    pub(super) condition: ContentCondition,
+    pub(super) table: Table<'d>,
 }
 
 /// A pool with its weight; `None` stands for the unnamed pool.
 type Share = (Option<PoolName>, u32);
 
-/// Reads every `[[content]]`. Only pools in `known` are accepted.
-pub(super) fn read(table: &Table<'_>, known: &[&PoolName]) -> Vec<RawContentRule> {
+/// Reads every `[[content]]`. Only pools in `known` are accepted, and the unnamed one if there is one.
+/// Also returns the tables of all rules, for the gate.
+pub(super) fn read<'d>(
+    table: &Table<'d>,
+    known: &[&PoolName],
+    has_unnamed: bool,
+) -> (Vec<RawContentRule>, Vec<RuleTable<'d>>) {
     let diagnostics = table.diagnostics();
     let nodes = table.or("content", Vec::new(), |diagnostics, node| {
         tables(diagnostics, node, TenantDocument::CONTENT_RULES_MAX)
     });
     let mut everything: Option<Location> = None;
     let mut rules = Vec::new();
+    let mut all = Vec::new();
     for node in nodes {
         if let Some(before) = everything {
             let help = format!("the rule at {before} is about every request: move it to the end");
             diagnostics.error_with(node.location, "no request gets as far as this rule", help);
         }
-        let Some(rule) = rule(diagnostics, node, known) else { continue };
+        let Some(table) = Table::open(diagnostics, node, KEYS) else { continue };
+        let rule = rule(&ShareReader { table, known, has_unnamed });
+        all.push(RuleTable {
+            condition: rule.as_ref().map(|rule| rule.condition.clone()).unwrap_or_default(),
+            table,
+        });
+        let Some(rule) = rule else { continue };
         if rule.condition == ContentCondition::default() && everything.is_none() {
             everything = Some(node.location);
         }
         rules.push(rule);
     }
-    rules
+    (rules, all)
 }
 
-fn rule(diagnostics: &Diagnostics, node: &Node, known: &[&PoolName]) -> Option<RawContentRule> {
-    let table = Table::open(diagnostics, node, KEYS)?;
-    let condition = condition(&table);
-    let shares = ShareReader { table, known }.read();
-    Some(RawContentRule { condition: condition?, shares: shares? })
+fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
+    let table = &reader.table;
+    let name = table.optional("name", rule_name).map(|name| name.value);
+    let condition = condition(table);
+    let path = table.optional("path", exact_path);
+    let scheme = table.optional("scheme", one_of(Scheme::KEYWORDS)).map(|scheme| scheme.value);
+    if let (Some(path), Some(_)) = (&path, table.entry("path_prefix")) {
+        table.diagnostics().error_with(
+            path.location,
+            "`path` and `path_prefix` in one rule",
+            "remove one of them",
+        );
+    }
+    let shares = reader.read();
+    let failing = table.optional("fail", failing_share);
+    if let (Some(failing), None) = (&failing, table.entry("split")) {
+        let help = "put the pools in `split`, or write `respond = { status = 500 }` for all requests";
+        table.diagnostics().error_with(failing.location, "`fail` is a share of a `split`", help);
+    }
+    if table.entry("path").is_some() != path.is_some() || table.entry("scheme").is_some() != scheme.is_some()
+    {
+        return None;
+    }
+    let condition = ContentCondition { path: path.map(|path| path.value), scheme, ..condition? };
+    Some(RawContentRule { name, condition, shares: shares?, failing: failing.map(|failing| failing.value) })
+}
+
+/// Reads the name of a rule.
+pub(super) fn rule_name(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
+    let written = text(diagnostics, node)?;
+    let is_legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"._-/".contains(&byte);
+    if (1..=NAME_BYTES_MAX).contains(&written.len()) && written.bytes().all(is_legal) {
+        return Some(written.into());
+    }
+    let expected = format!("a name of 1 to {NAME_BYTES_MAX} of a-z, 0-9, `.`, `_`, `-` and `/`");
+    diagnostics.error(node.location, format!("expected {expected}, found `{}`", shortened(&written)));
+    None
+}
+
+fn failing_share(diagnostics: &Diagnostics, node: &Node) -> Option<FailingShare> {
+    let table = Table::open(diagnostics, node, FAIL_KEYS)?;
+    let weight = table.required("weight", count(0..=WEIGHT_MAX));
+    let status = StatusCode::from_u16(table.or("status", 500, count(400..=599_u16))).ok()?;
+    Some(FailingShare { weight: weight?.value, status })
+}
+
+/// Reads one table, or a list of them. Returns `None` if any is invalid.
+fn one_or_more<T>(
+    read: impl Fn(&Diagnostics, &Node) -> Option<T>,
+) -> impl Fn(&Diagnostics, &Node) -> Option<Vec<T>> {
+    move |diagnostics, node| match node.as_list() {
+        Some(items) => non_empty(values(FIELDS_MAX, &read))(diagnostics, node)
+            .filter(|all| !all.is_empty() && all.len() == items.len()),
+        None => Some(vec![read(diagnostics, node)?]),
+    }
+}
+
+/// Reads a header of a condition, whose value can be longer than that of a claim.
+fn header_match(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderMatch> {
+    let table = Table::open(diagnostics, node, HEADER_KEYS)?;
+    let name = table.required("name", header_name);
+    let value = table.required("value", header_value);
+    Some(HeaderMatch { name: name?.value, value: value?.value })
+}
+
+fn header_value(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderValue> {
+    let written = text(diagnostics, node)?;
+    let is_plain = written.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
+    if is_plain && !written.is_empty() && written.trim() == written {
+        return HeaderValue::from_str(&written).ok();
+    }
+    diagnostics.error(node.location, "expected visible ASCII characters, and spaces only between them");
+    None
 }
 
 /// Reads `path_prefix`, `methods`, `header`, `query` and `cookie`.
 pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
     let methods = methods(table);
-    let header = table.optional("header", HeaderMatch::read).map(|at| at.value);
-    let query = table.optional("query", QueryMatch::read).map(|at| at.value);
+    let headers = table.or("header", Vec::new(), one_or_more(header_match));
+    let queries = table.or("query", Vec::new(), one_or_more(QueryMatch::read));
     let cookie = table.optional("cookie", CookieMatch::read).map(|at| at.value);
     // An invalid condition must not result in a rule for all requests.
     let wrong = |key, read: bool| table.entry(key).is_some() && !read;
     if wrong("path_prefix", path_prefix.is_some())
-        || wrong("header", header.is_some())
-        || wrong("query", query.is_some())
+        || wrong("header", !headers.is_empty())
+        || wrong("query", !queries.is_empty())
         || wrong("cookie", cookie.is_some())
         || wrong("methods", !methods.is_empty())
     {
         return None;
     }
-    Some(ContentCondition { path_prefix, methods, header, query, cookie })
+    Some(ContentCondition { path_prefix, path: None, scheme: None, methods, headers, queries, cookie })
 }
 
 /// Reads `methods`, and reports an empty list.
@@ -87,12 +178,18 @@ struct ShareReader<'r> {
     table: Table<'r>,
     /// The tenant's named pools.
     known: &'r [&'r PoolName],
+    has_unnamed: bool,
 }
 
 impl ShareReader<'_> {
-    /// Reads `pool` or `split`, exactly one of which must be present.
+    /// Reads `pool` or `split`, exactly one of which must be present unless the rule responds to all clients.
     fn read(&self) -> Option<Vec<Share>> {
+        let responds = self.table.entry("respond").is_some_and(|entry| entry.node.get("except").is_none());
         let (location, message, help) = match (self.table.entry("pool"), self.table.entry("split")) {
+            (None, None) if responds => return Some(Vec::new()),
+            (Some(entry), _) | (_, Some(entry)) if responds => {
+                (entry.location, "requests that get `respond` reach no pool", "remove one of the two")
+            }
             (Some(_), None) => return Some(vec![self.share(self.table.optional("pool", parsed)?, 1)?]),
             (None, Some(_)) => return self.split(),
             (Some(_), Some(split)) => {
@@ -128,6 +225,10 @@ impl ShareReader<'_> {
     /// Returns the share of a pool, and reports a pool that the tenant does not have.
     fn share(&self, pool: Located<PoolName>, weight: u32) -> Option<Share> {
         if pool.value.as_str() == UNNAMED {
+            if !self.has_unnamed {
+                let help = "add `[pools.<region>]`, or name a pool of `named_pools`";
+                self.table.diagnostics().error_with(pool.location, "the tenant has no `pools`", help);
+            }
             return Some((None, weight));
         }
         if self.known.contains(&&pool.value) {
@@ -158,17 +259,22 @@ settings! {
 }
 
 fn query_part(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
-    visible_part(diagnostics, node, b"&=#")
+    visible_part(diagnostics, node, b"&=#", QUERY_PART_BYTES_MAX)
 }
 
-fn visible_part(diagnostics: &Diagnostics, node: &Node, forbidden: &[u8]) -> Option<Box<str>> {
+fn visible_part(
+    diagnostics: &Diagnostics,
+    node: &Node,
+    forbidden: &[u8],
+    bytes_max: usize,
+) -> Option<Box<str>> {
     let written = text(diagnostics, node)?;
-    let legal = (1..=PART_BYTES_MAX).contains(&written.len())
+    let legal = (1..=bytes_max).contains(&written.len())
         && written.bytes().all(|byte| byte.is_ascii_graphic() && !forbidden.contains(&byte));
     if !legal {
         let forbidden: Vec<_> = forbidden.iter().map(|byte| format!("`{}`", char::from(*byte))).collect();
         let expected = format!(
-            "1 to {PART_BYTES_MAX} visible ASCII characters as they are sent, without {}",
+            "1 to {bytes_max} visible ASCII characters as they are sent, without {}",
             forbidden.join(", ")
         );
         diagnostics.error(node.location, format!("expected {expected}, found `{}`", shortened(&written)));
@@ -185,7 +291,7 @@ settings! {
 
 /// Reads the name or value of a cookie, which has none of the characters `forbidden`.
 fn cookie_part(forbidden: &'static [u8]) -> impl Fn(&Diagnostics, &Node) -> Option<Box<str>> {
-    move |diagnostics, node| visible_part(diagnostics, node, forbidden)
+    move |diagnostics, node| visible_part(diagnostics, node, forbidden, COOKIE_PART_BYTES_MAX)
 }
 
 impl RawContentRule {
@@ -201,28 +307,47 @@ impl RawContentRule {
                 .text(pool.as_ref().map_or(UNNAMED, PoolName::as_str))
                 .number((*weight).into())
         };
-        canonical_condition(&self.condition).set(self.shares.iter().map(share))
+        let canonical = canonical_condition(&self.condition).set(self.shares.iter().map(share));
+        self.name.iter().fold(canonical, |all, name| all.text("name").text(name))
     }
 }
 
 pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
     let text = |text: &str| Canonical::default().text(text);
     let header = |header: &HeaderMatch| text(header.name.as_str()).bytes(header.value.as_bytes());
-    let ContentCondition { path_prefix, methods, header: required, query, cookie } = condition;
-    let canonical = Canonical::default()
+    let query = |query: &QueryMatch| text(&query.name).text(&query.value);
+    let ContentCondition { path_prefix, path, scheme, methods, headers, queries, cookie } = condition;
+    let mut canonical = Canonical::default()
         .maybe(path_prefix.as_ref().map(|prefix| text(prefix.as_str())))
         .set(methods.iter().map(|method| text(method.as_str())))
-        .maybe(required.as_ref().map(header))
-        .maybe(query.as_ref().map(|query| text(&query.name).text(&query.value)));
-    // Conditions without a cookie have the same digest as in releases without cookies.
+        .maybe(headers.first().map(header))
+        .maybe(queries.first().map(query));
+    // Conditions without later keys have the same digest as in releases without them.
+    if path.is_some() || scheme.is_some() || headers.len() > 1 || queries.len() > 1 {
+        canonical = canonical
+            .text("condition/6")
+            .maybe(path.as_deref().map(text))
+            .maybe(scheme.map(|scheme| text(scheme.name())))
+            .set(headers.iter().map(header))
+            .set(queries.iter().map(query));
+    }
     cookie.iter().fold(canonical, |all, cookie| all.text("cookie").text(&cookie.name).text(&cookie.value))
 }
 
-const KEYS: &[Key] = &[keys("path_prefix methods header query cookie pool split")];
+const KEYS: &[Key] = &[
+    keys("name path_prefix path scheme methods header query cookie pool split fail"),
+    keys("access ask cors headers limits networks respond rewrite"),
+];
+const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];
+const HEADER_KEYS: &[Key] = &[key("name", "\"x-tenant\""), key("value", "\"acme\"")];
 
 const METHODS_MAX: usize = 16;
 const METHOD_BYTES_MAX: usize = 32;
-const PART_BYTES_MAX: usize = 128;
+const NAME_BYTES_MAX: usize = 512;
+/// The most headers, and the most query parameters, of one condition.
+const FIELDS_MAX: usize = 16;
+const COOKIE_PART_BYTES_MAX: usize = 128;
+const QUERY_PART_BYTES_MAX: usize = 3_072;
 const WEIGHT_MAX: u32 = 1_000_000;
 
 #[cfg(test)]

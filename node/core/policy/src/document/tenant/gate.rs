@@ -7,6 +7,7 @@ use graticule_node_http::path_prefix::PathPrefix;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
+use super::content::RuleTable;
 use super::plan::PlanHeaders;
 use crate::digest::Canonical;
 use crate::policy::{Consumers, Digest, Gate};
@@ -14,6 +15,7 @@ use crate::rules::route_policy::PolicyKey;
 use crate::rules::shared::{GateReader, canonical_text};
 use crate::rules::{POLICIES, access, consumers, redirect_host, reserved_headers, tenant_policies};
 
+mod content_rules;
 mod replaced_headers;
 mod route_checks;
 mod routes;
@@ -42,6 +44,8 @@ pub(in crate::document) enum TableName {
     Tenant(PolicyKey),
     /// A key of the route with this prefix.
     Route(PathPrefix, PolicyKey),
+    /// A key of the content rule at this position.
+    Rule(usize, &'static str),
 }
 
 /// Returns the keys of the gate in the table of a tenant.
@@ -53,15 +57,16 @@ fn tenant_policy_keys() -> impl Iterator<Item = PolicyKey> {
     std::iter::once(redirect_host::KEY).chain(tenant_policies().map(|policy| policy.key))
 }
 
-/// Reads the gate from the tenant's table and those of its routes. Returns `None` if the document has none
+/// Reads the gate from the tenant's table and those of its routes and content rules. Returns `None` if the document has none
 /// of its keys.
 pub(super) fn read(
     reader: &GateReader<'_>,
     tenant: &Table<'_>,
     routes: &[RouteTable<'_>],
+    rules: &[RuleTable<'_>],
     plan_headers: &[PlanHeaders],
 ) -> Option<GateDocument> {
-    let written = WrittenTables::of(tenant, routes);
+    let written = WrittenTables::of(tenant, routes, rules);
     if written.0.is_empty() && tenant.entry("consumers").is_none() {
         return None;
     }
@@ -69,14 +74,20 @@ pub(super) fn read(
     check_access_is_set(tenant);
     let redirect_host = tenant.optional(redirect_host::KEY.name, |_, node| redirect_host::read(reader, node));
     let (general, read) = routes::read(reader, &consumers, tenant, routes, plan_headers);
+    let (rules, rules_digest) = content_rules::read(reader, &consumers, rules);
+    let below = read.iter().chain(rules.iter().map(|rule| &rule.tables));
+    let reserved_headers = reserved_headers(&general, &below);
+    let rule_claims = access::claim_names(std::iter::once(&general).chain(below));
     let gate = Gate {
-        reserved_headers: reserved_headers(&general, &read),
-        rule_claims: access::claim_names(std::iter::once(&general).chain(&read)),
+        reserved_headers,
+        rule_claims,
         redirect_host: redirect_host.map(|host| host.value),
         digest: written.digest(|node| reader.canonical(node)),
         consumers,
         general,
         routes: read,
+        rules,
+        rules_digest,
     };
     route_checks::check(&gate, tenant, routes, &reader.tenant.hosts);
     let text_digest = written.digest(canonical_text);
@@ -101,7 +112,7 @@ pub(super) fn is_in_route(route: &Table<'_>) -> bool {
 struct WrittenTables<'d>(BTreeMap<TableName, &'d Node>);
 
 impl<'d> WrittenTables<'d> {
-    fn of(tenant: &Table<'d>, routes: &[RouteTable<'d>]) -> Self {
+    fn of(tenant: &Table<'d>, routes: &[RouteTable<'d>], rules: &[RuleTable<'d>]) -> Self {
         let consumers = tenant.entry("consumers").and_then(|entry| entry.node.as_table()).unwrap_or_default();
         let consumers = consumers.iter().map(|entry| (TableName::Consumer(entry.key.clone()), &entry.node));
         let own = tenant_policy_keys()
@@ -112,7 +123,10 @@ impl<'d> WrittenTables<'d> {
                 Some((TableName::Route(prefix.clone(), policy.key), node))
             })
         });
-        Self(consumers.chain(own).chain(of_routes).collect())
+        let of_rules = rules.iter().enumerate().flat_map(|(position, rule)| {
+            content_rules::policies(rule.table).map(move |(key, node)| (TableName::Rule(position, key), node))
+        });
+        Self(consumers.chain(own).chain(of_routes).chain(of_rules).collect())
     }
 
     /// Returns the digest of all tables, each encoded by `canonical`.
@@ -133,6 +147,7 @@ impl TableName {
             Self::Consumer(name) => Canonical::of("consumer").text(name),
             Self::Tenant(key) => Canonical::of("tenant").text(key.name),
             Self::Route(prefix, key) => Canonical::of("route").text(prefix.as_str()).text(key.name),
+            Self::Rule(position, key) => Canonical::of("rule").number(*position as u64).text(key),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! `mode`: reads it, and reports the keys that have no meaning in it.
 
+use std::borrow::Cow;
+
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::{Entry, Node};
@@ -40,6 +42,19 @@ pub(super) fn forward_http(document: &Table<'_>, pools: &[&PoolName], is_part: b
         diagnostics.error_with(pool.location, message, help);
     }
     Some(pool.value)
+}
+
+/// Returns whether the document is that of a TCP or TLS service whose content rule names this pool.
+pub(super) fn gets_connections(document: &Table<'_>, pool: &str) -> bool {
+    let names_pool = |rule: &Node| {
+        rule.get("pool").and_then(Node::as_text) == Some(pool)
+            || rule.get("split").is_some_and(|split| split.get(pool).is_some())
+    };
+    written(document) != Mode::Http && rules(document).iter().any(names_pool)
+}
+
+fn rules<'d>(document: &Table<'d>) -> Cow<'d, [Node]> {
+    document.entry("content").and_then(|entry| entry.node.as_list()).unwrap_or_default()
 }
 
 /// Reports the claims by which nodes cannot recognise a tenant in this mode.
@@ -95,7 +110,21 @@ fn report_http_keys(document: &Table<'_>, mode: Mode) {
         (Mode::Tls, None) => "redirect_http",
         (Mode::Http | Mode::Tcp, _) => "",
     };
-    permit(document.entries(), &format!("{TENANT_KEYS} {cleartext_keys}"));
+    let rule_keys = if document.entry("content").is_some() { "content named_pools" } else { "" };
+    permit(document.entries(), &format!("{TENANT_KEYS} {cleartext_keys} {rule_keys}"));
+    for rule in &*rules(document) {
+        permit(entries(rule), "name pool split fail");
+    }
+    let named_pools = document.entry("named_pools").into_iter().flat_map(|entry| entries(&entry.node));
+    for named in named_pools.filter(|named| gets_connections(document, &named.key)) {
+        if document.entry("forward_http").and_then(|entry| entry.node.as_text()) == Some(named.key.as_str()) {
+            let message = "this pool would get both connections and the requests of `forward_http`";
+            document.diagnostics().error_with(named.location, message, "give each its own pool");
+        }
+        for in_region in entries(&named.node) {
+            permit(entries(&in_region.node), POOL_KEYS);
+        }
+    }
     for (table, keys) in [("pools", POOL_KEYS), ("budgets", BUDGET_KEYS)] {
         for named in document.entry(table).into_iter().flat_map(|entry| entries(&entry.node)) {
             permit(entries(&named.node), keys);

@@ -86,9 +86,14 @@ pub(super) fn read(document: &Table<'_>) -> ByRegion {
 pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
     let written = document.or("named_pools", &[][..], entries);
     let written = at_most(document.diagnostics(), written, Tenant::NAMED_POOLS_MAX, "names of pools");
-    // They get requests in every mode.
-    let reader = PoolReader { mode: Mode::Http, ..PoolReader::of(document) };
-    written.iter().filter_map(|entry| reader.named(entry, "named_pools")).collect()
+    let for_connections = PoolReader::of(document);
+    let for_requests = PoolReader { mode: Mode::Http, ..PoolReader::of(document) };
+    let read = |entry: &Entry| {
+        let reader =
+            if mode::gets_connections(document, &entry.key) { &for_connections } else { &for_requests };
+        reader.named(entry, "named_pools")
+    };
+    written.iter().filter_map(read).collect()
 }
 
 /// Reads the pools of one tenant.
@@ -178,8 +183,7 @@ impl<'d> PoolReader<'d> {
             return false;
         };
         if value && self.mode == Mode::Http {
-            let message =
-                "`proxy_protocol` needs a pool in `pools`, and `mode = \"tls\"` or `mode = \"tcp\"`";
+            let message = "`proxy_protocol` needs a pool that gets connections, with `mode = \"tls\"` or `mode = \"tcp\"`";
             self.diagnostics.error_with(
                 location,
                 message,

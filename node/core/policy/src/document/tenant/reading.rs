@@ -10,6 +10,7 @@ use graticule_node_reader::table_reader::{Key, Table, key, keys};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{boolean, count, integer, one_of, parsed};
 
+use super::content::RuleTable;
 use super::plan::{PlanHeaders, PlanText};
 use super::{
     ADDRESSES, ByRegion, ExclusiveHosts, RawContentRule, Rules, TenantBody, TenantDocument, budgets, claim,
@@ -81,16 +82,18 @@ pub(in crate::document) fn read(
     if !origin.is_part {
         models::check_routes(&table, &route_tables, models.as_ref());
     }
-    let needs_pools = !origin.is_part && models.is_none();
-    let pools = Pools::read(&table, needs_pools || table.entry("pools").is_some(), origin.is_part);
+    let (pools, rule_tables) = Pools::read(&table, !origin.is_part && models.is_none(), origin.is_part);
     let reader = GateReader::new(diagnostics, files, pools.parts(&identity.claims));
-    let gate = gate::read(&reader, &table, &route_tables, origin.plan_headers);
+    let gate = gate::read(&reader, &table, &route_tables, &rule_tables, origin.plan_headers);
     let files = reader.into_used_files();
     let policies = gate.as_ref().map(|written| &*written.gate);
     if !diagnostics.has_errors() && !origin.is_part {
         pools.warn_about_unused(diagnostics, policies);
     }
     let settings = Settings::read(&table, policies);
+    if !diagnostics.has_errors() && !origin.is_part {
+        budgets::check_rules(diagnostics, &settings.budgets, &pools.content);
+    }
     let unconfirmed_max = unconfirmed::read(&table, origin.plan.map_or(&[], |plan| &plan.entries));
     let mode = mode::read(&table);
     #[cfg(test)]
@@ -242,15 +245,19 @@ impl Identity {
 }
 
 impl Pools {
-    fn read(table: &Table<'_>, reads_unnamed: bool, is_part: bool) -> Self {
+    /// Also returns the tables of the content rules. A document that `needs_target` has `pools` or such rules.
+    fn read<'d>(table: &Table<'d>, needs_target: bool, is_part: bool) -> (Self, Vec<RuleTable<'d>>) {
+        let has_unnamed = table.entry("pools").is_some();
+        let rules = table.entry("content").and_then(|entry| entry.node.as_list());
+        let reads_unnamed = has_unnamed || needs_target && rules.is_none_or(|rules| rules.is_empty());
         let unnamed = if reads_unnamed { pool::read(table) } else { ByRegion::new() };
         let named = pool::read_named(table);
         let known: Vec<_> = named.keys().collect();
-        let content = content::read(table, &known);
+        let (content, tables) = content::read(table, &known, has_unnamed || !needs_target);
         let forward_http = mode::forward_http(table, &known, is_part);
         let shared = pool::read_shared_name(table);
         let weight = table.or("weight", 1, count(1..=Tenant::WEIGHT_MAX));
-        Self { unnamed, shared, weight, named, content, forward_http }
+        (Self { unnamed, shared, weight, named, content, forward_http }, tables)
     }
 
     /// Returns what the request policies refer to.
@@ -285,7 +292,7 @@ impl Pools {
 }
 
 fn is_authorizer(gate: Option<&Gate>, pool: &PoolName) -> bool {
-    let mut asks = gate.into_iter().flat_map(Gate::all_routes).filter_map(|route| route.ask.as_ref());
+    let mut asks = gate.into_iter().flat_map(Gate::all_tables).filter_map(|route| route.ask.as_ref());
     asks.any(|ask| ask.table.pool_name == *pool)
 }
 

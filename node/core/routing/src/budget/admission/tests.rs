@@ -29,6 +29,7 @@ impl Call {
         let request = BudgetRequest {
             content: Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() },
             alternatives: &[],
+            rule: None,
             client: ClientKey::of(address),
             address: Some(address),
             consumer: consumer.as_ref(),

@@ -34,6 +34,7 @@ fn admitted_of_ten(budgets: &Budgets, client: u8, consumer: Option<&str>, now: M
     let request = BudgetRequest {
         content: Content { method: &Method::GET, path: "/", query: "", headers: &Headers::new() },
         alternatives: &[],
+        rule: None,
         client: ClientKey::of([192, 0, 2, client].into()),
         address: None,
         consumer: consumer.as_ref(),

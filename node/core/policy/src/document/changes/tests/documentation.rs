@@ -323,6 +323,10 @@ const CASES: &[(&str, &[Case])] = &[
     ]),
     ("Routing rules", &[
         Case("path_prefix", "\"/part\"", "\"/all\"", &["rule for /all added", "rule for /part removed"]),
+        Case("path", "path_prefix = \"/part\"", "path = '/part'", &["rule for exactly /part added", "rule for /part removed"]),
+        Case("scheme", "\"/part\"", "'/part'\nscheme = 'http'", &["rule for /part over http added", "rule for /part removed"]),
+        Case("name", "\"/part\"", "'/part'\nname = 'a'", &["rule for /part: name a added"]),
+        Case("fail", "\"/part\"", "'/part'\nfail.weight = 1", &["rule for /part: fail added"]),
         Case("methods", "[\"GET\"]", "[\"PUT\", \"GET\"]", &[
             "rule for GET,PUT /api?v=2 with x-beta: 1 added",
             "rule for GET /api?v=2 with x-beta: 1 removed",

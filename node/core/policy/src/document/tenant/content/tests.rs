@@ -119,8 +119,8 @@ pool = "api"
     7:12: error: expected a method in capitals such as `GET`, found `get`
     7:19: error: expected a string, found 7
     8:19: error: `connection` belongs to one connection and cannot be matched
-    9:18: error: expected 1 to 128 visible ASCII characters as they are sent, without `&`, `=`, `#`, found `a=b`
-    9:33: error: expected 1 to 128 visible ASCII characters as they are sent, without `&`, `=`, `#`, found ``
+    9:18: error: expected 1 to 3072 visible ASCII characters as they are sent, without `&`, `=`, `#`, found `a=b`
+    9:33: error: expected 1 to 3072 visible ASCII characters as they are sent, without `&`, `=`, `#`, found ``
     10:8: error: unknown pool `cnary`
       help: did you mean `canary`?
     12:15: error: expected a path that begins with `/`, found `api`

@@ -1,0 +1,62 @@
+//! Reads the policies of a tenant's content rules, which inherit nothing and turn nothing off.
+
+use graticule_node_reader::table_reader::Table;
+use graticule_node_reader::toml_tree::Node;
+
+use crate::digest::{Canonical, Digest};
+use crate::document::tenant::content::{RuleTable, canonical_condition};
+use crate::rules::route_policy::Section;
+use crate::rules::shared::GateReader;
+use crate::rules::{Consumers, GateRoute, GateRule, POLICIES, url_rewrite};
+
+/// Returns all rules if any has a policy, with the digest of their matches and policies.
+pub(super) fn read(
+    reader: &GateReader<'_>,
+    consumers: &Consumers,
+    written: &[RuleTable<'_>],
+) -> (Vec<GateRule>, Digest) {
+    if written.iter().all(|rule| policies(rule.table).next().is_none()) {
+        return (Vec::new(), Digest([0; 32]));
+    }
+    let rules: Vec<_> = written.iter().map(|rule| read_rule(reader, consumers, rule)).collect();
+    let canonical = |rule: &GateRule| {
+        let keys = rule.digests.iter().map(|(key, digest)| Canonical::of(key).bytes(&digest.0));
+        canonical_condition(&rule.condition).list(keys)
+    };
+    let digest = Canonical::of("rules/1").list(rules.iter().map(canonical)).digest();
+    (rules, digest)
+}
+
+/// Returns the keys of a rule that the gate applies, in order, with their values.
+pub(super) fn policies(table: Table<'_>) -> impl Iterator<Item = (&'static str, &Node)> {
+    KEYS.into_iter().filter_map(move |key| Some((key, &table.entry(key)?.node)))
+}
+
+fn read_rule(reader: &GateReader<'_>, consumers: &Consumers, rule: &RuleTable<'_>) -> GateRule {
+    let RuleTable { condition, table } = rule;
+    let prefix = &condition.prefix();
+    let mut tables = GateRoute { path_prefix: prefix.clone(), ..GateRoute::default() };
+    for (key, node) in policies(*table) {
+        let directions = ["request", "response"].map(|direction| node.get(direction));
+        if let Some(off) =
+            directions.into_iter().flatten().chain([node]).find(|node| node.as_boolean() == Some(false))
+        {
+            let help = "a rule only adds to the policies of the tenant and its routes; leave the key out";
+            reader.diagnostics.error_with(off.location, format!("a rule cannot turn `{key}` off"), help);
+        } else if key != "rewrite"
+            && let Some(policy) = POLICIES.iter().find(|policy| policy.key.name == key)
+        {
+            (policy.read)(Section { prefix, table, reader, consumers }, &mut tables);
+        }
+    }
+    let rewrite = table.entry("rewrite").filter(|entry| entry.node.as_boolean() != Some(false));
+    GateRule {
+        condition: condition.clone(),
+        tables,
+        rewrite: rewrite.and_then(|entry| url_rewrite::read(reader.diagnostics, &entry.node)),
+        digests: policies(*table).map(|(key, node)| (key, reader.canonical(node).digest())).collect(),
+    }
+}
+
+const KEYS: [&str; 9] =
+    ["access", "ask", "cors", "fail", "headers", "limits", "networks", "respond", "rewrite"];

@@ -1,0 +1,230 @@
+//! Tests the matches and policies of content rules, alone and together with those of tenants and routes.
+
+use http::uri::Authority;
+
+use super::*;
+use crate::document::changes::Effect::{self, Narrows, Neutral, Opens};
+use crate::document::changes::{changes, widens, widens_or_opens};
+use crate::document::testing::{assert_accepted, assert_limit, assert_rejected, lines};
+use crate::policy::RequestLimits;
+
+/// Returns the gate of a tenant with these keys and rules. Those that neither respond nor split use the unnamed pool.
+fn with_rules(keys: &str, rules: &[&str]) -> Arc<Gate> {
+    gate_with_files(&document(keys, rules), &[])
+}
+
+fn document(keys: &str, rules: &[&str]) -> String {
+    let rule = |rule: &&str| {
+        let has_target = rule.contains("respond") || rule.contains("split");
+        format!("{{ {rule}{} }}", if has_target { "" } else { ", pool = 'default'" })
+    };
+    format!("{keys}\ncontent = [{}]", rules.iter().map(rule).collect::<Vec<_>>().join(", "))
+}
+
+fn request<'a>(target: &'a str, headers: &'a Headers) -> Content<'a> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    Content { method: &http::Method::GET, path, query, headers }
+}
+
+fn location(rule: &str, url: &str) -> String {
+    let gate = with_rules("", &[rule]);
+    let uri: http::Uri = url.parse().unwrap();
+    let headers = Headers::new();
+    let rule = gate.match_request(&request(uri.path(), &headers)).rule.unwrap();
+    let is_secure = uri.scheme_str() == Some("https");
+    let url =
+        RequestUrl { is_secure, authority: uri.authority().unwrap(), target: uri.path_and_query().unwrap() };
+    text(&own_response(&gate, Answer::RuleRespond(rule), url, &headers).headers, "location")
+        .unwrap()
+        .to_owned()
+}
+
+#[test]
+fn all_matches_of_a_rule_must_apply() {
+    let gate = with_rules(
+        "",
+        &[
+            "path = '/one', scheme = 'https', header = [{ name = 'a', value = 'x y' }, { name = 'B', value = '2' }], \
+           query = [{ name = 'p', value = '1' }, { name = 'q', value = 'a%20b' }], respond.status = 204",
+        ],
+    );
+    let all = [("x-forwarded-proto", "https"), ("a", "x y"), ("b", "2")];
+    let matches = |target, headers| gate.match_request(&request(target, &lines(headers))).rule.is_some();
+    assert!(matches("/one?q=a+b&p=1", &all[..]));
+    for target in ["/one/?q=a+b&p=1", "/One?q=a+b&p=1", "/one/x?q=a+b&p=1", "/one?p=1", "/one?q=A+b&p=1"] {
+        assert!(!matches(target, &all[..]), "{target}");
+    }
+    assert!(!matches("/one?q=a+b&p=1", &all[1..]) && !matches("/one?q=a+b&p=1", &all[..2]));
+}
+
+#[test]
+fn redirect_keeps_the_parts_that_it_does_not_name() {
+    for (parts, url, expected) in [
+        ("scheme = 'https'", "http://a.example:8080/old/x?q", "https://a.example/old/x?q"),
+        ("host = 'b.example'", "http://a.example:8080/old", "http://b.example:8080/old"),
+        ("host = 'b.example'", "https://a.example:443/old/", "https://b.example/old/"),
+        ("port = 80", "http://a.example:8080/old", "http://a.example/old"),
+        ("port = 80", "https://a.example/old", "https://a.example:80/old"),
+        ("scheme = 'https', port = 8443", "http://[::1]/old", "https://[::1]:8443/old"),
+        ("path = '/new/'", "http://a.example/old/x?q", "http://a.example/new/?q"),
+        ("prefix = '/new/'", "http://a.example/old/x?q", "http://a.example/new/x?q"),
+        ("prefix = '/'", "http://a.example/old", "http://a.example/"),
+    ] {
+        assert_eq!(
+            location(&format!("path_prefix = '/old', respond.redirect = {{ {parts} }}"), url),
+            expected
+        );
+    }
+}
+
+#[test]
+fn rule_changes_the_request_but_not_what_the_tenant_sets() {
+    let gate = with_rules(
+        "headers.request.x-plan = 'free'\nroute = [{ path_prefix = '/a', rewrite = '/route' }]",
+        &[
+            "path = '/a/whole', rewrite = { path = '/index', host = 'b.example:81' }",
+            "path_prefix = '/a/b', rewrite = '/v2'",
+            "path_prefix = '/a', headers.request = { x-plan = 'gold', x-more.append = '2', x-gone = false }",
+        ],
+    );
+    let sent = |target: &'static str| {
+        let mut headers = lines(&[("x-more", "1"), ("x-gone", "1")]);
+        let routes = gate.match_request(&request(target, &headers));
+        let mut authority = Authority::from_static("a.example");
+        let mut target = PathAndQuery::from_static(target);
+        let rule = gate.rule(&routes).unwrap();
+        prepare_with_rule(gate.route(routes.exact), rule, &mut authority, &mut target, &mut headers);
+        (format!("{authority}{target}"), headers)
+    };
+    assert_eq!(sent("/a/whole?q").0, "b.example:81/index?q");
+    assert_eq!(sent("/a/b/c%2Fd?q").0, "a.example/v2/c%2Fd?q");
+    let (url, headers) = sent("/a/c");
+    assert_eq!(url, "a.example/route/c");
+    assert_eq!((text(&headers, "x-plan"), text(&headers, "x-gone")), (Some("free"), None));
+    assert_eq!(headers.get_all("x-more").collect::<Vec<_>>(), [b"1", b"2"]);
+}
+
+#[test]
+fn restrictions_of_rules_add_to_the_others() {
+    let gate = with_rules(
+        &format!(
+            "{CONSUMERS}access = 'anyone'\nroute = [{{ path_prefix = '/internal', access = 'consumers' }}]"
+        ),
+        &[
+            "path_prefix = '/internal', access = 'anyone'",
+            "path_prefix = '/door', rewrite = '/internal'",
+            "path_prefix = '/admin', access = 'consumers'",
+            "path = '/office', networks.allow = ['10.0.0.0/8']",
+            "path_prefix = '/closed', respond.status = 503",
+            "path_prefix = '/broken', respond.status = 500",
+            "path_prefix = '/admin.css'",
+            "path_prefix = '/'",
+        ],
+    );
+    for (paths, expected) in [
+        ("/internal /door/x /admin/x /Admin /admin.json", "consumer-unknown: missing"),
+        ("/office /office/ /OFFICE", "network-not-permitted"),
+        ("/closed /Closed", "503"),
+        ("/broken", "500"),
+        ("/ /office/x /Broken /admin.css", "anonymous"),
+        ("/admin;v=1 /x/../admin", "bad-request"),
+    ] {
+        for path in paths.split(' ') {
+            assert_eq!(outcome(&gate, &format!("GET {path}"), &[]), expected, "{path}");
+        }
+    }
+    assert_eq!(outcome(&gate, "GET /admin", &[("x-api-key", "app-key")]), "app");
+}
+
+#[test]
+fn lower_limit_counts() {
+    let gate = with_rules("", &["limits = { body_bytes_max = 100, request_timeout = '1s' }"]);
+    let routes = gate.match_request(&request("/", &Headers::new()));
+    let limits = gate.limits(&routes, RequestLimits { body_bytes_max: Some(10), request_timeout: None });
+    assert_eq!(
+        (limits.body_bytes_max, limits.request_timeout),
+        (Some(10), Some(std::time::Duration::from_secs(1)))
+    );
+}
+
+#[test]
+fn preflight_is_answered_by_the_rule_of_the_method_that_it_announces() {
+    let cors = "origins = ['https://**.b.example'], methods = ['PUT', 'GET'], headers = ['X-A']";
+    let gate = with_rules("", &[&format!("methods = ['PUT'], cors = {{ {cors} }}")]);
+    let answer = |origin| {
+        let headers = [("origin", origin), ("access-control-request-method", "PUT")];
+        let Passage::Answered(response) = pass(&gate, "OPTIONS /", &headers) else { panic!("no answer") };
+        ["methods", "headers"].map(|name| {
+            text(&response.headers, &format!("access-control-allow-{name}")).unwrap_or("-").to_owned()
+        })
+    };
+    assert_eq!(answer("https://x.y.b.example"), ["PUT, GET", "x-a"]);
+    for origin in ["https://b.example", "https://xb.example", "http://x.b.example", "https://x/.b.example"] {
+        assert_eq!(answer(origin), ["-", "-"], "{origin}");
+    }
+}
+
+#[test]
+fn serving_node_follows_the_edge_only_if_it_has_the_same_rules() {
+    let rules = ["header = { name = 'x-a', value = '1' }", "networks.allow = ['10.0.0.0/8']"];
+    let edge = with_rules("", &rules);
+    let mut relayed = Headers::new();
+    let selected = edge.match_request(&request("/", &lines(&[("x-a", "1")])));
+    edge.attest_rule(&selected, &mut relayed);
+    assert_eq!(edge.match_request(&request("/", &relayed)), selected);
+    assert!(!edge.has_other_rules_than_edge(&relayed));
+
+    let other = with_rules("", &rules[1..]);
+    assert!(other.has_other_rules_than_edge(&relayed));
+    let routes = other.match_request(&request("/", &relayed));
+    let screened =
+        ["10.0.0.1", "192.0.2.1"].map(|client| screen_unattested(&other, &routes, client.parse().ok()));
+    assert_eq!(screened, [Ok(false), Err(Reason::PolicySkew)]);
+}
+
+#[test]
+fn lifting_a_restriction_of_a_rule_needs_no_stages_but_is_no_rollback() {
+    let loaded = |keys: &str, rules: &[&str]| load(&document(keys, rules), &[]).unwrap();
+    let effects = |before, after| changes(before, after).iter().map(|change| change.effect).min();
+    let closed = "name = 'a', path_prefix = '/a', networks.allow = ['10.0.0.0/8']";
+    let open = loaded("", &["name = 'a', path_prefix = '/a'"]);
+    let strict = [
+        loaded("", &[closed]),
+        loaded("budgets.a = { rate = '1/s', rule = 'a' }", &["name = 'a', path_prefix = '/a'"]),
+    ];
+    for strict in &strict {
+        assert_eq!([effects(&open, strict), effects(strict, &open)], [Some(Narrows), Some(Opens)]);
+        assert!(!widens(strict, &open) && widens_or_opens(strict, &open));
+    }
+    let others: [(&[&str], Effect); 3] = [
+        (&["path_prefix = '/a/public'", closed], Opens),
+        (&["path_prefix = '/b', rewrite = '/'", closed], Neutral),
+        (&[closed, "path_prefix = '/a', rewrite = '/'"], Neutral),
+    ];
+    let others = others.map(|(rules, effect)| (loaded("", rules), effect));
+    for (after, expected) in &others {
+        assert_eq!(effects(&strict[0], after), Some(*expected));
+    }
+}
+
+#[test]
+fn mistakes_in_rules_are_reported() {
+    for (rule, expected) in [
+        ("path = '/a', path_prefix = '/a'", "`path` and `path_prefix`"),
+        ("respond.status = 500, pool = 'default'", "reach no pool"),
+        ("respond = { status = 503, except = ['10.0.0.0/8'] }", "sends requests nowhere"),
+        ("fail.weight = 1", "share of a `split`"),
+        ("ask = false", "cannot turn `ask` off"),
+        ("headers.request = false", "cannot turn `headers` off"),
+        ("rewrite = {}", "changes no part"),
+        ("rewrite = { prefix = '/a', path = '/b' }", "only one of"),
+        ("rewrite.host = 'user@a.example'", "expected a host"),
+        ("respond.redirect.host = 'a.example:1'", "without a port"),
+        ("header = []", "at least one item"),
+    ] {
+        assert_rejected(&document("", &[rule]), expected);
+    }
+    assert_rejected("budgets.a = { rate = '1/s', rule = 'none' }", "unknown rule `none`");
+    assert_accepted(&document("", &["split.default = 1, fail = { weight = 1, status = 503 }"]));
+    assert_limit("content = [{ pool = 'default', header = [..] }]", "{ name = 'x-#', value = 'a' }", 16);
+}

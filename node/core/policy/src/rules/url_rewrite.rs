@@ -1,0 +1,195 @@
+//! Replaces parts of a URL and keeps the rest: the `rewrite` of a content rule, and `redirect` as a table.
+
+use std::fmt;
+
+use graticule_node_http::headers::{HTTP_PORT, HTTPS_PORT, Headers};
+use graticule_node_http::path;
+use graticule_node_http::path_prefix::PathPrefix;
+use graticule_node_reader::diagnostics::{Diagnostics, shortened};
+use graticule_node_reader::table_reader::{Key, Table, keys};
+use graticule_node_reader::toml_tree::Node;
+use graticule_node_reader::value_readers::{count, one_of, text};
+use http::uri::{Authority, PathAndQuery};
+
+use super::rewrite::{extend_forwarded_prefix, read_path};
+use super::shared::{RequestUrl, replace_prefix};
+use crate::policy::Scheme;
+
+/// The changes to the URL of a request on its way to a backend.
+#[derive(Debug, Clone)]
+pub(crate) struct UrlRewrite {
+    pub(super) host: Option<Authority>,
+    path: Option<NewPath>,
+}
+
+/// The parts of the requested URL that a redirect replaces.
+#[derive(Debug, Clone)]
+pub struct Relocation {
+    scheme: Option<Scheme>,
+    /// Without a port.
+    host: Option<Authority>,
+    port: Option<u16>,
+    path: Option<NewPath>,
+}
+
+#[derive(Debug, Clone)]
+enum NewPath {
+    /// It replaces the prefix of the route or rule, and has no trailing `/`.
+    Prefix(Box<str>),
+    Whole(Box<str>),
+}
+
+impl NewPath {
+    /// Returns the path and query for a target whose normalized path has `prefix`.
+    fn replace(&self, prefix: &PathPrefix, target: &PathAndQuery) -> String {
+        match (self, target.query()) {
+            (Self::Prefix(new), _) => replace_prefix(target, prefix, new),
+            (Self::Whole(path), Some(query)) => format!("{path}?{query}"),
+            (Self::Whole(path), None) => path.to_string(),
+        }
+    }
+}
+
+impl UrlRewrite {
+    /// Returns whether it replaces the rewrite of a route.
+    pub(crate) fn changes_path(&self) -> bool {
+        self.path.is_some()
+    }
+
+    /// Rewrites the head of a request of a rule with this prefix.
+    pub(crate) fn apply(
+        &self,
+        prefix: &PathPrefix,
+        authority: &mut Authority,
+        target: &mut PathAndQuery,
+        headers: &mut Headers,
+    ) {
+        if let Some(rewritten) = self.target(prefix, target) {
+            *target = rewritten;
+            if matches!(self.path, Some(NewPath::Prefix(_))) {
+                extend_forwarded_prefix(prefix, headers);
+            }
+        }
+        if let Some(host) = &self.host {
+            // One that is present comes from a trusted proxy.
+            if !headers.contains("x-forwarded-host") {
+                headers.insert("x-forwarded-host", authority.as_str());
+            }
+            headers.insert("host", host.as_str());
+            authority.clone_from(host);
+        }
+    }
+
+    /// Returns the target that backends receive, if it changes.
+    pub(super) fn target(&self, prefix: &PathPrefix, target: &PathAndQuery) -> Option<PathAndQuery> {
+        let new = self.path.as_ref()?;
+        if target.as_str() == "*" { None } else { new.replace(prefix, target).try_into().ok() }
+    }
+
+    /// Returns the normalized path that backends receive for a normalized one, if it changes.
+    pub(super) fn matched_path(&self, prefix: &PathPrefix, requested: &str) -> Option<String> {
+        let written = match self.path.as_ref()? {
+            NewPath::Prefix(new) => format!("/{new}{}", requested.strip_prefix(prefix.as_str())?),
+            NewPath::Whole(path) => path.to_string(),
+        };
+        Some(path::read(&written).map(|read| read.path.into_owned()).unwrap_or_default())
+    }
+}
+
+impl Relocation {
+    /// Returns the absolute URL for a request of a route or rule with this prefix. A new scheme has its default port.
+    pub(super) fn location(&self, prefix: &PathPrefix, url: RequestUrl<'_>) -> String {
+        let scheme = self.scheme.unwrap_or(if url.is_secure { Scheme::Https } else { Scheme::Http });
+        let host = self.host.as_ref().unwrap_or(url.authority).host();
+        let kept_port = if self.scheme.is_none() { url.authority.port_u16() } else { None };
+        let default_port = if scheme == Scheme::Https { HTTPS_PORT } else { HTTP_PORT };
+        let port = self.port.or(kept_port).filter(|port| *port != default_port);
+        let port = port.map_or_else(String::new, |port| format!(":{port}"));
+        let target = match &self.path {
+            Some(new) => new.replace(prefix, url.target),
+            None => replace_prefix(url.target, &PathPrefix::default(), ""),
+        };
+        format!("{}://{host}{port}{target}", scheme.name())
+    }
+}
+
+impl fmt::Display for Relocation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parts = [
+            self.scheme.map(|scheme| format!("scheme {}", scheme.name())),
+            self.host.as_ref().map(|host| format!("host {host}")),
+            self.port.map(|port| format!("port {port}")),
+            self.path.as_ref().map(|path| match path {
+                NewPath::Prefix(prefix) => format!("prefix {prefix}/"),
+                NewPath::Whole(path) => format!("path {path}"),
+            }),
+        ];
+        write!(f, "the same URL with {}", parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Reads the `rewrite` of a content rule: a table, or the new prefix.
+pub(crate) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<UrlRewrite> {
+    if node.as_table().is_none() {
+        return Some(UrlRewrite { host: None, path: Some(new_prefix(diagnostics, node)?) });
+    }
+    let table = open(diagnostics, node, REWRITE_KEYS)?;
+    Some(UrlRewrite { host: table.optional("host", host).map(|host| host.value), path: new_path(&table) })
+}
+
+/// Reads a `redirect` that is a table.
+pub(super) fn read_relocation(diagnostics: &Diagnostics, node: &Node) -> Option<Relocation> {
+    let table = open(diagnostics, node, RELOCATION_KEYS)?;
+    let host = table.optional("host", host);
+    if let Some(host) = host.as_ref().filter(|host| host.value.port().is_some()) {
+        diagnostics.error_with(host.location, "expected a host without a port", "write the port in `port`");
+    }
+    Some(Relocation {
+        scheme: table.optional("scheme", one_of(Scheme::KEYWORDS)).map(|scheme| scheme.value),
+        host: host.map(|host| host.value),
+        port: table.optional("port", count(1..=u16::MAX)).map(|port| port.value),
+        path: new_path(&table),
+    })
+}
+
+fn open<'d>(diagnostics: &'d Diagnostics, node: &'d Node, keys: &'d [Key]) -> Option<Table<'d>> {
+    let table = Table::open(diagnostics, node, keys)?;
+    if table.entries().is_empty() {
+        diagnostics.error_with(
+            node.location,
+            "this table changes no part of the URL",
+            "add a key such as `host` or `path`",
+        );
+    }
+    Some(table)
+}
+
+fn new_path(table: &Table<'_>) -> Option<NewPath> {
+    let prefix = table.optional("prefix", new_prefix);
+    let whole = table.optional("path", read_path);
+    if let (Some(_), Some(whole)) = (&prefix, &whole) {
+        table.diagnostics().error(whole.location, "expected only one of `prefix` and `path`");
+    }
+    prefix.map(|prefix| prefix.value).or(whole.map(|path| NewPath::Whole(path.value.into())))
+}
+
+fn new_prefix(diagnostics: &Diagnostics, node: &Node) -> Option<NewPath> {
+    Some(NewPath::Prefix(read_path(diagnostics, node)?.trim_end_matches('/').into()))
+}
+
+fn host(diagnostics: &Diagnostics, node: &Node) -> Option<Authority> {
+    let written = text(diagnostics, node)?;
+    let is_plain = written.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte));
+    let is_valid = |parsed: &Authority| {
+        is_plain && !parsed.host().is_empty() && (parsed.host() == written || parsed.port().is_some())
+    };
+    let host = written.parse::<Authority>().ok().filter(is_valid);
+    if host.is_none() {
+        let message = format!("expected a host such as `shop.example`, found `{}`", shortened(&written));
+        diagnostics.error(node.location, message);
+    }
+    host
+}
+
+const REWRITE_KEYS: &[Key] = &[keys("prefix path host")];
+const RELOCATION_KEYS: &[Key] = &[keys("scheme host port prefix path")];
