@@ -174,6 +174,22 @@ fn serving_node_with_older_rules_keeps_their_restrictions() {
 }
 
 #[test]
+fn wildcard_can_be_limited_to_one_label() {
+    run_test(LIMIT, async {
+        let fleet = start("content = [{ host_labels = 3, pool = 'web' }]").await;
+        for region in REGIONS {
+            for (host, expected) in [("a.acme.test:8080", "200"), ("a.b.acme.test", "unknown-tenant")] {
+                assert_eq!(
+                    outcome(fleet.edge(region), &TestRequest::get(host, "/")).await,
+                    expected,
+                    "{region}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
 fn each_of_256_pools_is_reached_and_a_dead_one_affects_only_its_rule() {
     run_test(LIMIT, async {
         let mut keys = "named_pools.dead.eu-central.backends = ['127.0.0.1:1']\n".to_owned();
@@ -228,7 +244,7 @@ async fn run(fleet: &mut Fleet) {
 
 fn write(fleet: &Fleet, directory: &Path, version: u64, keys: &str) {
     let document = format!(
-        "version = {version}\nid = 'acme'\nmatch = [{{ host = '{HOST}' }}]\nresidency.allow = ['country:DE']
+        "version = {version}\nid = 'acme'\nmatch = [{{ hosts = ['{HOST}', '*.{HOST}'] }}]\nresidency.allow = ['country:DE']
         named_pools.web.eu-central.backends = ['BACKEND']\n{keys}"
     );
     let document = document.replace("BACKEND", &fleet.backends[0].address.to_string());

@@ -108,7 +108,7 @@ impl TenantRequest {
 
     /// Returns its headers as rules see them. Tenants whose rules depend on the scheme are called over TLS.
     fn forwarded_headers(&self) -> Headers {
-        let mut headers = Headers::from_iter([(X_FORWARDED_PROTO, "https")]);
+        let mut headers = Headers::from_iter([(X_FORWARDED_PROTO, "https"), ("host", self.host.as_str())]);
         for (name, value) in &self.headers {
             headers.append(name, value);
         }

@@ -264,7 +264,11 @@ const KEYS: &[FormatRow] = &[
     (5, "claim", "port"),
     (5, "pool", "proxy_protocol wait_for_backends host secret_headers:free"),
     (5, "signer", "backends"),
-    (6, "content", "name path scheme fail:fail rewrite:url_rewrite limits:limits networks:networks"),
+    (
+        6,
+        "content",
+        "name path scheme host_labels fail:fail rewrite:url_rewrite limits:limits networks:networks",
+    ),
     (6, "content", "access:access ask:ask cors:cors headers:headers respond:respond"),
     (6, "fail", "weight status"),
     (6, "url_rewrite", "prefix path host"),

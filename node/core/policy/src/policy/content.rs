@@ -36,6 +36,8 @@ pub struct ContentCondition {
     pub path: Option<Box<str>>,
     /// The scheme that the client has used.
     pub scheme: Option<Scheme>,
+    /// The number of labels in the requested host, for wildcards that cover only one.
+    pub host_labels: Option<u8>,
     /// The methods; empty for all.
     pub methods: Vec<Method>,
     /// The required headers, with their values.
@@ -170,6 +172,7 @@ impl ContentCondition {
         let is_used = |scheme| (scheme == Scheme::Https) == forwarded_proto_is_tls(content.headers);
         (self.methods.is_empty() || self.methods.contains(content.method))
             && self.scheme.is_none_or(is_used)
+            && self.host_labels.is_none_or(|labels| host_labels(content.headers) == usize::from(labels))
             && self.matches_fields(content)
     }
 
@@ -190,6 +193,12 @@ impl ContentCondition {
             && self.queries.iter().all(|query| query.matches(content.query))
             && self.cookie.as_ref().is_none_or(|cookie| cookie.matches(content.headers))
     }
+}
+
+/// Counts the labels of `host`, whatever its port and trailing dot are.
+fn host_labels(headers: &Headers) -> usize {
+    let name = headers.host().unwrap_or_default().split(|byte| *byte == b':').next().unwrap_or_default();
+    name.split(|byte| *byte == b'.').filter(|label| !label.is_empty()).count()
 }
 
 fn has(headers: &Headers, header: &HeaderMatch) -> bool {

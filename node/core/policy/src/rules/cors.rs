@@ -314,7 +314,14 @@ mod tests {
 
     fn permits(pattern: &str, origin: &str) -> bool {
         let origins = vec![pattern.parse().unwrap()];
-        let cors = Cors { origins, credentials: false, expose: Box::default(), max_age: Duration::ZERO };
+        let cors = Cors {
+            methods: None,
+            headers: None,
+            origins,
+            credentials: false,
+            expose: Box::default(),
+            max_age: Duration::ZERO,
+        };
         cors.allowed_origin(Some(origin.as_bytes())).is_some()
     }
 
@@ -385,7 +392,14 @@ mod tests {
     fn only_origins_are_required() {
         let origins = vec![OriginPattern::Any];
         let expose = Cors::OWN_HEADERS.join(", ").into();
-        let defaults = Cors { origins, credentials: false, expose, max_age: Duration::from_mins(10) };
+        let defaults = Cors {
+            methods: None,
+            headers: None,
+            origins,
+            credentials: false,
+            expose,
+            max_age: Duration::from_mins(10),
+        };
         assert_eq!(cors("origins = ['*']"), defaults);
         assert_eq!(cors("origins = ['*'], expose = []"), defaults);
         assert_rejected("cors.credentials = true", "missing key `origins`");

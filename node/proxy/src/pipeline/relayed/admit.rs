@@ -67,30 +67,33 @@ pub(super) fn relayed(
     };
     let mut is_down = false;
     let mut select = |relayed: &RelayedRequest<'_>| {
+        is_down = false;
         serve(&snapshot, relayed).or_else(|reason| {
             is_down = true;
             unusable_pool(&snapshot, relayed).filter(|_| reason == Reason::NoCompliantRegion).ok_or(reason)
         })
     };
-    let (tenant, mut pool) = select(&relayed)?;
+    let selected = select(&relayed);
+    let tenant = match selected {
+        Ok((tenant, _)) => tenant,
+        Err(reason) => snapshot.policy.tenant_by_id(&head.tenant).ok_or(reason)?,
+    };
     let document = snapshot.policy.tenant(tenant).ok_or(Reason::PolicySkew)?;
+    let completed = RelayedGate::headers_for_rules(document, head);
+    let content = Content { headers: completed.as_ref().unwrap_or(&head.headers), ..content };
+    let relayed = RelayedRequest { content, ..relayed };
+    let (_, pool) = if completed.is_some() { select(&relayed)? } else { selected? };
     if is_for_another_life(document, head) {
         return Err(Reason::PolicySkew);
     }
     idempotency::check_relayed(document, head, &path.path)?;
     let is_deduplicated = idempotency::is_deduplicated(document, &head.method, &path.path, &head.headers);
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
-    let with_keys = RelayedGate::headers_with_keys(document, head);
-    let content = Content { headers: with_keys.as_ref().unwrap_or(&head.headers), ..content };
-    let relayed = RelayedRequest { content, ..relayed };
     let mut gate = RelayedGate::of(&snapshot, tenant, head, &relayed, client)?;
     let mut cache_duty = None;
     if let Some(gate) = &mut gate {
         if let Some(waf) = gate.waf(&snapshot) {
             firewall::admit(gateway, &head.tenant, &waf)?;
-        }
-        if with_keys.is_some() {
-            (_, pool) = select(&relayed)?;
         }
         cache_duty = gate.cache_duty(&snapshot, &content);
         if let Some(CacheDuty::Serve { .. }) = cache_duty {

@@ -240,20 +240,25 @@ impl RelayedGate {
         snapshot.policy.tenant(self.tenant)?.gate.as_deref().zip(self.routes.as_ref())
     }
 
-    /// Returns the headers with the keys that the edge has enclosed in its attestation, if a content rule matches one.
+    /// Returns the headers with what content rules match but a tunnel carries elsewhere, if there is any such: the host,
+    /// and the keys that the edge has enclosed in its attestation.
     #[inline]
-    pub(super) fn headers_with_keys(tenant: &Tenant, head: &RequestHead) -> Option<Headers> {
+    pub(super) fn headers_for_rules(tenant: &Tenant, head: &RequestHead) -> Option<Headers> {
         if tenant.content.is_empty() {
             return None;
         }
-        let gate = tenant.gate.as_deref()?;
         let is_matched = |place: &CredentialPlace| {
             let mut matched = tenant.content.iter().flat_map(|rule| &rule.condition.headers);
             place.kind == PlaceKind::KeyHeader && matched.any(|header| header.name == *place.name)
         };
-        gate.consumers.places().iter().any(is_matched).then(|| {
+        let with_keys = tenant.gate.as_deref().filter(|gate| gate.consumers.places().iter().any(is_matched));
+        let needs_host = tenant.content.iter().any(|rule| rule.condition.host_labels.is_some());
+        (with_keys.is_some() || needs_host).then(|| {
             let mut headers = head.headers.copy_with_room();
-            Attestation::restore_keys(gate, &mut headers);
+            headers.insert("host", head.authority.as_str());
+            if let Some(gate) = with_keys {
+                Attestation::restore_keys(gate, &mut headers);
+            }
             headers
         })
     }

@@ -22,7 +22,8 @@ pub(super) fn claim(claim: &TenantMatch) -> String {
 
 /// Describes the requests of a content rule: `rule for GET /api?version=2 with x-beta: 1`.
 pub(super) fn rule(rule: &RawContentRule) -> String {
-    let ContentCondition { path_prefix, path, scheme, methods, headers, queries, cookie } = &rule.condition;
+    let ContentCondition { path_prefix, path, scheme, host_labels, methods, headers, queries, cookie } =
+        &rule.condition;
     let mut methods: Vec<&str> = methods.iter().map(http::Method::as_str).collect();
     methods.sort_unstable();
     let methods = if methods.is_empty() { String::new() } else { format!("{} ", methods.join(",")) };
@@ -37,7 +38,8 @@ pub(super) fn rule(rule: &RawContentRule) -> String {
     let cookie = cookie
         .as_ref()
         .map_or_else(String::new, |cookie| format!(" with cookie {}={}", cookie.name, cookie.value));
-    format!("rule for {methods}{path}{query}{}{cookie}{scheme}", headers.concat())
+    let hosts = host_labels.map_or_else(String::new, |labels| format!(" at hosts of {labels} labels"));
+    format!("rule for {methods}{path}{query}{}{cookie}{scheme}{hosts}", headers.concat())
 }
 
 /// Describes the pools of a content rule.

@@ -73,6 +73,7 @@ fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
     let condition = condition(table);
     let path = table.optional("path", exact_path);
     let scheme = table.optional("scheme", one_of(Scheme::KEYWORDS)).map(|scheme| scheme.value);
+    let host_labels = table.optional("host_labels", count(1..=127_u8)).map(|labels| labels.value);
     if let (Some(path), Some(_)) = (&path, table.entry("path_prefix")) {
         table.diagnostics().error_with(
             path.location,
@@ -86,11 +87,13 @@ fn rule(reader: &ShareReader<'_>) -> Option<RawContentRule> {
         let help = "put the pools in `split`, or write `respond = { status = 500 }` for all requests";
         table.diagnostics().error_with(failing.location, "`fail` is a share of a `split`", help);
     }
-    if table.entry("path").is_some() != path.is_some() || table.entry("scheme").is_some() != scheme.is_some()
+    if table.entry("path").is_some() != path.is_some()
+        || table.entry("scheme").is_some() != scheme.is_some()
+        || table.entry("host_labels").is_some() != host_labels.is_some()
     {
         return None;
     }
-    let condition = ContentCondition { path: path.map(|path| path.value), scheme, ..condition? };
+    let condition = ContentCondition { path: path.map(|path| path.value), scheme, host_labels, ..condition? };
     Some(RawContentRule { name, condition, shares: shares?, failing: failing.map(|failing| failing.value) })
 }
 
@@ -159,7 +162,16 @@ pub(super) fn condition(table: &Table<'_>) -> Option<ContentCondition> {
     {
         return None;
     }
-    Some(ContentCondition { path_prefix, path: None, scheme: None, methods, headers, queries, cookie })
+    Some(ContentCondition {
+        path_prefix,
+        path: None,
+        scheme: None,
+        host_labels: None,
+        methods,
+        headers,
+        queries,
+        cookie,
+    })
 }
 
 /// Reads `methods`, and reports an empty list.
@@ -316,18 +328,20 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
     let text = |text: &str| Canonical::default().text(text);
     let header = |header: &HeaderMatch| text(header.name.as_str()).bytes(header.value.as_bytes());
     let query = |query: &QueryMatch| text(&query.name).text(&query.value);
-    let ContentCondition { path_prefix, path, scheme, methods, headers, queries, cookie } = condition;
+    let ContentCondition { path_prefix, path, scheme, host_labels, methods, headers, queries, cookie } =
+        condition;
     let mut canonical = Canonical::default()
         .maybe(path_prefix.as_ref().map(|prefix| text(prefix.as_str())))
         .set(methods.iter().map(|method| text(method.as_str())))
         .maybe(headers.first().map(header))
         .maybe(queries.first().map(query));
     // Conditions without later keys have the same digest as in releases without them.
-    if path.is_some() || scheme.is_some() || headers.len() > 1 || queries.len() > 1 {
+    if path.is_some() || scheme.is_some() || host_labels.is_some() || headers.len() > 1 || queries.len() > 1 {
         canonical = canonical
             .text("condition/6")
             .maybe(path.as_deref().map(text))
             .maybe(scheme.map(|scheme| text(scheme.name())))
+            .number(host_labels.unwrap_or_default().into())
             .set(headers.iter().map(header))
             .set(queries.iter().map(query));
     }
@@ -335,7 +349,7 @@ pub(super) fn canonical_condition(condition: &ContentCondition) -> Canonical {
 }
 
 const KEYS: &[Key] = &[
-    keys("name path_prefix path scheme methods header query cookie pool split fail"),
+    keys("name path_prefix path scheme host_labels methods header query cookie pool split fail"),
     keys("access ask cors headers limits networks respond rewrite"),
 ];
 const FAIL_KEYS: &[Key] = &[key("weight", "1"), keys("status")];

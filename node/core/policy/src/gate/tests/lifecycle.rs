@@ -74,7 +74,7 @@ fn deprecated_route_is_announced_and_retired_at_its_sunset() {
     );
     assert_eq!(outcome(&announced, "GET /v1/a", &[]), "anonymous");
     let mut response = Headers::from_iter([("deprecation", "@1")]);
-    finish_response(&announced.routes[0], &Headers::new(), true, &mut response);
+    finish_response(&announced.routes[0], None, &Headers::new(), true, &mut response);
     assert_eq!(text(&response, "deprecation"), Some("@1798761600"));
     assert_eq!(text(&response, "sunset"), Some("Fri, 15 Jan 2027 08:00:01 GMT"));
     assert_eq!(text(&response, "link"), Some("<https://docs.example/v2>; rel=\"deprecation\""));

@@ -26,7 +26,7 @@ fn lines(headers: &[(&str, &str)]) -> Headers {
 
 fn finished(gate: &Gate, request: &[(&str, &str)], is_secure: bool, response: &[(&str, &str)]) -> Headers {
     let mut response = lines(response);
-    finish_response(&gate.general, &lines(request), is_secure, &mut response);
+    finish_response(&gate.general, None, &lines(request), is_secure, &mut response);
     response
 }
 

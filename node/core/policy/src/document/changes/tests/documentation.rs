@@ -325,6 +325,8 @@ const CASES: &[(&str, &[Case])] = &[
         Case("path_prefix", "\"/part\"", "\"/all\"", &["rule for /all added", "rule for /part removed"]),
         Case("path", "path_prefix = \"/part\"", "path = '/part'", &["rule for exactly /part added", "rule for /part removed"]),
         Case("scheme", "\"/part\"", "'/part'\nscheme = 'http'", &["rule for /part over http added", "rule for /part removed"]),
+        Case("host_labels", "\"/part\"", "'/part'\nhost_labels = 3",
+            &["rule for /part at hosts of 3 labels added", "rule for /part removed"]),
         Case("name", "\"/part\"", "'/part'\nname = 'a'", &["rule for /part: name a added"]),
         Case("fail", "\"/part\"", "'/part'\nfail.weight = 1", &["rule for /part: fail added"]),
         Case("methods", "[\"GET\"]", "[\"PUT\", \"GET\"]", &[
