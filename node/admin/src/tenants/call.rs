@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, header};
+use axum::http::{HeaderName, Method, header};
 use axum::response::Response;
 use graticule_node_api::UnconfirmedNode;
 use graticule_node_api::tenants::{Parameter, TenantRoute};
 use graticule_node_config::config::AdminRole;
 use graticule_node_editing::{Object, Precondition, Target, parse_object};
 use graticule_node_ownership::parse_domain;
-use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId};
+use graticule_node_policy::document::Canonical;
+use graticule_node_policy::policy::{ConsumerName, HostPattern, Life, TenantId, TopUp};
 use graticule_node_reader::source::Source;
 use tokio::time::timeout;
 
@@ -30,18 +31,24 @@ pub(super) struct Call {
     /// `None` for the list of tenants.
     tenant: Option<TenantId>,
     pub(super) target: Target,
+    /// The values of all parameters of the path.
+    pub(super) path_values: String,
     /// The number of the change in the path.
     pub(super) change: Option<u64>,
     /// The name of the quota in the path.
     pub(super) budget: Option<String>,
     pub(super) options: Options,
     pub(super) precondition: Precondition,
+    /// A hash of `Idempotency-Key` and of the name of the token, if a change has that header.
+    pub(super) idempotency_key: Option<[u8; 16]>,
     /// A random number, if the call has a precondition.
     pub(super) nonce: Option<u64>,
     /// The life of the tenant if the call creates it with an id that was used before.
     pub(super) new_life: Life,
     /// Random bytes for the TXT values of the hosts that it adds.
     pub(super) seed: [u8; 16],
+    /// The time of the fleet when it has arrived, in seconds since 1970.
+    pub(super) now_s: u64,
 }
 
 /// The parameters of a query.
@@ -51,10 +58,14 @@ pub(super) struct Options {
     pub(super) after: Option<String>,
     pub(super) limit: Option<usize>,
     pub(super) plan: Option<String>,
+    pub(super) owner: Option<String>,
+    /// A key and its value.
+    pub(super) metadata: Option<(String, String)>,
     pub(super) consumer: Option<String>,
     pub(super) check: Option<bool>,
     pub(super) dry_run: bool,
     pub(super) wait: bool,
+    pub(super) now: bool,
     pub(super) adopt: bool,
     /// Implies `wait`.
     pub(super) require_all: bool,
@@ -68,7 +79,12 @@ pub(super) fn random<const BYTES: usize>() -> Result<[u8; BYTES], Refusal> {
 }
 
 impl Call {
-    pub(super) async fn read(route: TenantRoute, caller: Caller, head: &mut Parts) -> Result<Self, Refusal> {
+    pub(super) async fn read(
+        route: TenantRoute,
+        caller: Caller,
+        head: &mut Parts,
+        now_s: u64,
+    ) -> Result<Self, Refusal> {
         let names = Path::<BTreeMap<String, String>>::from_request_parts(head, &()).await;
         let Path(names) = names.map_err(|_| Refusal::parameter("path", "expected UTF-8"))?;
         let tenant = names.get("id").map(|id| id.parse::<TenantId>()).transpose();
@@ -84,7 +100,7 @@ impl Call {
             (Some(consumer), None) => Target::Consumer(consumer),
             (None, _) => match tenant.as_ref().zip(names.get("host")) {
                 Some((id, typed)) => Target::Domain { id: id.to_string(), host: host(route, typed)? },
-                None => Target::Tenant,
+                None => names.get("top_up").map_or(Ok(Target::Tenant), |id| top_up(id))?,
             },
         };
         let change = names.get("change").map(|change| change.parse()).transpose();
@@ -98,6 +114,8 @@ impl Call {
             if_match: list(head, &header::IF_MATCH),
             if_none_match: list(head, &header::IF_NONE_MATCH),
         };
+        let is_change = route.method() != Method::GET && !options.dry_run;
+        let idempotency_key = if is_change { idempotency_key(head, &caller)? } else { None };
         let nonce =
             (precondition != Precondition::default()).then(random).transpose()?.map(u64::from_le_bytes);
         let new_life = Life::from_number(u64::from_le_bytes(random()?));
@@ -107,13 +125,16 @@ impl Call {
             caller,
             tenant,
             target,
+            path_values: names.into_values().collect::<Vec<_>>().join("/"),
             change,
             budget,
             options,
             precondition,
+            idempotency_key,
             nonce,
             new_life,
             seed,
+            now_s,
         })
     }
 
@@ -141,11 +162,18 @@ impl Options {
             match parameter {
                 Parameter::After => options.after = Some(name(key, value)?),
                 Parameter::Plan => options.plan = Some(name(key, value)?),
+                Parameter::Owner => options.owner = Some(name(key, value)?),
+                Parameter::Metadata => {
+                    let pair =
+                        value.split_once('=').ok_or_else(|| Refusal::parameter(key, "expected KEY=VALUE"))?;
+                    options.metadata = Some((pair.0.to_owned(), pair.1.to_owned()));
+                }
                 Parameter::Consumer => options.consumer = Some(name(key, value)?),
                 Parameter::Limit => options.limit = Some(limit(key, value)?),
                 Parameter::Check => options.check = Some(flag(key, value)?),
                 Parameter::DryRun => options.dry_run = flag(key, value)?,
                 Parameter::Wait => options.wait = flag(key, value)?,
+                Parameter::Now => options.now = flag(key, value)?,
                 Parameter::Adopt => options.adopt = flag(key, value)?,
                 Parameter::RequireAll => options.require_all = flag(key, value)?,
             }
@@ -169,15 +197,35 @@ impl Options {
 
 /// Reads the body as a JSON object. `default` stands for an empty body.
 pub(super) async fn body(state: &AdminState, body: Body, default: &'static [u8]) -> Result<Object, Refusal> {
-    let late = format!("the body has not arrived within {} s", BODY_TIMEOUT.as_secs());
-    let large = format!("expected a complete body of at most {} bytes", Source::BYTES_MAX);
-    let bytes = timeout(BODY_TIMEOUT, axum::body::to_bytes(body, Source::BYTES_MAX))
-        .await
-        .map_err(|_| Refusal::new(408, "slow-body", "Slow body", late))?
-        .map_err(|_| Refusal::new(413, "large-body", "Large body", large))?;
+    let bytes = bytes(body).await?;
     let parsed = state.background.run(move || parse_object(if bytes.is_empty() { default } else { &bytes }));
     let bad = |error| Refusal::new(400, "bad-body", "Bad body", "").with_errors(vec![field_error(error)]);
     parsed.await.ok_or_else(panicked)?.map_err(bad)
+}
+
+pub(super) async fn bytes(body: Body) -> Result<Bytes, Refusal> {
+    let late = format!("the body has not arrived within {} s", BODY_TIMEOUT.as_secs());
+    let large = format!("expected a complete body of at most {} bytes", Source::BYTES_MAX);
+    timeout(BODY_TIMEOUT, axum::body::to_bytes(body, Source::BYTES_MAX))
+        .await
+        .map_err(|_| Refusal::new(408, "slow-body", "Slow body", late))?
+        .map_err(|_| Refusal::new(413, "large-body", "Large body", large))
+}
+
+fn idempotency_key(head: &Parts, caller: &Caller) -> Result<Option<[u8; 16]>, Refusal> {
+    let Some(written) = list(head, &HeaderName::from_static("idempotency-key")) else { return Ok(None) };
+    if !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&written.len()) {
+        let expected = format!("expected 1 to {IDEMPOTENCY_KEY_BYTES_MAX} characters");
+        return Err(Refusal::parameter("Idempotency-Key", expected));
+    }
+    // The standard has a quoted string, and most clients send a plain one.
+    let key = written.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(&written);
+    let token = caller.name.as_deref().unwrap_or_default();
+    Ok(Some(short_hash(&Canonical::of("idempotency-key").text(token).text(key))))
+}
+
+pub(super) fn short_hash(canonical: &Canonical) -> [u8; 16] {
+    canonical.digest().0.first_chunk().copied().unwrap_or_default()
 }
 
 /// Returns whether a text can be the name of a consumer, a key or a plan.
@@ -187,6 +235,12 @@ pub(super) fn is_name(text: &str) -> bool {
 
 fn name(parameter: &str, value: &str) -> Result<String, Refusal> {
     is_name(value).then(|| value.to_owned()).ok_or_else(|| Refusal::parameter(parameter, EXPECTED_NAME))
+}
+
+fn top_up(id: &str) -> Result<Target, Refusal> {
+    TopUp::is_id(id)
+        .then(|| Target::TopUp(id.to_owned()))
+        .ok_or_else(|| Refusal::parameter("top_up", TopUp::EXPECTED_ID))
 }
 
 /// A match can have hosts that are no domains, such as addresses. They can be read and removed, but not added.
@@ -219,4 +273,5 @@ fn list(head: &Parts, name: &HeaderName) -> Option<String> {
 
 pub(super) const EXPECTED_NAME: &str = "expected 1 to 63 of a-z, 0-9, `-`, `_` and `.`";
 
+const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);

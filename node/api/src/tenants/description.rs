@@ -50,6 +50,7 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
     let in_path = in_path.map(|name| {
         let schema = match name {
             "change" => json!({ "type": "integer", "minimum": 0, "maximum": i64::MAX }),
+            "top_up" => json!({ "type": "string", "pattern": "^[A-Za-z0-9._-]{1,128}$" }),
             "host" => json!({ "type": "string", "minLength": 1, "examples": ["www.shop.example"] }),
             _ => json!({ "type": "string", "pattern": NAME_PATTERN }),
         };
@@ -59,7 +60,19 @@ fn parameters(route: TenantRoute) -> Vec<Value> {
     let conditions = conditions.map(|(name, description)| {
         json!({ "name": name, "in": "header", "description": description, "schema": { "type": "string" } })
     });
-    in_path.chain(route.query().iter().copied().map(in_query)).chain(conditions).collect()
+    let idempotency_key = (route.method() != Method::GET).then(|| {
+        json!({
+            "name": "Idempotency-Key",
+            "in": "header",
+            "description": "For 24 hours, a call with the same value gets the result of the first, and changes nothing",
+            "schema": { "type": "string", "pattern": "^[!-~]{1,255}$" },
+        })
+    });
+    in_path
+        .chain(route.query().iter().copied().map(in_query))
+        .chain(conditions)
+        .chain(idempotency_key)
+        .collect()
 }
 
 fn in_query(parameter: Parameter) -> Value {
@@ -72,12 +85,20 @@ fn in_query(parameter: Parameter) -> Value {
             json!({ "type": "integer", "minimum": 1, "maximum": Parameter::LIMIT_MAX }),
         ),
         Parameter::Plan => ("Only tenants of this plan", name),
+        Parameter::Owner => ("Only tenants of this owner", name),
+        Parameter::Metadata => (
+            "Only tenants with this metadata, as `KEY=VALUE`",
+            json!({ "type": "string", "pattern": "=", "examples": ["stripe=cus_1"] }),
+        ),
         Parameter::Consumer => ("Only the counts of this consumer", name),
         Parameter::Check => {
             ("With `false`, no record is looked up; with `true`, also the delegation of the zone", flag)
         }
         Parameter::DryRun => ("Checks the change without publishing it", flag),
         Parameter::Wait => ("Waits up to a minute for the end of the rollout", flag),
+        Parameter::Now => {
+            ("Changes all nodes at once, and never rolls back; refused if the change needs stages", flag)
+        }
         Parameter::Adopt => ("Takes over a tenant that `graticule apply` manages; for operators only", flag),
         Parameter::RequireAll => (REQUIRE_ALL_SUMMARY, flag),
     };
@@ -126,7 +147,7 @@ const ERRORS: [(&str, &str); 8] = [
     ("400", "A parameter or the body cannot be read"),
     ("401", "The token is missing or unknown"),
     ("403", "The token or the node's signer may not do this"),
-    ("404", "There is no such tenant, domain, consumer, key, quota or change"),
+    ("404", "There is no such tenant, domain, consumer, key, quota, top-up or change"),
     ("409", "The state of the fleet does not permit this"),
     ("429", "Too many calls; repeat the call later"),
     ("503", "The history has no leader; repeat the call"),
@@ -138,7 +159,10 @@ const UPLOAD_ERROR: (&str, &str) = ("422", "The certificate or the key cannot be
 const CHANGE_ERRORS: [(&str, &str); 3] = [
     ("412", "The condition of a header does not hold"),
     ("413", "The body is larger than 1 MiB"),
-    ("422", "The resulting document is invalid; see `pointer`"),
+    (
+        "422",
+        "The resulting document is invalid, see `pointer`; or another request has had this `Idempotency-Key`",
+    ),
 ];
 
 #[cfg(test)]

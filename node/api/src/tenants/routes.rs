@@ -4,10 +4,12 @@ use http::Method;
 use schemars::{Schema, SchemaGenerator};
 
 use super::certificate::{CertificateRemoval, CertificateResource, CertificateUpload};
+use super::erasure::ErasureResource;
 use super::types::{
     ConsumerDocument, ConsumerPage, ConsumerResource, DomainResource, KeyDocument, KeyPage, KeyResource,
-    MergePatch, NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
+    NewKey, Removal, ResolvedTenant, Rollout, TenantDocument, TenantPage, TenantResource,
 };
+use super::values::{ConsumerPatch, KeyPatch, NewTopUp, TenantPatch, TopUpResource};
 use crate::budgets::QuotaUsage;
 use crate::domains::Domains;
 use crate::history::DocumentTexts;
@@ -72,13 +74,13 @@ macro_rules! routes {
 
 routes! {
     ListTenants: GET "/v1/tenant-documents", "The tenants that the token may see, with their documents, in pages",
-        &[Parameter::After, Parameter::Limit, Parameter::Plan], => TenantPage;
+        &[Parameter::After, Parameter::Limit, Parameter::Plan, Parameter::Owner, Parameter::Metadata], => TenantPage;
     GetTenant: GET "/v1/tenants/{id}", "A tenant with its document",
         &[], => TenantResource;
-    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains` and `suspended` unless the body has them",
+    PutTenant: PUT "/v1/tenants/{id}", "Creates or replaces a tenant; it keeps `consumers`, `domains`, `suspended`, `owner`, `values` and `metadata` unless the body has them",
         CHANGE, TenantDocument => TenantResource;
     PatchTenant: PATCH "/v1/tenants/{id}", "Changes some keys of a tenant",
-        CHANGE, MergePatch => TenantResource;
+        CHANGE, TenantPatch => TenantResource;
     DeleteTenant: DELETE "/v1/tenants/{id}", "Removes a tenant",
         CHANGE, => Removal;
     GetResolved: GET "/v1/tenants/{id}/resolved", "A tenant's document merged with its plan, and where each key comes from",
@@ -87,8 +89,10 @@ routes! {
         &[Parameter::Wait, Parameter::RequireAll], => Rollout;
     ListTexts: GET "/v1/tenants/{id}/texts", "The last 100 texts of a tenant's document, also after its removal",
         &[], => DocumentTexts;
-    EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases the texts of a removed tenant",
+    EraseTexts: DELETE "/v1/tenants/{id}/texts", "Erases a removed tenant from all nodes; `rollout.unconfirmed_nodes` names those that have not erased yet",
         &[Parameter::DryRun, Parameter::Adopt, Parameter::RequireAll], => Removal;
+    GetErasure: GET "/v1/tenants/{id}/erasure", "The last erasure of an id, and the nodes that have not erased yet; `wait` waits up to 20 s for the live ones",
+        &[Parameter::Wait], => ErasureResource;
     GetCertificate: GET "/v1/tenants/{id}/certificate", "The certificate that was uploaded for a tenant, without its key",
         &[], => CertificateResource;
     PutCertificate: PUT "/v1/tenants/{id}/certificate", "Uploads or replaces the certificate for a tenant's own hosts; the node must be in its receiving regions",
@@ -99,6 +103,12 @@ routes! {
         &[Parameter::Consumer], => Vec<QuotaUsage>;
     ResetQuota: POST "/v1/tenants/{id}/quotas/{budget}/reset", "Sets what is used of a quota to 0",
         &[Parameter::Consumer, Parameter::RequireAll], => Vec<QuotaUsage>;
+    GetTopUp: GET "/v1/tenants/{id}/top-ups/{top_up}", "A top-up",
+        &[], => TopUpResource;
+    PutTopUp: PUT "/v1/tenants/{id}/top-ups/{top_up}", "Adds an amount to a quota until its period ends, once for each id",
+        CHANGE, NewTopUp => TopUpResource;
+    DeleteTopUp: DELETE "/v1/tenants/{id}/top-ups/{top_up}", "Takes a top-up back",
+        CHANGE, => Removal;
     ListDomains: GET "/v1/tenants/{id}/domains", "The hosts of a tenant, their DNS records and the state of their certificates",
         &[Parameter::Check], => Domains;
     GetDomain: GET "/v1/tenants/{id}/domains/{host}", "A domain with its status, and the records that the customer sets",
@@ -116,20 +126,20 @@ routes! {
     PutConsumer: PUT "/v1/tenants/{id}/consumers/{consumer}", "Creates or replaces a consumer; it keeps `keys` and `pending` unless the body has them",
         CHANGE, ConsumerDocument => ConsumerResource;
     PatchConsumer: PATCH "/v1/tenants/{id}/consumers/{consumer}", "Changes some keys of a consumer, for example to approve it",
-        CHANGE, MergePatch => ConsumerResource;
+        CHANGE, ConsumerPatch => ConsumerResource;
     DeleteConsumer: DELETE "/v1/tenants/{id}/consumers/{consumer}", "Removes a consumer with its API keys",
         CHANGE, => Removal;
     ListKeys: GET "/v1/tenants/{id}/consumers/{consumer}/keys", "The API keys of a consumer, in pages",
         PAGE, => KeyPage;
     CreateKey: POST "/v1/tenants/{id}/consumers/{consumer}/keys", "Generates an API key and returns it once; creates the consumer if necessary",
         CHANGE, NewKey => KeyResource;
-    GetKey: GET "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "The digest and expiry of an API key",
+    GetKey: GET "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "The digest, expiry and last use of an API key",
         &[], => KeyResource;
     PutKey: PUT "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Adds or replaces an API key that the caller has generated",
         CHANGE, KeyDocument => KeyResource;
     PatchKey: PATCH "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Changes the expiry of an API key",
-        CHANGE, MergePatch => KeyResource;
-    DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key",
+        CHANGE, KeyPatch => KeyResource;
+    DeleteKey: DELETE "/v1/tenants/{id}/consumers/{consumer}/keys/{key}", "Revokes an API key under all its names, for good",
         CHANGE, => Removal;
 }
 
@@ -142,6 +152,10 @@ pub enum Parameter {
     Limit,
     /// Only tenants of this plan.
     Plan,
+    /// Only tenants of this owner.
+    Owner,
+    /// Only tenants with this metadata, as `KEY=VALUE`.
+    Metadata,
     /// Only the counts of this consumer.
     Consumer,
     /// Whether to look up DNS records.
@@ -150,6 +164,8 @@ pub enum Parameter {
     DryRun,
     /// Waits for rollouts.
     Wait,
+    /// Changes all nodes at once, or fails if the change needs stages.
+    Now,
     /// Takes over a tenant that `graticule apply` manages.
     Adopt,
     /// Waits for rollouts, and fails unless all known nodes confirm the change.
@@ -166,10 +182,13 @@ impl Parameter {
             Self::After => "after",
             Self::Limit => "limit",
             Self::Plan => "plan",
+            Self::Owner => "owner",
+            Self::Metadata => "metadata",
             Self::Consumer => "consumer",
             Self::Check => "check",
             Self::DryRun => "dry_run",
             Self::Wait => "wait",
+            Self::Now => "now",
             Self::Adopt => "adopt",
             Self::RequireAll => crate::confirmation::REQUIRE_ALL,
         }
@@ -177,4 +196,5 @@ impl Parameter {
 }
 
 const PAGE: &[Parameter] = &[Parameter::After, Parameter::Limit];
-const CHANGE: &[Parameter] = &[Parameter::DryRun, Parameter::Wait, Parameter::Adopt, Parameter::RequireAll];
+const CHANGE: &[Parameter] =
+    &[Parameter::DryRun, Parameter::Wait, Parameter::Now, Parameter::Adopt, Parameter::RequireAll];

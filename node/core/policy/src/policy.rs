@@ -29,7 +29,7 @@ mod tenant_matcher;
 pub mod testing;
 
 pub use address_mask::AddressMask;
-pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted};
+pub use budget::{Budget, BudgetExceptions, BudgetLimit, BudgetUnit, Counted, QuotaTerms, TopUp};
 pub use certificate_requirements::{
     CertificateFault, CertificateProblem, MisplacedKey, PresentedCertificate, certificate_faults,
     misplaced_keys,
@@ -45,6 +45,7 @@ pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
 pub use fleet::{Fleet, Region};
 pub use mode::Mode;
+pub use pool::{AffinityCookie, BackendAuthorities};
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
     Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
@@ -62,8 +63,8 @@ pub use tenant_matcher::{
 
 pub use crate::digest::Digest;
 pub use crate::names::{
-    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, PlanName, PlanNameError,
-    TenantId, TenantIdError,
+    ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, OwnerName,
+    OwnerNameError, PlanName, PlanNameError, TenantId, TenantIdError,
 };
 pub use crate::rules::{
     Access, AccessRule, ApiKeyDigest, Ask, Cache, CertificateAuthorities, ClaimCondition, ClaimName,
@@ -76,6 +77,7 @@ pub use crate::rules::{
 pub use crate::rules::{FieldKind, Waf, WafField};
 pub use crate::rules::{GateRule, Relocation, RuleIndex};
 pub use crate::rules::{ModelRoute, Prompt};
+pub use crate::rules::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};
 pub(crate) use crate::rules::{Repeated, granted_names};
 
 // The names of earlier releases, which were easy to confuse with the claims of tokens.

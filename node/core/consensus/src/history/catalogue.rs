@@ -11,16 +11,21 @@ use graticule_node_policy::document::Plans;
 
 use super::document_path::DocumentPath;
 use super::entry::Revision;
+use super::erasures::Erasures;
 use super::signature::SignedDocument;
 use crate::codec;
 
+mod amendments;
 mod change_record;
 mod counts;
 mod document_record;
 mod entries;
+mod erasure;
+mod failure;
 mod kept_text;
 mod lineage;
 mod lookup;
+mod memos;
 mod reconciliation;
 mod record;
 mod recovery;
@@ -31,6 +36,7 @@ pub use change_record::{ChangeRecord, ChangeState, ChangedDocument};
 pub(super) use document_record::DocumentRecord;
 pub use document_record::{DocumentVersions, PartialVersion};
 pub use entries::Rejection;
+pub use failure::{Failure, FailureOutcome};
 pub use kept_text::{KeptText, TextOrigin};
 pub use lineage::{ChangeId, Epoch, Lineage, RecoveryId, Relation};
 pub use reconciliation::{Adoption, Conflict, ConflictKind, Reconciled};
@@ -54,6 +60,8 @@ pub struct Catalogue {
     rejected_after: Option<u64>,
     /// The records that have changed since [`Catalogue::take_unsaved`].
     unsaved: BTreeSet<RecordKey>,
+    /// An index of the erasures in the records of documents.
+    erasures: Erasures,
 }
 
 impl Catalogue {
@@ -204,6 +212,11 @@ impl Catalogue {
         if let Some(removed) = self.records.remove(&key) {
             self.checksum = self.checksum.wrapping_sub(removed.checksum());
         }
+        if let RecordKey::Document(path) = &key
+            && let Some(id) = path.tenant_id()
+        {
+            self.erasures.remove(id);
+        }
         self.unsaved.insert(key);
     }
 
@@ -216,7 +229,10 @@ impl Catalogue {
         self.insert(key, record);
     }
 
-    fn insert(&mut self, key: RecordKey, record: Record) {
+    fn insert(&mut self, key: RecordKey, mut record: Record) {
+        if let Record::Document(document) = &mut record {
+            self.track_erasure(document);
+        }
         self.checksum = self.checksum.wrapping_add(record.checksum());
         if let Some(replaced) = self.records.insert(key, Arc::new(record)) {
             self.checksum = self.checksum.wrapping_sub(replaced.checksum());
@@ -225,10 +241,12 @@ impl Catalogue {
 
     /// Returns all records, as keys and values to be stored.
     pub fn encode_all(&self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
-        self.records
-            .iter()
-            .map(|(key, record)| (codec::encode(key), Some(codec::encode(&**record))))
-            .collect()
+        self.encode_each().collect()
+    }
+
+    /// Like [`encode_all`](Self::encode_all), one record at a time.
+    pub fn encode_each(&self) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> {
+        self.records.iter().map(|(key, record)| (codec::encode(key), Some(codec::encode(&**record))))
     }
 
     /// Returns the records that have changed since the last call, as keys and values to be stored. A record
@@ -259,6 +277,7 @@ impl Catalogue {
             let record: Record = codec::decode(record)?;
             catalogue.insert(record.key(), record);
         }
+        catalogue.erase_in_copies(Erasures::default().digest());
         Ok(catalogue)
     }
 }

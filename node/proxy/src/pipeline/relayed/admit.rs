@@ -31,6 +31,8 @@ pub struct AdmittedRelay {
     /// The stages of the tenant's request policies that remain, if it has any.
     pub(super) gate: Option<Box<RelayedGate>>,
     pub(super) cache_duty: Option<CacheDuty>,
+    /// The position of the content rule that has selected the pool, if the tenant has a split.
+    pub(super) content_rule: Option<usize>,
     /// Whether the request is safe to repeat because of its `Idempotency-Key`.
     pub(super) is_deduplicated: bool,
     pub(super) record: Box<RequestRecord>,
@@ -91,6 +93,8 @@ pub(super) fn relayed(
     gateway.shared.confirmations.check(&snapshot, tenant, &*gateway.world.clock)?;
     let mut gate = RelayedGate::of(&snapshot, tenant, head, &relayed, client)?;
     let mut cache_duty = None;
+    let has_split = document.content.iter().any(|rule| rule.split.shares().len() > 1);
+    let content_rule = if has_split { document.content_rule(&content) } else { None };
     if let Some(gate) = &mut gate {
         if let Some(waf) = gate.waf(&snapshot) {
             firewall::admit(gateway, &head.tenant, &waf)?;
@@ -115,6 +119,7 @@ pub(super) fn relayed(
         edge: Rc::clone(&edge.region),
         gate,
         cache_duty,
+        content_rule,
         is_deduplicated,
         record,
     })

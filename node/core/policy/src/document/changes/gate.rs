@@ -60,8 +60,8 @@ fn lost_header(before: Option<&Gate>, after: Option<&Gate>) -> Option<Difference
 }
 
 /// Returns whether the request policies differ only in API keys, in consumers with such keys that are added or
-/// approved, and in consumers that are removed.
-pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocument) -> bool {
+/// approved, in consumers that are removed, and in the limits of routes.
+pub(super) fn differ_only_in_keys_and_limits(before: &TenantDocument, after: &TenantDocument) -> bool {
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(tables);
     paired(old, new).all(|(name, versions)| match (name, versions) {
@@ -70,7 +70,8 @@ pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocumen
             let [old, new] = documents.map(|document| document?.gate.consumers.named(name));
             consumers::changes::is_about_keys(old, new)
         }
-        (TableName::Tenant(_) | TableName::Route(..) | TableName::Rule(..), _) => false,
+        (TableName::Route(_, key), _) => key.name == "limits",
+        (TableName::Tenant(_) | TableName::Rule(..), _) => false,
     })
 }
 

@@ -111,7 +111,7 @@ fn report_http_keys(document: &Table<'_>, mode: Mode) {
         (Mode::Http | Mode::Tcp, _) => "",
     };
     let rule_keys = if document.entry("content").is_some() { "content named_pools" } else { "" };
-    permit(document.entries(), &format!("{TENANT_KEYS} {cleartext_keys} {rule_keys}"));
+    permit(document.entries(), &format!("{TENANT_KEYS} {CUSTOMER_KEYS} {cleartext_keys} {rule_keys}"));
     for rule in &*rules(document) {
         permit(entries(rule), "name pool split fail");
     }
@@ -143,6 +143,7 @@ const MODES: &[(&str, Mode)] = &[("http", Mode::Http), ("tls", Mode::Tls), ("tcp
 const TENANT_KEYS: &str = "version id mode plan suspended unconfirmed_max match domains proofs residency networks pools budgets record";
 const POOL_KEYS: &str =
     "backends balance hash connect_timeout check ejection slow_start limits retry proxy_protocol";
+const CUSTOMER_KEYS: &str = "owner metadata within_plan values top_ups billing_change";
 const BUDGET_KEYS: &str = "rate burst per strict shadow in_flight_max except quota first_day";
 
 #[cfg(test)]
