@@ -21,6 +21,7 @@ mod plan;
 mod pool;
 mod requests;
 mod residency;
+mod rule_policies;
 mod takeover;
 mod tenant;
 mod versions;
@@ -75,6 +76,11 @@ pub fn widens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
     changes(before, after).iter().any(|change| change.effect == Effect::Widens)
 }
 
+/// Like [`widens`], but also if only a content rule permits more.
+pub fn widens_or_opens(before: &LoadedDocuments, after: &LoadedDocuments) -> bool {
+    changes(before, after).iter().any(|change| matches!(change.effect, Effect::Widens | Effect::Opens))
+}
+
 /// Returns whether the documents differ only in what a service does to its customers every day: it adds, suspends,
 /// resumes and removes tenants, changes their API keys and limits, and records proofs of their hosts. Unless a tenant
 /// [takes over](takeovers) requests, none of this changes where a request is served.
@@ -100,12 +106,14 @@ pub fn only_restricts(before: &LoadedDocuments, after: &LoadedDocuments) -> bool
     let changes_nothing_else = |versions: Versions<TenantVersion<'_>>| match versions {
         Versions::Added(_) | Versions::Removed(_) => false,
         Versions::Both(TenantVersion { document: old, .. }, TenantVersion { document: new, .. }) => {
-            new.keeps_backends_of(old)
-                && gate::differences(old, new).iter().all(|difference| difference.effect == Effect::Narrows)
+            let mut policies =
+                gate::differences(old, new).into_iter().chain(rule_policies::differences(old, new));
+            new.keeps_backends_of(old) && policies.all(|difference| difference.effect == Effect::Narrows)
         }
     };
     effects.contains(&Effect::Narrows)
         && !effects.contains(&Effect::Widens)
+        && !effects.contains(&Effect::Opens)
         && paired(tenants(before), tenants(after)).all(|(_, versions)| changes_nothing_else(versions))
 }
 
