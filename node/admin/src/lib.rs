@@ -47,6 +47,7 @@ mod history;
 mod history_position;
 mod history_use;
 mod host;
+mod key_uses;
 mod lists;
 mod metrics_page;
 mod missing_endpoints;
@@ -173,6 +174,7 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
     tokio::join!(
         server.serve(listener),
         tenants::publish(&state),
+        Box::pin(key_uses::keep(&state)),
         Box::pin(current_rules::confirm(&state)),
         Box::pin(missing_endpoints::follow(&state)),
         lists::sample_rates(&state),

@@ -48,6 +48,7 @@ mod publication;
 mod published;
 mod purge;
 pub mod remote;
+mod revoked_keys;
 pub mod run;
 mod serve;
 mod signer;

@@ -27,8 +27,12 @@ pub(super) fn differences(before: &TenantDocument, after: &TenantDocument) -> Ve
         let (effect, keys) = match name {
             TableName::Consumer(name) => {
                 let [old, new] = [before, after].map(|gate| gate.map(|gate| &gate.consumers));
-                (consumers::changes::effect(old, new, name), consumers::changes::changed_keys(old, new, name))
+                let effect = consumers::changes::effect(old, new, name);
+                let is_for_rules = after.is_some_and(Gate::has_access_only_in_rules);
+                let effect = if is_for_rules { effect.within_rule() } else { effect };
+                (effect, consumers::changes::changed_keys(old, new, name))
             }
+            TableName::Rule(..) => return None,
             TableName::Tenant(key) => (policy_effect(before, after, None, *key), String::new()),
             TableName::Route(prefix, key) => {
                 (policy_effect(before, after, Some(prefix), *key), String::new())
@@ -56,8 +60,8 @@ fn lost_header(before: Option<&Gate>, after: Option<&Gate>) -> Option<Difference
 }
 
 /// Returns whether the request policies differ only in API keys, in consumers with such keys that are added or
-/// approved, and in consumers that are removed.
-pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocument) -> bool {
+/// approved, in consumers that are removed, and in the limits of routes.
+pub(super) fn differ_only_in_keys_and_limits(before: &TenantDocument, after: &TenantDocument) -> bool {
     let documents = [before, after].map(|document| document.gate.as_ref());
     let [old, new] = documents.map(tables);
     paired(old, new).all(|(name, versions)| match (name, versions) {
@@ -66,7 +70,8 @@ pub(super) fn differ_only_in_keys(before: &TenantDocument, after: &TenantDocumen
             let [old, new] = documents.map(|document| document?.gate.consumers.named(name));
             consumers::changes::is_about_keys(old, new)
         }
-        (TableName::Tenant(_) | TableName::Route(..), _) => false,
+        (TableName::Route(_, key), _) => key.name == "limits",
+        (TableName::Tenant(_) | TableName::Rule(..), _) => false,
     })
 }
 
@@ -78,6 +83,7 @@ fn title(name: &TableName) -> String {
     match name {
         TableName::Consumer(name) => format!("consumer {name}"),
         TableName::Tenant(key) => key.name.to_owned(),
+        TableName::Rule(position, key) => format!("rule {}: {key}", position + 1),
         TableName::Route(prefix, key) => format!("path {}: {}", prefix.as_path(), key.name),
     }
 }
