@@ -61,8 +61,9 @@ pub(super) fn translate(
         (vec![text.to_owned()], PLAIN)
     };
     let literals: Option<Vec<_>> = literals.iter().map(|literal| normalized(literal)).collect();
-    let literals = literals
-        .ok_or_else(|| unsupported("a path with `//`, `;`, `?`, `#` or dot segments cannot be matched"))?;
+    let literals = literals.ok_or_else(|| {
+        unsupported("a path with `//`, dot segments, or signs such as `*` and `;` cannot be matched")
+    })?;
     let is_exact = path.path_type == "Exact" || tail.text == "$";
     let matched =
         |literal: &String| if is_exact { PathMatch::Exact(literal.clone()) } else { prefix(literal) };
@@ -104,7 +105,8 @@ pub(super) fn translate(
 pub(super) fn is_plain(path: &str) -> bool {
     path.starts_with('/')
         && path.len() <= PATH_BYTES_MAX
-        && path.bytes().all(|byte| byte.is_ascii_graphic() && !b";?#\\$".contains(&byte))
+        && path.bytes().all(|byte| byte.is_ascii_graphic() && !b";?#\"<>\\^`{|}*$".contains(&byte))
+        && path::read(path).is_ok_and(|read| read.alternatives.is_empty())
         && !path.contains("//")
         && !path.split('/').any(|segment| matches!(segment, "." | ".."))
 }
@@ -119,9 +121,7 @@ fn normalized(literal: &str) -> Option<String> {
         if byte.is_ascii_graphic() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
     };
     let encoded: String = literal.bytes().map(encode).collect();
-    let is_legal = is_plain(&encoded.replace('$', "_"));
-    let read = path::read(&encoded).ok()?;
-    (is_legal && read.alternatives.is_empty()).then(|| read.path.into_owned())
+    if is_plain(&encoded) { Some(path::read(&encoded).ok()?.path.into_owned()) } else { None }
 }
 
 /// Returns the whole segments that every match of a path begins with.
