@@ -61,9 +61,10 @@ fn forwarded_headers_are_never_those_of_the_client() {
     run_test(Duration::from_mins(2), async {
         let pool =
             format!("backends = ['{}']\nforwarded_headers = true\nhost = 'inner.example'", backend().await);
-        let fleet = start(&[("a", "", pool)]).await;
+        let rule = "content = [{ path_prefix = '/', pool = 'default', rewrite.host = 'other.example:1' }]";
+        let fleet = start(&[("a", "", pool.clone()), ("b", rule, pool)]).await;
         for edge in EDGES {
-            for (host, port) in [("a.example", 80), ("a.example:8080", 8080)] {
+            for (host, port) in [("a.example", 80), ("a.example:8080", 8080), ("b.example", 80)] {
                 let names =
                     ["x-forwarded-host", "x_forwarded_host", "x-forwarded-port", "x-real-ip", "x_real_ip"];
                 let forged =

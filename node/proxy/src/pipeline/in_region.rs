@@ -18,6 +18,7 @@ pub(super) async fn serve(
     head: RegionalHead<'_>,
     may_wait: impl FnOnce() -> bool,
 ) -> AttemptResult {
+    let mut client_host = None;
     let (request, route) = match head {
         RegionalHead::Plain(request) => (request, None),
         RegionalHead::Gated(request, stages) => {
@@ -33,6 +34,9 @@ pub(super) async fn serve(
             // Rewrite the request.
             let UpstreamRequest { authority, target, headers, .. } = &mut *request;
             let has_route_paths = if let Some(rule) = stages.rule {
+                if regional.target.pool.headers.is_some() {
+                    client_host = Some(Box::new(authority.clone()));
+                }
                 gate::prepare_with_rule(stages.route, rule, authority, target, headers)
             } else {
                 gate::prepare_for_backend(stages.route, target, headers);
@@ -46,7 +50,8 @@ pub(super) async fn serve(
     let RegionalRequest { gateway, snapshot, record, ref target, eviction, .. } = *regional;
     let cookie = NewCookie::of(gateway, target.pool, request);
     let request = cookie.as_ref().map_or(request, |cookie| &cookie.request);
-    let outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
+    let mut outgoing = OutgoingRequest::new(request, regional.body, regional.informational);
+    outgoing.client_host = client_host.as_deref();
     let mut response = 'sent: {
         let failure =
             match pool::send(gateway, snapshot, record.slot(), target, outgoing, may_wait, eviction).await {

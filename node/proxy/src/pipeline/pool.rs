@@ -82,7 +82,7 @@ async fn send_on_demand(
     let may_wait = LazyCell::new(may_wait);
     let send_to = async |target: &TargetPool<'_>| {
         let copy = target.pool.headers.as_ref().map(|headers| {
-            gateway.backends.with_pool_headers(outgoing.request, headers, &gateway.settings.client_address)
+            gateway.backends.with_pool_headers(&outgoing, headers, &gateway.settings.client_address)
         });
         let copy = copy.transpose().map_err(Failure::not_sent)?;
         let outgoing = OutgoingRequest { request: copy.as_ref().unwrap_or(outgoing.request), ..outgoing };

@@ -132,6 +132,8 @@ pub struct OutgoingRequest<'r> {
     pub informational: Option<&'r InformationalSender>,
     /// The tenant that the backend is told; `None` for a provider of models.
     pub tenant: Option<&'r TenantId>,
+    /// The host that the client has asked for, if a rule may have replaced it.
+    pub client_host: Option<&'r http::uri::Authority>,
 }
 
 /// The result of sending a request to one backend, or to a pool.
@@ -163,7 +165,7 @@ impl<'r> OutgoingRequest<'r> {
         body: &'r RequestBody,
         informational: Option<&'r InformationalSender>,
     ) -> Self {
-        Self { request, body, informational, tenant: None }
+        Self { request, body, informational, tenant: None, client_host: None }
     }
 
     /// Returns after which failures the request can be sent again.

@@ -1,11 +1,12 @@
 //! Sets the `host`, the `forwarded_headers` and the `secret_headers` of a pool in a request.
 
 use graticule_node_base::Reason;
-use graticule_node_http::headers::{self, ClientAddressRule, HTTP_PORT, HTTPS_PORT};
+use graticule_node_http::headers::{self, ClientAddressRule, HTTP_PORT, HTTPS_PORT, Headers};
 use graticule_node_policy::policy::PoolHeaders;
 use http::Method;
+use http::uri::Authority;
 
-use super::Connections;
+use super::{Connections, OutgoingRequest};
 use crate::message::UpstreamRequest;
 
 impl Connections {
@@ -13,10 +14,11 @@ impl Connections {
     /// another region.
     pub(crate) fn with_pool_headers(
         &self,
-        original: &UpstreamRequest,
+        outgoing: &OutgoingRequest<'_>,
         pool: &PoolHeaders,
         rule: &ClientAddressRule,
     ) -> Result<UpstreamRequest, Reason> {
+        let original = outgoing.request;
         // A backend would return the secrets in its response.
         if !pool.secrets.is_empty()
             && [Method::TRACE.as_str(), "TRACK"]
@@ -27,7 +29,11 @@ impl Connections {
         }
         let mut request = original.clone();
         if pool.is_forwarded {
-            describe_original(&mut request, rule);
+            describe_original(
+                &mut request.headers,
+                outgoing.client_host.unwrap_or(&original.authority),
+                rule,
+            );
         }
         if let Some(host) = &pool.host {
             // One that is present comes from a trusted proxy, or from this node.
@@ -47,8 +53,7 @@ impl Connections {
 
 /// Sets the headers that applications behind nginx expect. Those that have arrived are replaced even if a trusted proxy
 /// has sent them, because many pass on what clients send.
-fn describe_original(request: &mut UpstreamRequest, rule: &ClientAddressRule) {
-    let UpstreamRequest { authority, headers, .. } = request;
+fn describe_original(headers: &mut Headers, authority: &Authority, rule: &ClientAddressRule) {
     let (scheme, default_port) =
         if headers::forwarded_proto_is_tls(headers) { ("https", HTTPS_PORT) } else { ("http", HTTP_PORT) };
     let client = headers::forwarded_client_address(headers, rule).map(|address| address.to_string());
