@@ -407,7 +407,7 @@ impl RequestRecord {
     }
 
     fn last_backend<'a>(&self, tenant: &'a Tenant) -> Option<LastBackend<'a>> {
-        let BackendAttempt { pool, backend: address, attempts } = self.last_attempt.get()?;
+        let BackendAttempt { pool, backend: address, attempts, .. } = self.last_attempt.get()?;
         let unnamed = if pool == PoolIndex::MODELS { "(models)" } else { "default" };
         let pool = tenant.pool_name(pool).map_or(unnamed, PoolName::as_str);
         Some(LastBackend { pool, address, attempts })

@@ -120,6 +120,8 @@ pub struct BackendAttempt {
     pub backend: SocketAddr,
     /// The number of attempts so far, including this one.
     pub attempts: u8,
+    /// Whether any of them has got as far as a connection.
+    pub is_written: bool,
 }
 
 /// A request to send to a backend.
@@ -153,7 +155,17 @@ impl TargetPool<'_> {
             pool: self.index,
             backend,
             attempts: before.saturating_add(1),
+            is_written: last_attempt.get().is_some_and(|attempt| attempt.is_written),
         }));
+    }
+
+    /// Records that the request is about to be written to a connection.
+    #[inline]
+    fn record_writing(&self) {
+        if let Some(last_attempt) = self.last_attempt {
+            last_attempt
+                .set(last_attempt.get().map(|attempt| BackendAttempt { is_written: true, ..attempt }));
+        }
     }
 }
 
@@ -298,6 +310,7 @@ impl PoolRequest<'_> {
             return Box::pin(self.exchange_on_new_connection(in_flight, load)).await;
         };
         let exchange = Exchange::new(in_flight, connection, *auth);
+        target.record_writing();
         let may_be_processed = match exchange.run(outgoing, target.pool).await {
             Err(ExchangeError::Failed(failure)) if failure.is_unprocessed() => false,
             done if is_stale(&done) && outgoing.replay() == Replay::Always => true,
@@ -320,6 +333,7 @@ impl PoolRequest<'_> {
         let Self { connections, target, handle, outgoing, auth } = self;
         let connection = connections.open(handle, target, in_flight.backend(), load).await;
         let exchange = Exchange::new(in_flight, connection.map_err(Failure::not_sent)?, *auth);
+        target.record_writing();
         exchange.run(outgoing, target.pool).await.map_err(Failure::from)
     }
 }

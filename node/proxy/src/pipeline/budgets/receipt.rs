@@ -35,6 +35,7 @@ fn is_free(reason: Reason) -> bool {
             reason,
             Reason::Draining
                 | Reason::BackendFailed
+                | Reason::DeadlineExceeded
                 | Reason::TunnelLost
                 | Reason::TunnelTimeout
                 | Reason::IssuerUnavailable

@@ -104,11 +104,20 @@ pub(super) async fn attempt_with_options(
         let pass_on = |head: &InformationalResponse| writer.send(*version, head.status, &head.headers);
         receiver.until(attempt(edge, routed, caching, Some(&sender)), pass_on).await
     };
-    match deadline {
-        None => attempting.await,
-        Some(deadline) => timeout_at(deadline, attempting)
-            .await
-            .unwrap_or_else(|_| Err(Failure::sent(Reason::DeadlineExceeded))),
+    let Some(deadline) = deadline else { return attempting.await };
+    let result = timeout_at(deadline, attempting).await;
+    result.unwrap_or_else(|_| Err(late(edge, routed, caching)))
+}
+
+/// Returns the failure of an attempt whose deadline has passed. How far another node or a cache has got is not known.
+#[cold]
+fn late(edge: &EdgeRequest, routed: &Routed, caching: Caching) -> Failure {
+    let is_own = matches!(routed.explained.decision, Decision::Local { .. })
+        && !cache::edge::is_in_region(edge, caching);
+    if is_own && edge.record.last_attempt().get().is_none_or(|attempt| !attempt.is_written) {
+        Failure::not_sent(Reason::DeadlineExceeded)
+    } else {
+        Failure::sent(Reason::DeadlineExceeded)
     }
 }
 
