@@ -60,7 +60,7 @@ pub(super) fn read(
     for budget in budgets.iter_mut() {
         move_first_day(&mut budget.value, day, change);
     }
-    reader.top_ups(document.or("top_ups", &[][..], entries), budgets);
+    reader.top_ups(document, budgets);
     reader.found.into()
 }
 
@@ -184,8 +184,10 @@ impl Reader<'_> {
     }
 
     /// Top-ups are paid for, so they count whatever the plan permits now.
-    fn top_ups(&mut self, written: &[Entry], budgets: &mut [Located<Budget>]) {
-        let written = at_most(self.diagnostics, written, TOP_UPS_MAX, "top-ups");
+    fn top_ups(&mut self, document: &Table<'_>, budgets: &mut [Located<Budget>]) {
+        let written =
+            at_most(self.diagnostics, document.or("top_ups", &[][..], entries), TOP_UPS_MAX, "top-ups");
+        let consumers = document.entry("consumers").map(|entry| &entry.node);
         let mut all: Vec<_> =
             written.iter().filter_map(|entry| WrittenTopUp::read(self.diagnostics, entry)).collect();
         all.sort_by_key(|top_up| top_up.at_s);
@@ -197,7 +199,8 @@ impl Reader<'_> {
         }
         for top_up in &all {
             let sum = top_up.period(budgets).and_then(|period| sums.get(&period).copied());
-            let added = top_up.add_to(budgets).and_then(|()| self.check_bound(top_up, sum.map(Amount)));
+            let added =
+                top_up.add_to(budgets, consumers).and_then(|()| self.check_bound(top_up, sum.map(Amount)));
             let (location, excess) = match added {
                 Ok(()) => (top_up.entry.location, None),
                 Err(Located { value, location }) => (location, Some(value)),
@@ -258,7 +261,11 @@ impl<'d> WrittenTopUp<'d> {
             .then(|| (self.budget.value.as_str(), schedule.window(self.at_s).end_s))
     }
 
-    fn add_to(&self, budgets: &mut [Located<Budget>]) -> Result<(), Located<String>> {
+    fn add_to(
+        &self,
+        budgets: &mut [Located<Budget>],
+        consumers: Option<&Node>,
+    ) -> Result<(), Located<String>> {
         let name = shortened(&self.budget.value);
         let mut quotas =
             budgets.iter_mut().map(|budget| &mut budget.value).filter(|budget| budget.is_quota());
@@ -280,6 +287,12 @@ impl<'d> WrittenTopUp<'d> {
                 value: format!("`{name}` has no count for each consumer"),
                 location: *location,
             });
+        }
+        if let Some(Located { value: consumer, location }) = &self.consumer
+            && consumers.and_then(|all| all.get(consumer.as_str())).is_none()
+        {
+            let value = format!("the tenant has no consumer `{}`", consumer.as_str());
+            return Err(Located { value, location: *location });
         }
         let consumer = self.consumer.as_ref().map(|consumer| consumer.value.clone());
         Arc::make_mut(quota.terms.get_or_insert_default()).top_ups.push(TopUp {

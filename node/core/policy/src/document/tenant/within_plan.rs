@@ -1,6 +1,6 @@
 //! `within_plan`: lets a tenant add restrictions to those of its plan, and neither lift nor replace any.
 //!
-//! This is part of reading the document, so it also holds for later versions of the plan. The policies of `[[content]]`
+//! This is part of reading the document, so it also holds for later versions of the plan. The restrictions of `[[content]]`
 //! need no care here, because they apply in addition to all others.
 
 use graticule_node_reader::diagnostics::{Diagnostics, shortened};
@@ -23,6 +23,9 @@ pub(super) fn confined(plan: &PlanText, own: &Node, diagnostics: &Diagnostics) -
     let routes = general.get("route").and_then(Node::as_list).unwrap_or_default();
     let check = Check { plan, diagnostics };
     check.names(&general, &routes, own);
+    for route in routes.iter().filter(|route| is_guarded(route)) {
+        check.rewrites(&path(route).unwrap_or_default(), own, id);
+    }
     let mut own = own.clone();
     check.confine(&mut own, Some(&general), &[&general]);
     if let Some(Node { location, value: Value::List(mut own_routes) }) = own.get("route").cloned() {
@@ -110,6 +113,28 @@ impl Check<'_> {
         }
     }
 
+    /// Reports the rewrites that can lead from other paths to `guarded`, whose restrictions they would avoid.
+    fn rewrites(&self, guarded: &str, own: &Node, id: &str) {
+        let [routes, rules] =
+            ["route", "content"].map(|key| own.get(key).and_then(Node::as_list).unwrap_or_default());
+        let text =
+            |node: Option<&Node>| Some(node?.as_text()?.trim_end_matches('/').replace(ID_PLACEHOLDER, id));
+        for table in routes.iter().chain(rules.iter()) {
+            let keys = table.as_table().unwrap_or_default();
+            let Some(entry) = keys.iter().find(|entry| entry.key == "rewrite") else { continue };
+            let from = text(table.get("path_prefix").or(table.get("path"))).unwrap_or_default();
+            let prefix = text(entry.node.get("prefix").or(Some(&entry.node)));
+            let arrives = prefix.is_some_and(|to| may_include(&to, guarded) || may_include(guarded, &to))
+                || text(entry.node.get("path")).is_some_and(|to| may_include(guarded, &to));
+            let is_inside =
+                from.strip_prefix(guarded).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+            if arrives && !is_inside {
+                let what = format!("rewrite other paths to the restricted route `{}`", shortened(guarded));
+                self.report(entry, &what, "rewrite to a path outside of that route");
+            }
+        }
+    }
+
     fn report(&self, entry: &Entry, what: &str, help: &str) {
         let message = format!("a tenant with `within_plan` cannot {what} of plan `{}`", self.plan.name);
         self.diagnostics.error_with(entry.location, message, help);
@@ -133,6 +158,12 @@ fn lowest_limits(mut own: Node, inherited: &[&Node]) -> Node {
         }
     }
     own
+}
+
+/// Returns whether a route of a plan keeps clients out, or limits them.
+fn is_guarded(route: &Node) -> bool {
+    let keys = ["access", "ask", "waf", "networks", "respond", "limits", "residency", "deprecated"];
+    keys.into_iter().filter_map(|key| route.get(key)).any(|policy| !is_open(policy))
 }
 
 fn is_open(policy: &Node) -> bool {

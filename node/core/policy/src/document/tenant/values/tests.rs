@@ -125,6 +125,8 @@ fn tenant_within_its_plan_cannot_replace_a_restriction() {
         (guarded, "budgets.all.rate = '1/s'", "replace `budgets.all`"),
         (guarded, "consumers.own.keys = []", "add consumers"),
         (of_route, "route = [{ path_prefix = '/ADMIN/x', waf = false }]", "replace `waf`"),
+        (of_route, "route = [{ path_prefix = '/shop', rewrite = '/' }]", "restricted route `/admin`"),
+        (of_route, "route = [{ path_prefix = '/shop', rewrite = '/admin/x' }]", "restricted route `/admin`"),
         ("redirect_http = true", "redirect_http = false", "replace `redirect_http`"),
         ("", "residency.allow = ['any']", "weaken"),
     ] {
@@ -132,7 +134,8 @@ fn tenant_within_its_plan_cannot_replace_a_restriction() {
         assert!(error.contains(expected), "{keys}: {error}");
     }
     read(guarded, "within_plan = true\nbudgets.own.rate = '1/s'").unwrap();
-    read(of_route, "within_plan = true\nroute = [{ path_prefix = '/shop', waf = true }]").unwrap();
+    read(of_route, "within_plan = true\nroute = [{ path_prefix = '/shop', waf = true, rewrite = '/v2' }]")
+        .unwrap();
 }
 
 #[test]
