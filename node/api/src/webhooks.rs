@@ -68,7 +68,7 @@ pub struct ChangeEvent {
     pub life: Option<String>,
     /// The number of the change, whose rollout has the reason.
     pub change: u64,
-    /// `rolled-back`, or `halted` if it stays in force on some nodes.
+    /// `rolled-back`; `halted` if it stays in force on some nodes; `active` if it is kept because it only permits less.
     pub state: String,
 }
 
@@ -138,7 +138,11 @@ pub(crate) fn describe(schemas: &mut SchemaGenerator) -> Value {
             schemas.subschema_for::<DomainEvent>(),
         ),
         ("key.expiring", "An API key is about to expire", schemas.subschema_for::<KeyEvent>()),
-        ("change.halted", "A change was halted or rolled back", schemas.subschema_for::<ChangeEvent>()),
+        (
+            "change.halted",
+            "A change was halted or rolled back, or is kept in spite of failures",
+            schemas.subschema_for::<ChangeEvent>(),
+        ),
         (TestEvent::TYPE, "An operator tests the destination", schemas.subschema_for::<TestEvent>()),
     ];
     let described =

@@ -24,6 +24,7 @@ pub(super) enum Store {
     Uploads,
     Symptoms,
     Webhooks,
+    KeyUses,
     /// What crashes have left, and the documents from before the history.
     Leftovers,
     Quotas,
@@ -41,6 +42,7 @@ impl Store {
         Self::Uploads,
         Self::Symptoms,
         Self::Webhooks,
+        Self::KeyUses,
         Self::Leftovers,
         Self::Quotas,
         Self::Usage,
@@ -86,6 +88,7 @@ impl Round<'_> {
             Store::Webhooks => {
                 state.webhooks.erase(state).await.map_err(|error| format!("webhooks: {error}"))
             }
+            Store::KeyUses => control.key_uses.order(self.thread).await,
             Store::Leftovers => self.erase_leftovers().await,
             Store::Quotas => control.quotas.order(self.thread).await,
             Store::Usage => {

@@ -8,7 +8,9 @@ use axum::response::{IntoResponse, Response};
 use graticule_node_api::tenants::{
     ConsumerResource, KeyResource, Rollout, RolloutState, TenantResource, TopUpResource,
 };
-use graticule_node_consensus::history::{Catalogue, Contents, DocumentPath, DocumentVersions};
+use graticule_node_consensus::history::{
+    Catalogue, Contents, DocumentPath, DocumentVersions, FailureOutcome, SignedDocument,
+};
 use graticule_node_editing::{OWNER, Object, Target, entity_tag, from_toml, is_managed};
 use graticule_node_policy::document::{Plans, TenantDocument, written_life};
 use graticule_node_policy::policy::{Life, Policy, TenantId};
@@ -17,7 +19,7 @@ use serde_json::Value;
 
 use super::refusal::Refusal;
 
-/// The document that a tenant has, or is about to have when its rollout has ended.
+/// The last document that was asked for and is in force somewhere: that of a rollout or a halted change, or the active one.
 #[derive(Debug, Default)]
 pub(super) struct Latest {
     /// 0 if there has never been one.
@@ -37,7 +39,8 @@ impl Latest {
 
     pub(super) fn among(versions: &DocumentVersions<'_>) -> Self {
         let rolling = versions.partial.iter().find(|partial| partial.rolling.is_some());
-        let signed = rolling.map(|rolling| rolling.document).or(versions.active);
+        let halted = || versions.partial.iter().rfind(|partial| partial.document.contents.is_some());
+        let signed = rolling.or_else(halted).map(|partial| partial.document).or(versions.active);
         Self {
             version: signed.map_or(0, |signed| signed.version),
             contents: signed.and_then(|signed| signed.contents.clone()),
@@ -50,6 +53,11 @@ impl Latest {
             }),
             is_mixed: rolling.is_none() && !versions.partial.is_empty(),
         }
+    }
+
+    /// Returns one version, whatever others are in force.
+    pub(super) fn only(signed: &SignedDocument) -> Self {
+        Self { version: signed.version, contents: signed.contents.clone(), ..Self::default() }
     }
 
     pub(super) fn is_managed(&self) -> bool {
@@ -93,6 +101,35 @@ impl Latest {
     }
 }
 
+/// Returns the last staged change of a tenant if it has failed, or the halted one that is still in force.
+pub(super) fn failed_change(catalogue: &Catalogue, tenant: &TenantId) -> Option<Rollout> {
+    let path = DocumentPath::tenant(tenant);
+    let halted = catalogue.versions_of(&path)?.partial.into_iter().rfind(|partial| partial.rolling.is_none());
+    let failure = catalogue.failure(&path);
+    let Some(halted) = halted else {
+        return failure.map(|failure| Rollout {
+            change: Some(failure.change),
+            version: failure.version,
+            state: match failure.outcome {
+                FailureOutcome::Completed => RolloutState::Active,
+                FailureOutcome::RolledBack | FailureOutcome::Halted => RolloutState::RolledBack,
+            },
+            reason: Some(failure.reason.clone()),
+            ..Rollout::default()
+        });
+    };
+    let failure = failure.filter(|failure| failure.outcome == FailureOutcome::Halted);
+    let record = || catalogue.change_with(halted.document).map(|record| record.index);
+    Some(Rollout {
+        change: failure.map(|failure| failure.change).or_else(record),
+        version: halted.document.version,
+        state: RolloutState::Halted,
+        reason: failure.map(|failure| failure.reason.clone()),
+        nodes: halted.nodes.iter().map(ToString::to_string).collect(),
+        ..Rollout::default()
+    })
+}
+
 /// A version of a tenant's document.
 #[derive(Debug)]
 pub(super) struct Shown {
@@ -103,6 +140,7 @@ pub(super) struct Shown {
     /// Whether it belongs to another owner than the caller, who then does not get its keys.
     pub(super) is_foreign: bool,
     pub(super) rollout: Option<Rollout>,
+    pub(super) failed_change: Option<Rollout>,
 }
 
 impl Shown {
@@ -134,6 +172,7 @@ impl Shown {
             managed: self.is_managed,
             document: if self.is_foreign { Object::new() } else { document },
             rollout: self.rollout,
+            failed_change: self.failed_change,
         }
     }
 }
@@ -143,6 +182,7 @@ pub(super) fn key(key: &Object) -> KeyResource {
         name: text(key, "name").unwrap_or_default(),
         digest: text(key, "digest").unwrap_or_default(),
         expires: text(key, "expires"),
+        last_used: None,
         key: None,
         rollout: None,
     }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use graticule_node_api::{ChangeEvent, KeyEvent};
 use graticule_node_config::config::{EventType, WebhooksConfig};
-use graticule_node_consensus::history::{Catalogue, ChangeState, DocumentKind};
-use graticule_node_policy::policy::{Digest, Policy, Tenant};
+use graticule_node_consensus::history::{
+    Catalogue, ChangeState, ChangedDocument, DocumentKind, DocumentPath, FailureOutcome,
+};
+use graticule_node_policy::policy::{Digest, Policy};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_telemetry::access_log::rfc_3339;
 use tokio::time::sleep;
@@ -78,45 +80,53 @@ fn expiring_keys(policy: &Policy, notice_s: u64, now_s: u64) -> Vec<Fact> {
 /// Returns a fact for each tenant of a failed change, and one for all its other documents. The reason is left out,
 /// because it can quote documents.
 fn halted_changes(policy: &Policy, catalogue: &Catalogue, now_s: u64) -> Vec<Fact> {
+    let fact = |owner: Owner, change: u64, state: &str| {
+        let data = ChangeEvent {
+            tenant: (!owner.tenant.is_empty()).then(|| owner.tenant.clone()),
+            life: owner.life.clone(),
+            change,
+            state: state.to_owned(),
+        };
+        let subject = Subject::of(format_args!("change {} {change}", catalogue.history()));
+        Fact::reached(owner, subject, EventType::ChangeHalted, now_s + CHANGE_KEPT_S, &data)
+    };
     let mut facts = Vec::new();
     for change in catalogue.changes() {
         let state = match change.state {
             ChangeState::Halted { .. } => "halted",
             ChangeState::RolledBack { .. } => "rolled-back",
+            ChangeState::Active if change.failures.is_some() => "active",
             ChangeState::Rolling { .. } | ChangeState::Active => continue,
         };
-        let until_s = change.accepted_ms / 1_000 + CHANGE_AGE_S_MAX;
-        if until_s < now_s {
-            continue;
-        }
-        let subject = Subject::of(format_args!("change {} {}", catalogue.history(), change.index));
-        for document in &change.documents {
-            let owner = if let DocumentKind::Tenant(id) = document.path.kind() {
-                let tenant = policy.tenant_by_id(&id).and_then(|index| policy.tenant(index));
-                let is_own = |tenant: &&Arc<Tenant>| {
-                    tenant.succession.is_none_or(|began| document.version >= began.since_version.0)
-                };
-                let Some(tenant) = tenant.filter(is_own) else { continue };
-                Owner::of(tenant)
-            } else {
-                Owner::default()
+        let owners = change.documents.iter().filter_map(|document| owner_of(policy, document));
+        facts.extend(owners.map(|owner| fact(owner, change.index, state)));
+    }
+    // In a busy fleet, the record of a change is forgotten as soon as its rollout ends.
+    for tenant in &policy.tenants {
+        let failure = catalogue.failure(&DocumentPath::tenant(&tenant.id));
+        if let Some(failure) = failure.filter(|failure| catalogue.change_at(failure.change).is_none()) {
+            let state = match failure.outcome {
+                FailureOutcome::Halted => "halted",
+                FailureOutcome::RolledBack => "rolled-back",
+                FailureOutcome::Completed => "active",
             };
-            let data = ChangeEvent {
-                tenant: (!owner.tenant.is_empty()).then(|| owner.tenant.clone()),
-                life: owner.life.clone(),
-                change: change.index,
-                state: state.to_owned(),
-            };
-            facts.push(Fact::reached(owner, subject, EventType::ChangeHalted, until_s + MARGIN_S, &data));
+            facts.push(fact(Owner::of(tenant), failure.change, state));
         }
     }
     facts
 }
 
+/// Returns `None` for the document of a tenant that is no longer in force.
+fn owner_of(policy: &Policy, document: &ChangedDocument) -> Option<Owner> {
+    let DocumentKind::Tenant(id) = document.path.kind() else { return Some(Owner::default()) };
+    let tenant = policy.tenant(policy.tenant_by_id(&id)?)?;
+    tenant.succession.is_none_or(|began| document.version >= began.since_version.0).then(|| Owner::of(tenant))
+}
+
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// This limits the cost of looking at all tenants.
 const INTERVAL_PER_TENANT: Duration = Duration::from_micros(40);
-/// Older changes are no longer reported.
-const CHANGE_AGE_S_MAX: u64 = 7 * 86_400;
+/// How long a change is remembered after it was last found.
+const CHANGE_KEPT_S: u64 = 35 * 86_400;
 /// How long a fact is remembered after it has ceased to be true, in case a clock is set back.
 const MARGIN_S: u64 = 3_600;

@@ -2,20 +2,20 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_http::path::NormalizedPath;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::{
     self, Attestation, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching, HeldCredential, SUBJECT,
     Secrets, must_authorize_again,
 };
 use graticule_node_policy::policy::{
-    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, TenantId, TenantIndex, Waf,
+    Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, Tenant, TenantIndex, Waf,
 };
-use graticule_node_routing::decide::Snapshot;
+use graticule_node_routing::decide::{RelayedRequest, Snapshot};
 
 use crate::gateway::{Authenticator, Evidence, NotAuthorized, RequestRecord};
 use crate::informational::InformationalSender;
@@ -52,7 +52,8 @@ impl RelayedGate {
         snapshot: &Snapshot,
         index: TenantIndex,
         head: &RequestHead,
-        path: &NormalizedPath<'_>,
+        request: &RelayedRequest<'_>,
+        client: Option<IpAddr>,
     ) -> Result<Option<Box<Self>>, Reason> {
         let tenant = snapshot.policy.tenant(index).ok_or(Reason::PolicySkew)?;
         let gate = tenant.gate.as_deref();
@@ -60,14 +61,20 @@ impl RelayedGate {
         if gate.is_none() && attestation.is_none() {
             return Ok(None);
         }
-        let routes = gate
-            .map(|gate| gate.unambiguous_routes(&path.path, &path.alternatives).ok_or(Reason::PolicySkew));
+        let routes = gate.map(|gate| {
+            gate.unambiguous_request(&request.content, request.alternatives).ok_or(Reason::PolicySkew)
+        });
         let routes = routes.transpose()?;
         let own = gate.zip(routes.as_ref());
         let plan =
             attestation.map(|attestation| attestation.compare_plan(snapshot.policy.plan_version(tenant)));
         let version = tenant.version.0.cmp(&head.tenant_version).then(plan.unwrap_or(Ordering::Equal));
-        let must_authorize = must_authorize_again(attestation, version, own)?;
+        let mut must_authorize = must_authorize_again(attestation, version, own)?;
+        if let Some((gate, routes)) = own
+            && gate.has_other_rules_than_edge(&head.headers)
+        {
+            must_authorize |= gate::screen_unattested(gate, routes, client)?;
+        }
         let is_guarded = own.is_some_and(|(gate, routes)| gate.is_guarded(routes));
         let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());
         let calls_providers = own.is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
@@ -152,10 +159,17 @@ impl RelayedGate {
         let may_have_key = self.must_authorize || self.attestation.is_some_and(Attestation::may_have_key);
         let secrets =
             may_have_key.then(|| Secrets::of(self.own(snapshot).map(|(gate, _)| gate), &request.headers));
+        let tenant = snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
+        if let Some((secrets, gate)) = secrets.as_ref().zip(tenant.gate.as_deref()) {
+            // An edge outside the tenant's regions keeps no record of the use.
+            let has_tokens = gate.consumers.with_tokens().next().is_some();
+            for key in secrets.each().filter(|secret| !has_tokens || secret.len() < TOKEN_BYTES_MIN) {
+                authenticator.use_key(tenant, gate, key);
+            }
+        }
         match self.own(snapshot) {
             Some((gate, routes)) if self.must_authorize => {
                 Attestation::restore_keys(gate, &mut request.headers);
-                let tenant = &snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?.id;
                 let authorized =
                     authorize_again(authenticator, tenant, gate, routes, self.attestation, request).await;
                 let caller = authorized.map_err(|denial| refusal(record, gate, &denial))?;
@@ -204,6 +218,7 @@ impl RelayedGate {
             request,
             RegionalStages {
                 route,
+                rule: gate.rule(routes),
                 guarded: self.is_guarded.then_some(routes),
                 outcome: &self.outcome,
                 edge,
@@ -221,7 +236,7 @@ impl RelayedGate {
             }
         }
         if self.outcome.is_rejected.get() {
-            responses::mark_as_rejection(response);
+            responses::mark_as_rejection(response, self.outcome.is_by_second.get());
         } else {
             // Edges of release 0.2.0, and those without a gate for the tenant, ignore the cookies that were sent ahead.
             self.outcome.cookies.borrow().add_to(response);
@@ -233,25 +248,36 @@ impl RelayedGate {
         snapshot.policy.tenant(self.tenant)?.gate.as_deref().zip(self.routes.as_ref())
     }
 
-    /// Returns the headers with the keys that the edge has enclosed in its attestation, if a content rule matches one.
-    pub(super) fn headers_with_keys(&self, snapshot: &Snapshot, head: &RequestHead) -> Option<Headers> {
-        let tenant = snapshot.policy.tenant(self.tenant)?;
-        let gate = tenant.gate.as_deref()?;
+    /// Returns the headers with what content rules match but a tunnel carries elsewhere, if there is any such: the host,
+    /// and the keys that the edge has enclosed in its attestation.
+    #[inline]
+    pub(super) fn headers_for_rules(tenant: &Tenant, head: &RequestHead) -> Option<Headers> {
+        if tenant.content.is_empty() {
+            return None;
+        }
         let is_matched = |place: &CredentialPlace| {
-            let mut matched = tenant.content.iter().filter_map(|rule| rule.condition.header.as_ref());
+            let mut matched = tenant.content.iter().flat_map(|rule| &rule.condition.headers);
             place.kind == PlaceKind::KeyHeader && matched.any(|header| header.name == *place.name)
         };
-        gate.consumers.places().iter().any(is_matched).then(|| {
+        let with_keys = tenant.gate.as_deref().filter(|gate| gate.consumers.places().iter().any(is_matched));
+        let needs_host = tenant.content.iter().any(|rule| rule.condition.host_labels.is_some());
+        (with_keys.is_some() || needs_host).then(|| {
             let mut headers = head.headers.copy_with_room();
-            Attestation::restore_keys(gate, &mut headers);
+            headers.insert("host", head.authority.as_str());
+            if let Some(gate) = with_keys {
+                Attestation::restore_keys(gate, &mut headers);
+            }
             headers
         })
     }
 }
 
+/// Longer credentials of a tenant with issuers are taken for tokens, whose digest would cost each request too much.
+const TOKEN_BYTES_MIN: usize = 128;
+
 async fn authorize_again(
     authenticator: &Authenticator,
-    tenant: &TenantId,
+    tenant: &Tenant,
     gate: &Gate,
     routes: &MatchedRoutes,
     attestation: Option<Attestation>,
@@ -268,12 +294,12 @@ async fn authorize_again(
     };
     let mut deadline = None;
     loop {
-        match authenticator.authorize(gate, routes, request, evidence, deadline) {
+        match authenticator.authorize(tenant, gate, routes, request, evidence, deadline) {
             Ok(caller) => return Ok(caller),
             // The edge has refused most guesses, so clients need not take turns.
             Err(NotAuthorized::Denied(Denial::UncheckedPassword(check))) => {
                 // Boxed, because it would enlarge the future of every request.
-                let checking = Box::pin(authenticator.check_password(tenant, None, check.clone()));
+                let checking = Box::pin(authenticator.check_password(&tenant.id, None, check.clone()));
                 checking.await.map_err(|_| Denial::UncheckedPassword(check))?;
             }
             Err(NotAuthorized::Denied(denial)) => return Err(denial),

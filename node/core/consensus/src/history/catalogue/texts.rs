@@ -60,6 +60,8 @@ impl Catalogue {
             if is_removed_again && origin.note.starts_with(Self::ERASURE_NOTE) {
                 self.erase_tenant(&mut record, &earlier, &origin);
                 earlier.clear();
+                record.memory = None;
+                record.failure = None;
                 self.erase_summaries(&record.path);
             }
             trim(&mut earlier, Self::TEXTS_MAX - 1, Self::TEXTS_BYTES_MAX);
