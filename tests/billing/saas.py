@@ -109,7 +109,9 @@ class Saas:
         (documents / "tenants").mkdir(parents=True)
         (documents / "plans").mkdir()
         text = 'version = 1\nmesh = "saas"\n'
-        text += f'signers.signup = {{ key = "{new_signer(self.directory / "signup.key")}", plans = {json.dumps(list(QUOTAS))} }}\n'
+        text += (
+            f'signers.signup = {{ key = "{new_signer(self.directory / "signup.key")}", plans = {json.dumps(list(QUOTAS))} }}\n'
+        )
         for number, (region, (_, country, port)) in enumerate(REGIONS.items()):
             text += f'regions.{region} = {{ country = "{country}", latitude = 50, longitude = {10 - 20 * number} }}\n'
             text += f'pools.app.{region}.backends = ["127.0.0.1:{port}"]\n'

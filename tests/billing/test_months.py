@@ -116,7 +116,9 @@ class TwoMonths(Case):
         for node in self.saas.nodes * 15:
             self.assertIn(node.send("acme.app.test", "/2031-01/pro", self.keys["acme"]), (502, 503))
         self.backends["eu-central"].start()
-        eventually("the backend is used again", lambda: self.germany.send("acme.app.test", "/2031-01/pro", self.keys["acme"]) == 200)
+        eventually(
+            "the backend is used again", lambda: self.germany.send("acme.app.test", "/2031-01/pro", self.keys["acme"]) == 200
+        )
         eventually("only what was delivered counts", lambda: self.used() == 30)
 
         self.receiver.stop()
@@ -196,7 +198,9 @@ class TwoMonths(Case):
         self.use("/2031-03/pro", 40)
         eventually("all nodes have an event", lambda: all(self.pending(node) for node in self.saas.nodes))
         digests = [hashlib.sha256(key.encode()) for key in (self.first_key, self.keys["acme"])]
-        markers = [text.encode() for text in (DOMAIN, CONSUMER, PAYMENT_ID, "acme/monthly", *(one.hexdigest() for one in digests))]
+        markers = [
+            text.encode() for text in (DOMAIN, CONSUMER, PAYMENT_ID, "acme/monthly", *(one.hexdigest() for one in digests))
+        ]
         self.assertTrue(all(self.america.files_with(marker) for marker in markers))
         markers += [digest.digest() for digest in digests]
 
@@ -214,7 +218,9 @@ class TwoMonths(Case):
         self.use("/2031-03/pro", 3, tenant="neighbour")
         self.assertEqual(self.usage("2031-01", "neighbour"), {"pro": 7})
         self.send_to_metering()
-        last = [event["data"] for event in self.metering.events.values() if event["time"] > "2031-03" and event["subject"] == "acme"]
+        last = [
+            event["data"] for event in self.metering.events.values() if event["time"] > "2031-03" and event["subject"] == "acme"
+        ]
         self.assertEqual((sum(record["requests"] for record in last), {record.get("consumer") for record in last}), (40, {None}))
         self.api("PUT", "acme", {"plan": "free", "residency": {"allow": ["any"]}})
         self.assertEqual([self.usage(month) for month in ("2031-01", "2031-03")], [{}, {}])

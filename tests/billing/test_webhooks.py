@@ -142,4 +142,6 @@ class Webhooks(Case):
         eventually("no event waits", lambda: not any(self.status(node)["pending"] for node in self.saas.nodes))
 
     def failing(self) -> list[str]:
-        return [problem["subject"] for problem in self.saas.get(self.first, "/v1/problems") if problem["kind"] == "webhook-failing"]
+        return [
+            problem["subject"] for problem in self.saas.get(self.first, "/v1/problems") if problem["kind"] == "webhook-failing"
+        ]

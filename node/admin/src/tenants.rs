@@ -122,9 +122,7 @@ async fn respond(route: TenantRoute, state: Arc<AdminState>, request: Request) -
             let respond = move |known: &_, call: &_| reads::keys(known, call, &uses);
             return reads::in_background(&state, history, call.clone(), respond).await;
         }
-        TenantRoute::GetUsage => {
-            return Box::pin(usage::respond(&state, &call, super::access::bearer(&head.headers))).await;
-        }
+        TenantRoute::GetUsage => return Box::pin(usage::respond(&state, &call, &head.headers)).await,
         TenantRoute::GetResolved => return read(reads::resolved).await,
         TenantRoute::ListTexts => return read(reads::texts).await,
         TenantRoute::GetErasure => return Box::pin(erasure::respond(&state, history, &call)).await,

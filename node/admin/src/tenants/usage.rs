@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use graticule_gossip_core::{NodeName, RegionName};
@@ -19,6 +20,7 @@ use tokio::time::timeout;
 
 use super::call::Call;
 use super::refusal::Refusal;
+use crate::access::bearer;
 use crate::problems::{bad_query, for_peer, panicked};
 use crate::{AdminState, confirmation, problem, remote};
 
@@ -34,12 +36,13 @@ struct Inquiry {
     region: RegionName,
 }
 
-/// `token` is the caller's, which the other nodes check too.
 pub(super) async fn respond(
     state: &AdminState,
     call: &Call,
-    token: Option<&str>,
+    headers: &HeaderMap,
 ) -> Result<Response, Refusal> {
+    // The other nodes check it too.
+    let token = bearer(headers);
     let id = call.tenant()?;
     let policy = Arc::clone(&state.shared.snapshot().policy);
     let tenant = find(&policy, id).ok_or_else(|| Refusal::not_found(id, &Target::Tenant))?;

@@ -18,7 +18,7 @@ pub(super) const OWNER: TableDefinition<&str, &str> = TableDefinition::new("owne
 pub(super) const OPEN: TableDefinition<&str, &[u8]> = TableDefinition::new("open");
 /// Records that wait for their export, by sequence number.
 pub(super) const COMPLETE: TableDefinition<u64, &[u8]> = TableDefinition::new("complete");
-/// [`Amounts`] by [`total_key`].
+/// [`Amounts`] by [`total_key`] and by [`plan_total_key`].
 pub(super) const TOTALS: TableDefinition<&str, &[u8]> = TableDefinition::new("totals");
 /// The sequence numbers of the complete records of erased tenants. Earlier releases ignore this table.
 pub(super) const ERASED: TableDefinition<u64, ()> = TableDefinition::new("erased");
@@ -31,10 +31,9 @@ pub(super) const NODE_KEY: &str = "node";
 pub(super) const BATCH_KEY: &str = "batch";
 /// The sequence number of the last record that was completed.
 pub(super) const SEQUENCE_KEY: &str = "sequence";
-/// The newest format that this version reads. A file gets a format with the first record that needs it, because
-/// earlier releases would export that record without its plan or its tokens.
-pub(super) const FORMAT: u64 = 3;
-const FORMAT_WITHOUT_PLANS: u64 = 2;
+/// The newest format that this version reads. A file gets it with its first record of a model, which earlier
+/// releases would export without its tokens.
+pub(super) const FORMAT: u64 = 2;
 const FORMAT_WITHOUT_MODELS: u64 = 1;
 
 /// A record on disk.
@@ -93,22 +92,18 @@ pub(super) fn open_key(key: &UsageKey) -> String {
     }
 }
 
-/// Returns `MONTH/` and the [`open_key`].
+/// Returns `MONTH/` and the [`open_key`] without its plan, for the total under all plans.
 pub(super) fn total_key(period: Period, key: &UsageKey) -> String {
-    format!("{}/{}", month_of(period.start_s), open_key(key))
+    format!("{}/{}", month_of(period.start_s), open_key(&UsageKey { plan: None, ..key.clone() }))
 }
 
-/// Returns the oldest format that can have a record with this key.
-pub(super) fn format_for(key: &UsageKey) -> u64 {
-    match key {
-        UsageKey { plan: Some(_), .. } => FORMAT,
-        UsageKey { model: Some(_), .. } => FORMAT_WITHOUT_PLANS,
-        _ => FORMAT_WITHOUT_MODELS,
-    }
+/// Returns `MONTH+/` and the [`open_key`], for the part of a total under one plan. Earlier releases pass over these keys.
+pub(super) fn plan_total_key(period: Period, key: &UsageKey) -> String {
+    format!("{}+/{}", month_of(period.start_s), open_key(key))
 }
 
-/// The names in a [`total_key`].
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The names in the key of a total.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TotalNames {
     pub(super) tenant: String,
     pub(super) life: Option<String>,

@@ -5,8 +5,8 @@ use rand::Rng;
 use redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
 
 use super::format::{
-    BATCH_KEY, COMPLETE, ERASED, FORMAT_KEY, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode, encode,
-    format_for, open_key, tenant_key, total_key,
+    BATCH_KEY, COMPLETE, ERASED, FORMAT, FORMAT_KEY, OPEN, SEQUENCE_KEY, STORE, StoredRecord, TOTALS, decode,
+    encode, open_key, plan_total_key, tenant_key, total_key,
 };
 use super::{Batch, Origin, UsageError};
 use crate::usage::Cursor;
@@ -51,10 +51,8 @@ impl<'t> Tables<'t> {
         if self.store.insert(BATCH_KEY, batch.id)?.is_some_and(|last| last.value() == batch.id) {
             return Ok(lost);
         }
-        let needed = batch.usage.entries().map(|(_, key, _)| format_for(key)).max().unwrap_or_default();
-        let present = self.store.get(FORMAT_KEY)?.map_or(0, |format| format.value());
-        if needed > present {
-            self.store.insert(FORMAT_KEY, needed)?;
+        if batch.usage.entries().any(|(_, key, _)| key.model.is_some()) {
+            self.store.insert(FORMAT_KEY, FORMAT)?;
         }
         for division in &batch.divisions {
             self.divide(division)?;
@@ -73,6 +71,9 @@ impl<'t> Tables<'t> {
             record.amounts += amounts;
             self.open.insert(name.as_str(), encode(&record).as_slice())?;
             self.add_to_total(&total_key(period, key), amounts)?;
+            if key.plan.is_some() {
+                self.add_to_total(&plan_total_key(period, key), amounts)?;
+            }
         }
         Ok(lost)
     }

@@ -32,35 +32,76 @@ impl UsageStore {
 
     /// Returns some totals of a month.
     pub fn select_totals(&self, month: &str, selection: &Selection) -> Result<UsageTotals, UsageError> {
+        let mut sums = self.read_totals(month, selection)?;
+        let mut truncated = sums.len() > TOTALS_MAX;
+        if selection.by_plan {
+            // What no plan accounts for was used without one, or recorded by an earlier release.
+            for (names, amounts) in self.read_totals(&format!("{month}+"), selection)? {
+                if let Some(rest) = sums.get_mut(&TotalNames { plan: None, ..names.clone() }) {
+                    *rest = without(*rest, amounts);
+                }
+                sums.insert(names, amounts);
+            }
+            sums.retain(|_, rest| {
+                [rest.requests, rest.bytes_up, rest.bytes_down, rest.cache_hits, rest.model.requests]
+                    != [0; 5]
+            });
+            truncated |= sums.len() > TOTALS_MAX;
+        }
+        while sums.len() > TOTALS_MAX {
+            sums.pop_last();
+        }
+        Ok(UsageTotals { month: month.to_owned(), truncated, unexported: self.unexported, ..listed(sums) })
+    }
+
+    /// Reads the totals whose keys have this first segment, and at most one more than a response can have.
+    fn read_totals(
+        &self,
+        segment: &str,
+        selection: &Selection,
+    ) -> Result<BTreeMap<TotalNames, Amounts>, UsageError> {
         let prefixes = match (&selection.tenant, &selection.life) {
-            (Some(tenant), Some(life)) => vec![format!("{month}/{}/", format::tenant_key(tenant, life))],
-            (Some(tenant), None) => vec![format!("{month}/{tenant}/"), format!("{month}/{tenant}@")],
-            (None, _) => vec![format!("{month}/")],
+            (Some(tenant), Some(life)) => vec![format!("{segment}/{}/", format::tenant_key(tenant, life))],
+            (Some(tenant), None) => vec![format!("{segment}/{tenant}/"), format!("{segment}/{tenant}@")],
+            (None, _) => vec![format!("{segment}/")],
         };
         let table = self.database.begin_read()?.open_table(TOTALS)?;
         let mut sums = BTreeMap::<TotalNames, Amounts>::new();
-        let mut truncated = false;
         for prefix in prefixes {
             for entry in table.range(prefix.as_str()..)? {
                 let (key, amounts) = entry?;
-                if !key.value().starts_with(&prefix) {
-                    break;
-                }
-                if sums.len() == TOTALS_MAX {
-                    truncated = true;
+                if !key.value().starts_with(&prefix) || sums.len() > TOTALS_MAX {
                     break;
                 }
                 let mut names = TotalNames::of(key.value());
-                if !selection.by_plan {
-                    names.plan = None;
-                }
                 if !selection.has_consumers {
                     names.consumer = None;
                 }
                 *sums.entry(names).or_default() += format::decode::<Amounts>(amounts.value())?;
             }
         }
-        Ok(UsageTotals { month: month.to_owned(), truncated, unexported: self.unexported, ..listed(sums) })
+        Ok(sums)
+    }
+}
+
+fn without(all: Amounts, part: Amounts) -> Amounts {
+    Amounts {
+        requests: all.requests.saturating_sub(part.requests),
+        bytes_up: all.bytes_up.saturating_sub(part.bytes_up),
+        bytes_down: all.bytes_down.saturating_sub(part.bytes_down),
+        cache_hits: all.cache_hits.saturating_sub(part.cache_hits),
+        model: ModelAmounts {
+            requests: all.model.requests.saturating_sub(part.model.requests),
+            input_tokens: all.model.input_tokens.saturating_sub(part.model.input_tokens),
+            cached_input_tokens: all.model.cached_input_tokens.saturating_sub(part.model.cached_input_tokens),
+            cache_write_tokens: all.model.cache_write_tokens.saturating_sub(part.model.cache_write_tokens),
+            output_tokens: all.model.output_tokens.saturating_sub(part.model.output_tokens),
+            estimated_requests: all.model.estimated_requests.saturating_sub(part.model.estimated_requests),
+            cost_billionths: all
+                .model
+                .cost_billionths
+                .map(|cost| cost.saturating_sub(part.model.cost_billionths.unwrap_or(0))),
+        },
     }
 }
 
