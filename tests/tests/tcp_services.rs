@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use graticule_node_api::{QuotaQuery, client};
 use graticule_tests::{
     Connection, EU_CENTRAL, Fleet, Node, Plan, TestRequest, Tls, US_EAST, ask, consecutive_ports, eventually,
     run, run_test, tls_server,
@@ -136,6 +137,23 @@ fn connection_passes_dead_backends_and_regions_without_losing_its_first_bytes() 
             client.write_u8(5).await.unwrap();
             assert_eq!(service.accept().await.read_u8().await.unwrap(), 5);
         }
+    });
+}
+
+#[test]
+fn connection_that_reaches_no_backend_gives_its_unit_of_quota_back() {
+    run_test(LIMIT, async {
+        let keys = TCP.replace("'BACKEND'", "'DEAD'");
+        let service = Service::start(&format!("{keys}\nbudgets.monthly.quota = '100/month'")).await;
+        for edge in [NEAR, FAR, NEAR, FAR] {
+            service.assert_refused(edge, CLIENT).await;
+        }
+        let query = QuotaQuery { tenant: "db".to_owned(), consumer: None };
+        eventually("nothing is used", WAIT, async || {
+            let usage = service.fleet.nodes[NEAR].call(&client::quotas(&query)).await.unwrap_or_default();
+            if usage.iter().any(|count| count.complete && count.used == 0) { Ok(()) } else { Err(usage) }
+        })
+        .await;
     });
 }
 

@@ -19,13 +19,18 @@ use tokio::net::TcpStream;
 const LIMIT: Duration = Duration::from_mins(3);
 const SOON: Duration = Duration::from_secs(30);
 
-/// Reports 1,000 tokens, which cost 0.003, unless the prompt is `reject-me`.
+/// Reports 1,000 tokens, which cost 0.003, unless the prompt is `reject-me` or `rest-now`.
 async fn provider(mut stream: TcpStream) {
     let head = read_head(&mut stream).await.to_lowercase();
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
     let mut request = vec![0; length.parse().unwrap()];
     stream.read_exact(&mut request).await.unwrap();
-    let (status, body) = if String::from_utf8(request).unwrap().contains("reject-me") {
+    let request = String::from_utf8(request).unwrap();
+    if request.contains("rest-now") {
+        let response = "HTTP/1.1 503 -\r\nretry-after: 60\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+        return stream.write_all(response.as_bytes()).await.unwrap();
+    }
+    let (status, body) = if request.contains("reject-me") {
         (400, json!({"error": {"message": "invalid prompt"}}))
     } else {
         let choice =
@@ -99,6 +104,19 @@ async fn until_used(node: &Node, expected: &[u64]) -> Vec<QuotaUsage> {
         if used.eq(expected.iter().copied()) { Ok(usage) } else { Err(usage) }
     })
     .await
+}
+
+#[test]
+fn request_counts_only_if_a_provider_has_had_it() {
+    run_test(LIMIT, async {
+        let fleet = start_relaying("budgets.calls.quota = '100/month'").await;
+        assert_eq!(statuses(fleet.edge("us-east"), &chat("free", "reject-me"), 1).await, [400]);
+        assert!(statuses(fleet.edge("us-east"), &chat("free", "rest-now"), 1).await[0] >= 500);
+        for region in ["us-east", "eu-central"] {
+            assert_eq!(statuses(fleet.edge(region), &chat("free", "hello"), 3).await, [503; 3]);
+        }
+        until_used(&fleet.nodes[0], &[2]).await;
+    });
 }
 
 #[test]

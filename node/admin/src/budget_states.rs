@@ -42,7 +42,9 @@ pub(super) fn describe_quotas(
     let Some(tenant) = snapshot.policy.tenant(index) else { return Vec::new() };
     let quotas = snapshot.budgets.quotas.of(index, tenant).filter(|(budget, _)| selected(budget));
     let described = quotas.map(|(budget, tallies)| {
-        let remaining = tallies.least_remaining(state.shared.time.now_s(&*state.clock));
+        let now_s = state.shared.time.now_s(&*state.clock);
+        let remaining = tallies.least_remaining(now_s);
+        let has_top_ups = tallies.all().any(|tally| tally.limit_at(now_s) > tally.limit);
         let enforcement = match (remaining, state.shared.quotas.contact()) {
             (None, _) => Enforcement::Idle,
             (Some(_), Contact::Sought | Contact::Established) => Enforcement::Exact,
@@ -52,7 +54,7 @@ pub(super) fn describe_quotas(
         Budget {
             tenant: tenant.id.to_string(),
             name: budget.name.to_string(),
-            limit: budget.limit_shown(),
+            limit: budget.limit_shown() + if has_top_ups { " and top-ups" } else { "" },
             unit: unit_shown(budget.unit),
             shadow: budget.shadow,
             enforcement: enforcement.label().to_owned(),

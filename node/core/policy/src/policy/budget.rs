@@ -147,8 +147,7 @@ impl Budget {
                     BudgetUnit::Cost => format!("{} in cost", Cost(limit)),
                 };
                 let per = if is_per_consumer { " per consumer" } else { "" };
-                let more = if self.top_ups().is_empty() { "" } else { " and top-ups" };
-                format!("quota {amount}/{period}{per}{more}")
+                format!("quota {amount}/{period}{per}")
             }
         }
     }
