@@ -62,7 +62,8 @@ class EchoKubelet(threading.Thread):
                     self.start_pod(pod)
                 except OSError as error:
                     # The suite creates Secrets after the pods that mount them.
-                    print(f"kubelet: {error}"[:200])
+                    if "/secrets/" not in str(error):
+                        print(f"kubelet: {error}")
 
     def start_pod(self, pod):
         metadata = pod["metadata"]

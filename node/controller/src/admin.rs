@@ -27,8 +27,8 @@ pub(crate) struct Admin {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdminError {
-    #[error("no admin API responds: {0:#}")]
-    Unreachable(anyhow::Error),
+    #[error("no admin API responds: {0}")]
+    Unreachable(String),
     /// `kind` is the end of the problem's type, such as `match-taken`.
     #[error("{detail}")]
     Problem { status: u16, kind: String, detail: String },
@@ -92,18 +92,19 @@ impl Admin {
     /// Makes a call that can be repeated, at each node until one is able to respond.
     pub(crate) async fn call<T: DeserializeOwned>(&self, call: &TenantCall<T>) -> Result<T, AdminError> {
         let first = self.preferred.get();
-        let mut error = AdminError::Unreachable(anyhow!("there is no --admin"));
+        let mut problem = None;
+        let mut silences = Vec::new();
         for index in (first..self.urls.len()).chain(0..first) {
             let url = &self.urls[index];
-            error = match self.exchange(url, call).await {
+            match self.exchange(url, call).await {
                 Ok((status, body)) => match call.read(status, &body) {
                     Ok(response) => {
                         self.preferred.set(index);
                         return Ok(response);
                     }
                     Err(error) => {
-                        let problem = serde_json::from_slice::<TenantProblem>(&body).ok();
-                        let kind = problem.as_ref().and_then(|one| one.problem.r#type.rsplit(':').next());
+                        let details = serde_json::from_slice::<TenantProblem>(&body).ok();
+                        let kind = details.as_ref().and_then(|one| one.problem.r#type.rsplit(':').next());
                         let kind = kind.unwrap_or_default().to_owned();
                         let is_about_node = status >= 500
                             || matches!(status, 200..300 | 401 | 429)
@@ -113,13 +114,13 @@ impl Admin {
                             self.preferred.set(index);
                             return Err(error);
                         }
-                        error
+                        problem = Some(error);
                     }
                 },
-                Err(error) => AdminError::Unreachable(error.context(url.to_string())),
-            };
+                Err(error) => silences.push(format!("{url}: {error:#}")),
+            }
         }
-        Err(error)
+        Err(problem.unwrap_or_else(|| AdminError::Unreachable(silences.join("; "))))
     }
 
     async fn exchange<T: DeserializeOwned>(

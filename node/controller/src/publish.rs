@@ -103,7 +103,11 @@ impl Publisher<'_> {
             ));
         }
         if current.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Rolling) {
-            return Some(Publication::Staged);
+            // If the rollout of an earlier translation fails, that says nothing about this one.
+            let waiting =
+                Failure::Pending(format!("an earlier change of {} is being rolled out", tenant.host));
+            let is_own = matches!(last, Some(Publication::Staged));
+            return Some(if is_own { Publication::Staged } else { Publication::Failed(waiting) });
         }
         match last? {
             Publication::Staged => {
