@@ -109,10 +109,15 @@ def run_suite(directory, tests):
     ]
     lines = {}
     current = lines.setdefault("", [])
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as suite:
+    suite = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    with suite, open(f"{directory}/suite.out", "w", buffering=1) as log:
         for line in suite.stdout:
+            log.write(line)
             if started := re.match(r"=== \w+ +TestConformance/(\w+)", line):
                 current = lines.setdefault(started[1], [])
+            elif "Error Trace:" in line:
+                # Results come only at the end, which a timeout may prevent.
+                print(*current[-3:], line, sep="", end="")
             elif ended := re.match(r" {4}--- (PASS|FAIL): TestConformance/(\w+)", line):
                 print(line, *(lines[ended[2]][-30:] if ended[1] == "FAIL" else []), sep="", end="")
             elif "---" not in line:
