@@ -134,7 +134,7 @@ class TwoMonths(Case):
         self.saas.restart(leader)
 
     def next_month(self) -> None:
-        self.clock.set("2031-02-14T12:10:00Z")
+        self.begin_month("2031-02-14T12:10:00Z")
         digest = hashlib.sha256(self.keys["acme"].encode()).hexdigest()
         expiring = self.receiver.until("key.expiring", tenant="acme")
         self.assertEqual((expiring["digest_prefix"], expiring["expires"]), (digest[:12], "2031-02-20T00:00:00Z"))
@@ -162,8 +162,9 @@ class TwoMonths(Case):
         self.assertEqual((status, self.ireland.name in problem["detail"]), (409, True))
 
     def invoice(self) -> None:
-        self.clock.set("2031-03-01T00:10:00Z")
-        eventually("the last period has ended", lambda: self.saas.get(self.ireland, "/v1/usage")["unexported"])
+        self.begin_month("2031-03-01T00:10:00Z")
+        for node in self.germany, self.ireland:
+            eventually("the last period has ended", lambda node=node: self.saas.get(node, "/v1/usage")["unexported"])
         self.metering.loses_responses = True
         self.assertRaisesRegex(AssertionError, "502", self.send_to_metering)
         self.metering.loses_responses = False
@@ -192,11 +193,11 @@ class TwoMonths(Case):
         self.assertNotIn(CONSUMER, str(self.receiver.attempts))
 
     def erase(self) -> None:
-        """One node is away, and an event and a usage record still wait."""
+        """One node is away, and events and a usage record still wait."""
         self.receiver.stop()
         self.resolver.aliases[DOMAIN] = "acme.app.test"
         self.use("/2031-03/pro", 40)
-        eventually("all nodes have an event", lambda: all(self.pending(node) for node in self.saas.nodes))
+        eventually("all nodes have both events", lambda: all(self.pending(node) == 2 for node in self.saas.nodes))
         digests = [hashlib.sha256(key.encode()) for key in (self.first_key, self.keys["acme"])]
         markers = [
             text.encode() for text in (DOMAIN, CONSUMER, PAYMENT_ID, "acme/monthly", *(one.hexdigest() for one in digests))
@@ -233,6 +234,13 @@ class TwoMonths(Case):
         nodes = (self.saas.nodes[number % 3] for number in range(count))
         statuses = [node.send(f"{tenant}.app.test", path, self.keys[tenant], "x" * size) for size, node in enumerate(nodes, 1)]
         self.assertEqual(statuses, [status] * count)
+
+    def begin_month(self, when: str) -> None:
+        """Nodes follow a jump of their clocks once they have compared them."""
+        self.clock.set(when)
+        time_s = datetime.fromisoformat(when).timestamp()
+        for node in self.saas.nodes:
+            eventually("the month begins", lambda node=node: self.saas.api(node, "GET", "acme/quotas")[0]["resets_s"] > time_s)
 
     def used(self) -> int:
         return next(count["used"] for count in self.api("GET", "acme/quotas") if count["budget"] == "monthly")
