@@ -274,7 +274,7 @@ impl<'g> AppliedGate<'g> {
     }
 
     /// Returns the content rule whose policies apply as well.
-    fn rule(self) -> Option<&'g GateRule> {
+    pub(super) fn rule(self) -> Option<&'g GateRule> {
         self.gate.rule(self.routes)
     }
 

@@ -125,6 +125,10 @@ impl Failover {
         Some(deadline.map_or(until, |deadline| deadline.min(until))).filter(|until| *until > now)
     }
 
+    pub(super) fn random(&self) -> u32 {
+        self.random
+    }
+
     pub(super) fn waiting_since(&self) -> Option<Instant> {
         self.waiting_since
     }

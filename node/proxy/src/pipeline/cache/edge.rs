@@ -23,7 +23,7 @@ use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::authenticate::authenticate;
 use crate::pipeline::budgets::EdgeBudgets;
 use crate::pipeline::edge_body::EdgeBody;
-use crate::pipeline::edge_gate::EdgeGate;
+use crate::pipeline::edge_gate::{AppliedGate, EdgeGate};
 use crate::pipeline::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::RequestFacts;
@@ -41,6 +41,8 @@ struct EdgeOrigin<'a, F> {
     facts: &'a RequestFacts,
     gate: &'a EdgeGate,
     deadline: Option<Instant>,
+    /// The random number of a request with a content rule, which must not fall into a failing share a second time.
+    random: Option<u32>,
     forward: F,
 }
 
@@ -136,8 +138,9 @@ async fn miss(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) 
     };
     edge.record_decision(routed);
     edge.record.enter_cache();
+    let random = edge.gate.applied().and_then(AppliedGate::rule).map(|_| edge.failover.random());
     let EdgeRequest { gateway, facts, gate, record, deadline, .. } = edge;
-    let origin = EdgeOrigin { gateway, facts, gate, deadline: *deadline, forward };
+    let origin = EdgeOrigin { gateway, facts, gate, deadline: *deadline, random, forward };
     let served = lookup::serve(request, origin, routed.region(), *deadline, record).await;
     let served = served.map_err(|failure| edge.failover.note_failure(failure))?;
     Ok(finish(edge, routed, served))
@@ -171,7 +174,7 @@ impl<F: Forwarder> Origin for EdgeOrigin<'_, F> {
             body: EdgeBody::default(),
             gate: self.gate.clone(),
             budgets: EdgeBudgets::default(),
-            failover: Failover::new(self.gateway.random.next_u32()),
+            failover: Failover::new(self.random.unwrap_or_else(|| self.gateway.random.next_u32())),
             record,
             deadline: self.deadline,
         };
