@@ -26,6 +26,9 @@ fn each_client_gets_its_own_cookie_and_stays_with_the_backend_that_it_has_reache
             backend().await
         );
         let fleet = start(&[("a", "route = [{ path_prefix = '/cached', cache = true }]", pool)]).await;
+        for edge in EDGES {
+            assert_eq!(fleet.why(edge, "a", None, "/").await.stages[0].stage, "affinity_cookie");
+        }
         let mut cookies = BTreeSet::new();
         let mut backends = BTreeSet::new();
         for number in 0..32 {

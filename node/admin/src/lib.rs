@@ -74,6 +74,7 @@ mod usage;
 mod why;
 mod why_gate;
 mod why_model;
+mod why_pool;
 mod why_url;
 
 pub use access::Access;

@@ -13,7 +13,9 @@ use graticule_node_routing::decide::{self, Decision, ExplainedDecision, Snapshot
 
 use super::why_gate::{self, Request};
 use super::why_model::{self, ModelQuestion};
-use super::{AdminState, budget_states, current_rules, pools, problem, problems, remote, responses, why_url};
+use super::{
+    AdminState, budget_states, current_rules, pools, problem, problems, remote, responses, why_pool, why_url,
+};
 
 /// Explains the decision of this node, or of the edge that the query names. `raw` is the query as the
 /// client has sent it.
@@ -99,6 +101,11 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
             result: "applies".to_owned(),
             detail: "the pool has no usable backend, so the request waits for one".to_owned(),
         });
+    }
+    if let (Decision::Local { .. } | Decision::Relay { .. }, Some(region)) =
+        (decided.decision, decided.rationale.chosen())
+    {
+        gate.stages.extend(why_pool::stages(document, region, &request.content()));
     }
     let limiters = snapshot.budgets.of(tenant).iter();
     let leases = state.shared.leases.status();

@@ -172,7 +172,7 @@ impl ContentCondition {
         let is_used = |scheme| (scheme == Scheme::Https) == forwarded_proto_is_tls(content.headers);
         (self.methods.is_empty() || self.methods.contains(content.method))
             && self.scheme.is_none_or(is_used)
-            && self.host_labels.is_none_or(|labels| host_labels(content.headers) == usize::from(labels))
+            && self.host_labels.is_none_or(|labels| has_host_labels(content.headers, labels))
             && self.matches_fields(content)
     }
 
@@ -195,10 +195,12 @@ impl ContentCondition {
     }
 }
 
-/// Counts the labels of `host`, whatever its port and trailing dot are.
-fn host_labels(headers: &Headers) -> usize {
-    let name = headers.host().unwrap_or_default().split(|byte| *byte == b':').next().unwrap_or_default();
-    name.split(|byte| *byte == b'.').filter(|label| !label.is_empty()).count()
+/// Counts the labels of `host`, whatever its port and trailing dot are. The request that `why` explains has no host, and
+/// stands for one that fits.
+fn has_host_labels(headers: &Headers, labels: u8) -> bool {
+    let Some(host) = headers.host() else { return true };
+    let name = host.split(|byte| *byte == b':').next().unwrap_or_default();
+    name.split(|byte| *byte == b'.').filter(|label| !label.is_empty()).count() == usize::from(labels)
 }
 
 fn has(headers: &Headers, header: &HeaderMatch) -> bool {

@@ -1,0 +1,43 @@
+//! The stages of `why` in which a pool changes a request, its response or its connection.
+
+use graticule_node_api::WhyStage;
+use graticule_node_base::RegionIndex;
+use graticule_node_policy::policy::{BackendAuthorities, Content, Pool, Tenant};
+use graticule_node_reader::value_readers::shown_duration;
+
+/// Returns the stages of the pools that may get a request in `region`.
+pub(super) fn stages(tenant: &Tenant, region: RegionIndex, content: &Content<'_>) -> Vec<WhyStage> {
+    let shares = tenant.split_for(content).shares().iter();
+    let mut all: Vec<_> =
+        shares.filter_map(|share| tenant.pool_at(region, share.pool)).flat_map(settings).collect();
+    all.sort();
+    all.dedup();
+    let stage = |(key, detail): (&str, String)| WhyStage {
+        stage: key.to_owned(),
+        route: None,
+        result: "applies".to_owned(),
+        detail,
+    };
+    all.into_iter().map(stage).collect()
+}
+
+/// Returns keys of a pool, each with its effect.
+fn settings(pool: &Pool) -> Vec<(&'static str, String)> {
+    let mut found = Vec::new();
+    if let Some(cookie) = &pool.affinity_cookie {
+        found.push(("affinity_cookie", format!("a client without the cookie {} gets one", cookie.name)));
+    }
+    if pool.headers.as_ref().is_some_and(|headers| headers.is_forwarded) {
+        found.push((
+            "forwarded_headers",
+            "the backend receives x-forwarded-host, x-forwarded-port and x-real-ip".to_owned(),
+        ));
+    }
+    if pool.tls.as_ref().is_some_and(|tls| tls.authorities == BackendAuthorities::Unverified) {
+        found.push(("tls", "the backend's certificate is not verified".to_owned()));
+    }
+    if let Some(timeout) = pool.upgrade_timeout {
+        found.push(("upgrade_timeout", format!("a WebSocket may be idle for {}", shown_duration(timeout))));
+    }
+    found
+}
