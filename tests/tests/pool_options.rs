@@ -70,14 +70,17 @@ fn forwarded_headers_are_never_those_of_the_client() {
             for (host, port) in [("a.example", 80), ("a.example:8080", 8080), ("b.example", 80)] {
                 let names =
                     ["x-forwarded-host", "x_forwarded_host", "x-forwarded-port", "x-real-ip", "x_real_ip"];
-                let forged =
-                    names.iter().fold(TestRequest::get(host, "/"), |all, name| all.header(name, "forged"));
+                let forged = names
+                    .iter()
+                    .fold(TestRequest::get(host, "/").from([192, 0, 2, 7].into()), |all, name| {
+                        all.header(name, "forged")
+                    });
                 let head = String::from_utf8(ask(fleet.edge(edge), &forged).await.body.to_vec()).unwrap();
                 for line in [
                     format!("x-forwarded-host: {host}"),
                     format!("x-forwarded-port: {port}"),
                     "x-forwarded-proto: http".to_owned(),
-                    "x-real-ip: 127.0.0.1".to_owned(),
+                    "x-real-ip: 192.0.2.7".to_owned(),
                     "host: inner.example".to_owned(),
                 ] {
                     assert!(head.lines().any(|found| found == line), "{line} in {head}");
