@@ -39,9 +39,11 @@ fn limits_and_changes_with_now_take_no_stages() {
         assert_eq!(upgraded["rollout"]["state"], "active");
         assert_eq!(saas.call("GET tenants/acme/quotas", NONE).await.has(200), json!([]));
 
-        let matches = json!({ "match": [{ "host": "www.app.test" }] });
+        let matches = json!({ "match": [{ "host": "www.acme.test" }] });
         saas.call("PATCH tenants/acme?now", matches).await.has(200);
-        saas.assert_everywhere("www", None, 200).await;
+        for node in &saas.published.fleet.nodes {
+            assert_eq!(ask(node.http, &TestRequest::get("www.acme.test", "/")).await.status, 200);
+        }
         saas.call("PATCH tenants/acme?now", only("DE")).await.has(200);
         let refused = saas.call("PATCH tenants/acme?now", only("US")).await.has(409);
         assert_eq!(refused["type"], "urn:graticule:admin:needs-stages");
@@ -54,7 +56,7 @@ fn revocations_apply_during_a_rollout_and_survive_its_rollback() {
     run_test(LIMIT, async {
         let saas = with_long_stages().await;
         let [one, two] = sign_up(&saas, "acme").await;
-        saas.call("PATCH tenants/acme", json!({ "match": [{ "host": "www.app.test" }] })).await.has(202);
+        saas.call("PATCH tenants/acme", json!({ "match": [{ "host": "www.acme.test" }] })).await.has(202);
         until_staged(&saas, "acme").await;
         for existed in [true, false] {
             let revoked = saas.call("DELETE tenants/acme/consumers/app/keys/one?wait", NONE).await.has(200);
@@ -73,7 +75,7 @@ fn revocations_apply_during_a_rollout_and_survive_its_rollback() {
         );
 
         // The suspension does not wait for the stages that the rest of the call needs.
-        let both = json!({ "suspended": true, "match": [{ "host": "www.app.test" }] });
+        let both = json!({ "suspended": true, "match": [{ "host": "www.acme.test" }] });
         saas.call("PATCH tenants/acme", both).await.has(202);
         eventually("all nodes refuse the tenant", Duration::from_secs(15), async || {
             let request = TestRequest::get("acme.app.test", "/").header("x-api-key", &two);
@@ -111,7 +113,7 @@ fn halted_change_stays_visible_and_later_calls_keep_it() {
         assert!(said.contains(&format!("change {change} was halted")), "{said}");
 
         let next =
-            saas.call("PATCH tenants/acme", json!({ "match": [{ "host": "www.app.test" }] })).await.has(202);
+            saas.call("PATCH tenants/acme", json!({ "match": [{ "host": "www.acme.test" }] })).await.has(202);
         assert_eq!(next["document"]["residency"], only("DE")["residency"]);
     });
 }
