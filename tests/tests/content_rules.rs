@@ -44,7 +44,7 @@ fn rules_for_one_path_have_their_own_policies() {
             assert_eq!(received.headers.get_all("x-w").iter().collect::<Vec<_>>(), ["1", "2"]);
             assert!(!received.headers.contains_key("x-v"));
 
-            let moved = ask(edge, &get("/old/x?q").header("x-forwarded-proto", "https")).await;
+            let moved = ask(edge, &get("/old/x?q")).await;
             assert_eq!(
                 (moved.status.as_u16(), moved.header("location")),
                 (301, Some("https://acme.test/new/x?q"))
@@ -54,6 +54,8 @@ fn rules_for_one_path_have_their_own_policies() {
                 (get("/a?limited=1"), "budget-exceeded"),
                 (get("/a"), "200"),
                 (TestRequest::with(Method::POST, HOST, "/a", "long"), "body-too-large"),
+                // The nodes trust this client as a proxy.
+                (get("/old").header("x-forwarded-proto", "https"), "unknown-tenant"),
                 (get("/a/"), "unknown-tenant"),
                 (get("/office/x"), "network-not-permitted"),
             ] {
