@@ -157,6 +157,12 @@ impl Target {
         if let Some(kept) = old.and_then(|old| old.get(children)).cloned().or(none_yet) {
             new.entry(children).or_insert(kept);
         }
+        // An empty table removes all consumers. If it stayed, the document would still need `access`.
+        if children == CONSUMERS
+            && new.get(CONSUMERS).and_then(Value::as_object).is_some_and(Object::is_empty)
+        {
+            new.remove(CONSUMERS);
+        }
         new
     }
 
@@ -299,8 +305,8 @@ const KEYS: &str = "keys";
 const NAME: &str = "name";
 const DIGEST: &str = "digest";
 
-/// The keys of consumers that are identified by tokens or certificates.
-const OTHER_CREDENTIALS: [&str; 2] = ["issuer", "ca"];
+/// The keys of consumers that are identified by tokens, certificates or passwords.
+const OTHER_CREDENTIALS: [&str; 3] = ["issuer", "ca", "users"];
 
 const UNNAMED_DIGITS: usize = 12;
 

@@ -35,7 +35,7 @@ fn repeated_sign_up_keeps_the_consumers() {
     let current = with_keys(&json!(["ab"]));
     assert_eq!(apply(&current, Target::Tenant, put()), Ok(current.clone()));
     let without = Action::Put(object(json!({"consumers": {}})));
-    assert_eq!(apply(&current, Target::Tenant, without), Ok(json!({"consumers": {}})));
+    assert_eq!(apply(&current, Target::Tenant, without), Ok(json!({})));
 }
 
 #[test]
