@@ -38,14 +38,18 @@ pub(super) fn resolve(
         if !rule.yields {
             let owned = owners.entry((host, kind, path)).or_default();
             if let Some(owner) = owned.first().filter(|owner| owner.source != rule.source) {
-                if !owned.iter().any(|own| own.action == rule.action && own.policies == rule.policies) {
+                let is_same = |own: &&Rule| {
+                    (&own.condition, &own.action, &own.policies)
+                        == (&rule.condition, &rule.action, &rule.policies)
+                };
+                if !owned.iter().any(is_same) {
                     note(
                         NOT_SERVED,
                         format!("the older {} has the same {kind} for {host}{path}", owner.source),
                     );
-                }
-                // The owner's rule hides a plain one, with which the Ingress can still supply the host's certificate.
-                if rule.condition.headers.is_empty() && rule.condition.cookie.is_none() {
+                } else if matches!(rule.action, Action::Forward(_)) && rule.condition.path != PathMatch::Rest
+                {
+                    // Unlike a repeated `app-root` or default backend, it may be all that the Ingress has.
                     staying.push(rule.clone());
                 }
                 continue;
