@@ -13,6 +13,7 @@
   {{- if $isSet }}{{ fail (printf "settings.%s would be the same in all pods; use fullnameOverride and mesh.secret" $key) }}{{ end -}}
 {{- end -}}
 {{- if not (hasPrefix "/" (toString $config.data)) }}{{ fail "settings.data is where the volume is mounted; write an absolute path" }}{{ end -}}
+{{- if not (hasPrefix "/" (toString $config.ingress.ready_path)) }}{{ fail "the readiness probe needs a path in settings.ingress.ready_path" }}{{ end -}}
 {{- if and ($own.mesh).advertise (gt (int (include "graticule.replicas" .)) 1) -}}
   {{- fail "settings.mesh.advertise would be the same in all pods; set replicas to 1, or settings.mesh.dial in the other clusters" -}}
 {{- end -}}
