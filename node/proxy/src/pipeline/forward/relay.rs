@@ -54,8 +54,9 @@ impl RelayAttempt<'_> {
         let peer = tunnel.target.id;
         self.failover.add_tried_peer(peer);
         let is_for_model = self.is_for_model();
-        if is_for_model {
-            // Only the body shows whether the peer has a usable provider.
+        // Only the body shows whether the peer has a usable provider, and a peer may give up a request that waits.
+        let keeps_body = is_for_model || self.may_wait_in(tenant, region);
+        if keeps_body {
             gateway.buffers.keep(self.body, &tenant.id);
         }
         let version = if let Some(version) = tunnel.version() {
@@ -126,11 +127,11 @@ impl RelayAttempt<'_> {
             }
             self.handle_failure(failure, peer, tenant)
         })?;
-        if is_for_model {
+        if keeps_body {
             self.body.stop_keeping();
-            if let Some(provider) = responses::marked_provider(response.headers()) {
-                self.slot.add_terms(|terms| terms.providers.retain(|attested| *attested == provider));
-            }
+        }
+        if is_for_model && let Some(provider) = responses::marked_provider(response.headers()) {
+            self.slot.add_terms(|terms| terms.providers.retain(|attested| *attested == provider));
         }
         let response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
         if let Some(outcome) = outcome
@@ -156,6 +157,13 @@ impl RelayAttempt<'_> {
     fn may_leave(&self, tenant: &Tenant, region: RegionIndex) -> bool {
         self.failover.has_other_node(self.gateway, tenant, region)
             || self.failover.has_other_region(self.gateway, self.facts, region)
+    }
+
+    /// Returns whether the request has a body, and may have to wait for backends in `region`.
+    fn may_wait_in(&self, tenant: &Tenant, region: RegionIndex) -> bool {
+        !self.body.is_empty()
+            && !self.facts.request.is_upgrade
+            && tenant.all_pools().any(|(of, pool)| *of == region && pool.wait_for_backends.is_some())
     }
 
     fn is_for_model(&self) -> bool {
