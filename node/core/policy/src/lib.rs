@@ -1,6 +1,7 @@
 //! The rules of a fleet and its tenants: how they are read, compared and applied to requests.
 
 pub mod compression;
+mod condition;
 pub mod destination;
 mod digest;
 pub mod document;

@@ -37,10 +37,7 @@ pub use certificate_requirements::{
 pub use client_authorities::{AuthorityNames, ClientAuthorities};
 pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
-pub use content::{
-    Content, ContentCondition, ContentRule, CookieMatch, FailingShare, PoolShare, QueryMatch, Scheme,
-    TrafficSplit,
-};
+pub use content::{ContentRule, FailingShare, PoolShare, TrafficSplit};
 pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
 pub use fleet::{Fleet, Region};
@@ -58,9 +55,10 @@ pub use residency::{Permission, PermittedCountries, Receive, Residency, Route, U
 pub use signer::{BackendPattern, BroadClaim, Signer, SignerName};
 pub use tenant::{NamedPools, Succession, Tenant};
 pub use tenant_matcher::{
-    CredentialMatch, HeaderMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,
+    CredentialMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,
 };
 
+pub use crate::condition::{Content, ContentCondition, CookieMatch, HeaderMatch, QueryMatch, Scheme};
 pub use crate::digest::Digest;
 pub use crate::names::{
     ConsumerName, ConsumerNameError, HostPattern, HostPatternError, Life, LifeError, OwnerName,

@@ -12,7 +12,7 @@ use graticule_node_shared::Quota;
 use http::Method;
 
 use super::ConsumerName;
-use super::content::{Content, ContentCondition};
+use crate::condition::{Content, ContentCondition};
 use crate::prefix_match::PrefixMatch;
 
 /// A limit for those requests of a tenant that match a condition.

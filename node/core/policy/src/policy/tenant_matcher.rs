@@ -11,13 +11,13 @@ use std::hash::BuildHasherDefault;
 use graticule_node_base::text::TextHasher;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path_prefix::PathPrefix;
-use http::{HeaderName, HeaderValue};
 
 use super::TenantIndex;
 
 mod credential;
 mod scope;
 
+use crate::condition::HeaderMatch;
 use crate::names::HostPattern;
 use credential::Search;
 pub use credential::{CredentialMatch, SelectedBy};
@@ -44,13 +44,6 @@ pub enum Recognition {
     Unverified(TenantIndex, SelectedBy),
     /// Tenants are identified by their credentials here, and the request has none of theirs.
     Unidentified,
-}
-
-/// A header with its required value. It identifies a tenant only if it occurs once in a request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeaderMatch {
-    pub name: HeaderName,
-    pub value: HeaderValue,
 }
 
 /// Two claims that cannot be distinguished.
@@ -106,14 +99,6 @@ impl TenantMatch {
     pub(crate) fn includes_path_of(&self, inner: &Self) -> bool {
         let path = inner.path_prefix.as_ref().map_or("", PathPrefix::as_str);
         self.path_prefix.as_ref().is_none_or(|prefix| prefix.matches(path))
-    }
-}
-
-impl HeaderMatch {
-    /// Returns whether `sent` matches the claimed value. Surrounding whitespace is ignored, because
-    /// HTTP/1.1 removes it but HTTP/2 transmits it.
-    pub(crate) fn matches_value(&self, sent: &[u8]) -> bool {
-        sent.trim_ascii() == self.value.as_bytes()
     }
 }
 

@@ -8,8 +8,8 @@ use http::Method;
 use super::explanation::{APPLIES, Explanation, Phase};
 use super::url_rewrite::UrlRewrite;
 use super::{AccessRule, Ask, Consumers, Gate, GateRoute, MatchedRoutes, POLICIES, RequestLimits, Respond};
+use crate::condition::{Content, ContentCondition};
 use crate::digest::Digest;
-use crate::policy::{Content, ContentCondition};
 use crate::prefix_match::PrefixMatch;
 
 /// A content rule with its policies. They apply in addition to those of the request's routes.
@@ -201,7 +201,7 @@ impl Gate {
     }
 
     /// Tells the serving node which rule the edge has applied. The edge removes and adds headers, so that node could
-    /// select another one. The line follows the [`Attestation`](crate::gate::Attestation), and is removed with it.
+    /// select another one. The line follows the attestation of the gate, and is removed with it.
     #[inline]
     pub fn attest_rule(&self, matched: &MatchedRoutes, headers: &mut Headers) {
         if !self.rules.is_empty() {

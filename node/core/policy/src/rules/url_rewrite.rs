@@ -13,7 +13,7 @@ use http::uri::{Authority, PathAndQuery};
 
 use super::rewrite::{extend_forwarded_prefix, read_path};
 use super::shared::{RequestUrl, replace_prefix};
-use crate::policy::Scheme;
+use crate::condition::Scheme;
 
 /// The changes to the URL of a request on its way to a backend.
 #[derive(Debug, Clone)]

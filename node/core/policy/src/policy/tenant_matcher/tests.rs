@@ -1,7 +1,7 @@
 //! Tests of the claims: the most specific one is found, as in a linear search, and conflicts are
 //! detected.
 
-use http::HeaderName;
+use http::{HeaderName, HeaderValue};
 use proptest::prelude::*;
 
 use super::*;
