@@ -19,7 +19,7 @@ residency.allow = ["any"]
 access = "consumers"
 cache = { per = "caller", default_ttl = "1h" }
 budgets.monthly = { quota = "1000/month", per = "consumer" }
-budgets.hourly = { rate = "1000/h", per = "consumer" }
+budgets.hourly = { rate = "1000/h", burst = 1000, per = "consumer" }
 """
 
 
