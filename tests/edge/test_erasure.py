@@ -176,7 +176,7 @@ class Erasure(Case):
         (data / "other-node-1").mkdir()
         for original, copy in ("history.redb", "history.redb.damaged"), ("usage.redb", "other-node-1/usage.redb"):
             shutil.copy(data / original, data / copy)
-        shutil.copy(data / "buckets", data / ".tmpAbCdEf")
+        shutil.copy(data / "quotas.redb", data / ".tmpAbCdEf")
         node.start()
         node.until_ready()
         node.until("it is back", lambda: self.nodes[0].usable_peers() == 2)
