@@ -27,7 +27,10 @@ fn each_client_gets_its_own_cookie_and_stays_with_the_backend_that_it_has_reache
         );
         let fleet = start(&[("a", "route = [{ path_prefix = '/cached', cache = true }]", pool)]).await;
         for edge in EDGES {
-            assert_eq!(fleet.why(edge, "a", None, "/").await.stages[0].stage, "affinity_cookie");
+            assert_eq!(
+                fleet.why(&format!("{edge}-1"), "a", None, "/").await.stages[0].stage,
+                "affinity_cookie"
+            );
         }
         let mut cookies = BTreeSet::new();
         let mut backends = BTreeSet::new();
