@@ -28,7 +28,7 @@ class Guided(Case):
         cls.shell = cls.enterClassContext(contextlib.closing(tutorial.Shell(cls.directory, ["bash"])))
         cls.sh(f'ln -s "{ROOT}/node" "{ROOT}/docs" .; IMAGE=graticule')
         # No load balancer has to notice that a pod terminates.
-        cls.sh('helm() { command helm "$@" --set drain.delaySeconds=4 $options; }')
+        cls.sh('helm() { command helm "$@" --timeout=9m --set drain.delaySeconds=4 $options; }')
         cls.follow("kubernetes.md", "Prepare")
 
     @classmethod

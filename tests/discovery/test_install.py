@@ -61,10 +61,12 @@ class Install(Guided):
     def invite(self) -> None:
         # Both contexts lead to one API server, where the names of classes must differ.
         us = "controller.className=us,controller.controllerName=graticule.example/us,replicas=1,controller.replicas=1"
-        self.sh(f'helm() {{ command helm "$@" --set drain.delaySeconds=4 $([[ "$*" != *"-n {SECOND} "* ]] || echo --set {us}); }}')
-        old = self.listeners(FIRST)
+        own = f'$([[ "$*" != *"-n {SECOND} "* ]] || echo --set {us})'
+        self.sh(f'helm() {{ command helm "$@" --timeout=9m --set drain.delaySeconds=4 {own}; }}')
+        pods = "get", "pods", "-n", FIRST, "--selector=app.kubernetes.io/name=graticule", "-o=jsonpath={..uid}"
+        old = kubectl(*pods)
         self.follow("kubernetes.md", "Invite a second cluster")
-        self.assertEqual(self.listeners(FIRST), old, "an invitation restarts no node")
+        self.assertEqual(kubectl(*pods), old, "an invitation restarts no node")
         self.until_served(SECOND)
         kubectl("create", "ingress", "us", "--class=us", "--rule=us.example/*=api:http")
         self.until_served(FIRST, "us.example")
