@@ -15,7 +15,7 @@ from traffic import Load, post, receive
 
 FIRST = "graticule"
 SECOND = "graticule-us"
-UPGRADE = f"helm upgrade graticule node/packaging/chart -n {FIRST} --reuse-values --wait --wait-for-jobs"
+UPGRADE = f"helm upgrade graticule node/packaging/chart -n {FIRST} --reset-then-reuse-values --wait --wait-for-jobs"
 
 
 class Install(Guided):
