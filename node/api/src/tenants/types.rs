@@ -6,9 +6,8 @@ use std::fmt;
 use graticule_gossip_core::NodeName;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use super::values::TenantValues;
 use crate::confirmation::UnconfirmedNode;
 use crate::domains::Domain;
 use crate::types::Problem;
@@ -231,6 +230,15 @@ impl fmt::Display for FieldError {
     }
 }
 
+/// Returns the schema of an amount, which may also have the `other` types.
+pub(super) fn amount(other: &[&str]) -> Value {
+    json!({
+        "description": "A whole number, or for cost a decimal number in a string",
+        "type": ([&["integer", "string"][..], other].concat()),
+        "examples": [5000, "25.50"],
+    })
+}
+
 /// Declares types that only have a schema. The readers of documents validate their values.
 macro_rules! schemas {
     ($($name:ident($schemas:pat): $schema:tt;)*) => {$(
@@ -272,6 +280,17 @@ schemas! {
         },
         "additionalProperties": true,
         "examples": [{ "plan": "pro", "residency": { "allow": ["set:EU"] } }],
+    };
+    TenantValues(_): {
+        "description": "What the plan lets each tenant have in its `[adjustable]`.",
+        "type": "object",
+        "properties": {
+            "budgets": { "type": "object", "additionalProperties": amount(&[]) },
+            "billing_day": { "type": "integer", "minimum": 1, "maximum": 31 },
+            "cors_origins": { "type": "array", "items": { "type": "string" } },
+            "networks": { "type": "array", "items": { "type": "string" }, "minItems": 1 },
+        },
+        "additionalProperties": false,
     };
     ConsumerDocument(_): {
         "description": "The keys of `[consumers.NAME]`. Those that are not listed here are accepted too.",

@@ -6,7 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::types::{NAME_PATTERN, Rollout, schemas};
+use super::types::{NAME_PATTERN, Rollout, amount, schemas};
 
 /// An amount that was added to a quota, until the end of its period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -35,17 +35,6 @@ schemas! {
             "budget": { "type": "string", "pattern": NAME_PATTERN },
             "amount": amount(&[]),
             "consumer": { "type": "string", "pattern": NAME_PATTERN },
-        },
-        "additionalProperties": false,
-    };
-    TenantValues(_): {
-        "description": "What the plan lets each tenant have in its `[adjustable]`.",
-        "type": "object",
-        "properties": {
-            "budgets": { "type": "object", "additionalProperties": amount(&[]) },
-            "billing_day": { "type": "integer", "minimum": 1, "maximum": 31 },
-            "cors_origins": { "type": "array", "items": { "type": "string" } },
-            "networks": { "type": "array", "items": { "type": "string" }, "minItems": 1 },
         },
         "additionalProperties": false,
     };
@@ -97,15 +86,6 @@ schemas! {
         "properties": { "expires": { "type": ["string", "null"], "examples": ["2030-01-31T12:00:00Z"] } },
         "additionalProperties": true,
     };
-}
-
-/// Returns the schema of an amount, which may also have the `other` types.
-fn amount(other: &[&str]) -> Value {
-    json!({
-        "description": "A whole number, or for cost a decimal number in a string",
-        "type": ([&["integer", "string"][..], other].concat()),
-        "examples": [5000, "25.50"],
-    })
 }
 
 fn strings() -> Value {
