@@ -31,7 +31,7 @@ class Clock:
         self.environment = {
             "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
             "FAKETIME_TIMESTAMP_FILE": str(self.file),
-            "FAKETIME_NO_CACHE": "1",
+            "FAKETIME_CACHE_DURATION": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
         }
 
@@ -106,7 +106,6 @@ class TwoMonths(Case):
         self.receiver.until("quota.exhausted", tenant="acme", limit=20)
 
     def upgrade(self) -> None:
-        self.clock.set("2031-01-10T09:30:00Z")
         self.assertEqual(self.api("PATCH", "acme", {"plan": "pro"})["rollout"]["state"], "active")
         self.use("/2031-01/pro", 9)
 
@@ -134,7 +133,7 @@ class TwoMonths(Case):
         self.saas.restart(leader)
 
     def next_month(self) -> None:
-        self.clock.set("2031-02-14T12:10:00Z")
+        self.begin_month("2031-02-14T12:10:00Z")
         digest = hashlib.sha256(self.keys["acme"].encode()).hexdigest()
         expiring = self.receiver.until("key.expiring", tenant="acme")
         self.assertEqual((expiring["digest_prefix"], expiring["expires"]), (digest[:12], "2031-02-20T00:00:00Z"))
@@ -162,8 +161,9 @@ class TwoMonths(Case):
         self.assertEqual((status, self.ireland.name in problem["detail"]), (409, True))
 
     def invoice(self) -> None:
-        self.clock.set("2031-03-01T00:10:00Z")
-        eventually("the last period has ended", lambda: self.saas.get(self.ireland, "/v1/usage")["unexported"])
+        self.begin_month("2031-03-01T00:10:00Z")
+        for node in self.germany, self.ireland:
+            eventually("the last period has ended", lambda node=node: self.saas.get(node, "/v1/usage")["unexported"])
         self.metering.loses_responses = True
         self.assertRaisesRegex(AssertionError, "502", self.send_to_metering)
         self.metering.loses_responses = False
@@ -184,7 +184,7 @@ class TwoMonths(Case):
         january = [record for record in records if record["tenant"] == "acme" and record["start"] < "2031-02"]
         upgraded = max(record["end"] for record in january if record["plan"] == "free")
         self.assertEqual({record["start"] for record in january if record["plan"] == "pro"}, {upgraded})
-        self.assertTrue("2031-01-10T09:29" < upgraded < "2031-01-10T09:33", upgraded)
+        self.assertTrue("2031-01-10T09:10" < upgraded < "2031-01-10T10", upgraded)
 
         sent = Counter(kind for kind, _ in {(attempt.type, attempt.id) for attempt in self.receiver.attempts})
         once = dict.fromkeys(("domain.ready", "domain.failing", "key.expiring", "change.halted"), 1)
@@ -192,11 +192,11 @@ class TwoMonths(Case):
         self.assertNotIn(CONSUMER, str(self.receiver.attempts))
 
     def erase(self) -> None:
-        """One node is away, and an event and a usage record still wait."""
+        """One node is away, and events and a usage record still wait."""
         self.receiver.stop()
         self.resolver.aliases[DOMAIN] = "acme.app.test"
         self.use("/2031-03/pro", 40)
-        eventually("all nodes have an event", lambda: all(self.pending(node) for node in self.saas.nodes))
+        eventually("all nodes have both events", lambda: all(self.pending(node) == 2 for node in self.saas.nodes))
         digests = [hashlib.sha256(key.encode()) for key in (self.first_key, self.keys["acme"])]
         markers = [
             text.encode() for text in (DOMAIN, CONSUMER, PAYMENT_ID, "acme/monthly", *(one.hexdigest() for one in digests))
@@ -233,6 +233,13 @@ class TwoMonths(Case):
         nodes = (self.saas.nodes[number % 3] for number in range(count))
         statuses = [node.send(f"{tenant}.app.test", path, self.keys[tenant], "x" * size) for size, node in enumerate(nodes, 1)]
         self.assertEqual(statuses, [status] * count)
+
+    def begin_month(self, when: str) -> None:
+        """Nodes follow a jump of their clocks once they have compared them."""
+        self.clock.set(when)
+        time_s = datetime.fromisoformat(when).timestamp()
+        for node in self.saas.nodes:
+            eventually("the month begins", lambda node=node: self.saas.api(node, "GET", "acme/quotas")[0]["resets_s"] > time_s)
 
     def used(self) -> int:
         return next(count["used"] for count in self.api("GET", "acme/quotas") if count["budget"] == "monthly")

@@ -75,6 +75,7 @@ mod webhooks;
 mod why;
 mod why_gate;
 mod why_model;
+mod why_pool;
 mod why_url;
 
 pub use access::Access;
