@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::gateway_api::{Cors, HeaderModifier, RouteRule, UrlChange};
-use crate::model::Table;
+use crate::model::{PathMatch, Table};
 use crate::report::Objection;
 
 #[derive(Debug, Clone, Default)]
@@ -13,7 +13,7 @@ pub(super) struct Effects {
 }
 
 impl Effects {
-    pub(super) fn of(rule: &RouteRule) -> Result<Self, Objection> {
+    pub(super) fn of(rule: &RouteRule, path: &PathMatch) -> Result<Self, Objection> {
         if rule.backend_refs.iter().any(|backend| !backend.filters.is_empty()) {
             return Err(Objection::unsupported("a filter of a single backend"));
         }
@@ -27,7 +27,7 @@ impl Effects {
                 "ResponseHeaderModifier" => {
                     put(&mut headers, "response", changes(&filter.response_header_modifier));
                 }
-                "RequestRedirect" => effects.respond = Some(redirect(&filter.request_redirect)?),
+                "RequestRedirect" => effects.respond = Some(redirect(&filter.request_redirect, path)),
                 "URLRewrite" => put(&mut effects.policies, "rewrite", url_parts(&filter.url_rewrite)),
                 "CORS" => put(&mut effects.policies, "cors", cors(&filter.cors)),
                 other => return Err(Objection::unsupported(&format!("the filter {other}"))),
@@ -76,12 +76,15 @@ fn changes(modifier: &HeaderModifier) -> Table {
     table
 }
 
-fn redirect(change: &UrlChange) -> Result<Value, Objection> {
-    let parts = url_parts(change);
-    if parts.is_empty() {
-        return Err(Objection::unsupported("a redirect to the same URL"));
-    }
-    Ok(json!({"status": change.status_code.unwrap_or(302), "redirect": parts}))
+fn redirect(change: &UrlChange, path: &PathMatch) -> Value {
+    let mut parts = url_parts(change);
+    // A document must name a part, also for a redirect to the same URL.
+    match path {
+        PathMatch::Exact(own) if parts.is_empty() => parts.insert("path".to_owned(), json!(own)),
+        PathMatch::Prefix(own) if parts.is_empty() => parts.insert("prefix".to_owned(), json!(own)),
+        _ => None,
+    };
+    json!({"status": change.status_code.unwrap_or(302), "redirect": parts})
 }
 
 fn url_parts(change: &UrlChange) -> Table {

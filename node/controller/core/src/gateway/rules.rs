@@ -44,13 +44,12 @@ pub(super) fn translate(
             Share { weight: backend.weight.unwrap_or(1), pool }
         });
         let shares: Vec<_> = shares.collect();
-        let effects = Effects::of(spec);
         let everything = Match::default();
         for matching in spec.matches.iter().chain(spec.matches.is_empty().then_some(&everything)) {
             let (condition, understood) = condition(matching);
             let mut rule = Rule::new(source.clone(), Host::ANY, condition, Action::Close(500));
             rule.yields = understood.is_err();
-            match understood.and(effects.clone()) {
+            match understood.and(Effects::of(spec, &rule.condition.path)) {
                 Ok(Effects { policies, respond }) => {
                     rule.action = respond.map_or_else(|| Action::Forward(shares.clone()), Action::Respond);
                     rule.policies = policies;
