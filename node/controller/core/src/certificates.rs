@@ -20,7 +20,13 @@ pub(crate) fn assign(
 ) {
     let mut by_host = BTreeMap::<&Host, Vec<(&HostCertificate, &Arc<KeyPair>)>>::new();
     let mut seen = BTreeSet::new();
-    for offer in offers.iter().filter(|offer| seen.insert((&offer.host, &offer.source, &offer.secret))) {
+    // A route without a host offers no more than its listener, which needs the permission for all hosts.
+    let offers = offers.iter().filter(|offer| {
+        !offer.host.is_any() || offer.source.kind != Kind::Gateway || offer.claimant.is_none()
+    });
+    for offer in
+        offers.filter(|offer| seen.insert((&offer.host, &offer.source, &offer.secret, &offer.claimant)))
+    {
         match resources.key_pair(&offer.secret) {
             Ok(pair) => by_host.entry(&offer.host).or_default().push((offer, pair)),
             Err(error) => {
@@ -44,7 +50,8 @@ pub(crate) fn assign(
     for (host, tenant) in hosts.tenants.iter_mut().filter(|(host, _)| !host.is_any()) {
         let wider = host.and_wider();
         let offers = wider.iter().filter_map(|wider| by_host.get(wider)).flatten();
-        let offers: Vec<_> = offers.filter(|(offer, _)| may_supply(offer, tenant)).collect();
+        let offers: Vec<_> =
+            offers.filter(|(offer, _)| may_supply(offer, tenant, resources, settings)).collect();
         let has_own_name =
             |pair: &KeyPair| pair.names.iter().any(|name| host.covers(name) && !claimed.contains(name));
         if let Some((offer, pair)) =
@@ -59,8 +66,15 @@ pub(crate) fn assign(
     }
 }
 
-/// An Ingress can supply the certificate of a host only if its namespace has rules there.
-fn may_supply(offer: &HostCertificate, tenant: &Tenant) -> bool {
+/// A resource that is refused for its plan supplies no certificate, and an Ingress only if its namespace has rules there.
+fn may_supply(offer: &HostCertificate, tenant: &Tenant, resources: &Resources, settings: &Settings) -> bool {
+    if offer
+        .claimant
+        .as_ref()
+        .is_some_and(|namespace| resources.plan(namespace, settings) != Some(tenant.plan.as_str()))
+    {
+        return false;
+    }
     let Traffic::Http(entries) = &tenant.traffic else { return false };
     offer.source.kind == Kind::Gateway
         || entries.iter().any(|entry| {

@@ -92,6 +92,7 @@ impl Translator<'_> {
                     source: gateway.source.clone(),
                     host: host.clone(),
                     secret: secret.clone(),
+                    claimant: Some(source.name.namespace.clone()),
                 }));
             }
             parents.push((reference, attached.map(drop)));

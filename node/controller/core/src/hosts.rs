@@ -110,22 +110,25 @@ impl<'a> Hosts<'a> {
             reports.refuse(source, taken.clone());
         }
         if let Traffic::Http(entries) = &mut tenant.traffic {
+            let (mut surplus, mut foreign) = (Vec::new(), Vec::new());
             for (source, rules) in claims.rules {
-                if entries.len() + rules.len() > RULES_MAX {
-                    let message = format!("{host} would have more than {RULES_MAX} rules");
+                if self.plan(&source) != Some(plan) && !rules.iter().all(is_challenge) {
+                    reports.refuse(&source, other_plan.clone());
+                    foreign.extend(rules.into_iter().map(|rule| Rule { yields: true, ..rule }));
+                } else if entries.len() + rules.len() > SERVED_RULES_MAX {
+                    let message = format!("{host} would have more than {SERVED_RULES_MAX} rules");
                     reports.refuse(&source, Objection::new("TooManyRules", message));
-                } else if self.plan(&source) == Some(plan) || rules.iter().all(is_challenge) {
+                    surplus.extend(rules);
+                } else {
                     reports.serve(&source, &tenant.id);
                     if let Some(note) = shadowing(entries, &rules) {
                         reports.note(&source, note);
                     }
                     entries.extend(rules.into_iter().map(|rule| self.entry(rule)));
-                } else {
-                    reports.refuse(&source, other_plan.clone());
-                    let closed = rules.into_iter().map(|rule| Rule { yields: true, ..rule.closed() });
-                    entries.extend(closed.map(|rule| self.entry(rule)));
                 }
             }
+            let closed = closures(surplus, &foreign, RULES_MAX - entries.len());
+            entries.extend(closed.into_iter().map(|rule| self.entry(rule)));
         }
         self.deciders.insert(host, decider);
         self.insert(tenant);
@@ -190,7 +193,26 @@ impl<'a> Hosts<'a> {
 /// Gateway, whose plan need not be that of the host.
 fn is_challenge(rule: &Rule) -> bool {
     let (PathMatch::Exact(path) | PathMatch::Prefix(path)) = &rule.condition.path else { return false };
-    path.starts_with("/.well-known/acme-challenge/") && !rule.policies.contains_key("rewrite")
+    let token = path.strip_prefix("/.well-known/acme-challenge/");
+    token.is_some_and(|token| !token.is_empty()) && !rule.policies.contains_key("rewrite")
+}
+
+/// Returns at most `room` rules that keep the requests of refused ones from other backends. Restricted paths come first.
+fn closures(mut surplus: Vec<Rule>, foreign: &[Rule], room: usize) -> Vec<Rule> {
+    surplus.sort_by_key(|rule| {
+        let is_restricted = ["access", "ask", "networks"].iter().any(|key| rule.policies.contains_key(*key));
+        !is_restricted && !matches!(rule.action, Action::Close(_))
+    });
+    let mut closed = Vec::<Rule>::new();
+    for rule in surplus.iter().chain(foreign) {
+        if closed.len() == room {
+            break;
+        }
+        if !closed.iter().any(|earlier| shadows(&earlier.condition, &rule.condition)) {
+            closed.push(rule.closed());
+        }
+    }
+    closed
 }
 
 /// Returns a warning if an older resource gets all requests of one of these rules.
@@ -209,3 +231,5 @@ fn shadowing(older: &[Entry], rules: &[Rule]) -> Option<Objection> {
 
 /// The most that a document can have.
 const RULES_MAX: usize = 256;
+/// The others are kept for closing the paths of resources that do not fit.
+const SERVED_RULES_MAX: usize = RULES_MAX - 32;

@@ -33,11 +33,23 @@ pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mu
         for (host, secret) in ingress.certificates() {
             let Some(secret) = secret else { continue };
             let secret = Name::new(&ingress.source.name.namespace, secret);
-            routing.certificates.push(HostCertificate { source: ingress.source.clone(), host, secret });
+            let claimant = Some(ingress.source.name.namespace.clone());
+            routing.certificates.push(HostCertificate {
+                source: ingress.source.clone(),
+                host,
+                secret,
+                claimant,
+            });
         }
     }
     let own = routing.rules.split_off(first);
-    routing.rules.extend(conflicts::resolve(&own, &guards, &routing.passthroughs, &mut routing.notes));
+    routing.rules.extend(conflicts::resolve(
+        &cluster,
+        &own,
+        &guards,
+        &routing.passthroughs,
+        &mut routing.notes,
+    ));
     routing.ingresses.extend(cluster.ingresses.iter().map(|ingress| ingress.source.clone()));
 }
 

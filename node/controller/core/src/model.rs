@@ -153,6 +153,8 @@ pub struct HostCertificate {
     pub source: Source,
     pub host: Host,
     pub secret: Name,
+    /// The namespace of the route or Ingress that has the host, unless the Secret is for a listener without one.
+    pub claimant: Option<String>,
 }
 
 /// A warning about a resource.

@@ -10,6 +10,8 @@ use crate::{
     Statuses, Translation, translate,
 };
 
+mod neighbours;
+
 /// The namespace `shop` with the Service `web`, and a Gateway `edge` that admits all namespaces.
 struct Cluster {
     resources: Resources,

@@ -124,6 +124,7 @@ impl<'a> ServedGateway<'a> {
             source: self.source.clone(),
             host: Host::ANY,
             secret: secret.clone(),
+            claimant: None,
         })
     }
 

@@ -54,7 +54,7 @@ impl<'r> Authorizer<'r> {
         let rest = self.url.rest;
         let target = if rest.starts_with('/') { rest.to_owned() } else { format!("/{rest}") };
         let mut pool = match self.url.host {
-            None => published(cluster, host, &target)
+            None => published(cluster, ingress, host, &target)
                 .ok_or("no Ingress of this host serves the path of `auth-url` unchanged and to everybody")?,
             Some(name) => self.named_pool(cluster, ingress, &Host::new(name), &target)?,
         };
@@ -97,7 +97,7 @@ impl<'r> Authorizer<'r> {
                 cluster.pool(&service, Port::Number(port.into()))?,
                 json!({ "name": host.as_str(), "verify": false }),
             )
-        } else if let (None, Some(pool)) = (self.url.port, published(cluster, host, target)) {
+        } else if let (None, Some(pool)) = (self.url.port, published(cluster, ingress, host, target)) {
             return Ok(pool);
         } else if may_reach_all {
             (
@@ -105,7 +105,7 @@ impl<'r> Authorizer<'r> {
                 json!({ "name": host.as_str() }),
             )
         } else {
-            return Err("`auth-url` names neither a Service nor an open path of an Ingress, which needs --allow-external-names".to_owned());
+            return Err("`auth-url` names neither a Service nor an open path of an Ingress with the same plan or a ReferenceGrant, which needs --allow-external-names".to_owned());
         };
         if has_tls {
             pool.settings.insert("tls".to_owned(), tls);
@@ -115,9 +115,15 @@ impl<'r> Authorizer<'r> {
 }
 
 /// Returns the pool that every client reaches with this host and target, if they arrive there unchanged.
-fn published(cluster: &Cluster<'_>, host: &Host, target: &str) -> Option<Pool> {
+///
+/// Nodes ask the pool directly, past the restrictions of its plan. So one with another plan than `asking` needs a grant.
+fn published(cluster: &Cluster<'_>, asking: &Served<'_>, host: &Host, target: &str) -> Option<Pool> {
     let wanted = target.split('?').next()?;
-    let matching = cluster.paths_of(host).filter(|(_, path)| match path.path_type.as_str() {
+    let decider =
+        if asking.hosts().contains(host) { &asking.source } else { &cluster.paths_of(host).next()?.0.source };
+    let plan = cluster.plan(decider);
+    let served = cluster.paths_of(host).filter(|(ingress, _)| cluster.plan(&ingress.source) == plan);
+    let matching = served.filter(|(_, path)| match path.path_type.as_str() {
         "Exact" => paths::written(path) == wanted,
         _ => PathPrefix::new(paths::written(path)).is_some_and(|prefix| prefix.matches(wanted)),
     });
@@ -129,6 +135,11 @@ fn published(cluster: &Cluster<'_>, host: &Host, target: &str) -> Option<Pool> {
         .any(|name| annotations.text(name).is_some());
     let is_restricted = !annotations.restrictions().is_empty();
     let (service, mut pool) = cluster.backend(ingress, &path.backend).ok()?;
+    if plan != cluster.plan(&asking.source)
+        && !cluster.resources.may_refer(&asking.source, Kind::Service, &service)
+    {
+        return None;
+    }
     Connections::read(cluster, ingress, &mut annotations).apply(&service, &mut pool);
     (!is_changed && !is_restricted && !annotations.conclude()).then_some(pool)
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::annotations::{CLOSED, NOT_SERVED};
-use super::paths::CHALLENGES;
+use super::paths::{CHALLENGES, may_take};
+use super::served::Cluster;
 use crate::model::{Action, Host, Note, Passthrough, PathMatch, Rule, Source};
 
 /// A restricted path that cannot be translated. Its requests must not get to a backend by a rule without the restriction.
@@ -11,10 +12,13 @@ pub(super) struct Guard {
     pub(super) source: Source,
     pub(super) host: Host,
     pub(super) path: PathMatch,
+    /// The path as it is written, if it is a regular expression.
+    pub(super) pattern: Option<String>,
 }
 
 /// Returns the rules that stay. They are given in the order of their Ingresses.
 pub(super) fn resolve(
+    cluster: &Cluster<'_>,
     rules: &[Rule],
     guards: &[Guard],
     passthroughs: &[Passthrough],
@@ -36,7 +40,8 @@ pub(super) fn resolve(
         }
         let mut note = |reason, message| notes.push(Note { source: rule.source.clone(), reason, message });
         if !rule.yields {
-            let owned = owners.entry((host, kind, path)).or_default();
+            // A host serves only one plan, so an Ingress with another must not displace this one.
+            let owned = owners.entry((host, cluster.plan(&rule.source), kind, path)).or_default();
             if let Some(owner) = owned.first().filter(|owner| owner.source != rule.source) {
                 let is_same = |own: &&Rule| {
                     (&own.condition, &own.action, &own.policies)
@@ -56,7 +61,7 @@ pub(super) fn resolve(
             }
             owned.push(rule);
         }
-        staying.push(match guards.iter().find(|guard| guard.is_bypassed_by(rule)) {
+        staying.push(match guards.iter().find(|guard| guard.is_bypassed_by(rule, cluster)) {
             Some(Guard { source, .. }) => {
                 note(CLOSED, format!("{host}{path} gets 503: it would serve what {source} restricts with an untranslatable path"));
                 rule.closed()
@@ -69,11 +74,29 @@ pub(super) fn resolve(
 
 impl Guard {
     /// Only an Ingress of the same namespace can have the same backends.
-    fn is_bypassed_by(&self, rule: &Rule) -> bool {
+    fn is_bypassed_by(&self, rule: &Rule, cluster: &Cluster<'_>) -> bool {
+        let restrictions = |source: &Source| {
+            let ingress = cluster.ingresses.iter().find(|ingress| ingress.source == *source);
+            ingress.map(|ingress| ingress.annotations().restrictions()).unwrap_or_default()
+        };
         rule.host == self.host
-            && rule.condition.path == self.path
             && rule.source != self.source
             && rule.source.name.namespace == self.source.name.namespace
             && matches!(rule.action, Action::Forward(_))
+            && (rule.condition.path == self.path
+                || self.reaches(&rule.condition.path)
+                    && !restrictions(&self.source).is_subset(&restrictions(&rule.source)))
+    }
+
+    /// Returns whether its regular expression may take requests from a longer prefix.
+    fn reaches(&self, path: &PathMatch) -> bool {
+        match (&self.pattern, &self.path, path) {
+            (Some(pattern), PathMatch::Prefix(own), PathMatch::Prefix(path)) => {
+                let is_below =
+                    own == "/" || path.strip_prefix(own.as_str()).is_some_and(|rest| rest.starts_with('/'));
+                is_below && may_take(pattern, path)
+            }
+            _ => false,
+        }
     }
 }

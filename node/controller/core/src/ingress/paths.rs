@@ -139,6 +139,20 @@ fn directory(text: &str, is_pattern: bool) -> String {
     ancestors.find_map(normalized).unwrap_or_else(|| "/".to_owned())
 }
 
+/// Returns whether a regular expression may take requests from a prefix below its directory. nginx tries the longest first.
+pub(super) fn may_take(pattern: &str, prefix: &str) -> bool {
+    let text = pattern.trim_start_matches('^');
+    let end = if has_outer_alternative(text) { 0 } else { text.find(SPECIAL).unwrap_or(text.len()) };
+    let mut start = text[..end].to_ascii_lowercase();
+    if text[end..].starts_with(['?', '*', '{']) {
+        start.pop();
+    }
+    // A dot matches any letter.
+    start.truncate(start.find('.').unwrap_or(start.len()));
+    let below = format!("{prefix}/").to_ascii_lowercase();
+    prefix.len() < pattern.len() && below.starts_with(&start) && !prefix.starts_with(CHALLENGES)
+}
+
 fn has_outer_alternative(pattern: &str) -> bool {
     let mut depth = 0_i32;
     pattern.chars().any(|letter| {

@@ -77,10 +77,13 @@ pub(super) fn translate<'r>(
         }
         let key = (ingress.source.name.clone(), host.clone(), paths::written(path), path.path_type.as_str());
         let covers = translation.add_path(&host, path, canaries.get(&key));
+        let is_pattern = cluster.with_regex.contains(&host) && path.path_type != "Exact";
+        let pattern = is_pattern.then(|| paths::written(path).to_owned());
         untranslatable.extend(covers.into_iter().map(|path| Guard {
             source: ingress.source.clone(),
             host: host.clone(),
             path,
+            pattern: pattern.clone(),
         }));
     }
     if let Some(backend) = &ingress.spec.default_backend {

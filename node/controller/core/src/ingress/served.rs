@@ -58,6 +58,10 @@ impl<'r> Cluster<'r> {
         self.paths.get(host).into_iter().flatten().map(|(at, path)| (&self.ingresses[*at], *path))
     }
 
+    pub(super) fn plan(&self, source: &Source) -> Option<&'r str> {
+        self.resources.plan(&source.name.namespace, self.settings)
+    }
+
     /// Returns the Service of a backend of `ingress` with its pool, or why it has none.
     pub(super) fn backend(
         &self,

@@ -151,6 +151,22 @@ fn restricted_path_that_cannot_be_translated_is_not_served_by_an_open_ingress() 
 }
 
 #[test]
+fn restricted_expression_closes_the_shorter_paths_that_it_may_take_requests_from() {
+    for (pattern, open, is_closed) in [
+        ("/.*/admin", "/api", true),
+        ("/api/v[0-9]+/admin", "/api/v1", true),
+        ("/api/v[0-9]+/admin", "/api/docs", false),
+        ("/api/v[0-9]+/admin", "/shop", false),
+        ("/.*/admin", "/longer/than/it", false),
+    ] {
+        let annotations = [("use-regex", "true"), ("whitelist-source-range", "10.0.0.1")];
+        let routing =
+            translated(&[ingress("open", &[], &[open]), ingress("staff", &annotations, &[pattern])]);
+        assert_eq!(routing.rules[0].action == Action::Close(503), is_closed, "{pattern} and {open}");
+    }
+}
+
+#[test]
 fn challenge_passes_the_redirect_and_the_password_of_its_own_ingress() {
     let annotations = [("auth-type", "basic"), ("auth-secret", "users"), ("backend-protocol", "HTTPS")];
     let mut web = ingress("web", &annotations, &["/", "/.well-known/acme-challenge/token"]);
