@@ -91,6 +91,44 @@ fn revocations_apply_during_a_rollout_and_survive_its_rollback() {
 }
 
 #[test]
+fn keys_that_a_staged_change_moves_stay_valid_and_those_that_expire_stay_expired() {
+    run_test(LIMIT, async {
+        let saas = with_long_stages().await;
+        let [one, two] = sign_up(&saas, "acme").await;
+        let keys = "tenants/acme/consumers/app/keys";
+        let issue =
+            async |name: &str| saas.call(&format!("POST {keys}"), json!({ "name": name })).await.has(201);
+        let [three, four] = [issue("three").await, issue("four").await];
+        let digest = saas.call(&format!("GET {keys}/two"), NONE).await.has(200)["digest"].clone();
+        let moved = json!([
+            digest,
+            { "name": "three", "digest": three["digest"], "expires": "2020-01-01" },
+            { "name": "four", "digest": four["digest"] },
+        ]);
+        let consumers = json!({ "app": { "keys": [] }, "web": { "keys": moved } });
+        let staged = json!({ "match": [{ "host": "www.acme.test" }], "consumers": consumers });
+        saas.call("PATCH tenants/acme", staged).await.has(202);
+        until_staged(&saas, "acme").await;
+
+        issue("five").await;
+        let expiry = json!({ "expires": "2020-01-01" });
+        saas.call("PATCH tenants/acme/consumers/web/keys/four", expiry).await.has(200);
+        let note = async || {
+            let body = json!({ "metadata": { "account": "7" } });
+            saas.call_with(&[("idempotency-key", "note")], "PATCH tenants/acme", body).await.has(200)
+        };
+        let [first, repeated] = [note().await, note().await];
+        assert_eq!((&repeated["version"], &repeated["document"]), (&first["version"], &first["document"]));
+
+        saas.command("history halt").await.succeeded();
+        saas.assert_everywhere("acme", Some(&two), 200).await;
+        for key in [Some(one.as_str()), three["key"].as_str(), four["key"].as_str()] {
+            saas.assert_everywhere("acme", key, 401).await;
+        }
+    });
+}
+
+#[test]
 fn halted_change_stays_visible_and_later_calls_keep_it() {
     run_test(LIMIT, async {
         let saas = with_long_stages().await;

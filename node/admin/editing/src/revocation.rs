@@ -48,7 +48,19 @@ pub fn keep_expiries(old: &Object, new: &mut Object, is_kept: impl Fn(u64, Optio
     }
 }
 
-/// Returns `old` with the suspension and the keys of `new`, if that suspends the tenant or revokes a key.
+/// Completes `edited`, which is `original` with some lists of keys from `wanted`. A key of `wanted` may be in another list
+/// there, so it stays with its consumer, and it lasts no longer than in `wanted`.
+pub(crate) fn reconcile_keys(original: &Object, wanted: &Object, edited: &mut Object) {
+    let lost: BTreeSet<_> = key_digests(wanted).difference(&key_digests(edited)).copied().collect();
+    let is_lost = |key: &&Value| digest_of(key).is_some_and(|digest| lost.contains(&digest));
+    for (name, keys) in key_lists(edited) {
+        keys.extend(keys_of(original, name).iter().filter(is_lost).cloned());
+    }
+    keep_expiries(wanted, edited, |_, _| true);
+}
+
+/// Returns `old` with the suspension and the keys of `new`, if that suspends the tenant, revokes a key or lets one expire
+/// earlier.
 pub fn restrictions_of(old: &Object, new: &Object) -> Option<Object> {
     let is_suspended = |document: &Object| document.get(SUSPENDED) == Some(&Value::Bool(true));
     let mut restricted = old.clone();
@@ -57,11 +69,16 @@ pub fn restrictions_of(old: &Object, new: &Object) -> Option<Object> {
     }
     if !key_digests(old).is_subset(&key_digests(new)) {
         for (name, keys) in key_lists(&mut restricted) {
-            let listed = new.get(CONSUMERS).and_then(|all| all.get(name)?.get(KEYS)?.as_array());
-            *keys = listed.cloned().unwrap_or_default();
+            *keys = keys_of(new, name).to_vec();
         }
     }
+    reconcile_keys(old, new, &mut restricted);
     (restricted != *old).then_some(restricted)
+}
+
+fn keys_of<'d>(document: &'d Object, consumer: &str) -> &'d [Value] {
+    let listed = document.get(CONSUMERS).and_then(|all| all.get(consumer)?.get(KEYS)?.as_array());
+    listed.map(Vec::as_slice).unwrap_or_default()
 }
 
 fn all_keys(document: &Object) -> impl Iterator<Item = &Value> {

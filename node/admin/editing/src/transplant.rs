@@ -3,9 +3,11 @@
 use serde_json::Value;
 
 use crate::json::Object;
+use crate::revocation::reconcile_keys;
 
 /// Changes in `other` the values in which `new` differs from `old`. Lists are replaced as a whole. A table that only
-/// `old` and `new` have is not created, because it would lack its other keys.
+/// `old` and `new` have is not created, because it would lack its other keys. API keys that `new` has are never
+/// removed, and expire no later than there.
 pub fn transplant(old: &Object, new: &Object, other: &mut Object) {
     // Each key of these tables stands for itself.
     for key in ["values", "top_ups", "metadata"] {
@@ -13,7 +15,9 @@ pub fn transplant(old: &Object, new: &Object, other: &mut Object) {
             other.entry(key).or_insert_with(|| Object::new().into());
         }
     }
+    let original = other.clone();
     transplant_table(old, new, other);
+    reconcile_keys(&original, new, other);
 }
 
 fn transplant_table(old: &Object, new: &Object, other: &mut Object) {

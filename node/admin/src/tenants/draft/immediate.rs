@@ -104,7 +104,8 @@ impl Proposal<'_> {
             (Action::Create(_), Target::Key { name, .. }) => Some(name.clone()),
             _ => None,
         };
-        let memo = revisions.first().map(|Revision { document, .. }| Memo {
+        // The last version of an amendment is the one that the response shows.
+        let memo = revisions.last().map(|Revision { document, .. }| Memo {
             path: document.path.clone(),
             call: self.identity.zip(existed).map(|(identity, existed)| {
                 identity.record(CallRecord {
