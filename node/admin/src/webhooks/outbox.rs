@@ -89,6 +89,7 @@ impl Outbox {
         if is_probing || due.max(self.paused_until) > now.elapsed {
             return None;
         }
+        let owner = self.untried_owner(now).unwrap_or(owner);
         self.taken += 1;
         let subjects = self.reschedule(&owner, |book| book.take(now));
         Some((owner, subjects))
@@ -185,6 +186,17 @@ impl Outbox {
         Ok(())
     }
 
+    /// While attempts fail, returns a due owner that has had none. The destination may only refuse the others' events.
+    fn untried_owner(&self, now: Now) -> Option<Owner> {
+        if self.failures < FAILURES_BEFORE_PAUSE {
+            return None;
+        }
+        let due = self.queue.iter().take_while(|(due, _)| *due <= now.elapsed).map(|(_, owner)| owner);
+        due.take(UNTRIED_SEARCH_MAX)
+            .find(|owner| self.book(owner).is_some_and(|book| book.tried() == 0))
+            .cloned()
+    }
+
     fn pause(&mut self, time: Duration, now: Now) {
         self.paused_until = self.paused_until.max(now.elapsed + time);
     }
@@ -234,6 +246,8 @@ const PARTS: u8 = 64;
 /// Beyond this number of waiting events, each tenant has room for only one.
 const PENDING_MAX: u64 = 100_000;
 const FAILURES_BEFORE_PAUSE: u32 = 4;
+/// The number of due owners among which one without attempts is sought.
+const UNTRIED_SEARCH_MAX: usize = 10_000;
 /// The pause of a failing destination doubles from 1 s to 32 s.
 const PAUSE_DOUBLINGS_MAX: u32 = 5;
 

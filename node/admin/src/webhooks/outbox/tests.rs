@@ -121,6 +121,22 @@ fn flooding_or_refused_tenant_leaves_room_and_turns_for_the_others() {
 }
 
 #[test]
+fn many_refused_tenants_delay_a_new_event_by_one_pause_at_most() {
+    let mut outbox = outbox();
+    for tenant in 0..50 {
+        outbox.observe(&fact(&format!("t{tenant}"), 1), at(0));
+    }
+    for second in 0..3_600 {
+        attempts(&mut outbox, None, at(second), |_| false);
+    }
+    outbox.observe(&fact("beta", 1), at(3_600));
+    for second in 3_600..=3_632 {
+        attempts(&mut outbox, None, at(second), |tenant| tenant == "beta");
+    }
+    assert_eq!(outbox.status().delivered, 1);
+}
+
+#[test]
 fn dead_destination_gets_few_attempts_however_many_events_wait() {
     let mut outbox = outbox();
     for tenant in 0..1_000 {
