@@ -189,6 +189,28 @@ fn rules_of_a_wildcard_follow_those_of_the_host() {
 }
 
 #[test]
+fn route_gets_the_hosts_of_each_listener_that_matches_whatever_the_others_do() {
+    let mut cluster = Cluster::new();
+    cluster.listeners(&[("apex", "a.test"), ("below", "*.a.test")].map(|(name, host)| {
+        let mut listener = listener(name, "HTTP", 80);
+        listener["hostname"] = json!(host);
+        listener
+    }));
+    cluster.route("shop/all", "", &[rule("/all", "web")]);
+    let parents = ["apex", "below"].map(|section| json!({"name": "edge", "sectionName": section}));
+    let spec = json!({"parentRefs": parents, "hostnames": ["b.a.test"], "rules": [rule("/b", "web")]});
+    cluster.add(Kind::HttpRoute, "shop/b", json!({"spec": spec}));
+    for host in ["a.test", "*.a.test"] {
+        assert_eq!(cluster.rules(host), ["/all kubernetes:shop/web:http"]);
+    }
+    assert_eq!(cluster.rules("b.a.test"), ["/b kubernetes:shop/web:http", "/all kubernetes:shop/web:http"]);
+    cluster.publish(&Ok(Served::default()));
+    let status = cluster.patch(Kind::HttpRoute, "shop/b", &Value::Null, &[]).unwrap();
+    let reasons = [0, 1].map(|parent| status["parents"][parent]["conditions"][0]["reason"].clone());
+    assert_eq!(reasons, ["NoMatchingListenerHostname", "Accepted"]);
+}
+
+#[test]
 fn route_without_a_host_must_be_allowed() {
     let mut cluster = Cluster::new();
     cluster.route("shop/a", "", &[rule("/", "web")]);

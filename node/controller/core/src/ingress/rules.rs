@@ -138,8 +138,11 @@ impl<'t, 'r> Translation<'t, 'r> {
         match paths::translate(path, self.cluster.with_regex.contains(host), target) {
             Ok(translated) => {
                 if translated.is_narrower {
+                    let is_open = self.ingress.annotations().restrictions().is_empty();
+                    let warning =
+                        if is_open { "" } else { "; paths that only begin like it lose its restrictions" };
                     self.annotations.differ(format!(
-                        "`{written}` matches whole segments only, as with `pathType: Prefix`"
+                        "`{written}` matches whole segments only, as with `pathType: Prefix`{warning}"
                     ));
                 }
                 for route in translated.routes {

@@ -167,6 +167,15 @@ fn restricted_expression_closes_the_shorter_paths_that_it_may_take_requests_from
 }
 
 #[test]
+fn narrower_path_warns_of_the_restrictions_that_others_lose() {
+    for (restriction, is_warned) in [("whitelist-source-range", true), ("limit-whitelist", false)] {
+        let annotations = [("use-regex", "true"), (restriction, "10.0.0.1")];
+        let routing = translated(&[ingress("staff", &annotations, &["/admin.*"])]);
+        assert_eq!(routing.notes[0].message.contains("lose its restrictions"), is_warned);
+    }
+}
+
+#[test]
 fn challenge_passes_the_redirect_and_the_password_of_its_own_ingress() {
     let annotations = [("auth-type", "basic"), ("auth-secret", "users"), ("backend-protocol", "HTTPS")];
     let mut web = ingress("web", &annotations, &["/", "/.well-known/acme-challenge/token"]);
