@@ -9,7 +9,7 @@ use graticule_node_base::Reason;
 use graticule_node_base::outcome::{Class, Role};
 use graticule_node_consensus::history::{
     Catalogue, ChangeRecord, ChangeReport, DocumentKind, DocumentPath, Entry, Halt, RejectedDocument,
-    Request, Response, RolloutStep, Rollouts, TenantReport, is_restriction, rollback_permits_more,
+    Request, Response, RolloutStep, Rollouts, TenantReport, is_move, is_restriction, rollback_permits_more,
     serving_regions,
 };
 use graticule_node_consensus::replication::CatchUp;
@@ -65,11 +65,21 @@ impl RolloutConductor {
             return;
         }
         let catalogue = Arc::clone(catalogue);
-        let examine = move || (serving_regions(&catalogue, change), is_restriction(&catalogue, change));
-        let (regions, is_restriction) = self.context.background.run(examine).await.unwrap_or_default();
+        let examine = move || {
+            (
+                serving_regions(&catalogue, change),
+                is_restriction(&catalogue, change),
+                is_move(&catalogue, change),
+            )
+        };
+        let (regions, is_restriction, is_move) =
+            self.context.background.run(examine).await.unwrap_or_default();
         self.rollouts.begin(change, regions, self.context.now());
         if is_restriction {
             self.rollouts.tolerate_failures(change);
+        }
+        if is_move {
+            self.rollouts.skip_second_stage(change);
         }
     }
 

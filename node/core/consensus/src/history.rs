@@ -44,7 +44,9 @@ pub use in_force::DocumentsInForce;
 pub use memo::{CallRecord, Memo};
 pub use messages::{Condition, ConflictReport, Notice, Progress, Request, Response, SubmitError};
 pub use peer_histories::{Offer, PeerHistories};
-pub use permission::{is_restriction, is_routine, is_routine_after, permits_more, rollback_permits_more};
+pub use permission::{
+    is_move, is_restriction, is_routine, is_routine_after, permits_more, rollback_permits_more,
+};
 pub use recovery_order::RecoveryOrder;
 pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_regions};
 pub use signature::{Contents, Signature, SignedDocument};

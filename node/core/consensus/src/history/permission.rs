@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::sync::Arc;
 
+use graticule_node_base::RegionSet;
 use graticule_node_policy::document::changes::{self, widens};
 use graticule_node_policy::document::{LoadedDocuments, load_with_files};
 use graticule_node_reader::source::MANAGED_MARK;
@@ -64,12 +65,27 @@ pub(super) fn needs_stages_after(catalogue: &Catalogue, old: &SignedDocument, re
 /// asked for that, so it is completed even if requests fail.
 pub fn is_restriction(catalogue: &Catalogue, change: u64) -> bool {
     let candidates = catalogue.candidates(change);
-    let is_managed = |new: &SignedDocument| {
-        new.path.is_tenant()
-            && new.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
-    };
     candidates.iter().all(|revision| is_managed(&revision.document))
         && matches!(versions(catalogue, &candidates), [Some(old), Some(new)] if changes::only_restricts(&old, &new))
+}
+
+/// Returns whether a change that is being rolled out takes tenants of the tenant API out of all regions that serve them,
+/// and into others.
+pub fn is_move(catalogue: &Catalogue, change: u64) -> bool {
+    let candidates = catalogue.candidates(change);
+    if !candidates.iter().all(|revision| is_managed(&revision.document)) {
+        return false;
+    }
+    let [Some(old), Some(new)] = versions(catalogue, &candidates) else { return false };
+    let [old, new] = [old, new].map(|loaded| {
+        loaded.policy.tenants.iter().fold(RegionSet::EMPTY, |all, tenant| all.union(tenant.served_in()))
+    });
+    !old.is_empty() && !new.is_empty() && old.intersection(new).is_empty()
+}
+
+fn is_managed(document: &SignedDocument) -> bool {
+    document.path.is_tenant()
+        && document.contents.as_ref().is_some_and(|text| text.starts_with(MANAGED_MARK.as_bytes()))
 }
 
 /// Returns whether the documents from before a change permit something that those of the change do not.
@@ -196,6 +212,21 @@ mod tests {
         assert!(!is_restriction("", GERMANY, "10.0.0.1"));
         assert!(!is_restriction(MANAGED_MARK, BOTH, "10.0.0.1"));
         assert!(!is_restriction(MANAGED_MARK, GERMANY, "10.0.0.9"));
+    }
+
+    #[test]
+    fn move_is_of_the_tenant_api_and_keeps_no_region() {
+        let moves = |mark: &str, places: &str| {
+            let root = Author::new(1);
+            let mut catalogue = founded(&root);
+            let text = |version| format!("{mark}\n{}", tenant("acme", version, places));
+            append(&mut catalogue, [immediate(root.revise("acme", 2, [GERMANY, BOTH]))]);
+            append(&mut catalogue, [published(vec![root.rewrite("tenants/acme.toml", 4, text)])]);
+            is_move(&catalogue, 4)
+        };
+        assert!(moves(MANAGED_MARK, "\"country:US\""));
+        assert!(!moves("", "\"country:US\""));
+        assert!(!moves(MANAGED_MARK, BOTH));
     }
 
     #[test]

@@ -50,6 +50,8 @@ struct Rollout {
     is_restriction: bool,
     /// The first failures of such a change.
     failures: Option<String>,
+    /// Whether all nodes follow the first one at once.
+    is_move: bool,
     /// Since when requests fail that have yet to be compared with those of other nodes.
     suspected_since: Option<Moment>,
     /// The positions of the tenants whose requests also fail without the change.
@@ -95,6 +97,14 @@ impl Rollouts {
     pub fn tolerate_failures(&mut self, change: u64) {
         if let Some(rollout) = self.by_change.get_mut(&change) {
             rollout.is_restriction = true;
+        }
+    }
+
+    /// Lets all nodes follow the first stage of a change that has begun, because it is a [move](super::is_move). Once the
+    /// old regions have it, they refuse the requests of every node that has not.
+    pub fn skip_second_stage(&mut self, change: u64) {
+        if let Some(rollout) = self.by_change.get_mut(&change) {
+            rollout.is_move = true;
         }
     }
 
@@ -214,7 +224,8 @@ impl Rollout {
     fn has_passed(&self, live: &[LiveNode], stage_time: Duration, now: Moment) -> bool {
         if self.stage.is_empty() {
             // Gives the nodes time to report how much traffic they have.
-            return now.since(self.since) >= SURVEY_TIME;
+            let time = if self.awaits_serving_region(live) { SURVEY_TIME_MAX } else { SURVEY_TIME };
+            return now.since(self.since) >= time;
         }
         let has_passed = |node: &NodeName| {
             let active = self.nodes.get(node).and_then(|observed| observed.active);
@@ -224,6 +235,13 @@ impl Rollout {
         now.since(self.since) >= stage_time && self.stage.iter().all(has_passed)
     }
 
+    /// Returns whether regions that serve the tenants have live nodes, of which none has reported yet. Another node cannot
+    /// test the change, and in a region that a tenant leaves, it would refuse the requests of all others.
+    fn awaits_serving_region(&self, live: &[LiveNode]) -> bool {
+        let mut serving = live.iter().filter(|(_, region)| self.regions.contains(region)).peekable();
+        serving.peek().is_some() && !serving.any(|(node, _)| self.nodes.contains_key(node))
+    }
+
     /// Returns the nodes of the next stage. Nodes that have not reported anything take no part in the history.
     fn next_scope(&self, live: &[LiveNode]) -> Option<Scope> {
         let live: Vec<_> = live.iter().filter(|(node, _)| self.nodes.contains_key(node)).collect();
@@ -231,7 +249,7 @@ impl Rollout {
             return Some(Scope::Nodes(vec![self.first_node(&live)?]));
         }
         let added = self.nodes_of_missing_regions(&live);
-        Some(if added.is_empty() {
+        Some(if added.is_empty() || self.is_move {
             Scope::All
         } else {
             Scope::Nodes([self.stage.as_slice(), &added].concat())
@@ -274,6 +292,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const COMPARISON_TIME: Duration = Duration::from_millis(1_500);
 /// How long the leader collects reports before it selects the first node.
 const SURVEY_TIME: Duration = Duration::from_secs(2);
+/// How long it waits for the first report from a region that serves the tenants. Nodes without a history send none.
+const SURVEY_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[cfg(test)]
 mod tests;

@@ -310,6 +310,34 @@ fn change_that_no_region_serves_begins_at_the_busiest_node() {
 }
 
 #[test]
+fn first_stage_waits_for_a_late_report_from_a_serving_region() {
+    let mut fleet = Fleet::new();
+    fleet.rollouts.begin(3, BTreeSet::from(["us".parse().unwrap()]), fleet.now);
+    let later = fleet.now + Duration::from_secs(5);
+    fleet.rollouts.report(3, name("eu-1"), ChangeReport::default(), later);
+    assert_eq!(fleet.rollouts.next(&fleet.catalogue, &fleet.live, later), []);
+
+    let first = |node: &str| {
+        let scope = Scope::Nodes(vec![name(node)]);
+        [RolloutStep::Stage(Stage { change: 3, scope, requests: 0, failures: None })]
+    };
+    let without_us = &fleet.live[..2];
+    assert_eq!(fleet.rollouts.next(&fleet.catalogue, without_us, later), first("eu-1"));
+    fleet.rollouts.report(3, name("us-2"), ChangeReport::default(), later);
+    assert_eq!(fleet.rollouts.next(&fleet.catalogue, &fleet.live, later), first("us-2"));
+}
+
+#[test]
+fn move_reaches_all_nodes_after_its_first_stage() {
+    let mut fleet = Fleet::new();
+    fleet.rollouts.skip_second_stage(3);
+    assert_eq!(fleet.pass(11, |_, _| {}), None);
+    assert_eq!(fleet.nodes(), [name("eu-1")]);
+    assert_eq!(fleet.pass(3, |_, _| {}), None);
+    assert_eq!(fleet.catalogue.changes().last().unwrap().state, super::super::ChangeState::Active);
+}
+
+#[test]
 fn nodes_that_report_nothing_are_not_selected() {
     let mut fleet = Fleet::new();
     let later = fleet.now + Duration::from_mins(1);
