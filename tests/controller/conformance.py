@@ -23,9 +23,6 @@ SKIPPED = ("HTTPRouteMultipleGateways", "TLSRouteHostnameIntersection")
 EXTENDED = (
     "BackendTLSPolicy",
     "GRPCRouteNamedRouteRule",
-    "HTTPRoute303RedirectStatusCode",
-    "HTTPRoute307RedirectStatusCode",
-    "HTTPRoute308RedirectStatusCode",
     "HTTPRouteBackendProtocolH2C",
     "HTTPRouteBackendProtocolWebSocket",
     "HTTPRouteBackendTimeout",
