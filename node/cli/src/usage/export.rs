@@ -27,6 +27,9 @@ pub(super) struct ExportOptions {
     /// Records of models then go to `*.models.csv` beside it
     #[arg(long)]
     csv: bool,
+    /// Write CSV with a column for the plan; the default if the file has it. JSON lines always have the plan
+    #[arg(long)]
+    by_plan: bool,
     /// The data directory of a stopped node, whose records are exported including the current period
     #[arg(long, value_name = "DIRECTORY")]
     data: Option<PathBuf>,
@@ -62,7 +65,8 @@ pub(super) async fn run(options: &ExportOptions) -> Result<(), Failure> {
         ));
     }
     let disk = World::system().disk;
-    let mut file = ExportFile::open(&*disk, &options.file, options.csv.then_some(Format::Csv))?;
+    let required = if options.by_plan { Some(Format::PlanCsv) } else { options.csv.then_some(Format::Csv) };
+    let mut file = ExportFile::open(&*disk, &options.file, required)?;
     let mut export = Export::default();
     let mut sources = Vec::new();
     if let Some(data) = &options.data {
@@ -115,7 +119,7 @@ impl Export {
     ) -> Result<bool, Failure> {
         let records = pages.iter().flat_map(|fetched| &fetched.page.records);
         let (of_models, records): (Vec<_>, Vec<_>) =
-            records.partition(|record| record.model.is_some() && file.format() == Format::Csv);
+            records.partition(|record| record.model.is_some() && file.format().for_models().is_some());
         let mut has_repeated = self.append_to(file, &records, may_repeat)?;
         if !of_models.is_empty() {
             let must_scan = may_repeat || self.models.is_none();
@@ -296,6 +300,35 @@ mod tests {
         let text = std::fs::read_to_string(&path).unwrap();
         let column: Vec<_> = text.lines().map(|line| line.split(',').nth(5).unwrap()).collect();
         assert_eq!(column, ["requests", "10", "200"]);
+    }
+
+    #[test]
+    fn csv_that_began_with_plans_keeps_them_and_bills_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let open =
+            |name, format| ExportFile::open(&*World::system().disk, &directory.path().join(name), format);
+        let (a, b) = ("a".repeat(32), "b".repeat(32));
+        for required in [Some(Format::PlanCsv), Some(Format::Csv), None] {
+            let mut fetched = fetched(&[&a, &b]);
+            for record in &mut fetched.page.records {
+                record.end = "2026-12-25T19:00:00Z".to_owned();
+                record.usage.plan = Some("pro".to_owned());
+            }
+            let record = &mut fetched.page.records[1];
+            record.usage.requests = 0;
+            record.model = Some(graticule_node_api::ModelUsage { input_tokens: 7, ..Default::default() });
+            Export::default().append(&mut open("usage.csv", required).unwrap(), &[fetched], true).unwrap();
+        }
+        for (name, id) in [("usage.csv", a), ("usage.models.csv", b)] {
+            let text = std::fs::read_to_string(directory.path().join(name)).unwrap();
+            let rows: Vec<Vec<_>> = text.lines().map(|line| line.split(',').collect()).collect();
+            let starts: Vec<_> = rows.iter().map(|row| [row[0], row[1], row[2]]).collect();
+            assert_eq!(starts, [["id", "plan", "node"], [id.as_str(), "pro", "eu-1"]]);
+            assert_eq!(rows[0].len(), rows[1].len());
+        }
+
+        Export::default().append(&mut open("earlier.csv", None).unwrap(), &[], true).unwrap();
+        assert!(open("earlier.csv", Some(Format::PlanCsv)).is_err());
     }
 
     #[test]

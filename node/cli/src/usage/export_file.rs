@@ -34,7 +34,7 @@ impl ExportFile {
         let mut start = vec![0; file.length().map_err(cannot_open)?.min(LINE_BYTES_MAX as u64) as usize];
         file.read_exact_at(&mut start, 0).map_err(cannot_open)?;
         let format = Format::of_contents(&start).or(required).unwrap_or_else(|| Format::of_name(path));
-        if let Some(required) = required.filter(|required| *required != format) {
+        if let Some(required) = required.filter(|required| !format.satisfies(*required)) {
             return Err(Failure::Failed(format!(
                 "{name}: the file contains {}, so {} cannot be appended; complete its export in that format, \
                  then export to a new file",
@@ -51,7 +51,7 @@ impl ExportFile {
         let mut path =
             if is_named_csv { self.path.with_extension("") } else { self.path.clone() }.into_os_string();
         path.push(".models.csv");
-        Self::open(disk, Path::new(&path), Some(Format::ModelCsv))
+        Self::open(disk, Path::new(&path), self.format.for_models())
     }
 
     pub(super) fn name(&self) -> &str {

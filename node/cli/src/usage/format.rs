@@ -16,6 +16,10 @@ pub(super) enum Format {
     Csv,
     /// The records of models, in a file beside one of [`Csv`](Self::Csv).
     ModelCsv,
+    /// [`Csv`](Self::Csv) with the plan after the id.
+    PlanCsv,
+    /// [`ModelCsv`](Self::ModelCsv) with the plan after the id.
+    PlanModelCsv,
 }
 
 /// Requests, bytes up, bytes down and cache hits, followed by the [numbers](models::Numbers) of a model.
@@ -41,6 +45,8 @@ impl Format {
     pub(super) fn of_contents(start: &[u8]) -> Option<Self> {
         if start.starts_with(b"{") {
             Some(Self::JsonLines)
+        } else if start.starts_with(PLAN_CSV_HEADER.as_bytes()) {
+            Some(Self::PlanCsv)
         } else {
             start.starts_with(CSV_HEADER.as_bytes()).then_some(Self::Csv)
         }
@@ -57,7 +63,27 @@ impl Format {
             Self::JsonLines => "JSON lines",
             Self::Csv => "CSV",
             Self::ModelCsv => "CSV of models",
+            Self::PlanCsv => "CSV with plans",
+            Self::PlanModelCsv => "CSV of models with plans",
         }
+    }
+
+    /// Returns the format of the second file, if this one has no columns for models.
+    pub(super) fn for_models(self) -> Option<Self> {
+        match self {
+            Self::Csv => Some(Self::ModelCsv),
+            Self::PlanCsv => Some(Self::PlanModelCsv),
+            Self::JsonLines | Self::ModelCsv | Self::PlanModelCsv => None,
+        }
+    }
+
+    /// Returns whether a file of this format will do where `required` was asked for.
+    pub(super) fn satisfies(self, required: Self) -> bool {
+        self == required || (self, required) == (Self::PlanCsv, Self::Csv)
+    }
+
+    fn has_plan_column(self) -> bool {
+        matches!(self, Self::PlanCsv | Self::PlanModelCsv)
     }
 
     /// Returns the line that precedes the records, without its line end.
@@ -66,13 +92,15 @@ impl Format {
             Self::JsonLines => None,
             Self::Csv => Some(CSV_HEADER),
             Self::ModelCsv => Some(MODEL_CSV_HEADER),
+            Self::PlanCsv => Some(PLAN_CSV_HEADER),
+            Self::PlanModelCsv => Some(PLAN_MODEL_CSV_HEADER),
         }
     }
 
     pub(super) fn line_end(self) -> &'static str {
         match self {
             Self::JsonLines => "\n",
-            Self::Csv | Self::ModelCsv => csv::LINE_END,
+            _ => csv::LINE_END,
         }
     }
 
@@ -80,7 +108,7 @@ impl Format {
     pub(super) fn line(self, record: &UsageRecord) -> io::Result<String> {
         match self {
             Self::JsonLines => Ok(serde_json::to_string(record)? + self.line_end()),
-            Self::Csv | Self::ModelCsv => {
+            Self::Csv | Self::ModelCsv | Self::PlanCsv | Self::PlanModelCsv => {
                 let UsageRecord { id, start, end, node, region, usage, model } = record;
                 let consumer = usage.consumer.as_deref().unwrap_or_default();
                 let fields = match model {
@@ -89,6 +117,9 @@ impl Format {
                 };
                 let tenant = tenant_label(&usage.tenant, usage.life.as_deref());
                 let mut row = vec![id.as_str(), node, region, &tenant, consumer];
+                if self.has_plan_column() {
+                    row.insert(1, usage.plan.as_deref().unwrap_or_default());
+                }
                 row.extend(fields.iter().chain([start, end]).map(String::as_str));
                 let line = csv::row(&row);
                 if self.read_csv(line.as_bytes()).is_none() {
@@ -121,7 +152,7 @@ impl Format {
             Self::JsonLines => serde_json::from_slice::<Counted>(line)
                 .ok()
                 .map(|record| amounts(&record.usage, record.model.as_ref())),
-            Self::Csv | Self::ModelCsv => self.read_csv(line).map(|(_, amounts)| amounts),
+            _ => self.read_csv(line).map(|(_, amounts)| amounts),
         }
     }
 
@@ -129,20 +160,21 @@ impl Format {
     pub(super) fn can_begin(self, text: &[u8], number: u64) -> bool {
         match self {
             Self::JsonLines => text.starts_with(JSON_START) || JSON_START.starts_with(text),
-            Self::Csv | Self::ModelCsv if number > 1 => {
+            _ if number > 1 => {
                 text.iter().take(ID_DIGITS).all(u8::is_ascii_hexdigit)
                     && text.get(ID_DIGITS).is_none_or(|byte| *byte == b',')
             }
-            Self::Csv => CSV_HEADER.as_bytes().starts_with(without_line_end(text)),
-            Self::ModelCsv => MODEL_CSV_HEADER.as_bytes().starts_with(without_line_end(text)),
+            _ => self.header().is_some_and(|header| header.as_bytes().starts_with(without_line_end(text))),
         }
     }
 
     /// Returns the id and the amounts of a complete row.
     fn read_csv(self, line: &[u8]) -> Option<(&str, Amounts)> {
         let row = std::str::from_utf8(without_line_end(line)).ok()?;
-        let fields: Vec<_> = csv::fields(row).collect();
-        let [id, _, _, _, _, ref counted @ .., _, end] = fields[..] else { return None };
+        let mut fields = csv::fields(row);
+        let id = fields.next()?;
+        let fields: Vec<_> = fields.skip(self.has_plan_column().into()).collect();
+        let [_, _, _, _, ref counted @ .., _, end] = fields[..] else { return None };
         let is_id = id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
         // The zeros that a power failure leaves can join the parts of two rows.
         if !is_id || !end.ends_with('Z') || row.contains(['\0', '\n']) {
@@ -150,10 +182,12 @@ impl Format {
         }
         let amounts = match (self, counted) {
             // There is no column for cache hits, so a row never lacks any.
-            (Self::Csv, [requests, up, down]) => {
+            (Self::Csv | Self::PlanCsv, [requests, up, down]) => {
                 joined([requests.parse().ok()?, up.parse().ok()?, down.parse().ok()?, u64::MAX], [0; 7])
             }
-            (Self::ModelCsv, [_, _, numbers @ ..]) => joined([0; 4], models::read_numbers(numbers)?),
+            (Self::ModelCsv | Self::PlanModelCsv, [_, _, numbers @ ..]) => {
+                joined([0; 4], models::read_numbers(numbers)?)
+            }
             _ => return None,
         };
         Some((id, amounts))
@@ -182,6 +216,9 @@ pub(super) const ID_DIGITS: usize = 32;
 const CSV_HEADER: &str = "id,node,region,tenant,consumer,requests,bytes_up,bytes_down,start,end";
 const MODEL_CSV_HEADER: &str = "id,node,region,tenant,consumer,provider,model,model_requests,input_tokens,\
                                 cached_input_tokens,cache_write_tokens,output_tokens,estimated_requests,cost,start,end";
+const PLAN_CSV_HEADER: &str = "id,plan,node,region,tenant,consumer,requests,bytes_up,bytes_down,start,end";
+const PLAN_MODEL_CSV_HEADER: &str = "id,plan,node,region,tenant,consumer,provider,model,model_requests,input_tokens,\
+                                     cached_input_tokens,cache_write_tokens,output_tokens,estimated_requests,cost,start,end";
 const JSON_START: &[u8] = b"{\"id\":\"";
 
 #[cfg(test)]
