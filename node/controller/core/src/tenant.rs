@@ -271,7 +271,8 @@ impl Body {
     fn refuse_connections(&mut self, source: &Source, regions: &Regions) {
         let name = self.add_pool(&closing_pool(source), regions);
         self.content.push(table([("pool", json!(name))]));
-        self.keys.insert("networks".to_owned(), json!({"deny": ["0.0.0.0/0", "::/0"]}));
+        // Documents cannot deny all networks, but no client has this address.
+        self.keys.insert("networks".to_owned(), json!({"allow": ["0.0.0.0/32"]}));
     }
 }
 
