@@ -41,6 +41,11 @@ impl<'r> Authorizer<'r> {
         if url.is_none() {
             annotations.close("auth-url", "expected a URL without variables after its host");
         }
+        let path = written.split('?').next().unwrap_or_default();
+        if let Some((_, other)) = ONLY_FOR_NGINX.iter().find(|(own, _)| path.ends_with(*own)) {
+            let why = format!("this path needs `X-Original-URL`, which nodes do not send; use `{other}`");
+            annotations.close("auth-url", &why);
+        }
         Some(Self { url: url?, headers, sign_in })
     }
 
@@ -146,7 +151,9 @@ fn published(cluster: &Cluster<'_>, asking: &Served<'_>, host: &Host, target: &s
 
 /// Returns the key `sign_in`, which ends with `=` where nodes append the address to return to.
 fn sign_in(written: &str, parameter: &str) -> Option<String> {
-    let url = Url::parse(written)?;
+    // A browser returns with GET.
+    let written = written.replace("=$request_method", "=GET");
+    let url = Url::parse(&written)?;
     let origin = match url.host {
         None => "",
         Some(_) => written.strip_suffix(url.rest).filter(|origin| !origin.contains('$'))?,
@@ -166,3 +173,9 @@ fn sign_in(written: &str, parameter: &str) -> Option<String> {
         None => format!("{origin}{rest}?{}=", token(parameter)?),
     })
 }
+
+/// The paths that Authelia and authentik have for nginx, each with the one that reads `X-Forwarded-Uri`.
+const ONLY_FOR_NGINX: [(&str, &str); 2] = [
+    ("/api/authz/auth-request", "/api/authz/forward-auth"),
+    ("/outpost.goauthentik.io/auth/nginx", "/outpost.goauthentik.io/auth/traefik"),
+];

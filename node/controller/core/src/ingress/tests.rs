@@ -119,6 +119,9 @@ fn annotation_closes_paths_only_if_it_may_restrict_access() {
         ("auth-signin", "https://sso.example", Some("PathsClosed")),
         ("auth-url", "https://sso.example/check", Some("PathsClosed")),
         ("auth-url", "http://auth.other.svc/check", Some("PathsClosed")),
+        ("auth-url", "http://sso.shop.svc/api/authz/auth-request?a=b", Some("PathsClosed")),
+        ("auth-url", "http://sso.shop.svc/outpost.goauthentik.io/auth/nginx", Some("PathsClosed")),
+        ("auth-url", "http://sso.shop.svc/api/authz/forward-auth", None),
         ("enable-modsecurity", "true", Some("PathsClosed")),
         ("whitelist-source-range", "10.0.0.0/8; 10.1.0.0/33", Some("PathsClosed")),
         ("whitelist-source-range", "", Some("PathsClosed")),
@@ -218,6 +221,7 @@ fn authorizer_at_the_own_host_is_the_backend_of_that_path() {
         ("https://$host/oauth2/start?rd=$escaped_request_uri", "/oauth2/start?rd="),
         ("https://sso.example/start?rd=https%3A%2F%2F$host$request_uri", "https://sso.example/start?rd="),
         ("https://sso.example?a=b", "https://sso.example/?a=b&rd="),
+        ("https://sso.example?rm=$request_method", "https://sso.example/?rm=GET&rd="),
     ] {
         let annotations = [("auth-url", "https://$host/oauth2/auth"), ("auth-signin", written)];
         let web = ingress("app", &annotations, &["/"]);
