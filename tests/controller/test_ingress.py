@@ -314,6 +314,10 @@ replicas: 3
         done = check(self.directory, "--json")
         self.assertEqual((done.returncode, verdicts(done)), (2, expected))
         self.assertRegex(done.stderr, "template.yaml: .*helm template")
+        (self.directory / "Chart.yaml").write_text("name: shop")
+        done = check(self.directory, "--json")
+        self.assertEqual((done.returncode, verdicts(done)), (2, expected))
+        self.assertRegex(done.stderr, r"\Aerror: .*: it is a chart; .*helm template`\n\Z")
 
     def test_secret_in_the_files_is_checked_but_not_shown(self) -> None:
         ingress = self.manifest("a", f"auth-type: basic\n    {PREFIX}auth-secret: users")

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use graticule_node_reader::encoding::decode;
 use serde_json::Value;
 use serde_saphyr::DuplicateKeyPolicy;
@@ -37,6 +37,7 @@ fn read_path(path: &Path, inventory: &mut Inventory) {
 
 /// Skips hidden entries, and links to directories, which can form a loop.
 fn read_directory(directory: &Path, inventory: &mut Inventory) -> anyhow::Result<()> {
+    let errors_before = inventory.errors.len();
     let mut entries = fs::read_dir(directory)?.collect::<Result<Vec<_>, _>>()?;
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")) {
@@ -47,6 +48,11 @@ fn read_directory(directory: &Path, inventory: &mut Inventory) -> anyhow::Result
         if entry.file_type()?.is_dir() || is_manifest && path.is_file() {
             read_path(&path, inventory);
         }
+    }
+    if inventory.errors.len() > errors_before && directory.join("Chart.yaml").is_file() {
+        // Nearly every template has one.
+        inventory.errors.truncate(errors_before);
+        bail!("it is a chart; render it first, with `helm template`");
     }
     Ok(())
 }
