@@ -179,11 +179,18 @@ class Chart(Guided):
             ({"service": {"type": "NodePort", "loadBalancerClass": "a"}}, "needs service.type"),
             ({"controller": {"enabled": True, "invitation": "a"}}, "needs a node of the fleet"),
             ({"controller": {"enabled": True, "defaultPlan": "gold"}}, "lacks the default plan"),
+            ({"controller": {"enabled": True, "plans": {"eu": {"residency": {"alow": ["any"]}}}}}, "residency.allow"),
+            ({"controller": {"enabled": True, "plans": {"eu": {"residency": {"allow": ["set:EU"]}}}}}, "fleet.sets.EU"),
             ({"controller": {"enabled": True}, "discovery": {"kubernetes": False}}, "needs discovery.kubernetes"),
             ({"controller": {"enabled": True}, "settings": {"admin": {"signing_key": "a"}}}, "the chart provides"),
         ):
             with self.subTest(values), self.assertRaisesRegex(AssertionError, message):
                 render(values)
+
+    def test_plan_may_name_a_set_of_the_values_or_at_an_upgrade_one_of_the_history(self) -> None:
+        controller = {"enabled": True, "plans": {"eu": {"residency": {"allow": ["set:EU"]}}}}
+        self.assertIn("set:EU", render({"controller": controller | {"fleet": {"sets": {"EU": ["DE"]}}}}))
+        self.assertIn("set:EU", render({"controller": controller}, "--is-upgrade"))
 
     def test_pod_and_services_follow_the_settings(self):
         ingress = {"http": "[::]:8081", "https": "[::]:8444", "tcp": ["[::]:5432", "[::]:5433"], "dns": ["[::]:5353"]}

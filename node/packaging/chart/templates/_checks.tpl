@@ -93,6 +93,18 @@
   {{- end -}}
   {{- range $name, $plan := $controller.plans -}}
     {{- if and (not (kindIs "invalid" $plan)) (not $plan.residency) }}{{ fail (printf "controller.plans.%s needs `residency`" $name) }}{{ end -}}
+    {{- if and $plan (not (and (kindIs "map" $plan.residency) (hasKey $plan.residency "allow"))) -}}
+      {{- fail (printf "controller.plans.%s needs `residency.allow`" $name) -}}
+    {{- end -}}
+    {{- /* At an upgrade, the history may have sets that the values do not. */ -}}
+    {{- if and $plan $.Release.IsInstall -}}
+      {{- range regexFindAll `"set:[^"]+` (toJson $plan.residency) -1 -}}
+        {{- $set := trimPrefix `"set:` . -}}
+        {{- if not (hasKey (($controller.fleet).sets | default dict) $set) -}}
+          {{- fail (printf "controller.plans.%s names set:%s; list its countries in controller.fleet.sets.%s" $name $set $set) -}}
+        {{- end -}}
+      {{- end -}}
+    {{- end -}}
   {{- end -}}
   {{- if hasKey $controller.invite .Values.region }}{{ fail "controller.invite: each cluster needs a region of its own" }}{{ end -}}
 {{- end -}}
