@@ -208,6 +208,7 @@ class Ingresses(ControllerCase):
         annotations = {"canary": "true", "canary-by-header": "X-New", "canary-by-cookie": "new", "canary-weight": "50"}
         self.ingress("canary", host, path("/", "other"), annotations=annotations)
         self.site.until_answer(self.other, host, headers={"x-new": "always"}, ca=ca)
+        eventually("the canary has an address", lambda: self.site.get("Ingress", "shop/canary")["status"]["loadBalancer"])
         for headers, answers in [
             ({"x-new": "never", "cookie": "new=always"}, {self.web}),
             ({"x-new": "maybe", "cookie": "new=always"}, {self.other}),

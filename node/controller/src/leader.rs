@@ -85,6 +85,7 @@ impl<'a> Leader<'a> {
                 self.translate(cluster);
             }
             Some(keys) = self.tenants.next(&self.translation) => {
+                self.reporting.review(self.translation.canaries_of(&keys));
                 let policies = self.translation.reports.range((Kind::BackendTlsPolicy, Name::default())..);
                 self.reporting.review(keys.into_iter().chain(policies.map(|(key, _)| key.clone())));
             }

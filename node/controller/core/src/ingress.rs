@@ -25,7 +25,7 @@ pub use served::class_of;
 pub(crate) fn translate(resources: &Resources, settings: &Settings, routing: &mut Routing) {
     let cluster = Cluster::new(resources, settings);
     let (canaries, mains): (Vec<_>, Vec<_>) = cluster.ingresses.iter().partition(|ingress| ingress.is_canary);
-    let canaries = Canary::read_all(&cluster, &canaries, &mut routing.notes);
+    let canaries = Canary::read_all(&cluster, &canaries, routing);
     let first = routing.rules.len();
     let mut guards = Vec::new();
     for ingress in mains {

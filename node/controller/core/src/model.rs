@@ -22,6 +22,8 @@ pub struct Routing {
     pub notes: Vec<Note>,
     /// The Ingresses of the controller's class, whose statuses it writes.
     pub ingresses: BTreeSet<Source>,
+    /// Each canary with an Ingress whose rules lead to it.
+    pub canaries: Vec<(Source, Name)>,
 }
 
 /// A resource. Sources are ordered as they take precedence: the oldest first, then by name.

@@ -19,6 +19,8 @@ pub struct Report {
     /// Why some of its hosts do not get its rules.
     pub(crate) objection: Option<Objection>,
     pub(crate) notes: BTreeSet<Objection>,
+    /// The Ingresses whose rules lead to it, if it is a canary.
+    pub(crate) mains: BTreeSet<Key>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,13 +91,22 @@ impl Source {
 
 impl Reports {
     pub(crate) fn add(&mut self, source: Source, generation: Option<i64>, details: Details) {
-        let (tenants, notes) = (BTreeSet::new(), BTreeSet::new());
-        self.0.insert(source.key(), Report { source, generation, details, tenants, objection: None, notes });
+        let (tenants, notes, mains) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        self.0.insert(
+            source.key(),
+            Report { source, generation, details, tenants, objection: None, notes, mains },
+        );
     }
 
     pub(crate) fn serve(&mut self, source: &Source, tenant: &str) {
         if let Some(report) = self.0.get_mut(&source.key()) {
             report.tenants.insert(tenant.to_owned());
+        }
+    }
+
+    pub(crate) fn add_main(&mut self, canary: &Source, main: Name) {
+        if let Some(report) = self.0.get_mut(&canary.key()) {
+            report.mains.insert((Kind::Ingress, main));
         }
     }
 

@@ -72,9 +72,14 @@ impl Statuses<'_> {
         match &report.details {
             Details::Ingress => {
                 // An Ingress has no conditions. It keeps an address when it fails, or its DNS records would be deleted.
-                let admitted = Report { objection: None, ..report.clone() };
-                let is_served = self.ledger.outcome(&admitted, self.translation) == Outcome::Served;
-                let has_address = is_served && !report.tenants.is_empty() && !self.addresses.is_empty();
+                let is_served = |report: &Report| {
+                    let admitted = Report { objection: None, ..report.clone() };
+                    !report.tenants.is_empty()
+                        && self.ledger.outcome(&admitted, self.translation) == Outcome::Served
+                };
+                let mut mains = report.mains.iter().filter_map(|key| self.translation.reports.get(key));
+                let is_live = if report.mains.is_empty() { is_served(report) } else { mains.all(is_served) };
+                let has_address = is_live && !self.addresses.is_empty();
                 has_address.then(|| json!({"loadBalancer": self.load_balancer()}))
             }
             Details::Class(accepted) => Some(

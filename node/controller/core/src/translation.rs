@@ -19,6 +19,14 @@ pub struct Translation {
     pub reports: BTreeMap<Key, Report>,
 }
 
+impl Translation {
+    /// Returns the canaries whose statuses depend on one of these resources.
+    pub fn canaries_of(&self, mains: &[Key]) -> Vec<Key> {
+        let depends = |report: &Report| report.mains.iter().any(|main| mains.contains(main));
+        self.reports.iter().filter(|(_, report)| depends(report)).map(|(key, _)| key.clone()).collect()
+    }
+}
+
 pub fn translate(resources: &Resources, settings: &Settings) -> Translation {
     let mut routing = Routing::default();
     let mut reports = Reports::default();
@@ -28,6 +36,9 @@ pub fn translate(resources: &Resources, settings: &Settings) -> Translation {
         let generation =
             resources.ingresses.get(&source.name).and_then(|ingress| ingress.metadata.generation);
         reports.add(source.clone(), generation, Details::Ingress);
+    }
+    for (canary, main) in routing.canaries.drain(..) {
+        reports.add_main(&canary, main);
     }
     for note in routing.notes.drain(..) {
         reports.note(&note.source, Objection::new(note.reason, note.message));

@@ -9,7 +9,7 @@ use super::annotations::Annotations;
 use super::backend::{Balancing, token};
 use super::paths;
 use super::served::{Cluster, Served};
-use crate::model::{Action, Condition, Host, Name, Note, Pool, Share};
+use crate::model::{Action, Condition, Host, Name, Pool, Routing, Share};
 
 /// The canaries by the main Ingress, host, path and type of path that they belong to.
 pub(super) type Canaries<'r> = BTreeMap<(Name, Host, &'r str, &'r str), Canary>;
@@ -35,7 +35,7 @@ impl Canary {
     pub(super) fn read_all<'r>(
         cluster: &Cluster<'r>,
         ingresses: &[&Served<'r>],
-        notes: &mut Vec<Note>,
+        routing: &mut Routing,
     ) -> Canaries<'r> {
         let mut canaries = Canaries::new();
         for ingress in ingresses {
@@ -64,6 +64,7 @@ impl Canary {
                 });
                 match found {
                     Ok((key, (service, pool))) => {
+                        routing.canaries.push((ingress.source.clone(), key.0.clone()));
                         canaries.insert(key, Self { service, pool, selection: Rc::clone(&selection) });
                     }
                     Err(why) => annotations.omit(format!(
@@ -75,7 +76,7 @@ impl Canary {
             if ingress.spec.default_backend.is_some() {
                 annotations.omit("the default backend of a canary gets no requests".to_owned());
             }
-            notes.extend(annotations.into_notes(&ingress.source));
+            routing.notes.extend(annotations.into_notes(&ingress.source));
         }
         canaries
     }

@@ -100,3 +100,21 @@ fn restricted_path_that_does_not_fit_is_closed() {
     assert_eq!(rules[0], "/admin 503");
     assert_eq!(rules.iter().filter(|rule| rule.ends_with("shop/web:http")).count(), 224);
 }
+
+#[test]
+fn canary_gets_an_address_once_it_is_served_and_only_in_the_namespace_of_its_main_ingress() {
+    let mut cluster = two_plans();
+    cluster.add(Kind::Ingress, "shop/main", ingress("a.test", &["/"], &[]));
+    cluster.publish(&Ok(Served::default()));
+    for name in ["shop/new", "bank/new"] {
+        let annotations = [("canary", "true"), ("canary-by-header", "x-new")];
+        cluster.add(Kind::Ingress, name, ingress("a.test", &["/"], &annotations));
+    }
+    let status = |cluster: &Cluster, name: &str| {
+        cluster.patch(Kind::Ingress, name, &Value::Null, &["192.0.2.1".to_owned()])
+    };
+    assert_eq!(status(&cluster, "shop/new"), None);
+    cluster.publish(&Ok(Served::default()));
+    assert_eq!(status(&cluster, "shop/new").unwrap()["loadBalancer"]["ingress"][0]["ip"], "192.0.2.1");
+    assert_eq!(status(&cluster, "bank/new"), None);
+}
