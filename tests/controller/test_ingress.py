@@ -208,6 +208,7 @@ class Ingresses(ControllerCase):
         annotations = {"canary": "true", "canary-by-header": "X-New", "canary-by-cookie": "new", "canary-weight": "50"}
         self.ingress("canary", host, path("/", "other"), annotations=annotations)
         self.site.until_answer(self.other, host, headers={"x-new": "always"}, ca=ca)
+        eventually("the canary has an address", lambda: self.site.get("Ingress", "shop/canary")["status"]["loadBalancer"])
         for headers, answers in [
             ({"x-new": "never", "cookie": "new=always"}, {self.web}),
             ({"x-new": "maybe", "cookie": "new=always"}, {self.other}),
@@ -314,6 +315,10 @@ replicas: 3
         done = check(self.directory, "--json")
         self.assertEqual((done.returncode, verdicts(done)), (2, expected))
         self.assertRegex(done.stderr, "template.yaml: .*helm template")
+        (self.directory / "Chart.yaml").write_text("name: shop")
+        done = check(self.directory, "--json")
+        self.assertEqual((done.returncode, verdicts(done)), (2, expected))
+        self.assertRegex(done.stderr, r"\Aerror: .*: it is a chart; .*helm template`\n\Z")
 
     def test_secret_in_the_files_is_checked_but_not_shown(self) -> None:
         ingress = self.manifest("a", f"auth-type: basic\n    {PREFIX}auth-secret: users")
