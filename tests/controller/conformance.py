@@ -23,6 +23,9 @@ SKIPPED = ("HTTPRouteMultipleGateways", "TLSRouteHostnameIntersection")
 EXTENDED = (
     "BackendTLSPolicy",
     "GRPCRouteNamedRouteRule",
+    "HTTPRoute303RedirectStatusCode",
+    "HTTPRoute307RedirectStatusCode",
+    "HTTPRoute308RedirectStatusCode",
     "HTTPRouteBackendProtocolH2C",
     "HTTPRouteBackendProtocolWebSocket",
     "HTTPRouteBackendTimeout",
