@@ -161,7 +161,7 @@ impl Certificates {
     /// Returns a warning for the operator if there is no certificate at all.
     pub fn missing_certificate_warning(&self) -> Option<String> {
         if !self.has_directory() {
-            return Some("there is neither `ingress.certificates` nor `[acme]`, so this node can only pass TLS through".to_owned());
+            return Some("there is neither `ingress.certificates` nor `[acme]`, so this node decrypts only hosts with an uploaded certificate".to_owned());
         }
         let directory = self.0.directory.display();
         let is_empty = self.0.current.load().pairs.is_empty();
