@@ -135,7 +135,7 @@ fn directory(text: &str, is_pattern: bool) -> String {
         end = text[..end].char_indices().next_back().map_or(0, |(at, _)| at);
     }
     let start = if text[end..].starts_with("(/|$)") { &format!("{}/", &text[..end]) } else { &text[..end] };
-    let mut ancestors = start.rmatch_indices('/').map(|(slash, _)| &start[..slash]);
+    let mut ancestors = start.rmatch_indices('/').map(|(slash, _)| start[..slash].trim_end_matches('/'));
     ancestors.find_map(normalized).unwrap_or_else(|| "/".to_owned())
 }
 

@@ -252,7 +252,7 @@ fn only_tenants_keys_limits_and_suspensions_are_routine() {
     for more in [
         "residency.allow = ['any']",
         "access = 'anyone'",
-        "expose_region = true",
+        "expose_region = false",
         "consumers.app.scopes = ['all']",
         issuer,
     ] {

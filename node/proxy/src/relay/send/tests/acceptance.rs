@@ -34,6 +34,7 @@ fn refusal_after_acceptance_shows_whether_a_backend_may_have_seen_the_request() 
                 Overloaded,
                 PolicySkew,
                 ProviderUnavailable,
+                Reason::Draining,
                 Reason::WafUnavailable,
             ];
             let expected = match reason {

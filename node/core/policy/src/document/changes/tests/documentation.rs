@@ -163,7 +163,7 @@ const CASES: &[(&str, &[Case])] = &[
         Case("files", "retired = false", "files = ['ca/']", &["fleet: signer ann: file ca/ added"]),
         Case("may_claim", "retired = false", "may_claim = ['ports']", &["fleet: signer ann: claim of ports added"]),
         Case("may_route", "retired = false", "plans = [], backends = [], may_route = true",
-            &["fleet: signer ann: limit to backends added", "fleet: signer ann: limit to plans added", "fleet: signer ann: right to route added"]),
+            &["fleet: signer ann: limits to backends, to plans added", "fleet: signer ann: right to route added"]),
         Case("retired", "retired = false", "retired = true",
             &["fleet: signer ann: retired true instead of false"]),
         Case("country", "country = \"GB\"", "country = \"IE\"",
