@@ -200,7 +200,8 @@ fn new_leader_counts_only_failures_that_it_has_observed() {
 fn loss_of_all_backends_halts_the_change_even_if_no_request_fails() {
     let is_halted = |lacked_backends_before: bool| {
         let mut fleet = Fleet::new();
-        assert_eq!(fleet.pass(3, |_, _| {}), None);
+        // The first stage has begun, and its node has not yet reported the change as active.
+        assert_eq!(fleet.pass(2, |_, _| {}), None);
         let staged = fleet.nodes().remove(0);
         for (is_active, lacks_backends) in [(false, lacked_backends_before), (true, true)] {
             let tenants = vec![TenantReport { lacks_backends, ..TenantReport::default() }];
