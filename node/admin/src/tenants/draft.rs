@@ -177,20 +177,7 @@ impl Proposal<'_> {
         let is_posted =
             matches!(self.edit.action, Action::Create(_)) && self.call.precondition.if_match.is_some();
         self.check_access(tenant, &latest, if is_posted { old.is_some() } else { existed })?;
-        let new = self.edit.apply(tenant.as_str(), old.as_ref());
-        let mut new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
-        owners::check_change(&self.call.caller, tenant, old.as_ref(), &mut new)?;
-        if let Some((old, new)) = old.as_ref().zip(new.as_mut()) {
-            values::date(&self.history.catalogue, tenant, old, new, self.call.now_s);
-        }
-        if let Some(new) = &mut new {
-            let zone = self.policy.fleet.dns.as_ref();
-            let hosts = NewHosts { catalogue: &self.history.catalogue, zone, tenant, latest: &latest };
-            hosts.check_target(&self.edit.target, !existed && self.call.route == TenantRoute::PutDomain)?;
-            hosts.require_proofs(old.as_ref(), new, &self.call.seed);
-            let revoked = catalogue.revoked_keys(&DocumentPath::tenant(tenant));
-            revocations::settle(self.edit, old.as_ref(), new, revoked, self.wall_s)?;
-        }
+        let new = self.edited(tenant, &latest, old.as_ref(), existed)?;
         let result = new.as_ref().and_then(|new| self.edit.target.find(new));
         let is_erasure =
             self.call.route == TenantRoute::EraseTexts && self.has_erasable_texts(tenant, &latest)?;
@@ -267,6 +254,32 @@ impl Proposal<'_> {
             return Ok(Draft { change: Some(first), kind: DraftKind::Restrictions, ..draft });
         }
         Ok(Draft { change: Some(change), ..draft })
+    }
+
+    /// Returns the document after the call, with what the node adds: the owner, dates, proofs and earlier revocations.
+    fn edited(
+        &self,
+        tenant: &TenantId,
+        latest: &Latest,
+        old: Option<&Object>,
+        existed: bool,
+    ) -> Result<Option<Object>, Refusal> {
+        let catalogue = &*self.history.catalogue;
+        let new = self.edit.apply(tenant.as_str(), old);
+        let mut new = new.map_err(|error| self.edit_refusal(tenant, error, old.is_some()))?;
+        owners::check_change(&self.call.caller, tenant, old, &mut new)?;
+        if let Some((old, new)) = old.zip(new.as_mut()) {
+            values::date(catalogue, tenant, old, new, self.call.now_s);
+        }
+        if let Some(new) = &mut new {
+            let zone = self.policy.fleet.dns.as_ref();
+            let hosts = NewHosts { catalogue, zone, tenant, latest };
+            hosts.check_target(&self.edit.target, !existed && self.call.route == TenantRoute::PutDomain)?;
+            hosts.require_proofs(old, new, &self.call.seed);
+            let revoked = catalogue.revoked_keys(&DocumentPath::tenant(tenant));
+            revocations::settle(self.edit, old, new, revoked, self.wall_s)?;
+        }
+        Ok(new)
     }
 
     /// Returns the life that the next text names. That of the first tenant with an id names none, so that nodes of
