@@ -158,8 +158,9 @@ class Customers:
         for one in lives:
             one.is_erased = True
         answer = await self.call("DELETE", "/texts")
-        for one in lives:
-            one.is_erased_everywhere |= answer["rollout"]["unconfirmed_nodes"] == []
+        if answer["rollout"]["unconfirmed_nodes"] == []:
+            for one in lives:
+                one.erased_everywhere = min(one.erased_everywhere, now())
 
     async def publish(self, kind, detail, method, path, body=None):
         change = Change(kind, str(detail), self.rules, now())

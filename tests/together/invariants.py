@@ -218,9 +218,10 @@ def usage_equals_responses(journal, possible):
 
 
 def erased_lives_leave_no_consumers(journal, _):
-    erased = {(life.tenant, life.name) for life in journal.lives if life.is_erased_everywhere and life.exchanges}
+    erased = {(life.tenant, life.name): life.erased_everywhere for life in journal.lives if life.exchanges}
     for record in journal.usage_records:
-        if record.get("consumer") and (record["tenant"], record.get("life")) in erased:
+        account = record["tenant"], record.get("life")
+        if record.get("consumer") and account in erased and record["exported"] > erased[account]:
             yield record["tenant"], f"a usage record has outlasted the erasure with its consumer: {record}"
 
 

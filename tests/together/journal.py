@@ -40,9 +40,9 @@ class Life:
     # Texts by which the private key of its uploaded certificate is recognised.
     key_traces: tuple = ()
     removed: float = math.inf
-    # Whether its erasure was requested, and whether all nodes have confirmed that.
+    # Whether its erasure was requested, and when all nodes had confirmed that.
     is_erased: bool = False
-    is_erased_everywhere: bool = False
+    erased_everywhere: float = math.inf
     exchanges: list = field(default_factory=list)
 
     @property

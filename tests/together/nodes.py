@@ -10,6 +10,7 @@ from urllib.request import urlopen
 import wire
 from domains import STRANGERS_PLAN
 from harness import TIMEOUT_S, Process, eventually, run, self_signed
+from journal import now
 from markers import PLATFORM, Secret
 from pebble import NameServer, Pebble
 from places import ADMIN_PORT, REGIONS, SERVICE_PORTS, STRANGER, acme_host, server
@@ -20,6 +21,8 @@ class Fleet:
         self.directory = directory
         self.documents = directory / "documents"
         self.usage_file = directory / "usage.jsonl"
+        # Each has the time at which its export began in `exported`.
+        self.usage_records = []
         self.root_key = directory / "root.key"
         root = new_signer(self.root_key)
         write_toml(self.documents / "fleet.toml", fleet_document(new_signer(directory / "signup.key"), plans))
@@ -58,7 +61,13 @@ class Fleet:
 
     def export_usage(self):
         nodes = ",".join(node.admin for node in self.nodes.values())
+        began = now()
         eventually("usage is exported", lambda: [run("graticule", "usage", "export", self.usage_file, "--admin", nodes)])
+        self.read_usage(began)
+
+    def read_usage(self, began):
+        lines = self.usage_file.read_text().splitlines()[len(self.usage_records) :]
+        self.usage_records += [json.loads(line) | {"exported": began} for line in lines]
 
     def stop(self):
         """Returns all usage records."""
@@ -67,7 +76,8 @@ class Fleet:
         for node in self.nodes.values():
             assert node.child.wait(TIMEOUT_S) == 0, f"{node.name} has failed to stop"
             run("graticule", "usage", "export", self.usage_file, "--data", node.home / "data")
-        return [json.loads(line) for line in self.usage_file.read_text().splitlines()]
+        self.read_usage(now())
+        return self.usage_records
 
 
 class Node(Process):

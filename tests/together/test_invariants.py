@@ -45,7 +45,7 @@ class Invariants(unittest.TestCase):
     def record(self, region, time, requests):
         start, end = (datetime.fromtimestamp(BEGAN_UNIX + time + offset, UTC).isoformat() for offset in (0, 2))
         record = {"tenant": "shop", "consumer": "alice", "region": region, "start": start, "end": end, "requests": requests}
-        self.journal.usage_records.append(record)
+        self.journal.usage_records.append(record | {"exported": time + 10})
 
     def expect(self, *names):
         possible = PossibleRules(self.journal.timelines, REGIONS)
@@ -186,7 +186,9 @@ class Invariants(unittest.TestCase):
         self.send(5)
         self.life.is_erased = True
         self.expect()
-        self.life.is_erased_everywhere = True
+        self.life.erased_everywhere = 20
+        self.expect()
+        self.life.erased_everywhere = 10
         self.expect("erased_lives_leave_no_consumers")
         del self.journal.usage_records[0]["consumer"]
         self.expect()
