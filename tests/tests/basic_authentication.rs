@@ -43,8 +43,8 @@ fn users_sign_in_at_every_edge_and_backends_get_no_password() {
         }
         assert_eq!(statuses, [200, 429, 200]);
 
-        // They would time out if each needed a hash of its own.
-        let all = join_all((0..300).map(|_| get(&fleet, "eu-central", "/", "slow:secret"))).await;
+        // They would time out if each needed a hash of its own. The cache keeps them from overflowing the backend's backlog.
+        let all = join_all((0..300).map(|_| get(&fleet, "eu-central", "/cached", "slow:secret"))).await;
         assert!(all.iter().all(|response| response.status == 200));
     });
 }
