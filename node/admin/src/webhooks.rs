@@ -39,7 +39,7 @@ pub async fn send_webhooks(state: Arc<AdminState>, world: World, destinations: A
         if let Err(error) = state.webhooks.erase(&state).await {
             tracing::warn!(%error, "cannot delete the events of former webhooks");
         }
-        return;
+        return std::future::pending().await;
     };
     let sender = Sender::new(world, destinations, config.timeout);
     let sending = async {
