@@ -259,4 +259,5 @@ class TwoMonths(Case):
 
     def follow_guide(self, heading: str, **variables: str) -> str:
         script = re.search(rf"^## {heading}\n.*?^```sh\n(.*?)^```", GUIDE, re.MULTILINE | re.DOTALL)[1]
-        return run("bash", "-c", f'cd "$0"\n{script}', self.directory, **variables)
+        # The scripts need no clock, and the children of a shell race for the semaphore of libfaketime.
+        return run("bash", "-c", f'cd "$0"\n{script}', self.directory, LD_PRELOAD="", **variables)
