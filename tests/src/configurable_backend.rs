@@ -29,6 +29,8 @@ pub enum BackendBehaviour {
     Well,
     /// It responds with 200 after 200 ms.
     Slow,
+    /// It responds with 200 when its behaviour has been changed.
+    Holding,
     /// It responds with 503.
     Failing,
     /// It closes the connection as soon as a request arrives.
@@ -164,6 +166,9 @@ impl Server {
         if mood == BackendBehaviour::Slow as u8 {
             tokio::time::sleep(SLOW).await;
         }
+        while self.mood.load(Ordering::SeqCst) == BackendBehaviour::Holding as u8 {
+            tokio::time::sleep(HOLDING_POLL_INTERVAL).await;
+        }
         let status = if mood == BackendBehaviour::Failing as u8 {
             StatusCode::SERVICE_UNAVAILABLE
         } else {
@@ -205,3 +210,4 @@ impl<F: Future<Output: 'static> + 'static> hyper::rt::Executor<F> for Local {
 }
 
 const SLOW: Duration = Duration::from_millis(200);
+const HOLDING_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::cell::RefCell;
 use std::fmt::Write;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -254,18 +255,28 @@ fn idempotent_request_is_retried_on_another_backend() {
 
 #[test]
 fn requests_above_the_pool_limit_are_refused() {
-    run_timing_test(Duration::from_mins(1), async {
-        let slow = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Slow);
+    run_test(Duration::from_mins(1), async {
+        let backend = ConfigurableBackend::start(BackendProtocol::Http1, BackendBehaviour::Holding);
         let pool =
-            format!("[pools.eu-central]\nbackends = {}\nlimits = {{ requests_max = 2 }}", listed([&slow]));
+            format!("[pools.eu-central]\nbackends = {}\nlimits = {{ requests_max = 2 }}", listed([&backend]));
         let fleet = node_with(&pool, "").await;
-        let asked = async || get(&fleet, "/").await.status.as_u16();
-        let (a, b, c, d) = tokio::join!(asked(), asked(), asked(), asked());
-        let mut statuses = [a, b, c, d];
-        statuses.sort_unstable();
-        assert_eq!(statuses, [200, 200, 503, 503]);
+        let statuses = RefCell::new(Vec::new());
+        let asked = async || {
+            let status = get(&fleet, "/").await.status.as_u16();
+            let mut statuses = statuses.borrow_mut();
+            statuses.push(status);
+            if statuses.len() == 2 {
+                backend.set(BackendBehaviour::Well);
+            }
+        };
+        tokio::join!(asked(), asked(), asked(), asked());
+        assert_eq!(statuses.into_inner(), [503, 503, 200, 200]);
         assert_eq!(get(&fleet, "/").await.status, StatusCode::OK, "completed requests free their slots");
-        assert_eq!(pools(&fleet).await[0].requests, 0);
+        eventually("the pool counts no request", Duration::from_secs(5), async || {
+            let requests = pools(&fleet).await[0].requests;
+            if requests == 0 { Ok(()) } else { Err(requests) }
+        })
+        .await;
     });
 }
 
