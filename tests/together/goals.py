@@ -3,7 +3,7 @@
 import itertools
 from collections import Counter
 
-from features import FEATURES
+from features import FEATURES, stayed_open
 from invariants import usage_bounds
 from markers import Marker
 from places import REGIONS
@@ -25,11 +25,14 @@ def coverage(journal):
         goals[f"detour after {kind}"] = sum(detoured(journal, fault) for fault in journal.faults if fault.kind == kind), 1
     payments = [one for one in served if one.request.body and one.reached("backend")]
     goals["POST through a tunnel"] = sum(one.entry != one.reached("backend")[0].caller for one in payments), EXCHANGES_MIN
+    goals |= {f"HTTP/3: {goal}": (count, EXCHANGES_MIN) for goal, count in http3_counts(served).items()}
 
     changes = [change for timeline in journal.timelines.values() for change in timeline.changes]
     goals["change of plan"] = sum(change.kind == "change of plan" and bool(change.version) for change in changes), 1
     met = Counter(change.kind for change in changes_with_open_connections(journal))
     goals |= {f"{kind} with an open connection": (met[kind], 1) for kind in ENDING_CHANGES}
+    met_http3 = list(changes_with_open_connections(journal, lambda exchange: exchange.is_http3))
+    goals["HTTP/3: change with an open connection"] = len(met_http3), 1
 
     successors = [life for life in journal.lives if life.predecessor]
     goals["immediate successor that asks for cached URLs"] = sum(meets_old_entries(journal, life) for life in successors), 2
@@ -50,6 +53,18 @@ def coverage(journal):
     return goals
 
 
+def http3_counts(served: list) -> dict[str, int]:
+    over_http3 = [one for one in served if one.is_http3]
+    relayed = [one for one in over_http3 if any(one.entry != arrival.caller for arrival in one.reached("backend"))]
+    return {
+        "POST through a tunnel": sum(bool(one.request.body) for one in relayed),
+        "hit": sum(one.is_hit for one in over_http3),
+        "open connection": sum(map(stayed_open, over_http3)),
+        "automatic or uploaded certificate": sum(bool(one.certificate) for one in over_http3),
+        "TCP after a refused handshake": sum(one.tries_http3 and not one.is_http3 and one.life.is_confined for one in served),
+    }
+
+
 def gaps(journal):
     return [f"{goal}: {count} of {needed}" for goal, (count, needed) in coverage(journal).items() if count < needed]
 
@@ -65,11 +80,11 @@ def detoured(journal, fault):
     )
 
 
-def changes_with_open_connections(journal):
+def changes_with_open_connections(journal, concerns=lambda _: True):
     """Yields the completed changes that forbid a connection which was open when they began."""
     for timeline in journal.timelines.values():
         for change, _ in itertools.pairwise(timeline.changes):
-            exchanges = journal.lives[change.rules.life - 1].exchanges
+            exchanges = filter(concerns, journal.lives[change.rules.life - 1].exchanges)
             connections = [(one, region) for one in exchanges for region in one.passed if one.sent < change.began < one.ended]
             is_complete = change.version or change.rules.is_removed
             if is_complete and any(not change.rules.serve(one, region) for one, region in connections):

@@ -104,6 +104,20 @@ def tls_ends_in_permitted_regions(journal, possible):
                 yield exchange.life.tenant, f"{region} decrypted {exchange}"
 
 
+def quic_handshakes_fail_outside(journal, possible):
+    """QUIC is never forwarded. A node outside has to refuse the handshake, also if it has a wildcard for the host."""
+    for exchange in journal.exchanges.values():
+        life = exchange.life
+        # A host that is not yet proven belongs to no tenant.
+        if exchange.is_http3 and life.is_confined and not life.unproven_until:
+            timeline = journal.timelines[life.tenant]
+            signed_up = timeline.arrival(next(one for one in timeline.changes if one.rules.life == life.number), exchange.entry)
+            rules = possible.at(exchange.entry, life.tenant, exchange.sent, exchange.responded)
+            is_outside = all(one.life == life.number and not one.is_removed and exchange.entry not in one.regions for one in rules)
+            if is_outside and signed_up < exchange.sent:
+                yield life.tenant, f"{exchange.entry} completed the handshake of {exchange}"
+
+
 def open_connections_follow_the_rules(journal, possible):
     for exchange in journal.exchanges.values():
         for region, written in exchange.passed.items():
@@ -261,6 +275,7 @@ INVARIANTS = (
     requests_follow_the_rules,
     posts_arrive_at_most_once,
     tls_ends_in_permitted_regions,
+    quic_handshakes_fail_outside,
     open_connections_follow_the_rules,
     other_changes_leave_connections_open,
     records_stay_in_permitted_regions,

@@ -79,6 +79,9 @@ class Exchange:
     is_closed_by_gateway: bool = False
     # The serial number of an automatic or uploaded certificate, unless a node may still have had that of another life.
     certificate: str | None = None
+    # Whether the client has tried QUIC first, and whether that handshake has succeeded. If not, it has used TCP.
+    tries_http3: bool = False
+    is_http3: bool = False
 
     @property
     def is_served(self):
@@ -109,7 +112,8 @@ class Exchange:
 
     def __str__(self):
         key = f" with {self.key}" if self.key else ""
-        return f"{self.marker} ({self.request.path}{key}, sent to {self.entry} at {self.sent:.2f}, status {self.status})"
+        protocol = " over HTTP/3" if self.is_http3 else ""
+        return f"{self.marker} ({self.request.path}{key}{protocol}, sent to {self.entry} at {self.sent:.2f}, status {self.status})"
 
 
 @dataclass

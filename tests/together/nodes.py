@@ -106,6 +106,7 @@ class Node(Process):
             "ingress": {
                 "http": f"{self.address}:80",
                 "https": f"{self.address}:443",
+                "http3": True,
                 "certificates": "../certificates",
                 "tcp": [f"{self.address}:{port}" for port in SERVICE_PORTS.values()],
             },

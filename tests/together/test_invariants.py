@@ -60,6 +60,14 @@ class Invariants(unittest.TestCase):
             self.send(20.1)
             self.expect("requests_follow_the_rules")
 
+    def test_outside_node_completes_no_quic_handshake(self):
+        self.life.is_confined = True
+        self.change(MOVED)
+        for sent, names in (19.9, []), (20.1, ["quic_handshakes_fail_outside"]):
+            exchange = self.send(sent, is_billed=False)
+            exchange.is_http3, exchange.status, exchange.arrivals = True, 421, []
+            self.expect(*names)
+
     def test_open_connection_has_five_seconds(self):
         for rules in ENDING:
             self.setUp()

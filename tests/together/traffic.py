@@ -4,7 +4,9 @@ import asyncio
 import contextlib
 import json
 import zlib
+from collections.abc import AsyncIterator
 
+import http3
 import wire
 from features import BASE_REQUEST
 from journal import Exchange, now
@@ -18,6 +20,8 @@ RESPONSE_TIMEOUT_S = 10
 # Clients go on for so long after their tenant's removal. It is more than open connections may take to end.
 LINGER_S = 8
 OPEN_CONNECTIONS = 2
+# Whatever the features of their tenant, so many of the requests and of the open connections try HTTP/3 first.
+HTTP3_SHARE = {"request": 0.15, "stream": 0.4, "websocket": 0.4, "tcp": 0}
 
 
 class Clients:
@@ -25,6 +29,7 @@ class Clients:
         self.run = run
         self.life = life
         self.random = run.random(f"clients of life {life.number}")
+        self.protocols = run.random(f"protocols of life {life.number}")
 
     def start(self):
         for stays_open in [False] + [True] * OPEN_CONNECTIONS:
@@ -55,6 +60,7 @@ class Clients:
         marker = Marker(life.number, key.holder if key else ANONYMOUS, len(journal.exchanges) + 1)
         entry = self.random.choice(list(REGIONS))
         exchange = Exchange(marker, life, life.features, request, key, entry, now())
+        exchange.tries_http3 = not request.is_http2 and self.protocols.random() < HTTP3_SHARE[request.kind]
         journal.exchanges[marker.serial] = exchange
         life.exchanges.append(exchange)
         return exchange
@@ -63,9 +69,12 @@ class Clients:
         with contextlib.suppress(*wire.BROKEN), contextlib.ExitStack() as stack:
             stack.callback(exchange.note_end)
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-                reader, writer = await self.connect(exchange)
-                stack.callback(writer.transport.abort)
-                parts = await self.start_response(exchange, reader, writer)
+                if exchange.tries_http3 and (writer := await self.connect_by_quic(exchange, stack)):
+                    parts = await self.start_http3_response(exchange, writer)
+                else:
+                    reader, writer = await self.connect(exchange)
+                    stack.callback(writer.transport.abort)
+                    parts = await self.start_response(exchange, reader, writer)
                 exchange.responded = now()
                 if exchange.request.kind == "request" or not exchange.is_served:
                     return note_received(exchange, b"".join([part async for part in parts]))
@@ -78,10 +87,35 @@ class Clients:
             options |= {"ssl": self.run.tls["h2" if exchange.request.is_http2 else "http/1.1"], "server_hostname": exchange.host}
         port = SERVICE_PORTS[tenant] if exchange.request.kind == "tcp" else 443 if exchange.is_encrypted else 80
         reader, writer = await asyncio.open_connection(address, 443 if exchange.request.has_hello else port, **options)
+        self.note_connected(exchange, (writer.get_extra_info("peercert") or {}).get("serialNumber"))
+        return reader, writer
+
+    async def connect_by_quic(self, exchange: Exchange, stack: contextlib.ExitStack) -> http3.Connection | None:
+        connection = http3.Connection(REGIONS[exchange.entry].node, exchange.host, self.run.roots)
+        stack.callback(connection.close)
+        if not await connection.connect(client_address(exchange.marker)):
+            connection.close()
+            return None
+        exchange.is_http3 = True
+        self.note_connected(exchange, connection.serial_number)
+        return connection
+
+    def note_connected(self, exchange: Exchange, certificate: str | None) -> None:
+        tenant = self.life.tenant
         exchange.is_connected = True
         if exchange.host in (acme_host(tenant), upload_host(tenant)) and exchange.sent > self.life.unambiguous_since + GRACE_S:
-            exchange.certificate = (writer.get_extra_info("peercert") or {}).get("serialNumber")
-        return reader, writer
+            exchange.certificate = certificate
+
+    async def start_http3_response(self, exchange: Exchange, connection: http3.Connection) -> AsyncIterator[bytes]:
+        path, headers, body = self.compose(exchange)
+        fields = {":method": "POST" if body else "GET", ":scheme": "https", ":authority": headers.pop("host"), ":path": path}
+        if exchange.request.kind == "websocket":
+            fields |= {":method": "CONNECT", ":protocol": "websocket", "sec-websocket-version": 13}
+            body = None
+        head = await connection.request(fields | headers, body)
+        exchange.status, exchange.headers = int(head[0][1]), joined(head[1:])
+        note_received(exchange, str(head).encode())
+        return decoded(connection.parts(), exchange)
 
     async def start_response(self, exchange, reader, writer):
         """Sends the request and notes the head of the response. Returns what follows that."""
@@ -100,25 +134,29 @@ class Clients:
         head, words, headers = await wire.read_head(reader)
         exchange.status, exchange.headers = int(words[1]), joined(headers)
         note_received(exchange, head)
-        return wire.raw_parts(reader) if exchange.status == 101 else decoded_body(reader, exchange)
+        return wire.raw_parts(reader) if exchange.status == 101 else decoded(wire.body_parts(reader, exchange.headers), exchange)
 
     def encode(self, exchange):
+        path, headers, body = self.compose(exchange)
+        if exchange.request.kind == "websocket":
+            headers |= {"connection": "upgrade", "upgrade": "websocket", "sec-websocket-version": 13}
+            headers |= {"sec-websocket-key": "dGhlIHNhbXBsZSBub25jZQ=="}
+        if exchange.request.is_http2:
+            return wire.http2_get("https" if exchange.is_encrypted else "http", path, headers | {"accept-encoding": "identity"})
+        return wire.head(f"{'POST' if body else 'GET'} {path} HTTP/1.1", headers) + body
+
+    def compose(self, exchange: Exchange) -> tuple[str, dict[str, object], bytes]:
+        """Returns the path, the headers and the body of a request in any version of HTTP."""
         request, marker = exchange.request, exchange.marker
         headers = {"host": exchange.host, "x-request-id": marker, "traceparent": traceparent(marker)}
         headers |= {"accept-encoding": "gzip", "origin": "https://page.test"} | FORGED | request.headers
         if exchange.key:
             headers |= self.random.choice([{"x-api-key": exchange.key}] * 3 + [{"authorization": f"Bearer {exchange.key}"}])
-        if request.kind == "websocket":
-            headers |= {"connection": "upgrade", "upgrade": "websocket", "sec-websocket-version": 13}
-            headers |= {"sec-websocket-key": "dGhlIHNhbXBsZSBub25jZQ=="}
         path = request.path.format(n=self.random.randrange(2), marker=marker)
-        if request.is_http2:
-            return wire.http2_get("https" if exchange.is_encrypted else "http", path, headers | {"accept-encoding": "identity"})
         if not request.body:
-            return wire.head(f"GET {path} HTTP/1.1", headers)
+            return path, headers, b""
         body = json.dumps(request.body(marker, self.foreign_marker(request.path))).encode()
-        headers |= {"content-type": "application/json", "content-length": len(body)}
-        return wire.head(f"POST {path} HTTP/1.1", headers) + body
+        return path, headers | {"content-type": "application/json", "content-length": len(body)}, body
 
     def foreign_marker(self, path):
         for one in reversed(self.run.journal.exchanges.values()):
@@ -147,9 +185,9 @@ class Clients:
         receiving.cancel()
 
 
-async def decoded_body(reader, exchange):
+async def decoded(parts, exchange):
     decoder = zlib.decompressobj(wbits=31)
-    async for part in wire.body_parts(reader, exchange.headers):
+    async for part in parts:
         yield decoder.decompress(part) if "content-encoding" in exchange.headers else part
 
 
