@@ -4,8 +4,8 @@ import subprocess
 
 from machine import Unable, find
 
-# The hosts of the tenants, which clients send as SNI, and that of the inner HAProxy.
-HOSTS = ["near.test", "far.test", "serving.bench.test"]
+# The hosts of the tenants, which clients send as SNI, that of the inner HAProxy, and the one that ngtcp2's client sends.
+HOSTS = ["near.test", "far.test", "serving.bench.test", "localhost"]
 
 
 def make(directory):
