@@ -14,6 +14,7 @@ use std::fmt;
 
 pub use body::{BodyDecoder, BodyPart, write_chunk_size, write_last_chunk};
 pub use fields::correct_content_length;
+pub(crate) use fields::single_content_length;
 pub use head::HeadReader;
 pub use request::{
     RequestHead, RequestLine, TARGET_BYTES_MAX, blame_target, read_request, write_request_head,

@@ -29,7 +29,7 @@ pub(super) fn content_length(headers: &Headers) -> Result<Option<u64>, MessageEr
 }
 
 /// Returns the value of `content-length` in a request, which must not be a list. Removes repeated lines.
-pub(super) fn single_content_length(headers: &mut Headers) -> Result<Option<u64>, MessageError> {
+pub(crate) fn single_content_length(headers: &mut Headers) -> Result<Option<u64>, MessageError> {
     if !headers.may_have(Kind::Length) {
         return Ok(None);
     }
