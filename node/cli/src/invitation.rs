@@ -120,6 +120,7 @@ pub(super) const SHARED_SETTINGS: &[&str] = &[
     "ingress.client_address",
     "ingress.http",
     "ingress.http2",
+    "ingress.http3",
     "ingress.https",
     "ingress.limits",
     "ingress.proxy_protocol",

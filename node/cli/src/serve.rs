@@ -144,6 +144,7 @@ documents = "."
 [ingress]
 http = "{any}:80"
 https = "{any}:443"
+http3 = true
 
 [acme]
 email = {email}

@@ -72,6 +72,15 @@ pub struct GatewaySettings {
     pub admin_port: u16,
     /// The certificates of the HTTPS listener, if there is one.
     pub certificates: Option<Certificates>,
+    /// The value of `Alt-Svc` for the hosts that this node serves over HTTP/3; `None` if it serves none.
+    pub alt_svc: Option<String>,
+}
+
+impl GatewaySettings {
+    /// Lets responses offer HTTP/3 at a UDP port, for an hour.
+    pub fn offer_http3(&mut self, port: u16) {
+        self.alt_svc = Some(format!("h3=\":{port}\"; ma=3600"));
+    }
 }
 
 /// One worker's gateway.

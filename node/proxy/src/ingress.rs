@@ -1,4 +1,4 @@
-//! Accepts client connections, and reads HTTP/1 and HTTP/2 requests within limits.
+//! Accepts client connections, and reads HTTP/1, HTTP/2 and HTTP/3 requests within limits.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -33,6 +33,7 @@ mod departure;
 mod handshake;
 mod http1;
 mod http2;
+mod http3;
 mod informational;
 mod limits;
 mod lingering_close;
@@ -40,6 +41,7 @@ mod passthrough;
 mod pending_response;
 mod probe;
 mod proxy_header;
+mod quic;
 mod remainder;
 mod responder;
 mod server;
@@ -48,9 +50,11 @@ mod upgraded_connection;
 mod upload;
 
 pub use client_certificate::ClientCertificate;
+pub use http3::{Http3Config, Http3Listener};
 pub use informational::InformationalWriter;
 pub use limits::IngressLimits;
 pub use passthrough::{ConnectionHandler, ConnectionSlot, Intake, OpaqueConnection};
+pub use quic::GroupMember;
 use server::Server;
 pub use upload::Upload;
 
@@ -93,7 +97,7 @@ pub trait Handler: ConnectionHandler {
 /// The client of a connection.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// The address of the TCP peer, or the one in its PROXY header.
+    /// The address of the peer, or the one in its PROXY header.
     pub address: IpAddr,
     /// The result of the TLS handshake, if the connection uses TLS.
     pub secured: Option<Rc<TlsInfo>>,
@@ -108,6 +112,8 @@ pub struct TlsInfo {
     pub server_name: Option<String>,
     /// The client's certificate, if it has presented one.
     pub certificate: Option<Box<ClientCertificate>>,
+    /// Whether the client is connected to another node, which has forwarded the connection.
+    pub is_forwarded: bool,
 }
 
 /// A listener for clients, and the protocols that its connections begin with.
@@ -129,10 +135,11 @@ pub enum ListenerProtocol {
 }
 
 /// Accepts and serves connections until `phase` leaves `Serving`. Open connections are served to their
-/// ends, even if this future is dropped. `open` counts them, and the listeners as one more while they
+/// ends; those over TCP even if this future is dropped. `open` counts them, and the listeners as one more while they
 /// accept.
 pub async fn run<H: Handler>(
     listeners: Vec<ListenerConfig>,
+    http3: Option<Http3Listener>,
     limits: IngressLimits,
     handler: Rc<H>,
     open: InFlight,
@@ -142,6 +149,12 @@ pub async fn run<H: Handler>(
     let slots = Arc::new(Semaphore::new(limits.client.connections_max as usize));
     let shutdown = ShutdownSignal::default();
     let server = Rc::new(Server::new(limits, handler, shutdown.clone()));
+    let _http3 = http3.map(|listener| {
+        task::spawn(
+            "QUIC listener",
+            http3::serve(listener, Rc::clone(&server), Arc::clone(&slots), open.clone()),
+        )
+    });
     let acceptor = Rc::new(Acceptor { listeners, turn: Cell::new(0), slots, server, open, shutdown });
     acceptor.server.handler.listening(Rc::<Acceptor<H>>::downgrade(&acceptor));
     tokio::select! {

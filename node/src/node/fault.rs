@@ -28,6 +28,9 @@ pub enum StartError {
     /// A TCP listener cannot be bound.
     #[error(fmt = write_listen_error)]
     Listen(SocketAddr, io::Error),
+    /// The UDP socket for HTTP/3 cannot be bound.
+    #[error(fmt = write_http3_error)]
+    Http3(SocketAddr, io::Error),
     /// A QUIC endpoint cannot be bound.
     #[error(transparent)]
     Endpoint(#[from] EndpointError),
@@ -83,6 +86,15 @@ fn write_listen_error(address: &SocketAddr, error: &io::Error, f: &mut fmt::Form
     }
 }
 
+fn write_http3_error(address: &SocketAddr, error: &io::Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let advice = if error.kind() == io::ErrorKind::PermissionDenied {
+        "give the node the capability CAP_NET_BIND_SERVICE"
+    } else {
+        "stop what uses this port, choose another in `ingress.https`"
+    };
+    write!(f, "cannot bind UDP {address} for HTTP/3: {error}; {advice}, or set `ingress.http3 = false`")
+}
+
 impl StartError {
     /// Returns the error for a thread that cannot be started.
     pub(super) fn thread(error: impl fmt::Display) -> Self {
@@ -110,6 +122,7 @@ impl StartError {
             Self::Region(_) => Some("mesh.certificate"),
             Self::Identity(IdentityError::File { path, .. }) => key_of_file(config, path),
             Self::Listen(address, _) => key_of_address(config, *address),
+            Self::Http3(..) => Some("ingress.http3"),
             Self::Endpoint(_) => Some("mesh.listen"),
             Self::Certificates(_) => Some("ingress.certificates"),
             Self::AdminCertificates(_) => Some("admin.certificates"),

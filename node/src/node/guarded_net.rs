@@ -81,6 +81,10 @@ impl Net for GuardedNet {
         self.net.bind_udp(address)
     }
 
+    fn bind_shared_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+        self.net.bind_shared_udp(address)
+    }
+
     fn bind_datagrams(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
         self.net.bind_datagrams(address, shared)
     }

@@ -12,7 +12,7 @@ use graticule_node_link::tunnel::{
     Backlog, Congestion, EndpointGuard, MeshPort, RequestAcceptor, ShutdownReason, TunnelPurpose,
 };
 use graticule_node_proxy::gateway::{Gateway, GatewaySettings, Meter, Recorders, Reviewer};
-use graticule_node_proxy::ingress::{self, IngressLimits, ListenerConfig, ListenerProtocol};
+use graticule_node_proxy::ingress::{self, Http3Config, IngressLimits, ListenerConfig, ListenerProtocol};
 use graticule_node_proxy::relay::Tunnels;
 use graticule_node_proxy::upstream::{Connections, PoolContext};
 use graticule_node_runtime::task::{self, Task};
@@ -50,6 +50,11 @@ pub(super) struct WorkerSetup {
 pub(super) struct ClientListeners {
     pub(super) http: SocketAddr,
     pub(super) https: Option<(SocketAddr, Arc<ServerConfigs>)>,
+    /// `None` also for the further workers of a single thread.
+    pub(super) http3: Option<Http3Config>,
+    pub(super) announces_http3: bool,
+    /// The port of `https` as clients see it, if that is another.
+    pub(super) redirect_port: Option<u16>,
     pub(super) tcp: Vec<SocketAddr>,
     pub(super) dns: Option<DnsSettings>,
     /// The networks whose connections begin with a header of the PROXY protocol.
@@ -141,18 +146,28 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         world,
         shared,
         identity,
-        listeners,
+        mut listeners,
         mesh,
         congestion,
         limits,
-        settings,
+        mut settings,
         links,
         recorders,
     } = setup;
     let index = settings.worker;
     let name_server = listeners.dns.clone().map(|settings| dns::start(&world, settings)).transpose();
     let name_server = name_server.map_err(|(address, error)| StartError::Listen(address, error))?;
+    let http3 = listeners.http3.take();
+    let ClientListeners { announces_http3, redirect_port, .. } = listeners;
     let (listeners, address) = listeners.bind(&world)?;
+    let http3 = http3.zip(address.https).map(|(config, https)| {
+        let listener = config.bind(&world, https, &limits, &identity.tunnel_secret());
+        listener.map_err(|error| StartError::Http3(https, error))
+    });
+    let http3 = http3.transpose()?;
+    if announces_http3 && let Some(https) = address.https {
+        settings.offer_http3(redirect_port.unwrap_or(https.port()));
+    }
     let server = identity.server_config()?;
     let requests = RequestAcceptor { server: server.clone(), congestion };
     let port = MeshPort { address: mesh, number: index as u8 + 1, detours: &shared.detours };
@@ -176,7 +191,7 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     // A node stays joining for as long as it is outdated.
     let waiting =
         if is_inherited { &shared.readiness.joining } else { &shared.readiness.outdated }.subscribe();
-    let serving = ingress::run(listeners, limits, Rc::clone(&gateway), open, phase.clone());
+    let serving = ingress::run(listeners, http3, limits, Rc::clone(&gateway), open, phase.clone());
     let serving = after_cordons(Arc::clone(&shared), serving);
     let endpoint_guard = EndpointGuard::new(endpoint.clone());
     let meter = Rc::clone(&gateway.meter);

@@ -132,6 +132,7 @@ pub(super) fn nodes(directory: &Path, per_region: u16, base: Option<u16>) -> io:
     for (count, (region, at)) in (0..).zip(names) {
         let name = format!("{region}-{at}");
         let mut node = Node::new(&name, region, directory.join(&name))?;
+        node.ingress.push_str("http3 = true\n");
         if let Some(base) = base {
             use_fixed_ports(&mut node, base, count);
         }
@@ -153,7 +154,7 @@ pub(super) fn add_name_server(nodes: &mut [Node], base: Option<u16>) -> io::Resu
     let last = nodes.len();
     for (number, node) in (1..).zip(nodes) {
         let dns = if number == last { format!("dns = [\"{address}\"]\n") } else { String::new() };
-        node.ingress = format!("public = [\"192.0.2.{number}\"]\n{dns}");
+        node.ingress = format!("{}public = [\"192.0.2.{number}\"]\n{dns}", node.ingress);
     }
     Ok(address)
 }

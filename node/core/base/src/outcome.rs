@@ -39,6 +39,8 @@ pub enum Protocol {
     Http11,
     /// HTTP/2, from a client.
     Http2,
+    /// HTTP/3, from a client.
+    Http3,
     /// A connection of a client whose bytes are passed on unread.
     Tcp,
     /// A tunnel, from another node.
@@ -50,6 +52,7 @@ impl Protocol {
     #[inline]
     pub fn of(version: Version) -> Self {
         match version {
+            Version::HTTP_3 => Self::Http3,
             Version::HTTP_2 => Self::Http2,
             Version::HTTP_11 => Self::Http11,
             _ => Self::Http10,
@@ -61,7 +64,7 @@ impl Protocol {
     pub const fn role(self) -> Role {
         match self {
             Self::Tunnel => Role::Serving,
-            Self::Http10 | Self::Http11 | Self::Http2 | Self::Tcp => Role::Edge,
+            Self::Http10 | Self::Http11 | Self::Http2 | Self::Http3 | Self::Tcp => Role::Edge,
         }
     }
 
@@ -72,6 +75,7 @@ impl Protocol {
             Self::Http10 => Some("1.0"),
             Self::Http11 => Some("1.1"),
             Self::Http2 => Some("2"),
+            Self::Http3 => Some("3"),
             Self::Tcp | Self::Tunnel => None,
         }
     }
@@ -83,6 +87,7 @@ impl Protocol {
             Self::Http10 => "HTTP/1.0",
             Self::Http11 => "HTTP/1.1",
             Self::Http2 => "HTTP/2",
+            Self::Http3 => "HTTP/3",
             Self::Tcp => "TCP",
             Self::Tunnel => "tunnel",
         }
@@ -208,9 +213,12 @@ mod tests {
 
     #[test]
     fn role_is_serving_for_tunnels_and_edge_for_clients() {
-        for (version, label) in
-            [(Version::HTTP_10, "HTTP/1.0"), (Version::HTTP_11, "HTTP/1.1"), (Version::HTTP_2, "HTTP/2")]
-        {
+        for (version, label) in [
+            (Version::HTTP_10, "HTTP/1.0"),
+            (Version::HTTP_11, "HTTP/1.1"),
+            (Version::HTTP_2, "HTTP/2"),
+            (Version::HTTP_3, "HTTP/3"),
+        ] {
             let protocol = Protocol::of(version);
             assert_eq!((protocol.label(), protocol.role()), (label, Role::Edge));
             assert!(label.ends_with(protocol.version().unwrap()), "{label}");

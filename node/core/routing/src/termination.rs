@@ -38,6 +38,12 @@ pub fn decide<'s>(snapshot: &'s Snapshot, server_name: &str, client: Option<IpAd
     }
 }
 
+/// Like [`decide`] for QUIC, which is never forwarded, and cannot ask only some clients for a certificate.
+pub fn serves_http3(snapshot: &Snapshot, server_name: &str, client: Option<IpAddr>) -> bool {
+    matches!(decide(snapshot, server_name, client), Termination::Here)
+        && !snapshot.policy.client_authorities.are_used_at(server_name)
+}
+
 /// Returns the regions that may decrypt the connections of a client; `None` for all.
 pub(crate) fn receiving_regions(
     snapshot: &Snapshot,

@@ -23,11 +23,13 @@ pub enum Rejection {
     NotHttp,
     /// This node must not decrypt the connection, and no node that may has accepted it.
     NoReceivingNode,
+    /// The client uses QUIC for a host that this node serves or forwards only over TCP.
+    NeedsTcp,
 }
 
 impl Rejection {
     /// All reasons, in the order of their counters.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::ProxyMissing,
         Self::ProxyMalformed,
         Self::ProxyTimeout,
@@ -37,6 +39,7 @@ impl Rejection {
         Self::FirstBytesTimeout,
         Self::NotHttp,
         Self::NoReceivingNode,
+        Self::NeedsTcp,
     ];
 
     /// Returns the label in metrics.
@@ -51,6 +54,7 @@ impl Rejection {
             Self::FirstBytesTimeout => "first-bytes-timeout",
             Self::NotHttp => "not-http",
             Self::NoReceivingNode => "no-receiving-node",
+            Self::NeedsTcp => "needs-tcp",
         }
     }
 }

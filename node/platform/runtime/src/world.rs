@@ -78,6 +78,11 @@ pub trait Net: Debug + Send + Sync {
     /// Binds a UDP socket for QUIC.
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>>;
 
+    /// Like [`bind_udp`](Self::bind_udp). In worlds with threads, several such sockets may have one address.
+    fn bind_shared_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+        self.bind_udp(address)
+    }
+
     /// Binds a UDP socket for a server. In worlds with threads, several may have one address if all set `shared`.
     fn bind_datagrams(&self, address: SocketAddr, _shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
         Ok(Box::new(self.bind_udp(address)?))

@@ -296,6 +296,13 @@ impl Certificates {
         )
     }
 
+    /// Returns the TLS configuration for serving HTTP/3, with its own keys for tickets.
+    pub fn http3_server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let mut tls = Arc::unwrap_or_clone(self.server_config()?);
+        tls.alpn_protocols = vec![b"h3".to_vec()];
+        Ok(Arc::new(tls))
+    }
+
     /// Returns the TLS configuration for serving only HTTP/1.1 with these certificates, except those of tenants.
     pub fn http1_server_config(&self) -> Result<Arc<ServerConfig>, rustls::Error> {
         let mut tls = ServerConfig::clone(&*self.server_config()?);

@@ -80,6 +80,7 @@ impl TestNode {
             tcp_timeout: Duration::from_secs(10),
             admin_port: 0,
             certificates: None,
+            alt_svc: None,
             client_address: ClientAddressRule {
                 header: ClientAddressHeader::XForwardedFor,
                 trusted: Vec::new(),
@@ -123,6 +124,7 @@ impl TestNode {
                 proxy_protocol_networks: Arc::default(),
                 protocol: ingress::ListenerProtocol::Http,
             }],
+            None,
             limits,
             Rc::clone(&gateway),
             connections,

@@ -139,13 +139,17 @@ impl<H: Handler> Server<H> {
     }
 
     /// Reports a timeout, unless it is due to the shutdown of the node.
-    fn reject_late(&self, rejection: Rejection) {
+    pub(super) fn reject_late(&self, rejection: Rejection) {
         self.reject((!self.shutdown.has_started()).then_some(rejection));
     }
 
     /// Returns the output of `opening`, which precedes the first request; `None` if the client takes too
     /// long or the node shuts down.
-    async fn in_time<T>(&self, monitor: &ConnectionMonitor, opening: impl Future<Output = T>) -> Option<T> {
+    pub(super) async fn in_time<T>(
+        &self,
+        monitor: &ConnectionMonitor,
+        opening: impl Future<Output = T>,
+    ) -> Option<T> {
         let mut opening = pin!(opening);
         tokio::select! {
             biased;

@@ -120,7 +120,7 @@ async fn read_more(stream: &mut Stream, bytes: &mut BytesMut) -> io::Result<()> 
     Ok(())
 }
 
-fn normalized(server_name: &str) -> String {
+pub(super) fn normalized(server_name: &str) -> String {
     server_name.trim_end_matches('.').to_ascii_lowercase()
 }
 
@@ -143,7 +143,8 @@ pub(super) async fn make(
     let (_, connection) = stream.get_ref();
     let certificate = connection.peer_certificates().map(|chain| Box::new(ClientCertificate::new(chain)));
     let is_http2 = connection.alpn_protocol() == Some(b"h2");
-    Ok(TlsConnection { secured: TlsInfo { server_name, certificate }, is_http2, stream: Box::new(stream) })
+    let secured = TlsInfo { server_name, certificate, is_forwarded: false };
+    Ok(TlsConnection { secured, is_http2, stream: Box::new(stream) })
 }
 
 async fn start(
@@ -168,4 +169,4 @@ const HELLO_BYTES_MAX: usize = 64 * 1024;
 /// The library has room for this much beyond one record.
 const READ_BYTES_MAX: usize = 2 * 1024;
 /// The library's error message if there is no certificate for a name.
-const NO_CERTIFICATE: &str = "no server certificate chain resolved";
+pub(super) const NO_CERTIFICATE: &str = "no server certificate chain resolved";

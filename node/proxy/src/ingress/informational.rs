@@ -14,6 +14,7 @@ use graticule_node_http::headers::Headers;
 use http::{StatusCode, Version};
 use tokio::io::AsyncWrite;
 
+use super::quic::RequestStream;
 use super::responder::Responder;
 
 /// Sends informational responses to one request.
@@ -23,6 +24,8 @@ pub enum InformationalWriter {
     Http1(InformationalQueue),
     /// Sends on the HTTP/2 stream.
     Http2(Responder),
+    /// Sends on the HTTP/3 stream.
+    Http3(Rc<RequestStream>),
 }
 
 /// Informational responses that wait to be written to one HTTP/1 connection. Clones share the same
@@ -53,6 +56,7 @@ impl InformationalWriter {
         match self {
             Self::Http1(bytes) => bytes.queue(version, status, headers),
             Self::Http2(responder) => responder.send_informational(status, headers),
+            Self::Http3(stream) => stream.send_informational(status, headers),
         }
     }
 }

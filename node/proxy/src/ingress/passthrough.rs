@@ -24,6 +24,11 @@ pub trait ConnectionHandler: 'static {
         std::future::pending()
     }
 
+    /// Returns whether this node accepts a QUIC connection. The server name is empty if the client has sent none.
+    fn serves_http3(&self, _server_name: &str, _client: IpAddr) -> bool {
+        true
+    }
+
     /// Returns whether a connection should end after the request that has just arrived, so that its client moves to
     /// another node. The connection keeps `cordoned_since` between calls.
     fn sheds_connection(&self, _cordoned_since: &mut Option<Moment>) -> bool {

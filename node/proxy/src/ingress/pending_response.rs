@@ -38,7 +38,7 @@ pub(super) struct RequestInfo {
     /// Whether it is a HEAD request, whose response has no content.
     pub(super) is_head: bool,
     /// The unread part of the body of an HTTP/1 request; `None` if the body is empty or the version is
-    /// HTTP/2.
+    /// a later one.
     pub(super) remainder: Option<Rc<Remainder>>,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct TrackedBody {
     has_content: bool,
     /// The error of the body, until it is reported.
     failure: Option<BodyError>,
-    /// What an upgraded HTTP/2 stream is connected to after the response head.
+    /// What an upgraded stream is connected to after the response head.
     upgrade: Option<Box<UpgradeTarget>>,
     _activity: Option<Activity>,
 }
@@ -71,7 +71,7 @@ fn switch(
     let (mut status, mut fields, body) = response.into_parts();
     let mut upgrade = None;
     match (UpgradeTarget::of(body), &activity) {
-        (Some(takeover), _) if version == Version::HTTP_2 => {
+        (Some(takeover), _) if version >= Version::HTTP_2 => {
             headers::upgrade_response_to_connect(&mut status, &mut fields);
             upgrade = Some(Box::new(takeover));
         }
@@ -130,8 +130,8 @@ impl<F: Future<Output = Response<ResponseBody>>> Future for PendingResponse<F> {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Poll::Ready(switch(response, activity, info.version));
         }
-        // HTTP/2 announces the close with a frame, and delimits requests by itself.
-        if info.version == Version::HTTP_2 {
+        // Later versions announce the close with a frame, and delimit requests by themselves.
+        if info.version >= Version::HTTP_2 {
             response.headers_mut().remove("connection");
             response.headers_mut().remove("upgrade");
         } else if let Some(activity) = &activity {
@@ -159,7 +159,7 @@ fn head_too_large() -> Response<ResponseBody> {
 }
 
 impl TrackedBody {
-    /// Takes what the HTTP/2 stream is connected to after this response; `None` unless the response
+    /// Takes what the stream is connected to after this response; `None` unless the response
     /// accepts an upgrade.
     pub(super) fn take_upgrade(&mut self) -> Option<UpgradeTarget> {
         self.upgrade.take().map(|upgrade| *upgrade)

@@ -19,6 +19,7 @@ use super::*;
 
 mod gone;
 mod http2;
+mod http3;
 mod paused;
 mod shutdown_notice;
 mod tls;
@@ -185,6 +186,7 @@ fn serve_secured<H: Handler>(
             proxy_protocol_networks,
             protocol: tls.map_or(super::ListenerProtocol::Http, super::ListenerProtocol::Tls),
         }],
+        None,
         limits,
         Rc::clone(handler),
         open.clone(),

@@ -1,4 +1,4 @@
-//! The body of a client's request, over HTTP/1 or HTTP/2.
+//! The body of a client's request, in any version of HTTP.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -13,6 +13,7 @@ use http::{StatusCode, Version};
 use http_body::{Body, Frame, SizeHint};
 
 use super::informational::InformationalWriter;
+use super::quic::RequestInput;
 use super::remainder::Remainder;
 use crate::body::ClientUpload;
 use crate::http2::{MeteredStream, ReceiveWindows};
@@ -25,7 +26,7 @@ pub struct Upload(Source);
 enum Source {
     Empty,
     Http1(Http1Body),
-    Http2(Box<Http2Body>),
+    Stream(Box<StreamBody>),
 }
 
 #[derive(Debug)]
@@ -35,18 +36,24 @@ struct Http1Body {
     has_ended: bool,
 }
 
+/// The body of an HTTP/2 or HTTP/3 request.
 #[derive(Debug)]
-struct Http2Body {
-    stream: MeteredStream,
+struct StreamBody {
+    input: StreamInput,
     /// The number of unread bytes; `None` if the length is unknown.
     unread: Option<u64>,
     /// Sends 100 Continue when the body is first read; `None` if the client does not expect it.
     continue_writer: Option<InformationalWriter>,
-    data_ended: bool,
     progress: UploadCounter,
 }
 
-/// Records how far the body of an HTTP/2 request was read.
+#[derive(Debug)]
+enum StreamInput {
+    Http2 { stream: MeteredStream, data_ended: bool },
+    Http3(Box<RequestInput>),
+}
+
+/// Records how far the body of an HTTP/2 or HTTP/3 request was read.
 #[derive(Debug, Clone, Default)]
 pub(super) struct UploadCounter(Rc<Progress>);
 
@@ -103,16 +110,33 @@ impl Upload {
         if stream.is_end_stream() {
             return (Self::empty(), None);
         }
+        let input = StreamInput::Http2 { stream: MeteredStream::new(stream, windows), data_ended: false };
+        Self::of_stream(input, headers, length, continue_writer)
+    }
+
+    /// Like [`http2`](Self::http2), for an HTTP/3 request.
+    pub(super) fn http3(
+        input: RequestInput,
+        headers: &Headers,
+        length: Option<u64>,
+        continue_writer: Option<InformationalWriter>,
+    ) -> (Self, Option<UploadCounter>) {
+        if input.is_end_stream() {
+            return (Self::empty(), None);
+        }
+        Self::of_stream(StreamInput::Http3(Box::new(input)), headers, length, continue_writer)
+    }
+
+    fn of_stream(
+        input: StreamInput,
+        headers: &Headers,
+        length: Option<u64>,
+        continue_writer: Option<InformationalWriter>,
+    ) -> (Self, Option<UploadCounter>) {
         let progress = UploadCounter::default();
         progress.0.is_two_way.set(length.is_none() && is_call(headers));
-        let body = Http2Body {
-            stream: MeteredStream::new(stream, windows),
-            unread: length,
-            continue_writer,
-            data_ended: false,
-            progress: progress.clone(),
-        };
-        (Self(Source::Http2(Box::new(body))), Some(progress))
+        let body = StreamBody { input, unread: length, continue_writer, progress: progress.clone() };
+        (Self(Source::Stream(Box::new(body))), Some(progress))
     }
 }
 
@@ -135,28 +159,45 @@ impl Drop for Http1Body {
     }
 }
 
-impl Http2Body {
+impl StreamBody {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         if let Some(continue_writer) = self.continue_writer.take() {
             continue_writer.send(Version::HTTP_2, StatusCode::CONTINUE, &Headers::new());
         }
-        if !self.data_ended {
-            match ready!(self.stream.poll_data(cx)) {
-                Some(Ok(data)) => {
-                    self.unread = self.unread.map(|bytes| bytes.saturating_sub(data.len() as u64));
-                    self.progress.record(data.len(), self.stream.is_end_stream());
-                    return Poll::Ready(Some(Ok(Frame::data(data))));
-                }
-                Some(Err(error)) => return Poll::Ready(Some(Err(failure(error)))),
-                None => self.data_ended = true,
+        let frame = ready!(self.input.poll_frame(cx));
+        match frame.as_ref().map(|frame| frame.as_ref().map(Frame::data_ref)) {
+            Some(Ok(Some(data))) => {
+                self.unread = self.unread.map(|bytes| bytes.saturating_sub(data.len() as u64));
+                self.progress.record(data.len(), self.input.is_end_stream());
+            }
+            Some(Ok(None)) | None => self.progress.record(0, true),
+            Some(Err(_)) => {}
+        }
+        Poll::Ready(frame)
+    }
+}
+
+impl StreamInput {
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        let (stream, data_ended) = match self {
+            Self::Http2 { stream, data_ended } => (stream, data_ended),
+            Self::Http3(input) => return input.poll_frame(cx),
+        };
+        if !*data_ended {
+            match ready!(stream.poll_data(cx)) {
+                Some(data) => return Poll::Ready(Some(data.map(Frame::data).map_err(failure))),
+                None => *data_ended = true,
             }
         }
-        let trailers = ready!(self.stream.poll_trailers(cx));
-        self.progress.record(0, true);
-        Poll::Ready(match trailers {
-            Ok(trailers) => trailers.map(|trailers| Ok(Frame::trailers(trailers))),
-            Err(error) => Some(Err(failure(error))),
-        })
+        let trailers = ready!(stream.poll_trailers(cx)).transpose();
+        Poll::Ready(trailers.map(|trailers| trailers.map(Frame::trailers).map_err(failure)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Http2 { stream, .. } => stream.is_end_stream(),
+            Self::Http3(input) => input.is_end_stream(),
+        }
     }
 }
 
@@ -177,10 +218,10 @@ fn is_call(headers: &Headers) -> bool {
 }
 
 impl ClientUpload for Upload {
-    /// An HTTP/2 request of unknown length may be one direction of a two-way stream. Pings find out if its client
+    /// A stream of unknown length may be one direction of a two-way stream. Pings find out if its client
     /// is lost.
     fn may_pause(&self) -> bool {
-        matches!(&self.0, Source::Http2(body) if body.unread.is_none() && body.progress.0.is_two_way.get())
+        matches!(&self.0, Source::Stream(body) if body.unread.is_none() && body.progress.0.is_two_way.get())
     }
 }
 
@@ -195,7 +236,7 @@ impl Body for Upload {
         match &mut self.0 {
             Source::Empty => Poll::Ready(None),
             Source::Http1(body) => body.poll_frame(cx),
-            Source::Http2(body) => body.poll_frame(cx),
+            Source::Stream(body) => body.poll_frame(cx),
         }
     }
 
@@ -203,7 +244,7 @@ impl Body for Upload {
         match &self.0 {
             Source::Empty => true,
             Source::Http1(body) => body.has_ended || body.remainder.has_ended(),
-            Source::Http2(body) => body.stream.is_end_stream(),
+            Source::Stream(body) => body.input.is_end_stream(),
         }
     }
 
@@ -211,7 +252,7 @@ impl Body for Upload {
         let exact = match &self.0 {
             Source::Empty => Some(0),
             Source::Http1(body) => body.remainder.unread(),
-            Source::Http2(body) => body.unread,
+            Source::Stream(body) => body.unread,
         };
         exact.map_or_else(SizeHint::new, SizeHint::with_exact)
     }

@@ -36,6 +36,10 @@ impl ConnectionHandler for Gateway {
         self.snapshots.until(|snapshot| !passthrough::terminates(self, snapshot, server_name, client)).await;
     }
 
+    fn serves_http3(&self, server_name: &str, client: IpAddr) -> bool {
+        termination::serves_http3(&self.snapshot(), server_name, passthrough::unless_proxy(self, client))
+    }
+
     #[inline]
     fn sheds_connection(&self, cordoned_since: &mut Option<Moment>) -> bool {
         /// Gives load balancers time to react, and spares clients that come back a handshake for every request.

@@ -24,6 +24,7 @@ use crate::message::{ClientRequest, Response};
 use crate::response_body::ResponseBody;
 
 mod admit;
+mod alt_svc;
 mod duty;
 mod handler;
 mod immediate;
@@ -52,7 +53,7 @@ fn serve(
             let mut response = responses::refuse_unread(&gateway.settings, error_format, reason);
             record.refused(reason);
             record.attach_to(&mut response);
-            return respond_now(&gateway, response);
+            return respond_now(&gateway, client, response);
         }
     };
     let body = EdgeBody::new(upload, &facts, gateway.settings.body_timeout);
@@ -116,6 +117,7 @@ fn finish(edge: &mut EdgeRequest, response: &mut Response<ResponseBody>) {
     last_message::prepare_response(edge.record.slot(), response);
     edge.budgets.finish(response.headers_mut());
     edge.gate.finish(&edge.gateway.encoders, &edge.facts, &mut edge.record, response);
+    alt_svc::add(&edge.gateway, &edge.facts, response);
     edge.gateway.add_date(response);
 }
 

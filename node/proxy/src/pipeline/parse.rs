@@ -64,7 +64,7 @@ enum OpaqueTransport {
 pub(super) enum Upgrade {
     /// With the `upgrade` header, in HTTP/1.1.
     Header,
-    /// With `CONNECT` and a protocol, in HTTP/2 (RFC 8441).
+    /// With `CONNECT` and a protocol, in HTTP/2 (RFC 8441) and HTTP/3 (RFC 9220).
     Connect {
         /// The `sec-websocket-key` that the backend has to confirm, if the protocol is WebSocket.
         key: Option<String>,
@@ -172,6 +172,12 @@ pub(super) fn client_request(
     let version = *version;
     let (authority, host) =
         headers::request_host(method, target, version, headers, &gateway.hosts)?.into_parts();
+    // The client of a QUIC connection has not been asked for its certificate.
+    if version == Version::HTTP_3
+        && gateway.snapshot().policy.client_authorities.are_used_at(host.of(&authority))
+    {
+        return Err(Reason::Misdirected);
+    }
     if headers::has_unsupported_coding(headers) {
         return Err(Reason::NotSupported);
     }

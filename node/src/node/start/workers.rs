@@ -8,7 +8,7 @@ use graticule_node_dns::server::DnsSettings;
 use graticule_node_dns_core::RateLimiter;
 use graticule_node_link::tunnel::Congestion;
 use graticule_node_proxy::gateway::{GatewaySettings, Recorders};
-use graticule_node_proxy::ingress::IngressLimits;
+use graticule_node_proxy::ingress::{GroupMember, Http3Config, IngressLimits};
 use graticule_node_runtime::task::{self, Threads};
 use graticule_node_state::Phase;
 use graticule_node_tls::certificates::Certificates;
@@ -40,10 +40,14 @@ pub(super) async fn start(
         .map_err(StartError::tls)?;
     let mut started = StartedWorkers { running: Vec::new(), clients: exclusive_addresses(resources)? };
     let dns = dns_settings(resources)?;
+    let mut http3 = http3_configs(resources)?.into_iter();
     for index in 0..workers(&resources.config) {
         let listeners = ClientListeners {
             http: started.clients.http,
             https: started.clients.https.zip(tls.clone()),
+            http3: http3.next(),
+            announces_http3: resources.config.ingress.http3,
+            redirect_port: resources.config.ingress.redirect_port,
             tcp: resources.config.ingress.tcp.clone(),
             // On a single thread, further sockets gain nothing.
             dns: dns.clone().filter(|_| index == 0 || resources.threads != Threads::This),
@@ -67,6 +71,26 @@ fn exclusive_addresses(Resources { world, config, .. }: &Resources) -> Result<Cl
         drop(worker::listen(world, address, false)?);
     }
     Ok(ClientAddresses { http, https })
+}
+
+/// Returns the configuration of each worker that listens for HTTP/3. Fails if another process uses the port.
+fn http3_configs(resources: &Resources) -> Result<Vec<Http3Config>, StartError> {
+    let Resources { world, config, certificates, threads, .. } = resources;
+    let (true, Some((address, _)), Some(certificates)) =
+        (config.ingress.http3, &config.ingress.https, certificates)
+    else {
+        return Ok(Vec::new());
+    };
+    drop(world.net.bind_udp(*address).map_err(|error| StartError::Http3(*address, error))?);
+    let tls = certificates.http3_server_config().map_err(StartError::tls)?;
+    // On a single thread, further sockets gain nothing.
+    let sockets = if *threads == Threads::This { 1 } else { workers(config) as u8 };
+    let configure = |member| Http3Config {
+        member,
+        tls: Arc::clone(&tls),
+        proxy_protocol_networks: config.ingress.proxy_protocol.as_slice().into(),
+    };
+    Ok(GroupMember::group(sockets).into_iter().map(configure).collect())
 }
 
 /// Returns `None` if the node is no name server. Fails if another process uses one of the addresses.
@@ -165,6 +189,7 @@ pub(super) fn settings(config: &NodeConfig, worker: usize) -> GatewaySettings {
         tcp_timeout: config.ingress.limits.tcp_timeout,
         admin_port: config.admin.listen.port(),
         certificates: None,
+        alt_svc: None,
         worker,
         name: config.name.clone(),
         ready_path: config.ingress.ready_path.clone(),

@@ -15,7 +15,7 @@ use graticule_node_reader::network_readers::network;
 use graticule_node_reader::settings::{combined, default, optional, section, settings};
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{count, duration, expecting, list, size, text, values};
+use graticule_node_reader::value_readers::{boolean, count, duration, expecting, list, size, text, values};
 use http::HeaderName;
 use http::uri::PathAndQuery;
 use ipnet::IpNet;
@@ -31,6 +31,8 @@ settings! {
         http: SocketAddr = default(HTTP_DEFAULT, address);
         /// The address of the HTTPS listener, and the directory of its certificates if it has one.
         https: Option<(SocketAddr, Option<PathBuf>)> = combined(https) => "https certificates";
+        /// Whether the node serves HTTP/3, at the address of `https` over UDP.
+        http3: bool = combined(http3) => "http3";
         /// The addresses of the listeners for tenants with `mode = "tcp"`.
         tcp: Vec<SocketAddr> = combined(tcp) => "tcp";
         /// The addresses at which the node answers DNS queries for the fleet's zone, over UDP and TCP.
@@ -98,6 +100,15 @@ fn https(table: &Table<'_>) -> Option<(SocketAddr, Option<PathBuf>)> {
         table.diagnostics().error_with(entry.location, "`certificates` without `https`", help);
     }
     Some((listen?.value, certificates.map(|at| at.value)))
+}
+
+fn http3(table: &Table<'_>) -> bool {
+    let Some(written) = table.optional("http3", boolean) else { return false };
+    if written.value && table.entry("https").is_none() {
+        let help = "add `https = \"0.0.0.0:8443\"`";
+        table.diagnostics().error_with(written.location, "`http3` without `https`", help);
+    }
+    written.value
 }
 
 fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {

@@ -9,7 +9,7 @@ use super::{Headers, VIA_HOPS_MAX, VIA_OWN_MAX};
 #[derive(Debug)]
 pub struct NodeHeaders {
     /// `via` for each version of HTTP in which a message can arrive.
-    via: [Headers; 3],
+    via: [Headers; 4],
     /// All lines for a response to a client.
     response: Headers,
 }
@@ -20,13 +20,14 @@ impl NodeHeaders {
         let via = |version| Headers::from_iter([("via", format!("{version} {node}"))]);
         let mut response = via("1.1");
         response.append("proxy-status", node.as_str());
-        Self { via: [via("1.0"), via("1.1"), via("2")], response }
+        Self { via: [via("1.0"), via("1.1"), via("2"), via("3")], response }
     }
 
     /// Returns the `via` of a message that arrived in this version of HTTP (RFC 9110, section 7.6.3).
     pub fn via(&self, version: Version) -> &Headers {
-        let [http10, http11, http2] = &self.via;
+        let [http10, http11, http2, http3] = &self.via;
         match version {
+            Version::HTTP_3 => http3,
             Version::HTTP_2 => http2,
             Version::HTTP_11 => http11,
             _ => http10,

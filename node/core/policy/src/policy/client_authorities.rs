@@ -50,6 +50,14 @@ impl ClientAuthorities {
         index
     }
 
+    /// Returns whether a tenant that serves this host (lower case) has consumers with certificates.
+    #[inline]
+    pub fn are_used_at(&self, host: &str) -> bool {
+        self.any_host.is_some()
+            || self.exact.contains_key(host)
+            || !self.wildcard.is_empty() && suffixes(host).any(|suffix| self.wildcard.contains_key(suffix))
+    }
+
     /// Returns the authorities to name to a client of a server name (lower case, empty for none), if it is asked for
     /// a certificate. `claims` are those of all tenants.
     pub fn for_server_name(&self, claims: &TenantMatcher, name: &str) -> Option<AuthorityNames> {

@@ -69,6 +69,10 @@ impl Net for SystemNet {
         Ok(Arc::new(udp::QuicSocket::new(udp_socket(address, false)?)?))
     }
 
+    fn bind_shared_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+        Ok(Arc::new(udp::QuicSocket::new(udp_socket(address, true)?)?))
+    }
+
     fn bind_datagrams(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
         Ok(Box::new(batched::BatchedSocket::new(udp_socket(address, shared)?)?))
     }

@@ -19,6 +19,12 @@ impl TunnelSecret {
         hmac::Key::new(hmac::HMAC_SHA256, self.derived(b"stateless reset", port).as_ref())
     }
 
+    /// Like [`reset_key`](Self::reset_key), for the clients of a worker. With a common key, one worker could be made to
+    /// reveal the token that resets a connection of another.
+    pub fn client_reset_key(&self, worker: u8) -> hmac::Key {
+        hmac::Key::new(hmac::HMAC_SHA256, self.derived(b"client reset", worker.into()).as_ref())
+    }
+
     /// Returns the key for connection ids of the endpoint on this UDP port. With it, a restarted node
     /// recognises the connections from before the restart.
     pub fn connection_id_key(&self, port: u16) -> u64 {

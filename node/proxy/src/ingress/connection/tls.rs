@@ -73,11 +73,10 @@ impl<H: Handler> Server<H> {
             return None;
         }
         let authorities = self.handler.client_authorities(server_name);
-        self.handshake_step(
-            &monitor,
-            Box::pin(handshake::make(hello, connection.stream, configs, authorities)),
-        )
-        .await
+        let making = Box::pin(handshake::make(hello, connection.stream, configs, authorities));
+        let mut connection = self.handshake_step(&monitor, making).await?;
+        connection.secured.is_forwarded = matches!(origin, Origin::Tunnel(_));
+        Some(connection)
     }
 
     async fn handshake_step<T>(
@@ -98,7 +97,7 @@ impl<H: Handler> Server<H> {
 
     /// Begins `closing` when the node shuts down, or may no longer decrypt the connection. In the second case, completes
     /// when its requests have had their time.
-    async fn close_when_due(self: Rc<Self>, client: Client, closing: ShutdownSignal) {
+    pub(in crate::ingress) async fn close_when_due(self: Rc<Self>, client: Client, closing: ShutdownSignal) {
         let server_name =
             client.secured.as_ref().and_then(|tls| tls.server_name.as_deref()).unwrap_or_default();
         let misplaced = async {

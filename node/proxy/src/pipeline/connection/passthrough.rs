@@ -34,7 +34,7 @@ pub(super) fn termination<'s>(
     termination::decide(snapshot, server_name, unless_proxy(gateway, client))
 }
 
-fn unless_proxy(gateway: &Gateway, client: IpAddr) -> Option<IpAddr> {
+pub(super) fn unless_proxy(gateway: &Gateway, client: IpAddr) -> Option<IpAddr> {
     (!gateway.settings.client_address.trusts(client)).then_some(client)
 }
 

@@ -25,14 +25,14 @@ impl Handler for Gateway {
         request: Box<ClientRequest<Upload>>,
         client: &Client,
     ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-        if let Some(response) = immediate::of_node(&self, &request) {
+        if let Some(response) = immediate::of_node(&self, &request, client) {
             // It takes no request slot, so that a full node responds too.
             return response;
         }
         match self.slots.acquire(|| parse::client_key(&self.settings, &request.headers, client)) {
             Ok(guard) => serve(self, request, client, guard),
             Err(SlotAdmission::Queue) => Box::pin(serve_queued(self, request, client.clone())),
-            Err(_) => refuse_overloaded(&self, &request),
+            Err(_) => refuse_overloaded(&self, &request, client),
         }
     }
 
@@ -70,6 +70,6 @@ async fn serve_queued(
     let key = parse::client_key(&gateway.settings, &request.headers, &client);
     match gateway.slots.queue_for_worker(key).await {
         Some(guard) => serve(gateway, request, &client, guard).await,
-        None => refuse_overloaded(&gateway, &request).await,
+        None => refuse_overloaded(&gateway, &request, &client).await,
     }
 }

@@ -7,8 +7,9 @@ use graticule_node_base::Reason;
 use graticule_node_base::outcome::Protocol;
 use graticule_node_http::headers;
 
+use super::alt_svc;
 use crate::gateway::Gateway;
-use crate::ingress::Upload;
+use crate::ingress::{Client, Upload};
 use crate::message::{ClientRequest, Response};
 use crate::pipeline::parse;
 use crate::pipeline::responses::{self, ErrorFormat};
@@ -20,10 +21,14 @@ pub(super) type FutureResponse = Pin<Box<dyn Future<Output = Response<ResponseBo
 
 /// Answers a readiness check or the challenge of a CA, to which no rule of a tenant applies.
 #[inline]
-pub(super) fn of_node(gateway: &Gateway, request: &ClientRequest<Upload>) -> Option<FutureResponse> {
+pub(super) fn of_node(
+    gateway: &Gateway,
+    request: &ClientRequest<Upload>,
+    client: &Client,
+) -> Option<FutureResponse> {
     if parse::is_readiness_check(&gateway.settings, request) {
         let is_ready = gateway.shared.passes_check(request.target.path_and_query.as_ref()?.query());
-        return Some(respond_now(gateway, responses::readiness(is_ready)));
+        return Some(respond_now(gateway, client, responses::readiness(is_ready)));
     }
     let certificates = gateway.settings.certificates.as_ref()?;
     let token =
@@ -32,16 +37,29 @@ pub(super) fn of_node(gateway: &Gateway, request: &ClientRequest<Upload>) -> Opt
     let (authority, host) =
         headers::request_host(method, target, *version, headers, &gateway.hosts).ok()?.into_parts();
     let answer = certificates.challenges().key_authorization(host.of(&authority), token)?;
-    Some(respond_now(gateway, responses::text(http::StatusCode::OK, answer.into())))
+    Some(respond_now(gateway, client, responses::text(http::StatusCode::OK, answer.into())))
 }
 
-pub(super) fn refuse_overloaded(gateway: &Gateway, request: &ClientRequest<Upload>) -> FutureResponse {
+pub(super) fn refuse_overloaded(
+    gateway: &Gateway,
+    request: &ClientRequest<Upload>,
+    client: &Client,
+) -> FutureResponse {
     gateway.recorder.record_early_refusal(Protocol::of(request.version), |_| None, Reason::Overloaded);
     let error_format = ErrorFormat::of(&request.headers);
-    respond_now(gateway, responses::refuse_unread(&gateway.settings, error_format, Reason::Overloaded))
+    respond_now(
+        gateway,
+        client,
+        responses::refuse_unread(&gateway.settings, error_format, Reason::Overloaded),
+    )
 }
 
-pub(super) fn respond_now(gateway: &Gateway, mut response: Response<ResponseBody>) -> FutureResponse {
+pub(super) fn respond_now(
+    gateway: &Gateway,
+    client: &Client,
+    mut response: Response<ResponseBody>,
+) -> FutureResponse {
+    alt_svc::add_unparsed(gateway, client, &mut response);
     gateway.add_date(&mut response);
     Box::pin(std::future::ready(response))
 }
