@@ -77,6 +77,10 @@ impl Net for GuardedNet {
         self.net.is_local(address)
     }
 
+    fn route_mtu(&self, address: SocketAddr) -> Option<u32> {
+        self.net.route_mtu(address)
+    }
+
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
         self.net.bind_udp(address)
     }

@@ -75,6 +75,11 @@ pub trait Net: Debug + Send + Sync {
     /// Returns whether `address` is one of this machine. Sends nothing.
     fn is_local(&self, address: IpAddr) -> io::Result<bool>;
 
+    /// Returns the size of the largest IP packet that this machine sends to `address`, if it is known. Sends nothing.
+    fn route_mtu(&self, _address: SocketAddr) -> Option<u32> {
+        None
+    }
+
     /// Binds a UDP socket for QUIC.
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>>;
 

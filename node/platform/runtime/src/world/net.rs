@@ -20,6 +20,7 @@ use super::{CloseMode, DatagramSocket, IncomingConnection, Listener, Net, Reset,
 mod batched;
 mod inherited;
 mod local_address;
+mod route;
 mod udp;
 
 pub use inherited::InheritedSockets;
@@ -63,6 +64,10 @@ impl Net for SystemNet {
 
     fn is_local(&self, address: IpAddr) -> io::Result<bool> {
         local_address::is_local(address)
+    }
+
+    fn route_mtu(&self, address: SocketAddr) -> Option<u32> {
+        route::mtu(address)
     }
 
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {

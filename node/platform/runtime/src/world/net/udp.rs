@@ -8,29 +8,96 @@ use std::future::Future;
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
+use futures_util::task::AtomicWaker;
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
+
+mod outbox;
+
+use outbox::Outbox;
 
 /// A kernel socket.
 #[derive(Debug)]
 pub(super) struct QuicSocket {
     io: UdpSocket,
     state: UdpSocketState,
+    /// Sends batches of jumbo frames. Older kernels refuse one that exceeds the MTU with an error after which the
+    /// library would never use batches again.
+    jumbo_state: UdpSocketState,
     /// Whether the kernel's buffer had no room for the last datagram.
     is_full: AtomicBool,
+    /// Only the thread of the endpoint takes the lock, and not for single datagrams.
+    outbox: Mutex<Outbox>,
+    has_unsent: AtomicBool,
+    /// The task that receives also empties the outbox.
+    receiver: AtomicWaker,
 }
 
 impl QuicSocket {
     /// Wraps a bound socket. Must be called on the runtime that will use it.
     pub(super) fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
-        Ok(Self { io: UdpSocket::from_std(socket)?, state, is_full: AtomicBool::new(false) })
+        let jumbo_state = UdpSocketState::new((&socket).into())?;
+        Ok(Self {
+            io: UdpSocket::from_std(socket)?,
+            state,
+            jumbo_state,
+            is_full: AtomicBool::new(false),
+            outbox: Mutex::default(),
+            has_unsent: AtomicBool::new(false),
+            receiver: AtomicWaker::new(),
+        })
+    }
+
+    /// Fails only if the kernel has no room.
+    fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let send = || match transmit.segment_size {
+            Some(segment_bytes) if segment_bytes > ETHERNET_PAYLOAD_BYTES_MAX => {
+                self.send_jumbo(transmit, segment_bytes)
+            }
+            _ => self.state.send((&self.io).into(), transmit),
+        };
+        self.io.try_io(Interest::WRITABLE, send).inspect_err(|error| {
+            if error.kind() == ErrorKind::WouldBlock {
+                self.is_full.store(true, Ordering::Relaxed);
+            }
+        })
+    }
+
+    fn send_jumbo(&self, transmit: &Transmit<'_>, segment_bytes: usize) -> io::Result<()> {
+        match self.jumbo_state.try_send((&self.io).into(), transmit) {
+            // The device takes no batches, or its MTU has shrunk. Then the last datagram may still fit.
+            Err(error) if error.kind() != ErrorKind::WouldBlock => {
+                transmit.contents.chunks(segment_bytes).try_for_each(|contents| {
+                    self.state
+                        .send((&self.io).into(), &Transmit { contents, segment_size: None, ..*transmit })
+                })
+            }
+            sent => sent,
+        }
+    }
+
+    /// Empties the outbox as soon as all other tasks have had a turn without adding to it.
+    fn send_unsent(&self, cx: &mut Context<'_>) {
+        let mut outbox = self.outbox();
+        if outbox.is_growing() {
+            return cx.waker().wake_by_ref();
+        }
+        if outbox.flush(|transmit| self.send(transmit)).is_ok() {
+            self.has_unsent.store(false, Ordering::Relaxed);
+        } else if self.io.poll_send_ready(cx).is_ready() {
+            cx.waker().wake_by_ref();
+        }
+    }
+
+    fn outbox(&self) -> MutexGuard<'_, Outbox> {
+        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -40,12 +107,16 @@ impl AsyncUdpSocket for QuicSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let send = || self.state.send((&self.io).into(), transmit);
-        self.io.try_io(Interest::WRITABLE, send).inspect_err(|error| {
-            if error.kind() == ErrorKind::WouldBlock {
-                self.is_full.store(true, Ordering::Relaxed);
-            }
-        })
+        if transmit.segment_size.is_none() && !self.has_unsent.load(Ordering::Relaxed) {
+            return self.send(transmit);
+        }
+        let mut outbox = self.outbox();
+        let accepted = outbox.push(transmit, |transmit| self.send(transmit));
+        self.has_unsent.store(!outbox.is_empty(), Ordering::Relaxed);
+        if !outbox.is_empty() {
+            self.receiver.wake();
+        }
+        accepted
     }
 
     fn poll_recv(
@@ -54,6 +125,10 @@ impl AsyncUdpSocket for QuicSocket {
         buffers: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
+        self.receiver.register(cx.waker());
+        if self.has_unsent.load(Ordering::Relaxed) {
+            self.send_unsent(cx);
+        }
         let buffers_max = buffers.len().min(RECEIVED_MAX);
         loop {
             ready!(self.io.poll_recv_ready(cx))?;
@@ -117,6 +192,7 @@ impl UdpPoller for SendRoom {
 
 /// The number of datagrams that are received with one call. Each can consist of many packets.
 const RECEIVED_MAX: usize = 8;
+const ETHERNET_PAYLOAD_BYTES_MAX: usize = 1_472;
 
 #[cfg(test)]
 mod tests {
