@@ -13,6 +13,7 @@ use graticule_node_runtime::task::Task;
 use graticule_node_shared::Moment;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
+use smallvec::SmallVec;
 
 use super::tunnels::TunnelGuard;
 use crate::response_body::RelayedBody;
@@ -23,6 +24,8 @@ pub struct TunnelBody {
     source: Source,
     remaining: BodyLength,
     ended: bool,
+    /// What has followed the data that was returned last.
+    ahead: Option<Box<Result<Option<Part>, ReadError>>>,
     /// When the peer accepted the request; `None` for the body of a request.
     accepted: Option<Moment>,
     _held: Option<(TunnelGuard, Option<Task>)>,
@@ -34,6 +37,7 @@ enum Source {
     Answer(FrameReader<ResponseProtocol>),
 }
 
+#[derive(Debug)]
 enum Part {
     Data(Bytes),
     Trailers(HeaderMap),
@@ -58,7 +62,36 @@ impl TunnelBody {
 
     fn new(source: Source, length: BodyLength, held: Option<(TunnelGuard, Option<Task>)>) -> Self {
         let ended = matches!(length, BodyLength::None);
-        Self { source, remaining: length, ended, accepted: None, _held: held }
+        Self { source, remaining: length, ended, ahead: None, accepted: None, _held: held }
+    }
+
+    /// Appends to `first` the data that has arrived after it. Each packet is a piece of its own, and one copy costs less
+    /// than passing on and writing so many.
+    fn gather(&mut self, first: Bytes, cx: &mut Context<'_>) -> Bytes {
+        let mut bytes = first.len();
+        let is_last = self.remaining == BodyLength::Known(bytes as u64);
+        if is_last || bytes < PACKET_PIECE_BYTES_MIN && self.remaining == BodyLength::Unknown {
+            return first;
+        }
+        let mut pieces = SmallVec::<[Bytes; PIECES_MAX]>::new();
+        pieces.push(first);
+        while bytes < GATHERED_BYTES
+            && pieces.len() < PIECES_MAX
+            && self.remaining != BodyLength::Known(bytes as u64)
+        {
+            match self.source.poll_part(cx) {
+                Poll::Ready(Ok(Some(Part::Data(piece)))) => {
+                    bytes += piece.len();
+                    pieces.push(piece);
+                }
+                Poll::Ready(other) => {
+                    self.ahead = Some(Box::new(other));
+                    break;
+                }
+                Poll::Pending => break,
+            }
+        }
+        if pieces.len() == 1 { pieces.swap_remove(0) } else { pieces.concat().into() }
     }
 
     fn count(&mut self, chunk: &Bytes) {
@@ -118,9 +151,13 @@ impl Body for TunnelBody {
         if self.ended {
             return Poll::Ready(None);
         }
-        let part = ready!(self.source.poll_part(cx));
+        let part = match self.ahead.take() {
+            Some(part) => *part,
+            None => ready!(self.source.poll_part(cx)),
+        };
         Poll::Ready(match part {
             Ok(Some(Part::Data(chunk))) => {
+                let chunk = self.gather(chunk, cx);
                 self.count(&chunk);
                 Some(Ok(Frame::data(chunk)))
             }
@@ -148,3 +185,9 @@ impl Body for TunnelBody {
         }
     }
 }
+
+/// Gathering ends when it has reached this size.
+const GATHERED_BYTES: usize = 64 * 1024;
+const PIECES_MAX: usize = 64;
+/// Shorter pieces in a body of unknown length are usually messages, after which nothing has arrived.
+const PACKET_PIECE_BYTES_MIN: usize = 1_024;

@@ -300,7 +300,11 @@ impl Http1 {
             Io::Taken => Poll::Ready(Ok(0)),
         };
         let read = ready!(read).or_else(end_without_close_notify)?;
-        self.read_bytes = if read < READ_BYTES_MIN { READ_BYTES_MIN } else { READ_BYTES_MAX };
+        self.read_bytes = match read {
+            ..READ_BYTES_MIN => READ_BYTES_MIN,
+            READ_BYTES_MIN..READ_BYTES_BUSY => READ_BYTES_BUSY,
+            _ => READ_BYTES_MAX,
+        };
         Poll::Ready(Ok(read))
     }
 
@@ -358,6 +362,7 @@ impl SendError {
     }
 }
 
-/// The number of bytes to reserve for a read from a quiet connection, and from a busy one.
+/// The number of bytes to reserve for a read from a quiet connection, from a busy one, and from one that has filled that.
 const READ_BYTES_MIN: usize = 4 * 1024;
-const READ_BYTES_MAX: usize = 32 * 1024;
+const READ_BYTES_BUSY: usize = 32 * 1024;
+const READ_BYTES_MAX: usize = 64 * 1024;
