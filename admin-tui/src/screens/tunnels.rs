@@ -42,6 +42,7 @@ fn detail(fleet: &Fleet, key: &str) -> Option<Description> {
             .optional("Round trip", tunnel.rtt_ms.map(|rtt_ms| format!("{rtt_ms:.1} ms")))
             .optional("Probes lost", tunnel.loss.map(|loss| format!("{:.0} %", loss * 100.0)))
             .optional("Requests", traffic)
+            .optional("Packets", tunnel.packet_bytes.map(|bytes| format!("up to {bytes} bytes")))
             .field("Load of peer", format!("{:.2}", tunnel.load)),
     )
 }

@@ -168,6 +168,7 @@ pub(super) fn tunnels(state: &AdminState) -> Vec<api::Tunnel> {
             rtt_ms: tunnel.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
             load: tunnel.load,
             loss: tunnel.loss.map(f64::from),
+            packet_bytes: state.shared.paths.packet_bytes(&tunnel.node),
             unreachable_ports: unreachable_ports.unwrap_or_default(),
             workers_without_tunnel,
             via: tunnel.detour.as_ref().map(|detour| detour.via.clone()),

@@ -264,6 +264,9 @@ pub struct Tunnel {
     /// The requests and responses that the node has sent to the peer in the last 2 s. None if there were hardly any.
     #[serde(default)]
     pub traffic: Option<TunnelTraffic>,
+    /// The largest UDP payload that all request tunnels to the peer send. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packet_bytes: Option<u16>,
     /// The UDP ports of a usable peer's workers that this node dials, and has no tunnel to. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unreachable_ports: Vec<u16>,

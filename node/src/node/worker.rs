@@ -154,10 +154,14 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
     let name_server = name_server.map_err(|(address, error)| StartError::Listen(address, error))?;
     let (listeners, address) = listeners.bind(&world)?;
     let server = identity.server_config()?;
-    let requests = RequestAcceptor { server: server.clone(), congestion };
+    let requests = RequestAcceptor { server: server.clone(), congestion, net: Arc::clone(&world.net) };
     let port = MeshPort { address: mesh, number: index as u8 + 1, detours: &shared.detours };
-    let (endpoint, socket) =
-        port.bind(&world, server, &identity.tunnel_secret(), TunnelPurpose::Requests(congestion))?;
+    let (endpoint, socket) = port.bind(
+        &world,
+        server,
+        &identity.tunnel_secret(),
+        TunnelPurpose::Requests { congestion, route_mtu: None },
+    )?;
     let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.counters.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
     let backends = Connections::new(&world, links);

@@ -38,6 +38,8 @@ pub struct Backbone {
     /// The window without `ceiling`, in bytes.
     window: u64,
     ceiling: Option<Ceiling>,
+    /// The size of a full packet, and at least [`PACKET_BYTES`].
+    packet_bytes: u64,
     round: Round,
     /// The delivery rate of the last round, in bytes per second.
     last_rate: u64,
@@ -95,6 +97,7 @@ impl Backbone {
             phase: Phase::Growing,
             window: INITIAL_WINDOW_BYTES,
             ceiling: None,
+            packet_bytes: PACKET_BYTES,
             round: Round::new(now),
             last_rate: 0,
             rates: [0; RATE_ROUNDS],
@@ -113,7 +116,12 @@ impl Backbone {
     #[inline]
     pub fn window(&self) -> u64 {
         let ceiling = self.ceiling.map_or(u64::MAX, Ceiling::bytes);
-        self.window.min(ceiling).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)
+        self.window.min(ceiling).clamp(self.window_bytes_min(), WINDOW_BYTES_MAX)
+    }
+
+    /// Sets the size of the largest packet that the path carries.
+    pub fn set_packet_bytes(&mut self, bytes: u16) {
+        self.packet_bytes = PACKET_BYTES.max(bytes.into());
     }
 
     /// Returns whether the window is smaller than the delivery rate would allow, because packets were lost.
@@ -171,7 +179,8 @@ impl Backbone {
     /// Handles an outage of several round trips, after which the path may be another one.
     pub fn handle_outage(&mut self, now: Moment) {
         let window = self.window().min(INITIAL_WINDOW_BYTES);
-        *self = Self { window, full_at: Some(now), lowered_at: now, ..Self::new(now) };
+        let packet_bytes = self.packet_bytes;
+        *self = Self { window, packet_bytes, full_at: Some(now), lowered_at: now, ..Self::new(now) };
     }
 
     /// The library spreads a window over most of a round trip, so only three times the delivered data doubles the rate.
@@ -193,10 +202,11 @@ impl Backbone {
         let round = std::mem::replace(&mut self.round, Round::new(now));
         let path_rtt = self.path_rtt();
         let is_shared = self.foreign_delay > path_rtt / 8;
-        let is_congested = self.loss.detect_congestion(&round, is_shared) || round.is_marked();
+        let is_congested =
+            self.loss.detect_congestion(&round, self.packet_bytes, is_shared) || round.is_marked();
         let is_below_capacity = round.sent_bytes() < bytes_in(self.rate(), path_rtt);
         if is_below_capacity || self.full_at.is_none() && !is_congested {
-            self.loss.learn_background(&round);
+            self.loss.learn_background(&round, self.packet_bytes);
         }
         let lowest_rtt = round.lowest_rtt().unwrap_or(path_rtt);
         if lowest_rtt <= path_rtt + path_rtt / 8 {
@@ -308,7 +318,8 @@ impl Backbone {
         let rate = rates[RATE_ROUNDS - if has_queue { 2 } else { 1 }].max(self.rate() / 8 * 7);
         let window = self.loss.compensate(bytes_in(rate, self.path_rtt() + self.foreign_delay * 5 / 2));
         // The reserve is relatively larger for slower tunnels, so that those on one link converge to equal rates.
-        let converging = window.saturating_mul(CONVERGENCE_BYTES).isqrt().min(window / 7) + 2 * PACKET_BYTES;
+        let converging =
+            window.saturating_mul(CONVERGENCE_BYTES).isqrt().min(window / 7) + 2 * self.packet_bytes;
         let slack = window / 100 * self.slack_percent;
         window.saturating_add(converging.max(window / 18).max(bytes_in(rate, JITTER)) + slack)
     }
@@ -316,7 +327,8 @@ impl Backbone {
     fn drain(&mut self, now: Moment) {
         let is_deep = now.since(self.rtt_min_seen_at) > RTT_MIN_MEMORY;
         let product = bytes_in(self.last_rate.max(self.rate() / 2), self.path_rtt());
-        self.window = if is_deep { product / 2 } else { (product / 8 * 7).saturating_sub(4 * PACKET_BYTES) };
+        self.window =
+            if is_deep { product / 2 } else { (product / 8 * 7).saturating_sub(4 * self.packet_bytes) };
         self.phase = Phase::Draining { is_deep };
         self.round = Round::new(now);
     }
@@ -327,6 +339,11 @@ impl Backbone {
         let interval_micros = (interval.as_micros() as u64).next_power_of_two();
         self.next_drain =
             Moment::from_micros((now.as_micros() / interval_micros + 1).saturating_mul(interval_micros));
+    }
+
+    /// Twelve jumbo frames would be a long queue on a slow link.
+    fn window_bytes_min(&self) -> u64 {
+        WINDOW_BYTES_MIN.max(WINDOW_PACKETS_MIN * self.packet_bytes)
     }
 
     /// Returns the estimate of the bandwidth, in bytes per second.
@@ -350,6 +367,7 @@ pub const INITIAL_WINDOW_BYTES: u64 = 384 * 1024;
 pub const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(5);
 /// More than the ten packets after which the peer acknowledges without delay.
 const WINDOW_BYTES_MIN: u64 = 12 * PACKET_BYTES;
+const WINDOW_PACKETS_MIN: u64 = 4;
 /// The largest window, which allows 1 Gbit/s at 250 ms.
 pub const WINDOW_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The size of a full packet on the Internet.

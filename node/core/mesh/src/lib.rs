@@ -7,5 +7,6 @@ pub mod detour;
 pub mod fair_queue;
 pub mod framing;
 pub mod mesh;
+pub mod packet_size;
 pub mod roster;
 pub mod shutdown;

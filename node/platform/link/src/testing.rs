@@ -66,7 +66,7 @@ pub fn endpoint(identity: &Identity) -> Endpoint {
         LOOPBACK,
         server,
         &identity.tunnel_secret(),
-        TunnelPurpose::Requests(congestion()),
+        TunnelPurpose::Requests { congestion: congestion(), route_mtu: None },
     )
     .unwrap()
 }
@@ -76,7 +76,7 @@ pub fn dial_to(endpoint: &Endpoint) -> Dial {
         address: endpoint.local_addr().unwrap(),
         expect: ExpectedPeer::ANY,
         expected_rtt: Duration::from_millis(1),
-        carries: TunnelPurpose::Requests(congestion()),
+        carries: TunnelPurpose::Requests { congestion: congestion(), route_mtu: None },
     }
 }
 

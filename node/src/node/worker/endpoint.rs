@@ -11,6 +11,7 @@ use graticule_node_link::tunnel::{
     TunnelPurpose,
 };
 use graticule_node_mesh::mesh::{Backoff, PortChoice};
+use graticule_node_mesh::packet_size::searched_bytes_max;
 use graticule_node_proxy::gateway::Gateway;
 use graticule_node_proxy::relay::{Tunnel, Tunnels, serve_connection};
 use graticule_node_runtime::task;
@@ -114,6 +115,7 @@ impl WorkerEndpoint {
                     *ports = PortChoice::default();
                     Some(successor)
                 }
+                successor = self.after_larger_mtu(tunnel, used) => Some(successor),
                 () = until_silent(&connection, tunnel) => None,
             };
             if let Some(session) = tunnel.session() {
@@ -143,6 +145,21 @@ impl WorkerEndpoint {
             sleep(RETURN_INTERVAL).await;
             // Boxed, because it is large and rarely needed.
             if let Ok(dialled) = Box::pin(self.dial(tunnel, PortChoice::default())).await {
+                return dialled;
+            }
+        }
+    }
+
+    /// Returns a new connection once the route to the peer takes larger packets, because a connection keeps its limit.
+    async fn after_larger_mtu(&self, tunnel: &Tunnel, ports: PortChoice) -> (Connection, PeerIdentity) {
+        let peer = tunnel.target.base;
+        let bytes_max = || searched_bytes_max(peer.ip(), self.world.net.route_mtu(peer));
+        let first_bytes_max = bytes_max();
+        loop {
+            sleep(ROUTE_CHECK_INTERVAL).await;
+            if bytes_max() > first_bytes_max
+                && let Ok(dialled) = Box::pin(self.dial(tunnel, ports)).await
+            {
                 return dialled;
             }
         }
@@ -191,7 +208,10 @@ impl WorkerEndpoint {
                 .unwrap_or(target.base),
             expect: ExpectedPeer::node(target.node.clone(), target.region.clone()),
             expected_rtt: target.expected_rtt,
-            carries: TunnelPurpose::Requests(self.requests.congestion),
+            carries: TunnelPurpose::Requests {
+                congestion: self.requests.congestion,
+                route_mtu: self.world.net.route_mtu(target.base),
+            },
         };
         let spare = if ports.uses_spare_port() {
             self.spare.get_or_init(|| self.bind_spare()).as_ref()
@@ -232,3 +252,4 @@ const SILENCE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SILENT_CHECKS_MAX: u32 = 4;
 const SILENT_CHECKS_DESPITE_PROBES_MAX: u32 = 3;
 const RETURN_INTERVAL: Duration = Duration::from_secs(15);
+const ROUTE_CHECK_INTERVAL: Duration = Duration::from_mins(1);

@@ -62,6 +62,11 @@ pub(super) fn write_tunnels(summaries: &[PathSummary], page: &mut Exposition) {
     for summary in summaries {
         page.sample(&[("peer", summary.node.as_str())], summary.window_bytes as f64);
     }
+    let help = "Largest UDP payload that all request tunnels to a peer send.";
+    page.family("graticule_tunnel_packet_bytes", Kind::Gauge, help);
+    for summary in summaries {
+        page.sample(&[("peer", summary.node.as_str())], summary.packet_bytes.into());
+    }
 }
 
 /// Writes what this node has forwarded for the detours of others.

@@ -25,9 +25,9 @@ impl Default for LossModel {
 
 impl LossModel {
     /// Adds a round, and returns whether it shows congestion. `is_shared` is whether other flows queue at the bottleneck.
-    pub(super) fn detect_congestion(&mut self, round: &Round, is_shared: bool) -> bool {
+    pub(super) fn detect_congestion(&mut self, round: &Round, packet_bytes: u64, is_shared: bool) -> bool {
         let tolerated = if is_shared { SHARED_TOLERATED_SHARE } else { TOLERATED_SHARE };
-        let packets = Packets::of(round);
+        let packets = Packets::of(round, packet_bytes);
         let decay = RECENT_PACKETS / (RECENT_PACKETS + packets.sent);
         let recent = Packets {
             sent: self.recent.sent * decay + packets.sent,
@@ -46,8 +46,8 @@ impl LossModel {
     }
 
     /// Learns from a round that has not filled the path. Rounds with more packets have more weight.
-    pub(super) fn learn_background(&mut self, round: &Round) {
-        let packets = Packets::of(round);
+    pub(super) fn learn_background(&mut self, round: &Round, packet_bytes: u64) {
+        let packets = Packets::of(round, packet_bytes);
         let share = packets.lost / packets.sent.max(1.0);
         // A few packets can have any share by chance.
         if share <= BACKGROUND_SHARE_MAX || !self.is_excessive(packets, TOLERATED_SHARE) {
@@ -71,8 +71,8 @@ impl LossModel {
 }
 
 impl Packets {
-    fn of(round: &Round) -> Self {
-        let packets = |bytes: u64| bytes as f64 / PACKET_BYTES as f64;
+    fn of(round: &Round, packet_bytes: u64) -> Self {
+        let packets = |bytes: u64| bytes as f64 / packet_bytes as f64;
         Self { sent: packets(round.sent_bytes()), lost: packets(round.lost_bytes()) }
     }
 }

@@ -46,6 +46,24 @@ fn random_loss_is_not_taken_for_congestion() {
 }
 
 #[test]
+fn jumbo_frames_fill_a_path_with_and_without_random_loss() {
+    for (megabits, rtt_ms) in [(2_000, 20), (400, 100), (400, 20), (200, 250), (50, 100), (10, 100)] {
+        for (loss, share_min) in [(0.0, 0.95), (0.01, 0.85), (0.05, 0.85)] {
+            let mut link = Link::new(megabits, rtt_ms);
+            link.packet_bytes = 8_952;
+            link.loss = loss;
+            link.add_tunnel();
+            link.run(rtt_ms as f64 / 25.0);
+            let report = link.run(4.0);
+            assert!(
+                report.shares[0] > share_min && report.delay < 0.6 && report.dropped < 0.001,
+                "{megabits} Mbit/s, {rtt_ms} ms, {loss}: {report:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn tunnel_on_a_busy_machine_still_fills_its_path() {
     for (megabits, rtt_ms, pause_ms) in [(40, 100, 30), (200, 100, 10), (100, 40, 10)] {
         let mut link = tunnel(megabits, rtt_ms);

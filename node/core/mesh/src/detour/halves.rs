@@ -49,6 +49,8 @@ impl Halves {
 
 /// Every path carries this much in an envelope: it is less than the smallest MTU of IPv6 allows.
 pub const WHOLE_BYTES_MIN: u16 = 1_200;
+/// Jumbo frames are never split, because QUIC would then use them on paths that lose their many pieces one by one.
+pub(super) const SPLIT_BYTES_MAX: usize = 1_452;
 /// Kind, overlap and id.
 const HEADER_BYTES: usize = 4;
 const HALF_BYTES_MAX: usize = WHOLE_BYTES_MIN as usize;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use graticule_gossip_core::{MeshAddress, NodeName};
 
 use super::envelope::{Envelope, Leg};
-use super::halves::is_half;
+use super::halves::{SPLIT_BYTES_MAX, is_half};
 use super::{Echo, EchoKind, HopKey, NodeId, is_quic};
 
 /// What a node knows about the paths to all others. It is replaced as a whole.
@@ -207,9 +207,9 @@ impl Hop<'_> {
         self.envelope.seal(self.key, payload, out);
     }
 
-    /// Returns whether a payload of this length can be sent as it is. If not, [`split`](super::split) it.
+    /// Returns whether a payload of this length is sent as it is. If not, [`split`](super::split) it.
     pub fn takes_whole(&self, payload_bytes: usize) -> bool {
-        payload_bytes <= self.whole_bytes_max.into()
+        payload_bytes <= self.whole_bytes_max.into() || payload_bytes > SPLIT_BYTES_MAX
     }
 
     /// Returns whether the datagram is for the control endpoint.

@@ -7,6 +7,7 @@ use std::time::{Instant, UNIX_EPOCH};
 use graticule_node_mesh::congestion::{
     Acknowledgement, Algorithm, Backbone, INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX,
 };
+use graticule_node_mesh::packet_size::ORDINARY_BYTES_MAX;
 use graticule_node_runtime::world::World;
 use graticule_node_shared::Moment;
 use quinn::Connection;
@@ -56,7 +57,15 @@ impl congestion::ControllerFactory for ControllerFactory {
             Algorithm::Cubic => Control::Cubic(Cubic::new(Arc::default(), now, mtu)),
         };
         let gauges = Arc::clone(self.gauges.get_or_init(|| Arc::new(PathGauges::new(now, control.window()))));
-        Box::new(TunnelController { congestion, control, gauges, mtu, acknowledged: None })
+        gauges.set_packet_bytes(mtu);
+        Box::new(TunnelController {
+            congestion,
+            control,
+            gauges,
+            mtu,
+            has_lost_jumbo_frames: false,
+            acknowledged: None,
+        })
     }
 }
 
@@ -72,6 +81,8 @@ struct TunnelController {
     control: Control,
     gauges: Arc<PathGauges>,
     mtu: u16,
+    /// Whether the loss that is reported next has ended the use of jumbo frames.
+    has_lost_jumbo_frames: bool,
     /// The bytes that the current acknowledgement has confirmed so far, and when the last of them were sent.
     acknowledged: Option<(u64, Instant)>,
 }
@@ -103,7 +114,7 @@ impl Controller for TunnelController {
         if let Control::Backbone(backbone) = &mut self.control {
             backbone.handle_sent(self.congestion.moment(now));
         }
-        self.gauges.sent(bytes, self.mtu);
+        self.gauges.sent(bytes, self.mtu, now);
     }
 
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, rtt: &RttEstimator) {
@@ -136,8 +147,10 @@ impl Controller for TunnelController {
     }
 
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent: bool, lost_bytes: u64) {
+        // A smaller MTU is a sign of another path, and not of congestion.
+        let is_outage = std::mem::take(&mut self.has_lost_jumbo_frames) || is_persistent;
         match &mut self.control {
-            Control::Backbone(backbone) if is_persistent => {
+            Control::Backbone(backbone) if is_outage => {
                 backbone.handle_outage(self.congestion.moment(now));
             }
             Control::Backbone(backbone) if lost_bytes == 0 => {
@@ -150,9 +163,12 @@ impl Controller for TunnelController {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
+        self.has_lost_jumbo_frames = self.mtu > ORDINARY_BYTES_MAX && mtu < self.mtu;
         self.mtu = mtu;
-        if let Control::Cubic(cubic) = &mut self.control {
-            cubic.on_mtu_update(mtu);
+        self.gauges.set_packet_bytes(mtu);
+        match &mut self.control {
+            Control::Backbone(backbone) => backbone.set_packet_bytes(mtu),
+            Control::Cubic(cubic) => cubic.on_mtu_update(mtu),
         }
     }
 

@@ -13,6 +13,7 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::task::AtomicWaker;
 use graticule_node_mesh::detour::{Arrival, ENVELOPE_BYTES, Echo, Halves, NodeId, Routes, is_quic, split};
+use graticule_node_mesh::packet_size::DATAGRAM_BYTES_MAX;
 use graticule_node_runtime::world::Clock;
 use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
@@ -364,12 +365,20 @@ impl AsyncUdpSocket for DetourSocket {
         self.socket.max_transmit_segments()
     }
 
+    /// The library makes each of its buffers this many times as large as the largest datagram.
     fn max_receive_segments(&self) -> usize {
-        self.socket.max_receive_segments()
+        let segments = self.socket.max_receive_segments();
+        if self.endpoint == 0 {
+            segments
+        } else {
+            segments.min(RECEIVED_BYTES_MAX.div_ceil(DATAGRAM_BYTES_MAX.into()))
+        }
     }
 }
 
 const SENT_SEGMENTS_MAX: usize = 32;
+/// The most that the kernel joins.
+const RECEIVED_BYTES_MAX: usize = 64 * 1024;
 const HANDED_OVER_BATCHES_MAX: usize = 1_024;
 /// Less than the kernel sends with one call.
 const BATCH_BYTES_MAX: usize = 60_000;

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use graticule_node_runtime::world::World;
+use graticule_node_mesh::packet_size::DATAGRAM_BYTES_MAX;
+use graticule_node_runtime::world::{Net, World};
 use graticule_node_tls::identity::TunnelSecret;
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime};
 use quinn_proto::HashedConnectionIdGenerator;
@@ -86,7 +87,7 @@ pub fn bind_spare(world: &World, usual: &DetourSocket, secret: &TunnelSecret) ->
     let port = socket.local_addr()?.port();
     let socket =
         usual.add_spare(socket, HashedConnectionIdGenerator::from_key(secret.connection_id_key(port)))?;
-    let config = config(world, secret, port);
+    let config = config(world, secret, port, true);
     Endpoint::new_with_abstract_socket(config, None, socket, Arc::new(TokioRuntime))
 }
 
@@ -98,8 +99,9 @@ fn start(
     secret: &TunnelSecret,
     carries: TunnelPurpose,
 ) -> io::Result<Endpoint> {
-    let server = with_transport(server, carries, carries != TunnelPurpose::Control, address);
-    let config = config(world, secret, address.port());
+    let is_for_requests = carries != TunnelPurpose::Control;
+    let server = with_transport(server, carries, is_for_requests, address);
+    let config = config(world, secret, address.port(), is_for_requests);
     Endpoint::new_with_abstract_socket(config, Some(server), socket, Arc::new(TokioRuntime))
 }
 
@@ -108,17 +110,15 @@ fn start(
 pub struct RequestAcceptor {
     pub server: ServerConfig,
     pub congestion: Congestion,
+    pub net: Arc<dyn Net>,
 }
 
 impl RequestAcceptor {
     /// Earlier releases do not offer credit.
     pub(super) fn config(&self, has_credit: bool, peer: SocketAddr) -> Arc<ServerConfig> {
-        Arc::new(with_transport(
-            self.server.clone(),
-            TunnelPurpose::Requests(self.congestion),
-            has_credit,
-            peer,
-        ))
+        let carries =
+            TunnelPurpose::Requests { congestion: self.congestion, route_mtu: self.net.route_mtu(peer) };
+        Arc::new(with_transport(self.server.clone(), carries, has_credit, peer))
     }
 }
 
@@ -140,7 +140,7 @@ fn with_transport(
     server
 }
 
-fn config(world: &World, secret: &TunnelSecret, port: u16) -> EndpointConfig {
+fn config(world: &World, secret: &TunnelSecret, port: u16, takes_jumbo_frames: bool) -> EndpointConfig {
     let mut seed = [0; 32];
     world.random.generator().fill_bytes(&mut seed);
     let mut config = EndpointConfig::new(Arc::new(secret.reset_key(port)));
@@ -151,6 +151,10 @@ fn config(world: &World, secret: &TunnelSecret, port: u16) -> EndpointConfig {
         .grease_quic_bit(false)
         .cid_generator(move || Box::new(HashedConnectionIdGenerator::from_key(connection_ids)))
         .min_reset_interval(RESET_INTERVAL);
+    if takes_jumbo_frames {
+        // Fails only for sizes that UDP or QUIC forbid.
+        let _ = config.max_udp_payload_size(DATAGRAM_BYTES_MAX);
+    }
     config
 }
 

@@ -1,10 +1,11 @@
 //! What the congestion controller of a request tunnel observes, for its worker and for the control runtime.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64};
 use std::time::{Duration, Instant};
 
 use graticule_node_mesh::mesh::{Limit, TrafficCounts};
+use graticule_node_mesh::packet_size::ORDINARY_BYTES_MAX;
 use tokio::sync::Notify;
 
 /// The state of the sending direction of one tunnel. The thread of its worker changes it, and the control runtime
@@ -31,6 +32,16 @@ pub(super) struct PathGauges {
     may_exceed_window: AtomicBool,
     /// Whether a large packet was sent after the last acknowledgement.
     awaits_acknowledgement: AtomicBool,
+    /// The size of the largest packet that the library sends.
+    packet_bytes: AtomicU16,
+    /// When the first jumbo frame after the last acknowledgement was sent, in microseconds after `created_at`, or 0.
+    jumbo_sent_micros: AtomicU64,
+    /// Whether the next jumbo frame notifies `size_event`.
+    awaits_jumbo: AtomicBool,
+    /// Whether the path has changed after the last check of the size.
+    is_size_doubted: AtomicBool,
+    size_event: Notify,
+    is_checking_size: AtomicBool,
 }
 
 impl PathGauges {
@@ -49,6 +60,12 @@ impl PathGauges {
             path_changed_micros: AtomicU64::new(0),
             may_exceed_window: AtomicBool::new(false),
             awaits_acknowledgement: AtomicBool::new(false),
+            packet_bytes: AtomicU16::new(0),
+            jumbo_sent_micros: AtomicU64::new(0),
+            awaits_jumbo: AtomicBool::new(false),
+            is_size_doubted: AtomicBool::new(false),
+            size_event: Notify::new(),
+            is_checking_size: AtomicBool::new(false),
         }
     }
 
@@ -58,10 +75,16 @@ impl PathGauges {
     }
 
     /// Records that the library has sent packets with `bytes` in all, each of at most `mtu`.
-    pub(super) fn sent(&self, bytes: u64, mtu: u16) {
+    pub(super) fn sent(&self, bytes: u64, mtu: u16, now: Instant) {
         self.may_exceed_window.store(false, Relaxed);
         if bytes >= LARGE_PACKET_BYTES_MIN {
             self.awaits_acknowledgement.store(true, Relaxed);
+        }
+        if bytes.min(mtu.into()) > ORDINARY_BYTES_MAX.into() && self.jumbo_sent_micros.load(Relaxed) == 0 {
+            self.jumbo_sent_micros.store(self.micros(now), Relaxed);
+            if self.awaits_jumbo.swap(false, Relaxed) {
+                self.size_event.notify_one();
+            }
         }
         let overhead = bytes.div_ceil(u64::from(mtu.max(1))) * PACKET_OVERHEAD_BYTES;
         self.set_unsent(self.unsent_bytes().saturating_sub(bytes.saturating_sub(overhead)));
@@ -84,6 +107,7 @@ impl PathGauges {
         self.acknowledged_micros.store(self.micros(now), Relaxed);
         self.window_bytes.store(window_bytes, Relaxed);
         self.awaits_acknowledgement.store(false, Relaxed);
+        self.jumbo_sent_micros.store(0, Relaxed);
     }
 
     /// Returns whether large packets are waiting, and nothing was acknowledged after `since`.
@@ -95,6 +119,8 @@ impl PathGauges {
     /// Records that packets take another path from `now` on.
     pub(super) fn change_path(&self, now: Instant) {
         self.path_changed_micros.store(self.micros(now), Relaxed);
+        self.is_size_doubted.store(true, Relaxed);
+        self.size_event.notify_one();
     }
 
     /// Returns whether an acknowledged packet that was `sent` then is the first one of a new path.
@@ -115,7 +141,42 @@ impl PathGauges {
     }
 
     pub(super) fn may_exceed_window(&self) -> bool {
-        self.may_exceed_window.load(Relaxed)
+        self.may_exceed_window.load(Relaxed) || self.is_checking_size.load(Relaxed)
+    }
+
+    pub(super) fn packet_bytes(&self) -> u16 {
+        self.packet_bytes.load(Relaxed)
+    }
+
+    pub(super) fn set_packet_bytes(&self, bytes: u16) {
+        self.packet_bytes.store(bytes, Relaxed);
+    }
+
+    /// Returns when the first jumbo frame after the last acknowledgement was sent.
+    pub(super) fn jumbo_unanswered_since(&self) -> Option<Instant> {
+        let micros = self.jumbo_sent_micros.load(Relaxed);
+        (micros > 0).then(|| self.created_at + Duration::from_micros(micros))
+    }
+
+    /// Returns whether the path has changed since the last call.
+    pub(super) fn take_size_doubt(&self) -> bool {
+        self.is_size_doubted.swap(false, Relaxed)
+    }
+
+    /// Waits until the path changes, or possibly less long. Only one task may wait.
+    pub(super) async fn size_doubted(&self) {
+        self.size_event.notified().await;
+    }
+
+    /// The same, but the first jumbo frame after an acknowledgement also ends the wait.
+    pub(super) async fn jumbo_sent_or_doubted(&self) {
+        self.awaits_jumbo.store(true, Relaxed);
+        self.size_event.notified().await;
+    }
+
+    /// The window does not apply during a check of the size, because lost packets may fill it.
+    pub(super) fn set_checking_size(&self, is_checking: bool) {
+        self.is_checking_size.store(is_checking, Relaxed);
     }
 
     fn micros(&self, instant: Instant) -> u64 {

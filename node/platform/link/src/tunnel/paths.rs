@@ -35,6 +35,8 @@ pub struct PathSummary {
     pub counts: TrafficCounts,
     /// The sum of their congestion windows.
     pub window_bytes: u64,
+    /// The smallest size of packets that one of them has discovered, as a UDP payload.
+    pub packet_bytes: u16,
     /// Whether this node has dialled one of them, and uses it for new requests.
     pub is_dialled: bool,
     /// Whether one of them has waited long for an acknowledgement.
@@ -73,7 +75,12 @@ impl Paths {
         Some(tokio::time::Instant::now().into_std().saturating_duration_since(latest))
     }
 
-    /// Makes the congestion control of the tunnels to `node` measure anew, because they take another path.
+    /// Returns [`PathSummary::packet_bytes`]; `None` if there is no tunnel to `node`.
+    pub fn packet_bytes(&self, node: &NodeName) -> Option<u16> {
+        self.lock().get(node).map(PeerPaths::packet_bytes)
+    }
+
+    /// Makes the tunnels to `node` measure their window and their size of packets anew, because they take another path.
     pub fn change_path(&self, node: &NodeName) {
         let now = tokio::time::Instant::now().into_std();
         for (gauges, _) in self.lock().get(node).iter().flat_map(|paths| &paths.open) {
@@ -102,6 +109,7 @@ impl Paths {
             node: node.clone(),
             counts: paths.open.iter().fold(paths.closed, |counts, (gauges, _)| counts + gauges.counts()),
             window_bytes: paths.open.iter().map(|(gauges, _)| gauges.window_bytes()).sum(),
+            packet_bytes: paths.packet_bytes(),
             is_dialled: !paths.dialled_ports.is_empty(),
             is_stalled: paths.open.iter().any(|(gauges, _)| gauges.is_stalled_since(since)),
         };
@@ -111,6 +119,12 @@ impl Paths {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeName, PeerPaths>> {
         // Every change leaves the table valid, even if its thread panics.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PeerPaths {
+    fn packet_bytes(&self) -> u16 {
+        self.open.iter().map(|(gauges, _)| gauges.packet_bytes()).min().unwrap_or_default()
     }
 }
 

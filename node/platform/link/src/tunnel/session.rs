@@ -17,6 +17,7 @@ use super::transport::{SEND_WINDOW_BYTES, URGENT_SEND_WINDOW_BYTES};
 
 mod credit;
 mod scheduler;
+mod size_check;
 
 pub(super) use credit::{Credits, StreamCredit};
 pub(super) use scheduler::Scheduler;
@@ -30,11 +31,11 @@ pub struct Session {
     pub(super) scheduler: Rc<Scheduler>,
     /// `None` if the peer is of a release without credit.
     pub(super) credits: Option<Rc<Credits>>,
-    _task: Task,
+    _tasks: [Task; 2],
 }
 
 impl Session {
-    /// Starts the task that serves the streams of `connection` until the session is dropped.
+    /// Starts the tasks that serve the streams of `connection` until the session is dropped.
     pub fn start(connection: Connection) -> Rc<Self> {
         let version = protocol_version(&connection);
         let unmeasured = || PathGauges::new(tokio::time::Instant::now().into_std(), INITIAL_WINDOW_BYTES);
@@ -43,7 +44,9 @@ impl Session {
         let credits =
             version.has_credit().then(|| Rc::new(Credits::new(connection.clone(), Arc::clone(&gauges))));
         let task = task::spawn("session", run(connection.clone(), Rc::clone(&scheduler), credits.clone()));
-        Rc::new(Self { connection, version, gauges, scheduler, credits, _task: task })
+        let checks = size_check::run(connection.clone(), Arc::clone(&gauges), Rc::clone(&scheduler));
+        let tasks = [task, task::spawn("size check", checks)];
+        Rc::new(Self { connection, version, gauges, scheduler, credits, _tasks: tasks })
     }
 
     pub fn connection(&self) -> &Connection {

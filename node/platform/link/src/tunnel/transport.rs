@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use graticule_node_mesh::backlog::Window;
 use graticule_node_mesh::congestion::{ACKNOWLEDGEMENT_DELAY, WINDOW_BYTES_MAX};
-use graticule_node_mesh::detour::ENVELOPE_BYTES;
 use graticule_node_mesh::framing::PROBE_BYTES;
 use graticule_node_mesh::mesh::PROBE_INTERVAL_MAX;
+use graticule_node_mesh::packet_size::{DATAGRAM_BYTES_MAX, searched_bytes_max};
 use quinn::{
     AckFrequencyConfig, ConnectionError, ConnectionId, IdleTimeout, MtuDiscoveryConfig, TransportConfig,
     VarInt,
@@ -36,7 +36,11 @@ pub(super) struct TransportSettings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TunnelPurpose {
     /// Requests, which only the dialling side sends.
-    Requests(Congestion),
+    Requests {
+        congestion: Congestion,
+        /// The MTU of this machine's route to the peer. Without it, the tunnel uses no jumbo frames.
+        route_mtu: Option<u32>,
+    },
     /// Gossip, probes and admin calls, in both directions.
     Control,
 }
@@ -49,6 +53,7 @@ pub(super) fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
     let stream_window = if settings.has_credit { CREDITED_WINDOW_BYTES } else { STREAM_WINDOW_BYTES };
     let window = if is_control { CONTROL_WINDOW_BYTES } else { CONNECTION_WINDOW_BYTES };
     let idle_ms = if is_control { CONTROL_IDLE_MS_MAX } else { REQUEST_IDLE_MS_MAX };
+    let datagram_bytes = if is_control { PROBES_BYTES_MAX } else { SIZE_CHECK_BYTES_MAX };
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(streams))
         .max_concurrent_uni_streams(VarInt::from_u32(GOSSIP_STREAMS_MAX))
@@ -59,17 +64,13 @@ pub(super) fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
         // Keep-alive packets from one side are sufficient.
         .keep_alive_interval(settings.dialled.then_some(KEEP_ALIVE_INTERVAL))
         .initial_rtt(settings.initial_rtt.clamp(INITIAL_RTT_MIN, INITIAL_RTT_MAX))
-        .datagram_receive_buffer_size(None)
-        .datagram_send_buffer_size(PROBES_BYTES_MAX)
+        .datagram_receive_buffer_size(Some(datagram_bytes))
+        .datagram_send_buffer_size(datagram_bytes)
+        .mtu_discovery_config(Some(discovery(settings)))
         .enable_segmentation_offload(true);
-    if let TunnelPurpose::Requests(congestion) = settings.carries {
+    if let TunnelPurpose::Requests { congestion, .. } = settings.carries {
         let factory = Arc::new(ControllerFactory::new(congestion));
         config.congestion_controller_factory(factory).packet_threshold(REORDERED_PACKETS_MAX);
-    }
-    if settings.address.ip().to_canonical().is_ipv6() {
-        let mut discovery = MtuDiscoveryConfig::default();
-        discovery.upper_bound(IPV6_PAYLOAD_BYTES_MAX - ENVELOPE_BYTES as u16);
-        config.mtu_discovery_config(Some(discovery));
     }
     // Acknowledgements are delayed so that they are sent with the next packet of data, as far as the
     // library permits. This saves a third of the traffic on a control tunnel.
@@ -78,12 +79,24 @@ pub(super) fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
     if is_control {
         // No later than a round trip.
         acknowledgements.max_ack_delay(Some(PROBE_INTERVAL_MAX));
-        config.datagram_receive_buffer_size(Some(PROBES_BYTES_MAX));
     } else {
         acknowledgements.max_ack_delay(Some(ACKNOWLEDGEMENT_DELAY));
     }
     config.ack_frequency_config(Some(acknowledgements));
     Arc::new(config)
+}
+
+/// Returns how a tunnel searches for the largest packet that its path carries.
+fn discovery(settings: TransportSettings) -> MtuDiscoveryConfig {
+    let mut discovery = MtuDiscoveryConfig::default();
+    let TunnelPurpose::Requests { route_mtu, .. } = settings.carries else {
+        discovery.upper_bound(searched_bytes_max(settings.address.ip(), None));
+        return discovery;
+    };
+    discovery
+        .upper_bound(searched_bytes_max(settings.address.ip(), route_mtu))
+        .black_hole_cooldown(SEARCH_PAUSE);
+    discovery
 }
 
 /// Returns the first connection id of a tunnel whose dialler supports credit. The accepting side must announce its window
@@ -145,9 +158,12 @@ const CONTROL_IDLE_MS_MAX: u32 = 5_000;
 /// The idle timeout of a request tunnel. Its streams survive an outage of 20 s, and learn of a longer one before the 30 s
 /// after which many clients give up.
 const REQUEST_IDLE_MS_MAX: u32 = 25_000;
-/// The UDP payload of an IPv6 packet of 1,500 bytes. The library's limit is the same, and leaves room for the envelope of a
-/// detour only with IPv4.
-const IPV6_PAYLOAD_BYTES_MAX: u16 = 1_452;
+/// How long a tunnel keeps the smallest size after it has lost large packets, which random loss can cause, too.
+const SEARCH_PAUSE: Duration = Duration::from_secs(1);
+/// The large packets in a check of the size: two more than needed, because the small ones between them can be lost, too.
+pub(super) const SIZE_CHECK_PACKETS: usize = 6;
+/// The limit of a request tunnel's buffers for datagrams, which hold those of one check.
+const SIZE_CHECK_BYTES_MAX: usize = (SIZE_CHECK_PACKETS + 1) * DATAGRAM_BYTES_MAX as usize;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const INITIAL_RTT_MIN: Duration = Duration::from_millis(10);
 const INITIAL_RTT_MAX: Duration = Duration::from_millis(500);

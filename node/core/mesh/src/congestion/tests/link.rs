@@ -17,6 +17,8 @@ pub(super) struct Link {
     pub(super) loss: f64,
     /// The longest pause of the senders' machine. Pauses take about half of its time.
     pub(super) pause_max: Duration,
+    /// The size of the packets of flows that are added.
+    pub(super) packet_bytes: u64,
     pub(super) flows: Vec<Flow>,
     pub(super) now: Moment,
     /// When the queue will be empty, in seconds.
@@ -30,6 +32,7 @@ pub(super) struct Flow {
     pub(super) backlog_bytes: u64,
     /// The packets in flight: when each was sent, when its fate is known, and whether it arrives.
     in_flight: VecDeque<(Moment, Moment, bool)>,
+    packet_bytes: u64,
     tokens: f64,
     rtt_seconds: f64,
     delivered_bytes: u64,
@@ -67,6 +70,7 @@ impl Link {
             queue: rtt,
             loss: 0.0,
             pause_max: Duration::ZERO,
+            packet_bytes: PACKET_BYTES,
             flows: Vec::new(),
             now,
             busy_until: 0.0,
@@ -75,7 +79,9 @@ impl Link {
     }
 
     pub(super) fn add_tunnel(&mut self) {
-        self.add(Sender::Backbone(Box::new(Backbone::new(self.now))));
+        let mut backbone = Backbone::new(self.now);
+        backbone.set_packet_bytes(self.packet_bytes as u16);
+        self.add(Sender::Backbone(Box::new(backbone)));
     }
 
     pub(super) fn add_cubic(&mut self) {
@@ -89,6 +95,7 @@ impl Link {
             sender,
             backlog_bytes: u64::MAX,
             in_flight,
+            packet_bytes: self.packet_bytes,
             tokens: 0.0,
             rtt_seconds,
             delivered_bytes: 0,
@@ -134,7 +141,7 @@ impl Link {
         let fits = wait <= self.queue.as_secs_f64();
         let arrives = fits && self.random() >= self.loss;
         if arrives {
-            self.busy_until = now + wait + PACKET_BYTES as f64 / self.bytes_per_second;
+            self.busy_until = now + wait + flow.packet_bytes as f64 / self.bytes_per_second;
         }
         flow.in_flight.push_back((self.now, self.now + self.rtt + Duration::from_secs_f64(wait), arrives));
         fits.then_some(wait)
@@ -151,7 +158,7 @@ impl Flow {
     pub(super) fn window(&self) -> f64 {
         match &self.sender {
             Sender::Backbone(backbone) => backbone.window() as f64,
-            Sender::Cubic { window, .. } => window * PACKET_BYTES as f64,
+            Sender::Cubic { window, .. } => window * self.packet_bytes as f64,
         }
     }
 
@@ -159,29 +166,32 @@ impl Flow {
     fn receive(&mut self, now: Moment) {
         let rate = self.window() / self.rtt_seconds;
         self.tokens = (self.tokens + rate * 1.25 * TICK.as_secs_f64())
-            .min((rate * 0.002).max(10.0 * PACKET_BYTES as f64));
+            .min((rate * 0.002).max(10.0 * self.packet_bytes as f64));
         let is_due = |at: usize, delay| self.in_flight.get(at).is_some_and(|(_, due, _)| *due + delay <= now);
         if !is_due(10, Duration::ZERO) && !is_due(0, ACKNOWLEDGEMENT_DELAY) {
             return;
         }
         while let Some((sent_at, _, arrives)) = self.in_flight.pop_front_if(|(_, due, _)| *due <= now) {
             if arrives {
-                self.delivered_bytes += PACKET_BYTES;
+                self.delivered_bytes += self.packet_bytes;
                 self.rtt_seconds += (now.since(sent_at).as_secs_f64() - self.rtt_seconds) / 8.0;
             } else {
-                self.backlog_bytes = self.backlog_bytes.saturating_add(PACKET_BYTES);
+                self.backlog_bytes = self.backlog_bytes.saturating_add(self.packet_bytes);
             }
-            self.sender.handle(sent_at, arrives, self.backlog_bytes > 0, now);
+            self.sender.handle(self.packet_bytes, sent_at, arrives, self.backlog_bytes > 0, now);
         }
     }
 
     fn take_packet(&mut self, now: Moment) -> bool {
-        let in_flight = (self.in_flight.len() as u64 + 1) * PACKET_BYTES;
-        if self.backlog_bytes == 0 || in_flight as f64 > self.window() || self.tokens < PACKET_BYTES as f64 {
+        let in_flight = (self.in_flight.len() as u64 + 1) * self.packet_bytes;
+        if self.backlog_bytes == 0
+            || in_flight as f64 > self.window()
+            || self.tokens < self.packet_bytes as f64
+        {
             return false;
         }
-        self.tokens -= PACKET_BYTES as f64;
-        self.backlog_bytes = self.backlog_bytes.saturating_sub(PACKET_BYTES);
+        self.tokens -= self.packet_bytes as f64;
+        self.backlog_bytes = self.backlog_bytes.saturating_sub(self.packet_bytes);
         if let Sender::Backbone(backbone) = &mut self.sender {
             backbone.handle_sent(now);
         }
@@ -190,15 +200,12 @@ impl Flow {
 }
 
 impl Sender {
-    fn handle(&mut self, sent_at: Moment, arrives: bool, is_backlogged: bool, now: Moment) {
+    fn handle(&mut self, bytes: u64, sent_at: Moment, arrives: bool, is_backlogged: bool, now: Moment) {
         match self {
             Self::Backbone(backbone) if arrives => {
-                backbone.handle_acknowledgement(
-                    Acknowledgement { bytes: PACKET_BYTES, sent_at, is_backlogged },
-                    now,
-                );
+                backbone.handle_acknowledgement(Acknowledgement { bytes, sent_at, is_backlogged }, now);
             }
-            Self::Backbone(backbone) => backbone.handle_loss(PACKET_BYTES, sent_at),
+            Self::Backbone(backbone) => backbone.handle_loss(bytes, sent_at),
             Self::Cubic { window, peak: None } if arrives => *window += 1.0,
             Self::Cubic { window, peak: Some((peak, since)) } if arrives => {
                 let to_peak = now.since(*since).as_secs_f64() - (*peak * 0.3 / 0.4).cbrt();

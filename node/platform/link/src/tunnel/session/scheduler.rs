@@ -27,6 +27,7 @@ pub(in crate::tunnel) struct Scheduler {
     /// The size of the parts that have left the queue, and whose writers have not run yet.
     released_bytes: Cell<u64>,
     changed: Notify,
+    is_paused: Cell<bool>,
     is_closed: Cell<bool>,
 }
 
@@ -40,11 +41,12 @@ struct Turn {
 impl Scheduler {
     pub(super) fn new(gauges: Arc<PathGauges>, rtt_min: Duration) -> Self {
         Self {
-            allowance_bytes: Cell::new(allowance_bytes(gauges.window_bytes(), rtt_min)),
+            allowance_bytes: Cell::new(allowance_bytes(&gauges, rtt_min)),
             gauges,
             queue: RefCell::default(),
             released_bytes: Cell::new(0),
             changed: Notify::new(),
+            is_paused: Cell::new(false),
             is_closed: Cell::new(false),
         }
     }
@@ -77,7 +79,7 @@ impl Scheduler {
         loop {
             self.changed.notified().await;
             while !self.queue.borrow().is_empty() {
-                self.allowance_bytes.set(allowance_bytes(self.gauges.window_bytes(), connection.min_rtt()));
+                self.allowance_bytes.set(allowance_bytes(&self.gauges, connection.min_rtt()));
                 while self.has_allowance() && self.release_next() {}
                 let unsent_bytes_max = self.allowance_bytes.get().saturating_sub(self.released_bytes.get());
                 tokio::select! {
@@ -87,6 +89,12 @@ impl Scheduler {
                 }
             }
         }
+    }
+
+    /// While it is paused, no part leaves the queue.
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.set(is_paused);
+        self.changed.notify_one();
     }
 
     /// Ends all waits, now and in the future.
@@ -105,7 +113,8 @@ impl Scheduler {
     }
 
     fn has_allowance(&self) -> bool {
-        self.gauges.unsent_bytes() + self.released_bytes.get() < self.allowance_bytes.get()
+        !self.is_paused.get()
+            && self.gauges.unsent_bytes() + self.released_bytes.get() < self.allowance_bytes.get()
     }
 }
 
@@ -117,10 +126,12 @@ impl Drop for Turn {
     }
 }
 
-/// Returns what a tunnel with this congestion window sends in [`ROOM_TIME`].
-fn allowance_bytes(window_bytes: u64, rtt_min: Duration) -> u64 {
+/// Returns what a tunnel sends in [`ROOM_TIME`], and more than in its shortest burst.
+fn allowance_bytes(gauges: &PathGauges, rtt_min: Duration) -> u64 {
     let rtt = rtt_min.clamp(PATH_RTT_MIN, ROOM_RTT_MAX);
-    (window_bytes.saturating_mul(ROOM_TIME.as_micros() as u64) / rtt.as_micros() as u64).max(ROOM_BYTES_MIN)
+    let bytes_min = ROOM_BYTES_MIN.max(ROOM_PACKETS_MIN * u64::from(gauges.packet_bytes()));
+    (gauges.window_bytes().saturating_mul(ROOM_TIME.as_micros() as u64) / rtt.as_micros() as u64)
+        .max(bytes_min)
 }
 
 /// Twice the time for which the library sends packets in one burst.
@@ -128,4 +139,6 @@ const ROOM_TIME: Duration = Duration::from_millis(4);
 /// On longer paths, the room remains a share of the window that exceeds the error in the estimate of unsent data.
 const ROOM_RTT_MAX: Duration = Duration::from_millis(200);
 const ROOM_BYTES_MIN: u64 = 16 * 1024;
+/// The library paces bursts of at least ten packets.
+const ROOM_PACKETS_MIN: u64 = 11;
 const PART_BYTES_MAX: u64 = 64 * 1024;

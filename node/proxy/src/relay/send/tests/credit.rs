@@ -95,8 +95,11 @@ fn only_peers_that_offer_credit_get_the_large_window() {
         let node = identity(&authority, "eu", "node-1");
         let at_edge = endpoint(&edge);
         let at_node = endpoint(&node);
-        let requests =
-            tunnel::RequestAcceptor { server: node.server_config().unwrap(), congestion: congestion() };
+        let requests = tunnel::RequestAcceptor {
+            server: node.server_config().unwrap(),
+            congestion: congestion(),
+            net: graticule_node_runtime::world::World::system().net,
+        };
         let accepting =
             tunnel::accept(at_node.clone(), Some(requests), |_| Ok(()), |_, _| std::future::pending());
         let _accepting = task::spawn("accepting", accepting);
