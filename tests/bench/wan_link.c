@@ -1,6 +1,6 @@
 /* A long-distance link between two TUN devices.
  *
- *     wan_link NAME_A NAME_B ROUND_TRIP_MS LOSS_PERCENT MBIT_PER_S QUEUE_ROUND_TRIPS COUNTERS_FILE
+ *     wan_link NAME_A NAME_B ROUND_TRIP_MS LOSS_PERCENT MBIT_PER_S QUEUE_ROUND_TRIPS COUNTERS_FILE [MTU]
  *
  * Each direction has a fixed delay, independent random loss, a rate, and a drop-tail queue. The link carries IP packets,
  * so TCP and QUIC see the same path. It keeps a `struct counters` for each direction in COUNTERS_FILE, prints `ready`
@@ -19,13 +19,13 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { PACKETS_MAX = 1 << 16, BATCH_PACKETS_MAX = 256, MTU = 1500 };
+enum { PACKETS_MAX = 1 << 16, BATCH_PACKETS_MAX = 256 };
 /* Sleeping at least this long keeps the link cheap at high rates. */
 static const double SLEEP_SECONDS_MIN = 2e-4;
 
-struct path { double delay_seconds, loss, seconds_per_byte, queue_seconds; };
+struct path { double delay_seconds, loss, seconds_per_byte, queue_seconds; int mtu; };
 struct counters { uint64_t offered, dropped_by_queue; };
-struct packet { double due; int length; char bytes[MTU]; };
+struct packet { double due; int length; char *bytes; };
 struct direction {
     int from, to;
     /* A ring of the packets that are queued or on their way. */
@@ -68,7 +68,7 @@ static void receive(struct direction *direction, const struct path *path, double
     if (direction->busy_until < time) direction->busy_until = time;
     for (int count = 0; count < BATCH_PACKETS_MAX; count++) {
         struct packet *packet = &direction->packets[direction->tail % PACKETS_MAX];
-        packet->length = read(direction->from, packet->bytes, MTU);
+        packet->length = read(direction->from, packet->bytes, path->mtu);
         if (packet->length <= 0) return;
         direction->counters->offered++;
         if (direction->busy_until - time > path->queue_seconds || direction->tail - direction->head == PACKETS_MAX - 1) {
@@ -94,8 +94,8 @@ static double deliver(struct direction *direction, double time) {
 }
 
 int main(int argc, char **argv) {
-    if (argc != 8) {
-        fputs("usage: wan_link NAME_A NAME_B ROUND_TRIP_MS LOSS_PERCENT MBIT_PER_S QUEUE_ROUND_TRIPS COUNTERS_FILE\n", stderr);
+    if (argc != 8 && argc != 9) {
+        fputs("usage: wan_link NAME_A NAME_B ROUND_TRIP_MS LOSS_PERCENT MBIT_PER_S QUEUE_ROUND_TRIPS COUNTERS_FILE [MTU]\n", stderr);
         return 2;
     }
     int a = open_tun(argv[1]);
@@ -106,12 +106,15 @@ int main(int argc, char **argv) {
         .loss = atof(argv[4]) / 100,
         .seconds_per_byte = 8 / (atof(argv[5]) * 1e6),
         .queue_seconds = atof(argv[6]) * round_trip_seconds,
+        .mtu = argc == 9 ? atoi(argv[8]) : 1500,
     };
     struct counters *counters = map_counters(argv[7]);
     struct direction directions[2] = {{.from = a, .to = b, .counters = counters}, {.from = b, .to = a, .counters = counters + 1}};
     for (int i = 0; i < 2; i++) {
         directions[i].packets = calloc(PACKETS_MAX, sizeof(struct packet));
-        if (!directions[i].packets) fail("calloc");
+        char *bytes = calloc(PACKETS_MAX, path.mtu);
+        if (!directions[i].packets || !bytes) fail("calloc");
+        for (size_t at = 0; at < PACKETS_MAX; at++) directions[i].packets[at].bytes = bytes + at * path.mtu;
     }
     srand48(1);
     puts("ready");

@@ -30,10 +30,11 @@ class Link:
     loss_percent: float
     mbit_per_second: float
     queue_round_trips: float
+    mtu: int = 1500
 
     def __str__(self):
         return (f"{self.round_trip_ms:g} ms, {self.loss_percent:g} % loss, {self.mbit_per_second:g} Mbit/s, "
-                f"queue of {self.queue_round_trips * self.round_trip_ms:g} ms")
+                f"queue of {self.queue_round_trips * self.round_trip_ms:g} ms, MTU {self.mtu}")
 
 
 class Namespace:
@@ -50,11 +51,11 @@ class Namespace:
     def ip(self, *words):
         run(find("ip"), "-n", self.name, *words)
 
-    def attach(self, address, peer, congestion_control):
+    def attach(self, address, peer, mtu, congestion_control):
         """Moves its end of the link into the namespace, and configures it."""
         run(find("ip"), "link", "set", self.name, "netns", self.name)
         self.ip("address", "add", f"{address}/29", "dev", self.name)
-        self.ip("link", "set", self.name, "up", "txqueuelen", 20_000)
+        self.ip("link", "set", self.name, "up", "txqueuelen", 20_000, "mtu", mtu)
         self.ip("link", "set", "lo", "up")
         run(find("ip"), "netns", "exec", self.name, find("sysctl"), *(f"net.ipv4.{setting}" for setting in TCP_SETTINGS))
         if congestion_control:
@@ -74,12 +75,12 @@ def namespaces(processes, program, link, congestion_control):
     edge, origin = (Namespace(f"wan{os.getpid()}{side}", processes) for side in "eo")
     try:
         command = [program, edge.name, origin.name, link.round_trip_ms, link.loss_percent, link.mbit_per_second,
-                   link.queue_round_trips, COUNTERS]
+                   link.queue_round_trips, COUNTERS, link.mtu]
         process = processes.start("link", command, os.sched_getaffinity(0))
         until("the link", lambda: processes.check() or "ready" in process.tail(), seconds_max=10)
         for namespace, address, peer in ((edge, EDGE, ORIGIN), (origin, ORIGIN, EDGE)):
             run(find("ip"), "netns", "add", namespace.name)
-            namespace.attach(address, peer, congestion_control)
+            namespace.attach(address, peer, link.mtu, congestion_control)
         edge.ip("address", "add", f"{NEIGHBOUR}/29", "dev", edge.name)
         yield edge, origin
     finally:

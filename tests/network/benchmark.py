@@ -1,18 +1,19 @@
-"""Measures the goals of detours, and prints them. `.ci/network --benchmark` provides the network."""
+"""Measures the goals of detours and jumbo frames, and prints them. `.ci/network --benchmark` provides the network."""
 
 import argparse
 import contextlib
+import itertools
 import socket
 import statistics
 import tempfile
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from harness import TIMEOUT_S
-from hosts import Shape
+from hosts import Network, Shape
 from nodes import THREE_REGIONS, Fleet, Node, shape_between
 from streams import Download
 
@@ -22,13 +23,13 @@ WARM_UP_S = 8
 
 
 def main() -> None:
-    measures = {"resume": resume, "throughput": throughput, "idle": idle}
+    measures = {"resume": resume, "shrink": shrink, "throughput": throughput, "idle": idle}
     parser = argparse.ArgumentParser(prog=".ci/network --benchmark", description=__doc__)
     parser.add_argument("--only", choices=measures)
     parser.add_argument("--baseline", metavar="PROGRAM", help="another build of graticule, to compare the idle fleet with")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=15, help="of each download and each idle period")
-    parser.add_argument("--mbit", type=float, default=200, help="the rate of the links in the test of throughput")
+    parser.add_argument("--mbit", type=float, default=200, help="the rate of the links in `shrink` and `throughput`")
     options = parser.parse_args()
     for name, measure in measures.items():
         if options.only in (None, name):
@@ -67,6 +68,33 @@ def time_cut(directions: Iterable[tuple[str, str]]) -> tuple[float, float, float
         failed = max((sent for sent, is_served, _ in results if not is_served), default=began)
         served = min((ended for sent, is_served, ended in results if is_served and sent > failed), default=float("inf"))
         return failed - began, served - began, pause
+
+
+def shrink(options: argparse.Namespace) -> None:
+    print("longest pause in seconds of a download at 90 ms whose path ceases to carry jumbo frames")
+    faults: dict[str, Callable[[Network], None]] = {
+        "they are dropped silently": lambda network: network.drop("eu-1", "us-1", "meta length > 1500"),
+        "the devices get an MTU of 1,500": lambda network: network.connect("us-1", "eu-1", Shape(90, mbit_per_s=options.mbit)),
+        "a cut, and a detour of 360 ms without them": lambda network: network.cut("us-1", "eu-1"),
+    }
+    for label, fault in faults.items():
+        print(f"  {label}: {spread([longest_pause(fault, options.mbit) for _ in range(options.rounds)])}")
+
+
+def longest_pause(fault: Callable[[Network], None], mbit_per_s: float) -> float:
+    with new_fleet() as fleet:
+        fleet.network.connect("us-1", "eu-1", Shape(90, mbit_per_s=mbit_per_s, mtu=9000))
+        edge = fleet.start()["us-1"]
+        edge.until_outcome("only-eu", "eu")
+        with socket.create_connection((edge.address, 80), TIMEOUT_S) as connection, ThreadPoolExecutor(1) as pool:
+            connection.sendall(b"GET /bulk HTTP/1.1\r\nhost: only-eu.test\r\n\r\n")
+            receive_for(connection, OBSERVED_S)
+            pool.submit(fault, fleet.network)
+            arrivals = [time.monotonic()]
+            while arrivals[-1] < arrivals[0] + OBSERVED_S:
+                assert connection.recv(1 << 20), "the download has ended"
+                arrivals.append(time.monotonic())
+        return max(later - earlier for earlier, later in itertools.pairwise(arrivals))
 
 
 def throughput(options: argparse.Namespace) -> None:

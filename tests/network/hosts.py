@@ -25,6 +25,7 @@ class Shape:
     round_trip_ms: float
     loss_percent: float = 0
     mbit_per_s: float = 200
+    mtu: int = 1500
 
 
 class Host(contextlib.AbstractContextManager):
@@ -33,6 +34,7 @@ class Host(contextlib.AbstractContextManager):
     def __init__(self, name: str, address: str) -> None:
         self.name = name
         self.address = address
+        self.ipv6_address = f"fd00::{address.replace('.', ':')}"
         command = "unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"
         self.holder = start_until_ready(command)
         self.prefix = "nsenter", f"--net=/proc/{self.holder.pid}/ns/net"
@@ -61,6 +63,9 @@ class Host(contextlib.AbstractContextManager):
         text = f"table inet {name}\ndelete table inet {name}\ntable inet {name} {{\n{chains}\n}}\n"
         run(*self.prefix, "nft", "--file", "-", stdin=text)
 
+    def table(self, name: str) -> str:
+        return run(*self.prefix, "nft", "list", "table", "inet", name)
+
     def translate_ports(self, ports: dict[int, int]) -> None:
         """Acts as a NAT that has just forgotten its mappings. It forwards the keys of `ports`, and sends from their values."""
         rules = [f'oifname "wan*" udp sport {inner} snat ip to {self.address}:{outer}' for inner, outer in ports.items()]
@@ -72,8 +77,13 @@ class Host(contextlib.AbstractContextManager):
 class Network(contextlib.ExitStack):
     """Hosts by name. `addresses` has their addresses, and `shape_of` returns the shape of the link between two names."""
 
-    def __init__(self, directory: Path, addresses: dict[str, str], shape_of: Callable[[str, str], Shape]) -> None:
+    def __init__(
+        self, directory: Path, addresses: dict[str, str], shape_of: Callable[[str, str], Shape], has_ipv6: bool = False
+    ) -> None:
         super().__init__()
+        self.has_ipv6 = has_ipv6
+        # The device through which the first host reaches the second.
+        self.devices: dict[tuple[str, str], str] = {}
         self.directory = directory
         self.link_numbers = itertools.count()
         self.drops: dict[str, list[str]] = {name: [] for name in addresses}
@@ -87,14 +97,24 @@ class Network(contextlib.ExitStack):
         number = next(self.link_numbers)
         devices = f"wan{number}a", f"wan{number}b"
         settings = shape.round_trip_ms, shape.loss_percent, shape.mbit_per_s, 1
-        link = start_until_ready(["wan_link", *devices, *map(str, settings), self.directory / f"link{number}.counters"])
+        counters = self.directory / f"link{number}.counters"
+        link = start_until_ready(["wan_link", *devices, *map(str, settings), counters, str(shape.mtu)])
         self.callback(end, link)
         ends = self.hosts[first], self.hosts[second]
         for host, device in zip(ends, devices, strict=True):
             ip(f"link set {device} netns {host.holder.pid}")
-            host.ip(f"link set {device} up txqueuelen 10000", f"address add {host.address}/32 dev {device}")
+            host.ip(f"link set {device} up txqueuelen 10000 mtu {shape.mtu}", f"address add {host.address}/32 dev {device}")
         for host, peer, device in zip(ends, reversed(ends), devices, strict=True):
             host.ip(f"route replace {peer.address} dev {device}")
+            self.devices[host.name, peer.name] = device
+            if self.has_ipv6:
+                host.ip(f"address add {host.ipv6_address} dev {device} nodad", f"route replace {peer.ipv6_address} dev {device}")
+
+    def route_through(self, source: str, router: str, target: str) -> None:
+        """Makes the kernel of a third host forward the packets of one direction. It reports errors with ICMP."""
+        run(*self.hosts[router].prefix, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
+        run(*self.hosts[target].prefix, "sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter")
+        self.hosts[source].ip(f"route replace {self.hosts[target].address} dev {self.devices[source, router]}")
 
     def drop(self, source: str, target: str, condition: str = "") -> None:
         """Silently drops what arrives at `target` from `source`, if it meets a condition of nftables."""

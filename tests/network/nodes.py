@@ -36,11 +36,17 @@ class Fleet(contextlib.ExitStack):
     """Nodes that are named after their regions, such as eu-1. They start with `start`, and end with the context.
 
     Each region has a tenant that may be served only there: `only-eu` has the host only-eu.test. `settings` are lines of
-    fleet.toml, and `programs` names the program of each node that does not run the `graticule` in PATH.
+    fleet.toml, and `programs` names the program of each node that does not run the `graticule` in PATH. With `has_ipv6`,
+    the mesh uses IPv6.
     """
 
     def __init__(
-        self, directory: Path, names: Sequence[str] = THREE_REGIONS, settings: str = "", programs: dict[str, str] | None = None
+        self,
+        directory: Path,
+        names: Sequence[str] = THREE_REGIONS,
+        settings: str = "",
+        programs: dict[str, str] | None = None,
+        has_ipv6: bool = False,
     ) -> None:
         super().__init__()
         self.directory = directory
@@ -55,7 +61,7 @@ class Fleet(contextlib.ExitStack):
         self.root_key = directory / "root.key"
         self.root = re.findall(r"ed25519:[0-9a-f]{64}", run("graticule", "signer", "new", self.root_key))[0]
         self.token = secrets.token_hex(24)
-        self.network = self.enter_context(Network(directory, {name: address_of(name) for name in names}, shape_between))
+        self.network = self.enter_context(Network(directory, {name: address_of(name) for name in names}, shape_between, has_ipv6))
         self.backends = self.enter_context(Backends({region: BACKENDS[region] for region in self.regions}))
         self.nodes = {name: Node(self, name, (programs or {}).get(name, "graticule")) for name in names}
         for node in self:
@@ -138,6 +144,7 @@ class Node(Process):
         self.region = region_of(name)
         self.host = fleet.network.hosts[name]
         self.address = self.host.address
+        self.mesh_address = f"[{self.host.ipv6_address}]" if fleet.network.has_ipv6 else self.address
         self.home = fleet.directory / name
         command = *self.host.prefix, program, "node", "--config", self.home / "node.toml"
         super().__init__(self.home / "node.log", *command, TMPDIR=self.home)
@@ -160,8 +167,8 @@ name = "test"
 role = "operator"
 sha256 = "{hashlib.sha256(self.fleet.token.encode()).hexdigest()}"
 [mesh]
-listen = "{self.address}:{MESH_PORT}"
-seeds = {json.dumps([f"{peer.address}:{MESH_PORT}" for peer in self.fleet if peer is not self])}
+listen = "{self.mesh_address}:{MESH_PORT}"
+seeds = {json.dumps([f"{peer.mesh_address}:{MESH_PORT}" for peer in self.fleet if peer is not self])}
 certificate = "{self.name}.pem"
 key = "{self.name}.key"
 authorities = "ca.pem"

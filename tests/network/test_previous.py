@@ -4,6 +4,7 @@ import shutil
 import unittest
 
 from case import NetworkCase, stays_refused, until_flowing
+from hosts import Shape
 
 PREVIOUS = "graticule-previous"
 
@@ -23,6 +24,15 @@ class PreviousRelease(NetworkCase):
             fleet.network.repair()
             fleet.until_direct()
         fleet.until_all_served()
+
+    def test_old_node_gets_no_jumbo_frames(self) -> None:
+        fleet = self.new_fleet(["eu-1", "us-1"], programs={"us-1": PREVIOUS})
+        fleet.network.connect("us-1", "eu-1", Shape(40, mtu=9000))
+        fleet.start().until_all_served()
+        body = bytes(500_000)
+        for edge, tenant in ("us-1", "only-eu"), ("eu-1", "only-us"):
+            self.assertEqual(fleet[edge].request(tenant, body=body).body, body)
+        fleet["eu-1"].until("its packets fill 1,500 bytes", lambda: 1440 < fleet["eu-1"].tunnel("us-1")["packet_bytes"] <= 1472)
 
     def test_new_nodes_take_a_detour_beside_an_old_one(self) -> None:
         # The old node would be the nearer one.
