@@ -127,8 +127,9 @@ def run_suite(directory, tests):
     return suite.returncode == 0
 
 
-def without_date(report):
-    return re.sub(r"^date: .*\n", "", report, flags=re.MULTILINE)
+def comparable(report):
+    """Returns the keys and profiles of a report without its date. The suite writes profiles in a random order."""
+    return sorted(part for part in re.split(r"^(?! )", report, flags=re.MULTILINE) if not part.startswith("date: "))
 
 
 def main(arguments):
@@ -147,7 +148,7 @@ def main(arguments):
         report = (Path(name) / "report.yaml").read_text()
     if arguments == ["--write"]:
         REPORT.write_text(report)
-    elif not tests and without_date(report) != without_date(REPORT.read_text()):
+    elif not tests and comparable(report) != comparable(REPORT.read_text()):
         sys.exit(f"{report}\nthis report differs from {REPORT}; run .ci/conformance --write")
 
 
