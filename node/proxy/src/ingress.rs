@@ -41,8 +41,10 @@ mod pending_response;
 mod probe;
 mod proxy_header;
 mod remainder;
+mod reset_watch;
 mod responder;
 mod server;
+mod stage;
 mod stream;
 mod upgraded_connection;
 mod upload;
@@ -233,9 +235,10 @@ impl<H: Handler> Acceptor<H> {
 
     fn serve(&self, accepted: Accepted, slot: OwnedSemaphorePermit) {
         let counted = self.open.try_enter(u32::MAX);
-        let serving = Box::pin(Rc::clone(&self.server).serve(accepted));
+        let mut serving = Rc::clone(&self.server).serve(accepted);
         task::spawn_detached("client connection", async move {
-            serving.await;
+            // By reference, so that the task does not hold it twice.
+            (&mut serving).await;
             drop((slot, counted));
         });
     }
@@ -251,7 +254,7 @@ impl<H: Handler> Intake for Acceptor<H> {
         let mut protocols = self.listeners.iter().map(|listener| &listener.protocol);
         if let Some(protocol) = protocols.find(|protocol| matches!(protocol, ListenerProtocol::Tls(_))) {
             let accepted = Accepted { arrival, origin: Origin::Tunnel(closing), protocol: protocol.clone() };
-            task::spawn_detached("forwarded connection", Box::pin(Rc::clone(&self.server).serve(accepted)));
+            task::spawn_detached("forwarded connection", Rc::clone(&self.server).serve(accepted));
         }
     }
 }

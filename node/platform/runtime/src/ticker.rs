@@ -6,6 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
+use std::ops::Add;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -41,6 +42,10 @@ struct Slot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticks(u32);
 
+/// An instant of the clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Tick(u32);
+
 /// The deadline of one task, which is initially not set.
 #[derive(Debug)]
 pub struct Alarm {
@@ -59,6 +64,14 @@ impl Ticks {
     }
 }
 
+impl Add<Ticks> for Tick {
+    type Output = Self;
+
+    fn add(self, span: Ticks) -> Self {
+        Self(self.0.saturating_add(span.0))
+    }
+}
+
 impl Ticker {
     /// Creates a clock with ticks of this length.
     pub fn new(tick: Duration) -> Self {
@@ -66,6 +79,11 @@ impl Ticker {
         let running = Cell::default();
         let slots = RefCell::default();
         Self(Rc::new(State { tick, now, running, slots }))
+    }
+
+    /// Returns the current instant.
+    pub fn now(&self) -> Tick {
+        Tick(self.0.now.get())
     }
 
     /// Creates an alarm for the current task.
@@ -123,6 +141,17 @@ impl Alarm {
     /// Sets the deadline to `span` from now, replacing an earlier one.
     pub fn set(&self, span: Ticks) {
         self.change(self.clock.now.get().saturating_add(span.0));
+    }
+
+    /// Sets the deadline, replacing an earlier one. If it has passed, the alarm is due at the next tick.
+    pub fn set_at(&self, deadline: Tick) {
+        self.change(deadline.0);
+    }
+
+    /// Returns the current instant of the alarm's clock.
+    #[inline]
+    pub fn now(&self) -> Tick {
+        Tick(self.clock.now.get())
     }
 
     /// Removes the deadline.

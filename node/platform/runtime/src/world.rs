@@ -127,6 +127,17 @@ pub struct IncomingConnection {
 pub trait CloseMode: Send + Sync {
     /// Sets whether the peer gets a reset instead of an orderly end. A reset discards data that was not sent yet.
     fn set_reset(&self, resets: bool);
+
+    /// Returns what can replace the connection's [`Reset`], in worlds in which that is worth dropping while it is idle.
+    fn reset_source(self: Arc<Self>) -> Option<Arc<dyn ResetSource>> {
+        None
+    }
+}
+
+/// Makes the futures that detect the reset of one connection. Drop it with the stream.
+pub trait ResetSource: Send + Sync {
+    /// Returns a future that also detects an earlier reset.
+    fn reset(self: Arc<Self>) -> Reset;
 }
 
 /// Completes when the peer has reset a connection or the network has timed it out, even if nothing reads
@@ -139,7 +150,7 @@ impl Debug for IncomingConnection {
     }
 }
 
-/// A TCP connection.
+/// A TCP connection. Reading into an empty buffer waits until there is probably something to read.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}

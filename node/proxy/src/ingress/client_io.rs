@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use graticule_node_runtime::buffers;
-use graticule_node_runtime::world::CloseMode;
+use graticule_node_runtime::world::{CloseMode, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::stream::ClientStream;
@@ -134,6 +134,18 @@ impl ClientIo {
         if input.is_empty() {
             buffers::give_back(std::mem::take(&mut *input));
         }
+    }
+
+    /// Returns whether [`into_stream`](Self::into_stream) would lose nothing.
+    pub(super) fn can_park(&self) -> bool {
+        Rc::strong_count(&self.0) == 1
+            && self.0.input.borrow().is_empty()
+            && !self.0.stream.borrow().has_read_ahead()
+    }
+
+    /// Returns the bare stream, unless there are other clones.
+    pub(super) fn into_stream(self) -> Option<Stream> {
+        Some(Rc::into_inner(self.0)?.stream.into_inner().into_inner())
     }
 
     /// Takes the bytes that were received and not parsed.

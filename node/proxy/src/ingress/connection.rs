@@ -7,83 +7,122 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use graticule_node_base::Reason;
-use graticule_node_http::http1::MessageError;
 use graticule_node_http::proxy_protocol::ConnectionAddresses;
-use graticule_node_runtime::task;
+use graticule_node_runtime::ticker::Tick;
 use graticule_node_runtime::world::{CloseMode, IncomingConnection, Stream, WriteTimeoutStream};
 use graticule_node_shared::Rejection;
-use http::Version as HttpVersion;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::client_io::ClientIo;
-use super::connection_monitor::{ConnectionMonitor, Phase};
-use super::http1::End;
-use super::informational::InformationalWriter;
-use super::lingering_close::{LINGER_TIMEOUT, LingeringClose, UPLOAD_LINGER_TIMEOUT};
+use super::connection_monitor::ConnectionMonitor;
+use super::lingering_close::{LINGER_TIMEOUT, LingeringClose};
 use super::proxy_header::{self, Announcement};
+use super::reset_watch::ResetWatch;
 use super::server::{LAST_REQUEST_GRACE, Server};
-use super::stream::{ClientStream, Opening, Version, sniff};
+use super::stage::{Stage, Stages, Wakeup};
+use super::stream::{Opening, Version, sniff};
 use super::{Accepted, Client, Handler, ListenerProtocol, OpaqueConnection, Origin};
 
 mod multiplexed;
+mod persistent;
 mod tls;
 
+use persistent::Session;
+
+/// What is known about a connection from which nothing has been read.
+struct NewConnection {
+    addresses: ConnectionAddresses,
+    /// The port of the listener.
+    port: u16,
+    close_mode: Arc<dyn CloseMode>,
+    origin: Origin,
+    protocol: ListenerProtocol,
+    accepted_at: Tick,
+}
+
 impl<H: Handler> Server<H> {
-    /// Serves one connection to its end. If the client resets it, its requests are cancelled at once,
-    /// even if nothing is reading from it.
-    pub(super) async fn serve(self: Rc<Self>, accepted: Accepted) {
+    /// Returns the future that serves one connection to its end.
+    pub(super) fn serve(self: Rc<Self>, accepted: Accepted) -> Stages {
         let Accepted {
-            arrival: IncomingConnection { mut stream, peer, local, reset, close_mode },
+            arrival: IncomingConnection { stream, peer, local, reset, close_mode },
             origin,
             protocol,
         } = accepted;
-        let _watching = task::abort_on("client reset", reset).await;
-        let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, self.shutdown.clone());
-        let mut addresses = ConnectionAddresses::new(peer, local);
-        if let Origin::LoadBalancer = origin {
-            match self.read_proxy_header(&mut stream, &monitor).await {
-                Some(Announcement::Client(Some(announced))) => addresses = announced,
-                // The health check of a load balancer is no client of a TCP service.
-                Some(Announcement::Client(None)) if matches!(protocol, ListenerProtocol::Tcp) => return,
-                Some(Announcement::Client(None)) => {}
-                Some(Announcement::Check { is_head, path, query }) => {
-                    let Some(is_ready) = self
-                        .handler
-                        .readiness(&path, query.as_deref())
-                        .filter(|_| matches!(protocol, ListenerProtocol::Http))
-                    else {
-                        return self.reject(Some(Rejection::ProxyMissing));
-                    };
-                    return Box::pin(send_and_close(
-                        stream,
-                        &proxy_header::check_response(is_ready, is_head),
-                    ))
-                    .await;
+        let reset = ResetWatch::new(reset, Arc::clone(&close_mode).reset_source());
+        let addresses = ConnectionAddresses::new(peer, local);
+        let accepted_at = self.ticker.now();
+        let new = NewConnection { addresses, port: local.port(), close_mode, origin, protocol, accepted_at };
+        Stages::new(self.await_first_bytes(stream, new), reset)
+    }
+
+    /// Parks a connection until its client sends something, unless a backend may speak first.
+    fn await_first_bytes(self: Rc<Self>, stream: Stream, new: NewConnection) -> Stage {
+        let (deadline, rejection) = match (&new.origin, &new.protocol) {
+            (Origin::LoadBalancer, _) => (self.deadlines.proxy, Rejection::ProxyTimeout),
+            (_, ListenerProtocol::Http) => (self.deadlines.sniff, Rejection::FirstBytesTimeout),
+            (_, ListenerProtocol::Tls(_)) => (self.deadlines.handshake, Rejection::TlsTimeout),
+            (_, ListenerProtocol::Tcp) => return Stage::active(|| self.open(stream, new)),
+        };
+        let alarm = self.ticker.alarm();
+        alarm.set(deadline);
+        let shutdown = self.shutdown.clone();
+        Stage::parked(stream, alarm, &shutdown, move |stream, wakeup| {
+            match wakeup {
+                Wakeup::Ready => return Some(Stage::active(|| self.open(stream, new))),
+                Wakeup::Timeout => self.reject_late(rejection),
+                Wakeup::Failure(error) => {
+                    tracing::debug!(%error, "client connection ended before its first byte");
                 }
-                None => return,
+            }
+            None
+        })
+    }
+
+    /// Reads the PROXY header, if there is one, and selects the next stage by the listener's protocol.
+    async fn open(self: Rc<Self>, mut stream: Stream, new: NewConnection) -> Option<Stage> {
+        let NewConnection { mut addresses, port, close_mode, origin, protocol, accepted_at } = new;
+        let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, self.shutdown.clone());
+        monitor.count_first_deadline_from(accepted_at);
+        if let Origin::LoadBalancer = origin {
+            match self.read_proxy_header(&mut stream, &monitor).await? {
+                Announcement::Client(Some(announced)) => addresses = announced,
+                // The health check of a load balancer is no client of a TCP service.
+                Announcement::Client(None) if matches!(protocol, ListenerProtocol::Tcp) => return None,
+                Announcement::Client(None) => {}
+                Announcement::Check { is_head, path, query } => {
+                    match self.handler.readiness(&path, query.as_deref()) {
+                        Some(is_ready) if matches!(protocol, ListenerProtocol::Http) => {
+                            let response = proxy_header::check_response(is_ready, is_head);
+                            Box::pin(send_and_close(stream, &response)).await;
+                        }
+                        _ => self.reject(Some(Rejection::ProxyMissing)),
+                    }
+                    return None;
+                }
             }
         }
         if let ListenerProtocol::Http = protocol {
             let client = Client { address: addresses.source.ip(), secured: None, informational: None };
-            return self.serve_by_first_bytes(stream, close_mode, monitor, client).await;
+            let session = Session::new(self, client, close_mode, None);
+            return Some(Stage::active(|| session.serve_by_first_bytes(stream, monitor)));
         }
         let connection = OpaqueConnection {
             stream,
             close_mode,
             addresses,
-            port: local.port(),
+            port,
             server_name: None,
             hello: Bytes::new(),
             shutdown: self.shutdown.clone(),
         };
-        if let ListenerProtocol::Tls(configs) = protocol {
-            Box::pin(self.serve_tls(connection, origin, &configs, monitor)).await;
+        Some(if let ListenerProtocol::Tls(configs) = protocol {
+            Stage::active(|| async move { self.serve_tls(connection, origin, &configs, monitor).await })
         } else {
-            drop(monitor);
-            Box::pin(self.handler.pass_through(connection)).await;
-        }
+            Stage::active(|| async move {
+                self.handler.pass_through(connection).await;
+                None
+            })
+        })
     }
 
     /// Returns `None` if the connection is rejected.
@@ -104,34 +143,6 @@ impl<H: Handler> Server<H> {
         None
     }
 
-    /// Serves a connection that has not negotiated HTTP/2.
-    async fn serve_by_first_bytes(
-        self: Rc<Self>,
-        mut stream: Stream,
-        close_mode: Arc<dyn CloseMode>,
-        monitor: Rc<ConnectionMonitor>,
-        client: Client,
-    ) {
-        monitor.sniff();
-        match self.in_time(&monitor, sniff(&mut stream)).await {
-            // Boxed separately, so that an HTTP/1 connection is not as large as an HTTP/2 one.
-            Some(Ok((Version::Http2, opening))) if client.secured.is_none() => {
-                Box::pin(self.serve_http2(opening, stream, monitor, client)).await;
-            }
-            // Over TLS, HTTP/2 must be negotiated in the handshake. Without that, its preface is an
-            // invalid request.
-            Some(Ok((Version::Http1 | Version::Http2, opening))) => {
-                Box::pin(self.serve_http1(opening, stream, close_mode, monitor, client)).await;
-            }
-            Some(Ok((Version::Neither, _))) => {
-                self.reject(Some(Rejection::NotHttp));
-                send_and_close(stream, b"").await;
-            }
-            Some(Err(error)) => tracing::debug!(%error, "client connection ended before its first request"),
-            None => self.reject_late(Rejection::FirstBytesTimeout),
-        }
-    }
-
     fn reject(&self, rejection: Option<Rejection>) {
         if let Some(rejection) = rejection {
             self.handler.rejected(rejection);
@@ -150,73 +161,48 @@ impl<H: Handler> Server<H> {
         tokio::select! {
             biased;
             opened = &mut opening => Some(opened),
-            () = self.shutdown.started() => timeout(LAST_REQUEST_GRACE, opening).await.ok(),
+            () = self.shutdown.started() => Box::pin(timeout(LAST_REQUEST_GRACE, opening)).await.ok(),
             _ = monitor.expired() => None,
         }
-    }
-
-    async fn serve_http1(
-        self: Rc<Self>,
-        opening: Opening,
-        stream: Stream,
-        close_mode: Arc<dyn CloseMode>,
-        monitor: Rc<ConnectionMonitor>,
-        mut client: Client,
-    ) {
-        monitor.open();
-        let io = ClientIo::new(
-            ClientStream::new(opening, self.with_write_timeout(stream), Rc::clone(&monitor)),
-            close_mode,
-        );
-        client.informational = Some(InformationalWriter::Http1(monitor.informational().clone()));
-        let end = tokio::select! {
-            biased;
-            end = self.serve_requests(&io, &monitor, &client) => end,
-            phase = monitor.expired() => {
-                let is_late = phase == Phase::Head;
-                if is_late {
-                    self.handler.refused(HttpVersion::HTTP_11, Reason::RequestTimeout);
-                }
-                return send_and_close(io, if is_late { REQUEST_TIMEOUT } else { b"" }).await;
-            }
-        };
-        self.close_http1(end, io, &monitor).await;
-    }
-
-    /// Ends an HTTP/1 connection, or carries the protocol that it was upgraded to.
-    async fn close_http1(&self, end: End, io: ClientIo, monitor: &Rc<ConnectionMonitor>) {
-        let idle_max = match end {
-            End::Upgrade(takeover) => {
-                let _activity = monitor.upgrade();
-                let opening = io.take_input();
-                return Box::pin(takeover.carry(io, opening, self.limits.client.upgrade_timeout)).await;
-            }
-            End::Unreadable(error) => {
-                tracing::debug!(%error, "cannot parse a client's request");
-                let (reason, response) = match error {
-                    MessageError::TooLarge => (Reason::HeadersTooLarge, HEADERS_TOO_LARGE),
-                    MessageError::TargetTooLong => (Reason::TargetTooLong, TARGET_TOO_LONG),
-                    _ => (Reason::BadRequest, BAD_REQUEST),
-                };
-                self.handler.refused(HttpVersion::HTTP_11, reason);
-                return send_and_linger(io, response, UPLOAD_LINGER_TIMEOUT).await;
-            }
-            End::Failure(error) => {
-                tracing::debug!(%error, "client connection ended");
-                LINGER_TIMEOUT
-            }
-            End::Reset(error) => {
-                return tracing::debug!(%error, "response broke off; resetting the connection");
-            }
-            End::Close if monitor.closes_during_upload() => UPLOAD_LINGER_TIMEOUT,
-            End::Close => LINGER_TIMEOUT,
-        };
-        Box::pin(linger(io, idle_max)).await;
     }
 
     /// Limits how long writes may wait for the client to read.
     fn with_write_timeout(&self, stream: Stream) -> WriteTimeoutStream {
         WriteTimeoutStream::new(stream, self.limits.client.body_timeout)
+    }
+}
+
+impl<H: Handler> Session<H> {
+    /// Selects the next stage of a connection that has not negotiated HTTP/2.
+    async fn serve_by_first_bytes(self, mut stream: Stream, monitor: Rc<ConnectionMonitor>) -> Option<Stage> {
+        monitor.sniff();
+        let sniffed = self.server.in_time(&monitor, sniff(&mut stream)).await;
+        match sniffed {
+            Some(Ok((Version::Http2, opening))) if self.client.secured.is_none() => {
+                return Some(self.serve_http2(opening, stream, monitor));
+            }
+            // Over TLS, HTTP/2 must be negotiated in the handshake. Without that, its preface is an
+            // invalid request.
+            Some(Ok((Version::Http1 | Version::Http2, opening))) => {
+                monitor.open();
+                return Some(self.serve_http1(opening, stream, monitor));
+            }
+            Some(Ok((Version::Neither, _))) => {
+                self.server.reject(Some(Rejection::NotHttp));
+                Box::pin(send_and_close(stream, b"")).await;
+            }
+            Some(Err(error)) => tracing::debug!(%error, "client connection ended before its first request"),
+            None => self.server.reject_late(Rejection::FirstBytesTimeout),
+        }
+        None
+    }
+
+    fn serve_http2(self, opening: Opening, stream: Stream, monitor: Rc<ConnectionMonitor>) -> Stage {
+        Stage::active(|| async move {
+            Rc::clone(&self.server).serve_http2(opening, stream, monitor, self.client.clone()).await;
+            drop(self);
+            None
+        })
     }
 }
 
@@ -250,13 +236,6 @@ async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, idle_max: Durat
     let mut linger = LingeringClose::new(idle_max);
     poll_fn(|cx| linger.poll(&mut stream, cx)).await;
 }
-
-const REQUEST_TIMEOUT: &[u8] =
-    b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-const BAD_REQUEST: &[u8] = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-const TARGET_TOO_LONG: &[u8] = b"HTTP/1.1 414 URI Too Long\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-const HEADERS_TOO_LARGE: &[u8] =
-    b"HTTP/1.1 431 Request Header Fields Too Large\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
 #[cfg(test)]
 mod tests {

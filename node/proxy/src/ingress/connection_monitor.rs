@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use graticule_node_http::frame_meter::Flood;
-use graticule_node_runtime::ticker::{Alarm, Ticker, Ticks};
+use graticule_node_runtime::ticker::{Alarm, Tick, Ticker, Ticks};
 
 use super::informational::InformationalQueue;
 use super::limits::Deadlines;
@@ -21,6 +21,12 @@ pub(super) struct ConnectionMonitor {
     /// Whether the first byte on an idle connection begins a request head. This is not so in HTTP/2.
     heads: Cell<bool>,
     phase: Cell<Phase>,
+    /// When the connection was accepted, until its first deadline is set.
+    accepted_at: Cell<Option<Tick>>,
+    /// When the last request ended.
+    idle_since: Cell<Tick>,
+    /// Whether the client ended its last idle time so soon that parking was not worth its cost.
+    is_frequent: Cell<bool>,
     requests: Cell<u32>,
     /// Whether the request's body is still being read.
     is_uploading: Cell<bool>,
@@ -81,6 +87,9 @@ impl ConnectionMonitor {
             shutdown,
             heads: Cell::default(),
             phase: Cell::new(Phase::Opening),
+            accepted_at: Cell::default(),
+            idle_since: Cell::default(),
+            is_frequent: Cell::default(),
             requests: Cell::default(),
             is_uploading: Cell::default(),
             is_response_late: Cell::default(),
@@ -101,23 +110,59 @@ impl ConnectionMonitor {
         &self.shutdown
     }
 
+    pub(super) fn count_first_deadline_from(&self, accepted_at: Tick) {
+        self.accepted_at.set(Some(accepted_at));
+    }
+
+    fn await_opening(&self, span: Ticks) {
+        self.alarm.set_at(self.accepted_at.take().unwrap_or(self.alarm.now()) + span);
+    }
+
     pub(super) fn await_proxy_header(&self) {
-        self.alarm.set(self.deadlines.proxy);
+        self.await_opening(self.deadlines.proxy);
     }
 
     pub(super) fn await_handshake(&self) {
-        self.alarm.set(self.deadlines.handshake);
+        self.await_opening(self.deadlines.handshake);
     }
 
     /// Starts waiting for the first bytes.
     pub(super) fn sniff(&self) {
-        self.alarm.set(self.deadlines.sniff);
+        self.await_opening(self.deadlines.sniff);
     }
 
     /// Starts waiting for HTTP/1 requests.
     pub(super) fn open(&self) {
         self.heads.set(true);
         self.rest();
+    }
+
+    /// Continues to wait for HTTP/1 requests on a connection that was parked.
+    pub(super) fn resume(&self, idle_since: Tick) {
+        self.heads.set(true);
+        self.phase.set(Phase::Idle);
+        self.idle_since.set(idle_since);
+        self.is_frequent.set(self.alarm.now() < idle_since + self.deadlines.pause);
+        self.stay_idle();
+    }
+
+    /// Lets an idle HTTP/1 connection [expire](Self::expired) after another pause, or at its idle timeout.
+    pub(super) fn stay_idle(&self) {
+        let timeout = self.idle_since.get() + self.deadlines.idle;
+        self.alarm.set_at(timeout.min(self.alarm.now() + self.deadlines.pause));
+    }
+
+    pub(super) fn idle_since(&self) -> Tick {
+        self.idle_since.get()
+    }
+
+    pub(super) fn is_idle_too_long(&self) -> bool {
+        self.alarm.now() >= self.idle_since.get() + self.deadlines.idle
+    }
+
+    /// Returns whether an HTTP/1 connection is parked only after a pause, and not as soon as it is idle.
+    pub(super) fn is_frequent(&self) -> bool {
+        self.is_frequent.get()
     }
 
     pub(super) fn await_preface(&self) {
@@ -131,7 +176,8 @@ impl ConnectionMonitor {
     }
 
     /// Completes when the client exceeds the current deadline, and returns what the connection was
-    /// waiting for. The next deadline is that of an idle connection.
+    /// waiting for. The next deadline is that of an idle connection. An idle HTTP/1 connection expires
+    /// after a pause, so that it can be parked.
     pub(super) async fn expired(&self) -> Phase {
         self.alarm.due().await;
         while self.phase.get() == Phase::Busy {
@@ -289,7 +335,8 @@ impl ConnectionMonitor {
 
     fn rest(&self) {
         self.phase.set(Phase::Idle);
-        self.alarm.set(self.deadlines.idle);
+        self.idle_since.set(self.alarm.now());
+        self.alarm.set(if self.heads.get() { self.deadlines.pause } else { self.deadlines.idle });
     }
 }
 

@@ -12,13 +12,14 @@ use graticule_node_http::http1::{
     Framing, HeadReader, MessageError, RequestHead, blame_target, has_body, read_request, write_response_head,
 };
 use graticule_node_runtime::buffers;
+use graticule_node_shared::Moment;
 use http::{Method, StatusCode, Version};
 use http_body::Body;
 use tokio::io::AsyncWrite;
 use tokio::time::{sleep, timeout};
 
 use super::client_io::{Arrival, ClientIo};
-use super::connection_monitor::ConnectionMonitor;
+use super::connection_monitor::{ConnectionMonitor, Phase};
 use super::departure::Presence;
 use super::pending_response::{PendingResponse, RequestInfo, TrackedBody};
 use super::remainder::Remainder;
@@ -43,6 +44,8 @@ struct ReceivedRequest {
 pub(super) enum End {
     /// The client or this node has announced it, or the client has closed its sending side.
     Close,
+    /// The client has exceeded the deadline of this phase.
+    Timeout(Phase),
     /// The client has sent a request that cannot be read.
     Unreadable(MessageError),
     /// The connection carries another protocol from now on.
@@ -54,30 +57,30 @@ pub(super) enum End {
 }
 
 impl<H: Handler> Server<H> {
-    /// Reads requests and writes their responses until the connection has to close.
+    /// Reads requests and writes their responses until the connection has to close. Returns `None` if it is to be parked.
     pub(super) async fn serve_requests(
         &self,
         io: &ClientIo,
         monitor: &Rc<ConnectionMonitor>,
         client: &Client,
-    ) -> End {
+        cordoned_since: &mut Option<Moment>,
+    ) -> Option<End> {
         let mut closed = pin!(async {
             monitor.shutdown().started().await;
             // A request may already be on its way. Its response announces that the connection closes.
             sleep(LAST_REQUEST_GRACE).await;
         });
-        let mut cordoned_since = None;
         loop {
             let served = match self.next_request(io, closed.as_mut()).await {
                 Ok(Some(mut received)) => {
-                    received.keep_alive &= !self.handler.sheds_connection(&mut cordoned_since);
+                    received.keep_alive &= !self.handler.sheds_connection(cordoned_since);
                     self.exchange(received, io, monitor, client).await
                 }
-                Ok(None) => return End::Close,
-                Err(error) => return End::Unreadable(error),
+                Ok(None) => return Some(End::Close),
+                Err(error) => return Some(End::Unreadable(error)),
             };
             if let Err(end) = served {
-                return end;
+                return Some(end);
             }
             let is_pipelined = io.parse(|next| {
                 monitor.has_read(next);
@@ -87,6 +90,8 @@ impl<H: Handler> Server<H> {
             // Requests that the node answers itself never wait, so a series of them would keep the worker.
             if is_pipelined {
                 tokio::task::yield_now().await;
+            } else if !monitor.is_frequent() && io.can_park() && !monitor.shutdown().has_started() {
+                return None;
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Limits and timeouts for the clients of one worker.
 
+use std::time::Duration;
+
 use graticule_node_config::config::{self, Http2Limits};
 use graticule_node_runtime::ticker::Ticks;
 use h2::server;
@@ -25,6 +27,8 @@ pub(super) struct Deadlines {
     pub(super) handshake: Ticks,
     pub(super) head: Ticks,
     pub(super) idle: Ticks,
+    /// The part of `idle` after which an HTTP/1 connection is parked.
+    pub(super) pause: Ticks,
     pub(super) linger: Ticks,
 }
 
@@ -36,6 +40,7 @@ impl IngressLimits {
             handshake: Ticks::at_least(self.client.handshake_timeout),
             head: Ticks::at_least(self.client.header_timeout),
             idle: Ticks::at_least(self.client.idle_timeout),
+            pause: Ticks::at_least(self.client.idle_timeout.min(PAUSE)),
             linger: Ticks::at_least(LINGER_TIMEOUT),
         }
     }
@@ -60,3 +65,6 @@ impl IngressLimits {
         builder
     }
 }
+
+/// A client that sends its requests with shorter pauses does not pay for parking.
+const PAUSE: Duration = Duration::from_millis(500);

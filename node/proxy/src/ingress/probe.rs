@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use graticule_node_runtime::world::WriteTimeoutStream;
+use graticule_node_runtime::world::{Stream, WriteTimeoutStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -28,6 +28,10 @@ pub(super) struct ProbedStream {
 impl ProbedStream {
     pub(super) fn new(stream: WriteTimeoutStream) -> Self {
         Self { stream, sent_ahead: 0, alarm: None, pause: Duration::ZERO }
+    }
+
+    pub(super) fn into_inner(self) -> Stream {
+        self.stream.into_inner()
     }
 
     /// Sends one byte of the status line after `delay`, and further ones at doubling intervals. Must be

@@ -131,6 +131,15 @@ impl ClientStream {
         Self { metering: Some(Box::new(metering)), ..self }
     }
 
+    /// Returns whether bytes were taken from the stream that have not been read from this.
+    pub(super) fn has_read_ahead(&self) -> bool {
+        self.opening.from != self.opening.to
+    }
+
+    pub(super) fn into_inner(self) -> Stream {
+        self.stream.into_inner()
+    }
+
     fn poll_informational(
         &mut self,
         cx: &mut Context<'_>,

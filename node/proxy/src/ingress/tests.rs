@@ -19,6 +19,7 @@ use super::*;
 
 mod gone;
 mod http2;
+mod parked;
 mod paused;
 mod shutdown_notice;
 mod tls;

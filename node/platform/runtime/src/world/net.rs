@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{CloseMode, DatagramSocket, IncomingConnection, Listener, Net, Reset, Stream};
+use super::{CloseMode, DatagramSocket, IncomingConnection, Listener, Net, Reset, ResetSource, Stream};
 
 mod batched;
 mod inherited;
@@ -124,7 +124,7 @@ impl Listener for SystemListener {
             let _ = stream.set_nodelay(true);
             let local = stream.local_addr().unwrap_or(self.address);
             let stream = SystemStream::new(stream);
-            let reset = stream.reset();
+            let reset = Arc::clone(&stream.writer).reset();
             let close_mode = Arc::<Writer>::clone(&stream.writer);
             IncomingConnection { stream: Box::new(stream), peer, local, reset, close_mode }
         })
@@ -156,13 +156,13 @@ impl SystemStream {
         let (reader, writer) = stream.into_split();
         Self { reader, writer: Arc::new(Writer(Some(writer))) }
     }
+}
 
-    /// Returns a future that completes when the connection fails. The kernel reports this even if
-    /// nothing reads from it.
-    fn reset(&self) -> Reset {
-        let writer = Arc::clone(&self.writer);
+impl ResetSource for Writer {
+    /// The kernel reports that a connection has failed even if nothing reads from it.
+    fn reset(self: Arc<Self>) -> Reset {
         Box::pin(async move {
-            if let Ok(half) = writer.half() {
+            if let Ok(half) = self.half() {
                 // This fails when the runtime ends.
                 let _ = half.ready(Interest::ERROR).await;
             }
@@ -200,6 +200,10 @@ impl CloseMode for Writer {
             let _ = SockRef::from(half.as_ref()).set_linger(resets.then_some(Duration::ZERO));
         }
     }
+
+    fn reset_source(self: Arc<Self>) -> Option<Arc<dyn ResetSource>> {
+        Some(self)
+    }
 }
 
 impl Drop for Writer {
@@ -215,6 +219,9 @@ impl AsyncRead for SystemStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if buffer.remaining() == 0 {
+            return self.reader.as_ref().poll_read_ready(cx);
+        }
         Pin::new(&mut self.reader).poll_read(cx, buffer)
     }
 }

@@ -31,6 +31,11 @@ impl WriteTimeoutStream {
         Self { stream, stall: StallTimer::new(rest_max), received_bytes: 0 }
     }
 
+    /// Returns the stream without the timeout.
+    pub fn into_inner(self) -> Stream {
+        self.stream
+    }
+
     /// Returns the result of a write, or an error if it has waited for too long.
     fn within<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {

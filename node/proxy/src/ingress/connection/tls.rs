@@ -8,9 +8,11 @@ use graticule_node_runtime::task;
 use graticule_node_shared::Rejection;
 use graticule_node_tls::certificates::ServerConfigs;
 
+use super::persistent::Session;
 use crate::ingress::connection_monitor::ConnectionMonitor;
 use crate::ingress::handshake::{self, TlsConnection};
 use crate::ingress::server::Server;
+use crate::ingress::stage::Stage;
 use crate::ingress::stream::Opening;
 use crate::ingress::{Client, Handler, OpaqueConnection, Origin};
 use crate::shutdown_notice::ShutdownSignal;
@@ -22,30 +24,28 @@ impl<H: Handler> Server<H> {
         origin: Origin,
         configs: &ServerConfigs,
         monitor: Rc<ConnectionMonitor>,
-    ) {
+    ) -> Option<Stage> {
         let address = connection.addresses.source.ip();
         let close_mode = connection.close_mode.clone();
-        // Boxed, so that the state of the handshake is freed after it.
-        let Some(secured) = Box::pin(self.secure(connection, &origin, configs, monitor)).await else {
-            return;
-        };
-        let TlsConnection { stream, secured, is_http2 } = secured;
+        let TlsConnection { stream, secured, is_http2 } =
+            self.secure(connection, &origin, configs, monitor).await?;
         let client = Client { address, secured: Some(Rc::new(secured)), informational: None };
         let closing = if let Origin::Tunnel(closing) = origin { closing } else { ShutdownSignal::default() };
         if self.shutdown.has_started() {
             closing.begin();
         }
-        let _watching = task::abort_on(
+        let residency = task::abort_on(
             "client residency",
             Rc::clone(&self).close_when_due(client.clone(), closing.clone()),
         )
         .await;
         let monitor = ConnectionMonitor::new(&self.ticker, self.deadlines, closing);
-        if is_http2 {
-            Box::pin(self.serve_http2(Opening::default(), stream, monitor, client)).await;
+        let session = Session::new(self, client, close_mode, Some(residency));
+        Some(if is_http2 {
+            session.serve_http2(Opening::default(), stream, monitor)
         } else {
-            self.serve_by_first_bytes(stream, close_mode, monitor, client).await;
-        }
+            Stage::active(|| session.serve_by_first_bytes(stream, monitor))
+        })
     }
 
     /// Performs the handshake. Returns `None` if the connection is rejected, or was passed on and has ended.

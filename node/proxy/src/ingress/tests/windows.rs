@@ -154,7 +154,7 @@ async fn unused_growth_is_freed_by_goaway_if_the_budget_is_scarce() {
 }
 
 /// The close mode of a pipe, which cannot be reset.
-struct WithoutReset;
+pub(super) struct WithoutReset;
 
 impl graticule_node_runtime::world::CloseMode for WithoutReset {
     fn set_reset(&self, _: bool) {
