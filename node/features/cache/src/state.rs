@@ -1,10 +1,10 @@
 //! The store of responses that all workers share, and the task that sweeps it.
 
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use graticule_node_cache_core::{Secret, Store, Sweep};
+use graticule_node_cache_core::{Arena, Extent, Memory, Secret, Store, Sweep};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::{Chance, Clock};
 use rand::RngExt;
@@ -13,11 +13,16 @@ use tokio::sync::{Notify, watch};
 #[derive(Debug, Default)]
 pub struct ResponseCache {
     store: RwLock<Store<FetchSignal>>,
+    arena: Arc<SharedArena>,
     secret: OnceLock<Secret>,
     first_use: Notify,
     /// The purges that this node has sent, and that others have yet to confirm.
     pub pending_purges: AtomicUsize,
 }
+
+/// It is locked when a response is stored or freed, also while the store is locked, but never the other way round.
+#[derive(Debug, Default)]
+struct SharedArena(Mutex<Arena>);
 
 /// Changes or closes when there is no more reason to wait for a fetch. It is `true` if the backends have failed.
 pub type FetchSignal = watch::Receiver<bool>;
@@ -31,6 +36,17 @@ impl ResponseCache {
         self.store.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the memory for heads and bodies.
+    pub fn memory(&self) -> Arc<dyn Memory> {
+        Arc::<SharedArena>::clone(&self.arena)
+    }
+
+    /// Shrinks the arena if the store's tables need its part of the limit, as they do for many small entries.
+    pub fn trim(&self) {
+        let spare_bytes = self.read().spare_bytes();
+        self.arena.lock().trim(spare_bytes);
+    }
+
     /// Returns the key of all hashes, which the first request on a route with a cache generates.
     pub fn secret(&self, random: &dyn Chance) -> Secret {
         *self.secret.get_or_init(|| {
@@ -39,7 +55,8 @@ impl ResponseCache {
         })
     }
 
-    /// Frees purged and expired entries, and those that the `newest` documents no longer permit. Never ends.
+    /// Frees purged and expired entries, and those that the `newest` documents no longer permit, and overwrites
+    /// their memory. Never ends.
     pub async fn sweep(&self, clock: &dyn Clock, newest: impl Fn() -> Arc<Snapshot>) {
         self.first_use.notified().await;
         loop {
@@ -54,6 +71,27 @@ impl ResponseCache {
         while self.write().sweep(&mut sweep, &newest().policy, clock.now()) {
             tokio::task::yield_now().await;
         }
+        let mut position = Some(0);
+        while let Some(from) = position {
+            position = self.arena.lock().wipe(from);
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+impl SharedArena {
+    fn lock(&self) -> MutexGuard<'_, Arena> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Memory for SharedArena {
+    fn take(&self, bytes: usize) -> Extent {
+        self.lock().take(bytes)
+    }
+
+    fn give_back(&self, extent: Extent) {
+        self.lock().give_back(extent);
     }
 }
 

@@ -12,6 +12,7 @@ mod conversions;
 mod editing;
 mod line;
 mod lookup;
+mod packed;
 mod reader;
 mod spellings;
 mod storage;

@@ -1,54 +1,75 @@
 //! The body of a stored response, which can be read while it grows.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// A body in chunks of one size, so that the memory of an evicted body fits any other.
+use crate::arena::Memory;
+use crate::block::Block;
+
+/// A body that moves to the arena chunk by chunk, because its length may be unknown.
 #[derive(Debug, Default)]
 pub struct Body {
-    chunks: Vec<Bytes>,
+    stored: Block,
     /// The chunk that is being filled.
     tail: Vec<u8>,
-    length: usize,
+    is_sealed: bool,
+}
+
+/// Bytes within one piece of a body, which keep it from being recycled.
+struct Part {
+    body: Arc<Body>,
+    range: Range<usize>,
 }
 
 impl Body {
     pub const CHUNK_BYTES: usize = 128 * 1024;
 
+    #[inline]
     pub fn length(&self) -> usize {
-        self.length
+        self.stored.length() + self.tail.len()
     }
 
     /// Copies `data`, which may be a small part of a large buffer of a connection.
-    pub fn push(&mut self, mut data: &[u8]) {
+    pub fn push(&mut self, mut data: &[u8], memory: &Arc<dyn Memory>) {
         while !data.is_empty() {
             let (part, rest) = data.split_at(data.len().min(Self::CHUNK_BYTES - self.tail.len()));
-            self.length += part.len();
-            self.tail.reserve_exact(Self::capacity_for(self.length).min(Self::CHUNK_BYTES) - self.tail.len());
+            let capacity = Self::capacity_for(self.length() + part.len()).min(Self::CHUNK_BYTES);
+            self.tail.reserve_exact(capacity - self.tail.len());
             self.tail.extend_from_slice(part);
             if self.tail.len() == Self::CHUNK_BYTES {
-                self.chunks.push(std::mem::take(&mut self.tail).into());
+                self.stored.append(&self.tail, memory);
+                self.tail.clear();
             }
             data = rest;
         }
     }
 
     /// Frees the spare capacity. Nothing may be pushed afterwards.
-    pub fn seal(&mut self) {
-        if !self.tail.is_empty() {
-            self.chunks.reserve_exact(1);
-            self.chunks.push(Bytes::copy_from_slice(&std::mem::take(&mut self.tail)));
-        }
+    pub fn seal(&mut self, memory: &Arc<dyn Memory>) {
+        self.stored.append(&std::mem::take(&mut self.tail), memory);
+        self.stored.shrink_to_fit();
+        self.is_sealed = true;
     }
 
-    /// Returns the first bytes of a range within the body, up to the end of their chunk.
-    pub fn read(&self, range: Range<usize>) -> Bytes {
-        let start = range.start % Self::CHUNK_BYTES;
-        let within = start..Self::CHUNK_BYTES.min(start + range.len());
-        match self.chunks.get(range.start / Self::CHUNK_BYTES) {
-            Some(chunk) => chunk.slice(within),
-            None => Bytes::copy_from_slice(&self.tail[within]),
+    /// Returns the first bytes of a range within the body, at most a chunk. They share the body only if it is sealed.
+    pub fn read(self: &Arc<Self>, range: Range<usize>) -> Bytes {
+        let Range { start, end } = range;
+        let stored = self.stored.length();
+        if start >= stored {
+            return Bytes::copy_from_slice(&self.tail[start - stored..end - stored]);
+        }
+        let end = end.min(stored).min(start + Self::CHUNK_BYTES);
+        let mut parts = self.stored.parts(start..end);
+        let Some(first) = parts.next().filter(|first| !first.is_empty()) else { return Bytes::new() };
+        if first.len() < (end - start).min(SHARED_BYTES_MIN) {
+            let short = parts.take_while(|part| part.len() < SHARED_BYTES_MIN);
+            std::iter::once(first).chain(short).collect::<Vec<_>>().concat().into()
+        } else if self.is_sealed {
+            Bytes::from_owner(Part { body: Arc::clone(self), range: start..start + first.len() })
+        } else {
+            Bytes::copy_from_slice(first)
         }
     }
 
@@ -63,12 +84,16 @@ impl Body {
 
     /// Returns the memory of a sealed body.
     pub(crate) fn weight(&self) -> usize {
-        let last = self.length % Self::CHUNK_BYTES;
-        self.length - last + allocated(last)
+        self.stored.weight()
     }
 }
 
-/// Rounds a size up as the allocator does, which has four sizes between two powers of two.
-pub(crate) fn allocated(bytes: usize) -> usize {
-    bytes.next_multiple_of((bytes.next_power_of_two() / 8).max(1))
+impl AsRef<[u8]> for Part {
+    #[inline]
+    fn as_ref(&self) -> &[u8] {
+        self.body.stored.parts(self.range.clone()).next().unwrap_or_default()
+    }
 }
+
+/// Shorter pieces are joined, because copying them costs less than sending each.
+const SHARED_BYTES_MIN: usize = 8 * 1024;

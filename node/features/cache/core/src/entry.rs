@@ -8,7 +8,9 @@ use graticule_node_http::headers::{Headers, KnownName};
 use graticule_node_shared::Moment;
 use http::{Method, StatusCode};
 
-use crate::body::{Body, allocated};
+use crate::arena::Memory;
+use crate::block::{Block, allocated};
+use crate::body::Body;
 use crate::conditions;
 use crate::freshness::{Exchange, Freshness};
 use crate::purge::{self, Mark};
@@ -29,7 +31,7 @@ pub struct Head {
     pub freshness: Freshness,
     /// The region that has produced it.
     pub region: RegionIndex,
-    headers: Headers,
+    packed_headers: Block,
     /// Whether the backend has returned the request's id, so that each client gets its own.
     echoes_request_id: bool,
     pub(crate) vary: Vary,
@@ -52,6 +54,7 @@ impl Head {
         status: StatusCode,
         response: &Headers,
         freshness: Freshness,
+        memory: &Arc<dyn Memory>,
     ) -> Self {
         let Exchange { request, profile, consumers, region, wall, .. } = *exchange;
         let echoes_request_id = response
@@ -67,13 +70,14 @@ impl Head {
             headers.append("date", httpdate::fmt_http_date(std::time::UNIX_EPOCH + wall));
         }
         headers.set_spellings(response.spellings());
+        let mut packed_headers = Block::default();
+        packed_headers.append(&headers.pack(), memory);
         let vary = Vary::of(response, consumers);
         Self {
             status,
             freshness,
             region,
-            // A clone has no spare capacity.
-            headers: headers.clone(),
+            packed_headers,
             echoes_request_id,
             variant: vary.variant(request.headers, profile),
             vary,
@@ -81,11 +85,20 @@ impl Head {
         }
     }
 
+    /// Returns a copy of the headers with room for more.
+    fn headers(&self) -> Headers {
+        Headers::unpack(&self.packed_headers.contiguous())
+    }
+
     /// Makes a request conditional on this response. Returns `false` if that has no validator.
     pub fn add_validators(&self, request: &mut Headers) -> bool {
+        if !self.status.is_success() {
+            return false;
+        }
+        let headers = self.headers();
         let mut has_validator = false;
         for (validator, condition) in [("etag", "if-none-match"), ("last-modified", "if-modified-since")] {
-            if let Some(value) = self.headers.get(validator).filter(|_| self.status.is_success()) {
+            if let Some(value) = headers.get(validator) {
                 request.insert(condition, value);
                 has_validator = true;
             }
@@ -103,7 +116,7 @@ impl Head {
                 b"content-encoding" | b"content-range" | b"content-md5" | b"content-digest" | b"etag"
             )
         });
-        let mut headers = self.headers.copy_with_room();
+        let mut headers = self.headers();
         headers.retain(|name, _| name != b"date" && update.iter().all(|(updated, _)| updated != name));
         headers.append_all(&update);
         headers
@@ -111,16 +124,13 @@ impl Head {
 
     /// Returns the memory of an entry with this head and an empty body.
     pub fn weight(&self) -> usize {
-        let text: usize =
-            self.headers.iter().map(|(name, value)| name.len() + value.len() + ": \r\n".len()).sum();
         let parts = [
-            text,
-            self.headers.len() * LINE_BYTES,
-            self.headers.spellings().len(),
+            ARC_BYTES + size_of::<Entry>(),
+            ARC_BYTES + size_of::<Body>(),
             self.vary.names().len(),
             size_of_val(&*self.marks),
         ];
-        ENTRY_BYTES + parts.into_iter().map(allocated).sum::<usize>()
+        self.packed_headers.weight() + parts.into_iter().map(allocated).sum::<usize>()
     }
 }
 
@@ -130,21 +140,20 @@ impl Entry {
         let head = &self.head;
         let length = self.body.length();
         let mut number = itoa::Buffer::new();
-        let mut reply =
-            Reply { status: head.status, headers: head.headers.copy_with_room(), content: 0..length };
+        let mut reply = Reply { status: head.status, headers: head.headers(), content: 0..length };
         reply.headers.append_known(AGE, number.format(head.freshness.age(now).as_secs()).as_bytes());
         if head.echoes_request_id
             && let Some(id) = request.get(REQUEST_ID.name())
         {
             reply.headers.append_known(REQUEST_ID, id);
         }
-        if conditions::is_not_modified(request, head.status, &head.headers) {
+        if conditions::is_not_modified(request, head.status, &reply.headers) {
             conditions::to_not_modified(&mut reply.headers);
             return Reply { status: StatusCode::NOT_MODIFIED, content: 0..0, ..reply };
         }
         if head.status == StatusCode::OK
             && method == Method::GET
-            && let Some(range) = conditions::range(request, &head.headers, length)
+            && let Some(range) = conditions::range(request, &reply.headers, length)
         {
             if range.is_empty() {
                 // Without the stored headers, which would let other caches keep the error.
@@ -180,7 +189,5 @@ impl Entry {
 const AGE: KnownName = KnownName::new("age: ");
 const CONTENT_LENGTH: KnownName = KnownName::new("content-length: ");
 const REQUEST_ID: KnownName = KnownName::new("x-request-id: ");
-/// The allocations of fixed size that an entry consists of.
-const ENTRY_BYTES: usize = 512;
-/// The index of one header line.
-const LINE_BYTES: usize = 16;
+/// The counters before the value of an `Arc`.
+const ARC_BYTES: usize = 2 * size_of::<usize>();

@@ -1,5 +1,7 @@
 //! The rules of a shared HTTP cache (RFC 9111), and the store of its responses.
 
+mod arena;
+mod block;
 mod body;
 mod conditions;
 mod date;
@@ -14,6 +16,7 @@ mod status;
 mod store;
 mod vary;
 
+pub use arena::{Arena, Extent, Memory};
 pub use body::Body;
 pub use conditions::{is_not_modified, remove_conditions, to_not_modified};
 pub use entry::{Entry, Head, Reply};

@@ -35,6 +35,8 @@ pub struct Store<W> {
     /// Orders the beginnings of fetches and the purges.
     sequence: u64,
     statistics: Statistics,
+    /// The part of the used memory that fetches have reserved.
+    reserved_bytes: usize,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,6 +79,7 @@ impl<W> Default for Store<W> {
             sizes: BTreeSet::new(),
             sequence: 0,
             statistics: Statistics::default(),
+            reserved_bytes: 0,
         }
     }
 }
@@ -88,6 +91,11 @@ impl<W> Store<W> {
 
     pub fn statistics(&self) -> Statistics {
         self.statistics
+    }
+
+    /// Returns the part of the limit that is free, or that fetches may fill.
+    pub fn spare_bytes(&self) -> usize {
+        self.statistics.bytes_max.saturating_sub(self.statistics.bytes - self.reserved_bytes)
     }
 
     /// Returns the newest response for a request, which may be stale.
@@ -288,7 +296,9 @@ impl<W> Store<W> {
         let partition = self.partitions.get_mut(tenant)?;
         let before = partition.bytes();
         self.statistics.entries -= partition.entries.count();
+        self.reserved_bytes -= partition.reserved_bytes;
         let result = change(partition);
+        self.reserved_bytes += partition.reserved_bytes;
         self.statistics.entries += partition.entries.count();
         let after = partition.bytes();
         if after != before {

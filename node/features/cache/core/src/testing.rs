@@ -1,5 +1,6 @@
 //! A store with two tenants, and requests and responses written as text.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use graticule_node_shared::Moment;
 use http::{Method, StatusCode, Uri};
 
 use crate::{
-    Body, Caller, Entry, Exchange, Freshness, Head, Lookup, Profile, Request, Secret, Store, Sweep, Ticket,
+    Arena, Body, Caller, Entry, Exchange, Extent, Freshness, Head, Lookup, Memory, Profile, Request, Secret,
+    Store, Sweep, Ticket,
 };
 
 pub(crate) struct Node {
@@ -30,6 +32,28 @@ pub(crate) struct Get {
     url: Uri,
     headers: Headers,
     profile: Profile,
+}
+
+/// The arena of a test's thread.
+#[derive(Debug)]
+struct ThreadMemory;
+
+thread_local! {
+    static ARENA: RefCell<Arena> = RefCell::default();
+}
+
+impl Memory for ThreadMemory {
+    fn take(&self, bytes: usize) -> Extent {
+        ARENA.with_borrow_mut(|arena| arena.take(bytes))
+    }
+
+    fn give_back(&self, extent: Extent) {
+        ARENA.with_borrow_mut(|arena| arena.give_back(extent));
+    }
+}
+
+pub(crate) fn memory() -> Arc<dyn Memory> {
+    Arc::new(ThreadMemory)
 }
 
 impl Node {
@@ -83,10 +107,11 @@ impl Node {
         };
         let status = StatusCode::from_u16(status).unwrap();
         let response = headers(lines);
-        let head = Head::new(&exchange, status, &response, Freshness::of(&exchange, status, &response)?);
+        let freshness = Freshness::of(&exchange, status, &response)?;
+        let head = Head::new(&exchange, status, &response, freshness, &memory());
         let mut body = Body::default();
-        body.push(content);
-        body.seal();
+        body.push(content, &memory());
+        body.seal(&memory());
         Ok(Arc::new(Entry { head, body: Arc::new(body) }))
     }
 

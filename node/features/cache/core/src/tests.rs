@@ -1,5 +1,6 @@
 //! Tests of the rules for storing, selecting and serving responses.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_node_base::cache_outcome::CacheReason::{
@@ -8,7 +9,7 @@ use graticule_node_base::cache_outcome::CacheReason::{
 use graticule_node_policy::document::testing::{assert_rejected, gate};
 use http::{Method, StatusCode};
 
-use crate::testing::{FRESH, NOON, Node, URL, headers, policy};
+use crate::testing::{FRESH, NOON, Node, URL, headers, memory, policy};
 use crate::{Body, Mark, Purge, invalidated_urls};
 
 #[test]
@@ -217,16 +218,55 @@ fn body_reads_the_same_before_and_after_it_is_sealed() {
     for length in [0, 1, Body::CHUNK_BYTES, 2 * Body::CHUNK_BYTES + 7] {
         let content: Vec<_> = (0..=250).cycle().take(length).collect();
         let mut body = Body::default();
-        content.chunks(50_001).for_each(|piece| body.push(piece));
+        content.chunks(50_001).for_each(|piece| body.push(piece, &memory()));
+        let mut body = Arc::new(body);
         for _ in 0..2 {
             let mut read = content[..length / 3].to_vec();
             while read.len() < length {
                 read.extend(body.read(read.len()..length));
             }
             assert_eq!(read, content);
-            body.seal();
+            Arc::get_mut(&mut body).unwrap().seal(&memory());
         }
     }
+}
+
+#[test]
+fn response_in_scattered_memory_reads_the_same() {
+    let memory = memory();
+    let mut extents: Vec<_> = (0..24_000).map(|_| memory.take(200)).collect();
+    let mut is_freed = false;
+    for extent in extents.extract_if(.., |_| {
+        is_freed = !is_freed;
+        is_freed
+    }) {
+        memory.give_back(extent);
+    }
+    let node = Node::new("cache = true");
+    let content: Vec<_> = (0..=250).cycle().take(1_000_000).collect();
+    let [filler, entry] = ["", &"v".repeat(3_000)]
+        .map(|value| node.entry(&node.get(URL, ""), 200, &format!("{FRESH}\na: {value}"), &content).unwrap());
+    assert!(entry.body.weight() > content.len() * 11 / 10, "many pieces count with their list");
+    drop(filler);
+    let reply = entry.reply(&Method::GET, &headers("range: bytes=333-"), node.now);
+    assert_eq!(reply.headers.get("a").unwrap(), "v".repeat(3_000).as_bytes());
+    let mut frames = Vec::new();
+    let mut rest = reply.content;
+    while !rest.is_empty() {
+        let frame = entry.body.read(rest.clone());
+        rest.start += frame.len();
+        frames.push(frame);
+    }
+    assert!(frames.len() <= 10 && frames.concat() == content[333..]);
+}
+
+#[test]
+fn bytes_that_a_client_holds_are_not_recycled() {
+    let node = Node::new("cache = true");
+    let entry = |byte| node.entry(&node.get(URL, ""), 200, FRESH, &[byte; 1_000]).unwrap();
+    let held = entry(1).body.read(0..1_000);
+    assert_eq!(entry(2).body.read(0..1_000), [2; 1_000][..]);
+    assert_eq!(held, [1; 1_000][..]);
 }
 
 #[test]

@@ -78,6 +78,8 @@ impl Claim {
             store.skip_collapsing(&ticket, now);
         }
         store.complete(ticket, entry, &gateway.snapshot().policy, now);
+        drop(store);
+        gateway.shared.cache.trim();
     }
 
     /// Ends a fetch whose client may still be reading the part of the body that has arrived.

@@ -192,7 +192,13 @@ impl Fetch {
         let fill = match assess(&exchange, status, response.headers()) {
             Ok(freshness) => Fill::begin(
                 self.claim,
-                Head::new(&exchange, status, response.headers(), freshness),
+                Head::new(
+                    &exchange,
+                    status,
+                    response.headers(),
+                    freshness,
+                    &request.gateway.shared.cache.memory(),
+                ),
                 response.body_mut(),
             ),
             Err(reason) => {
@@ -231,6 +237,7 @@ impl Fetch {
             stale.head.status,
             &headers,
             freshness.unwrap_or(Freshness::single_use(exchange.received)),
+            &self.claim.request.gateway.shared.cache.memory(),
         );
         let entry = Arc::new(Entry { head, body: Arc::clone(&stale.body) });
         self.claim.supersede(Arc::clone(stale));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_base::BodyError;
 use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_cache_core::{Body, Entry, Head};
+use graticule_node_cache_core::{Body, Entry, Head, Memory};
 use graticule_node_shared::Moment;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt;
@@ -54,7 +54,10 @@ enum Stop {
 }
 
 /// Wakes the client when it is dropped, with an error unless the body has an end.
-struct Writer(Rc<RefCell<Buffer>>);
+struct Writer {
+    buffer: Rc<RefCell<Buffer>>,
+    memory: Arc<dyn Memory>,
+}
 
 /// The body that the first client gets.
 struct Reader {
@@ -77,7 +80,8 @@ impl Fill {
         let buffer = Rc::default();
         let reader = Reader { buffer: Rc::clone(&buffer), position: 0, length, accepted: body.accepted() };
         let source = std::mem::replace(body, ResponseBody::boxed(reader));
-        Ok(Self { claim, head, source, length, reserved_bytes, writer: Writer(buffer) })
+        let writer = Writer { buffer, memory: claim.request.gateway.shared.cache.memory() };
+        Ok(Self { claim, head, source, length, reserved_bytes, writer })
     }
 
     pub(super) async fn run(mut self) {
@@ -147,8 +151,8 @@ fn reserve(claim: &mut Claim, head: &Head, length: usize) -> Result<usize, Cache
 
 impl Writer {
     fn push(&self, data: &[u8]) -> Result<(), BodyError> {
-        let mut buffer = self.0.borrow_mut();
-        Arc::get_mut(&mut buffer.body).ok_or("the body is already stored")?.push(data);
+        let mut buffer = self.buffer.borrow_mut();
+        Arc::get_mut(&mut buffer.body).ok_or("the body is already stored")?.push(data, &self.memory);
         if let Some(reader) = buffer.reader.take() {
             reader.wake();
         }
@@ -156,9 +160,9 @@ impl Writer {
     }
 
     fn close(self, end: End) -> Arc<Body> {
-        let mut buffer = self.0.borrow_mut();
+        let mut buffer = self.buffer.borrow_mut();
         if let Some(body) = Arc::get_mut(&mut buffer.body) {
-            body.seal();
+            body.seal(&self.memory);
         }
         buffer.end = Some(end);
         Arc::clone(&buffer.body)
@@ -167,7 +171,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        let mut buffer = self.0.borrow_mut();
+        let mut buffer = self.buffer.borrow_mut();
         buffer
             .end
             .get_or_insert_with(|| End { frame: Some(Err("the fetch was aborted".into())), rest: None });

@@ -42,7 +42,11 @@ impl Served {
         let body = if first.len() == content.len() {
             ResponseBody::own(first)
         } else {
-            ResponseBody::boxed(StoredBody { body: Arc::clone(&entry.body), rest: content })
+            ResponseBody::boxed(StoredBody {
+                body: Arc::clone(&entry.body),
+                first: Some(first),
+                rest: content,
+            })
         };
         Self { response: Response::from_parts(code, headers, body), status, region: Some(entry.head.region) }
     }
@@ -58,6 +62,8 @@ impl Served {
 /// A stored body of several chunks.
 struct StoredBody {
     body: Arc<Body>,
+    /// The beginning of `rest`, if it has been read already.
+    first: Option<Bytes>,
     rest: Range<usize>,
 }
 
@@ -74,7 +80,7 @@ impl http_body::Body for StoredBody {
         if self.rest.is_empty() {
             return Poll::Ready(None);
         }
-        let data = self.body.read(self.rest.clone());
+        let data = self.first.take().unwrap_or_else(|| self.body.read(self.rest.clone()));
         self.rest.start += data.len();
         Poll::Ready(Some(Ok(Frame::data(data))))
     }

@@ -75,6 +75,19 @@ fn removed_body_counts_while_a_client_reads_it() {
 }
 
 #[test]
+fn entry_counts_little_more_than_its_bytes() {
+    for length in [0, 1_025, 33_000, 100_000, 300_000] {
+        let mut node = Node::new("cache = true");
+        node.put(URL, "", FRESH, 0);
+        let before = node.store.statistics().bytes;
+        node.put("a.example/y", "", FRESH, length);
+        let overhead = node.store.statistics().bytes - before - length;
+        assert!((500..1_024).contains(&overhead), "{length}: {overhead}");
+        assert_eq!(node.store.spare_bytes(), BYTES_MAX - node.store.statistics().bytes);
+    }
+}
+
+#[test]
 fn all_tenants_can_be_purged_at_once() {
     let mut node = Node::new("cache = true");
     let urls = ["a.example/x", "b.example/x"];
