@@ -169,10 +169,14 @@ fn start(setup: WorkerSetup, phase: &watch::Receiver<Phase>) -> Result<Started, 
         settings.offer_http3(redirect_port.unwrap_or(https.port()));
     }
     let server = identity.server_config()?;
-    let requests = RequestAcceptor { server: server.clone(), congestion };
+    let requests = RequestAcceptor { server: server.clone(), congestion, net: Arc::clone(&world.net) };
     let port = MeshPort { address: mesh, number: index as u8 + 1, detours: &shared.detours };
-    let (endpoint, socket) =
-        port.bind(&world, server, &identity.tunnel_secret(), TunnelPurpose::Requests(congestion))?;
+    let (endpoint, socket) = port.bind(
+        &world,
+        server,
+        &identity.tunnel_secret(),
+        TunnelPurpose::Requests { congestion, route_mtu: None },
+    )?;
     let backlog = Backlog::new(Arc::clone(&world.clock), Arc::clone(&shared.counters.streams_cut));
     let tunnels = Rc::new(Tunnels::new(backlog.clone()));
     let backends = Connections::new(&world, links);

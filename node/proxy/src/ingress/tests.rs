@@ -20,6 +20,7 @@ use super::*;
 mod gone;
 mod http2;
 mod http3;
+mod parked;
 mod paused;
 mod shutdown_notice;
 mod tls;
