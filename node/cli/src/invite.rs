@@ -152,7 +152,7 @@ fn shared_settings(config: &NodeConfig, source: &Source) -> Result<BTreeMap<Stri
     let (shared, own): (BTreeMap<_, _>, BTreeMap<_, _>) = settings.into_iter().partition(|(key, _)| {
         SHARED_SETTINGS.contains(&key.as_str())
             && (key != "ingress.http" || config.ingress.http.ip().is_unspecified())
-            && (!matches!(key.as_str(), "ingress.https" | "ingress.http3") || has_portable_https)
+            && (key != "ingress.https" || has_portable_https)
             && (key != "acme" || has_portable_https && !names_files)
     });
     let is_empty = |value: &toml::Value| {

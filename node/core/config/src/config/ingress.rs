@@ -102,13 +102,9 @@ fn https(table: &Table<'_>) -> Option<(SocketAddr, Option<PathBuf>)> {
     Some((listen?.value, certificates.map(|at| at.value)))
 }
 
+/// The key has no effect without `https`, so that the starter configuration can have it.
 fn http3(table: &Table<'_>) -> bool {
-    let Some(written) = table.optional("http3", boolean) else { return false };
-    if written.value && table.entry("https").is_none() {
-        let help = "add `https = \"0.0.0.0:8443\"`";
-        table.diagnostics().error_with(written.location, "`http3` without `https`", help);
-    }
-    written.value
+    table.or("http3", false, boolean) && table.entry("https").is_some()
 }
 
 fn tcp(table: &Table<'_>) -> Vec<SocketAddr> {

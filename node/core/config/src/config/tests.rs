@@ -466,9 +466,8 @@ proptest! {
 fn http3_is_off_by_default_and_needs_https() {
     let with = |lines: &str| format!("{MINIMAL}[ingress]\n{lines}\n");
     assert!(!read(&with("https = '0.0.0.0:443'")).ingress.http3);
-    assert!(!read(&with("http3 = false")).ingress.http3);
     assert!(read(&with("https = '0.0.0.0:443'\nhttp3 = true")).ingress.http3);
-    assert!(errors(&with("http3 = true"), &[]).contains("`http3` without `https`"));
+    assert!(!read(&with("http3 = true")).ingress.http3);
 }
 
 #[test]
