@@ -77,8 +77,16 @@ impl Net for GuardedNet {
         self.net.is_local(address)
     }
 
+    fn route_mtu(&self, address: SocketAddr) -> Option<u32> {
+        self.net.route_mtu(address)
+    }
+
     fn bind_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
         self.net.bind_udp(address)
+    }
+
+    fn bind_shared_udp(&self, address: SocketAddr) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+        self.net.bind_shared_udp(address)
     }
 
     fn bind_datagrams(&self, address: SocketAddr, shared: bool) -> io::Result<Box<dyn DatagramSocket>> {
