@@ -22,6 +22,7 @@ from aioquic.quic.connection import QuicConnection
 from clients import CLIENT
 from frames import Code, Fields
 from harness import TIMEOUT_S
+from hyperframe.frame import GoAwayFrame
 
 HTTP2_CANCEL = 0x8
 
@@ -288,6 +289,8 @@ class Http2(Client):
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         unchecked = {"validate_outbound_headers": False, "normalize_outbound_headers": False}
         self.h2 = h2.connection.H2Connection(h2.config.H2Configuration(header_encoding="latin-1", **unchecked))
+        # The library would refuse all frames after a GOAWAY, although open streams go on.
+        self.h2._frame_dispatch_table[GoAwayFrame] = lambda _: ([], [])
         self.h2.initiate_connection()
 
     def __exit__(self, *_: object) -> None:

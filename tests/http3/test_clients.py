@@ -74,7 +74,7 @@ class Clients(Http3Case):
 
     @on_both_paths
     def test_chromium(self, node: Node) -> None:
-        forced = [f"{host(tenant)}:443" for tenant in ("shop", "neighbour")]
+        forced = [f"{host('shop')}:443"]
         with Chromium(self.roots, {"*.test": node.address}, forced) as browser, browser.tab(page("shop")) as tab:
             sizes = "return Promise.all(lengths.map(async n => (await (await fetch(`/bytes/${n}`)).blob()).size))"
             lengths = list(range(0, 50_000, 1_000))
@@ -89,22 +89,35 @@ class Clients(Http3Case):
             self.assertEqual(self.origin.calls_to("/echo?browser")[-1].values("cookie"), ["a=1; b=2"])
             self.assertEqual(tab.protocols(), {"h3"})
 
-            # The other tenant has the same address and certificate, so Chromium tries to use the same connection.
-            path = f"/coalesced/{node.name}"
-            tab.run(f"await fetch('https://{host('neighbour')}{path}', {{mode: 'no-cors', credentials: 'include'}})")
-            self.assertEqual([call.values("x-graticule-tenant") for call in self.origin.calls_to(path)], [["neighbour"]])
+    def test_chromium_loses_no_request_when_it_coalesces_two_tenants(self) -> None:
+        # Both have the same address and certificate, so Chromium tries to use one connection.
+        private_hosts = [f"{host(tenant)}:1" for tenant in ("shop", "neighbour")]
+        browser = self.enterContext(Chromium(self.roots, {"*.test": self.inside.address}, private_hosts))
+        paths = []
+
+        def is_misdirected() -> bool:
+            paths.append(f"/coalesced/{len(paths)}")
+            options = "{method: 'POST', body: 'order', mode: 'no-cors', credentials: 'include'}"
+            tab.run(f"await fetch('https://{host('neighbour')}{paths[-1]}', {options})")
+            return any(line["protocol"] == "HTTP/3" for line in log_lines(self.inside, '"misdirected"'))
+
+        with browser.tab(page("shop")) as tab:
+            until_http3(tab)
+            eventually("Chromium has used the connection of the other tenant", is_misdirected)
+        arrivals = [(call.path, *call.values("x-graticule-tenant")) for call in self.origin.calls_to("/coalesced")]
+        self.assertEqual(arrivals, [(path, "neighbour") for path in paths])
 
     def test_chromium_follows_alt_svc_and_returns_to_tcp_when_the_tenant_moves(self) -> None:
         browser = self.enterContext(Chromium(self.roots, {"*.test": self.outside.address}, [f"{host('moving')}:1"]))
         with browser.tab(page("moving")) as tab:
             self.assertEqual(tab.protocols(), {"h2"})
-            eventually("Chromium uses HTTP/3", lambda: tab.run("return (await fetch('/')).text()") and "h3" in tab.protocols())
+            until_http3(tab)
             self.add_tenant("moving", RESTRICTED, version=2)
             eventually("the node refuses QUIC", lambda: not self.connect(self.outside, "moving").connects())
             self.assert_posts_use_tcp(tab, "/moved")
 
     def test_chromium_loses_no_request_if_quic_reaches_an_outside_node(self) -> None:
-        """The client has learned Alt-Svc from a node inside, and the name now leads to another."""
+        # The client has learned Alt-Svc from a node inside, and the name now leads to another.
         with (
             split_relay(tcp=self.inside.address, udp=self.outside.address) as refusals,
             Chromium(self.roots, {"*.test": RELAY}, [f"{host('sealed')}:1"]) as browser,
@@ -148,6 +161,10 @@ class Aioquic(Quic):
             elif isinstance(part, DataReceived):
                 self.bodies[part.stream_id] += part.data
             self.ended += part.stream_ended
+
+
+def until_http3(tab: Tab) -> None:
+    eventually("Chromium uses HTTP/3", lambda: tab.run("return (await fetch('/')).text()") and "h3" in tab.protocols())
 
 
 def page(tenant: str) -> str:

@@ -50,7 +50,7 @@ class Messages(Http3Case):
 
     @over_both_protocols()
     def test_get_has_no_body(self, client: Client) -> None:
-        """In HTTP/3, the end of a request is not part of its head."""
+        # In HTTP/3, the end of a request is not part of its head.
         call = self.call(client.get().served())
         self.assertEqual(call.values("transfer-encoding") + call.values("content-length"), [])
 
@@ -121,6 +121,13 @@ class Messages(Http3Case):
         client.get().served()
         self.call(stream).release.set()
         self.assertEqual(stream.served().body, b"firstlast")
+
+    @over_both_protocols()
+    def test_downloads_share_their_connection(self, client: Client) -> None:
+        streams = [client.start("/endless") for _ in range(5)]
+        client.until("each has a part", lambda: all(len(stream.body) > 100_000 for stream in streams))
+        for stream in streams:
+            client.cancel(stream)
 
     @over_both_protocols()
     def test_broken_response_does_not_look_complete(self, client: Client) -> None:
