@@ -1,6 +1,6 @@
 """Runs a program under callgrind, and reads how many user-space instructions it has executed.
 
-    python3 callgrind.py PROGRAM [ARGUMENTS]
+    python3 callgrind.py [OPTIONS] PROGRAM [ARGUMENTS]
 """
 
 import ctypes
@@ -19,6 +19,7 @@ SYS_PRCTL = {"x86_64": 157, "aarch64": 167}
 PR_GET_AUXV = 0x41555856
 FIRST_THREAD = 1
 SETTLING_SECONDS = 3
+TOTAL = re.compile(r"^(?:summary|totals): (\d+)", re.MULTILINE)
 LOAD, JUMP_IF_EQUAL, RETURN = 0x20, 0x15, 0x06
 ALLOW, FAIL_WITH_EINVAL = 0x7FFF0000, 0x00050016
 
@@ -57,7 +58,18 @@ def counted(processes, directory, work):
 
 
 def executed(process, directory):
-    """Returns the number of instructions that `process` has executed since the last call.
+    """Returns the number of instructions that `process` has executed since the last dump."""
+    return sum(int(TOTAL.search(text)[1]) for text in dump(process, directory))
+
+
+def instrument(process, directory):
+    """Begins to count in a process that was started with `--instr-atstart=no`."""
+    subprocess.run([find("callgrind_control"), "--instr=on", str(process.child.pid)], cwd=directory, capture_output=True,
+                   check=True)
+
+
+def dump(process, directory):
+    """Returns callgrind's output for each thread of `process` since the last call.
 
     Its first thread is excluded, because it runs the control tasks of a node, whose work does not depend on requests.
     """
@@ -68,10 +80,10 @@ def executed(process, directory):
     texts = [path.read_text(errors="replace") for path in new]
     for path in new:
         path.unlink()
-    totals = {thread(text): re.search(r"^(?:summary|totals): (\d+)", text, re.MULTILINE) for text in texts}
-    if done.returncode != 0 or len(totals) < 2 or None in totals.values():
+    threads = {thread(text): text for text in texts}
+    if done.returncode != 0 or len(threads) < 2 or not all(map(TOTAL.search, texts)):
         raise Unable(f"callgrind_control did not return the counts of {process.name}:\n{done.stdout}{done.stderr}{process.tail()}")
-    return sum(int(total[1]) for number, total in totals.items() if number != FIRST_THREAD)
+    return [text for number, text in threads.items() if number != FIRST_THREAD]
 
 
 def thread(text):

@@ -5,7 +5,7 @@ import subprocess
 from machine import Unable, find
 
 # The hosts of the tenants, which clients send as SNI, and that of the inner HAProxy.
-HOSTS = ["near.test", "far.test", "serving.bench.test"]
+HOSTS = ["near.test", "far.test", "saas-near.test", "saas-far.test", "throttled.test", "spent.test", "serving.bench.test"]
 
 
 def make(directory):

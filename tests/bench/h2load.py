@@ -25,6 +25,7 @@ def command(chain, client, seconds):
     front = chain.front
     return [find("h2load"), "-t1", f"-c{front.connections}", f"-m{front.streams}", f"-D{seconds}s", f"--tls13-ciphers={CIPHER}",
             f"--connect-to=127.0.0.1:{chain.port}", "-H", f":authority: {chain.host}", "-H", f"x-forwarded-for: {client}",
+            *(word for name, value in chain.headers.items() for word in ("-H", f"{name}: {value}")),
             f"https://{chain.host}:{chain.port}/"]
 
 

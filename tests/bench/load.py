@@ -46,6 +46,8 @@ class Chain:
     # Without it, clients use HTTP/1.1 in cleartext.
     front: "h2load.Front | None" = None
     path: str = "/"
+    # Further headers of each request behind a `front`.
+    headers: dict[str, str] = field(default_factory=dict)
 
     def get(self, client=ADDRESSES[0]):
         """Sends a request with the address `client`. Returns the status, the headers and the length of the response."""
@@ -55,7 +57,7 @@ class Chain:
                 context = ssl.create_default_context(cafile=self.front.authority)
                 plain = socket.create_connection(("127.0.0.1", self.port), timeout=5)
                 connection.sock = context.wrap_socket(plain, server_hostname=self.host)
-            connection.request("GET", self.path, headers={"Host": self.host, "X-Forwarded-For": client})
+            connection.request("GET", self.path, headers={"Host": self.host, "X-Forwarded-For": client} | self.headers)
             answer = connection.getresponse()
             return answer.status, dict(answer.getheaders()), len(answer.read())
         finally:

@@ -114,20 +114,27 @@ def haproxy_behind_tls(processes, core, backend_port, certificate, logs=False):
 
 def two_haproxies(processes, core, backend_port, logs=False):
     """Starts two HAProxies, connected with HTTP/2 over mutual TLS 1.3."""
-    port, inner = tcp_port(), tcp_port()
-    edge = start_haproxy(processes, "haproxy-edge", core, f"""
+    port = tcp_port()
+    hops = two_haproxies_with(processes, "haproxy", core, backend_port, f"bind 127.0.0.1:{port} backlog 1024", logs)
+    return Chain("HAProxy, HAProxy", port, hops)
+
+
+def two_haproxies_with(processes, name, core, backend_port, front, logs):
+    """Starts the processes NAME-edge and NAME-serving of `two_haproxies`. `front` has the listener and the rules of the first."""
+    inner = tcp_port()
+    edge = start_haproxy(processes, f"{name}-edge", core, f"""
     listen edge
-        bind 127.0.0.1:{port} backlog 1024
+        {front}
         http-reuse always
         server serving 127.0.0.1:{inner} check inter 2s ssl verify required ca-file tls.pem crt tls.pem verifyhost serving.bench.test alpn h2
     """, logs)
-    serving = start_haproxy(processes, "haproxy-serving", core, f"""
+    serving = start_haproxy(processes, f"{name}-serving", core, f"""
     listen serving
         bind 127.0.0.1:{inner} backlog 1024 ssl crt tls.pem ca-file tls.pem verify required alpn h2
         http-reuse always
         server backend 127.0.0.1:{backend_port} check inter 2s
     """, logs)
-    return Chain("HAProxy, HAProxy", port, [edge, serving])
+    return [edge, serving]
 
 
 def start_haproxy(processes, name, core, proxies, logs=False):
@@ -140,7 +147,7 @@ def start_haproxy(processes, name, core, proxies, logs=False):
     global
         nbthread 1
         maxconn 4096
-        stats socket {processes.directory}/{name}.socket mode 600 level user
+        stats socket {processes.directory}/{name}.socket mode 600 level operator
         ssl-default-bind-options ssl-min-ver TLSv1.3
         ssl-default-server-options ssl-min-ver TLSv1.3
         ssl-default-bind-ciphersuites TLS_AES_128_GCM_SHA256
@@ -159,12 +166,21 @@ def start_haproxy(processes, name, core, proxies, logs=False):
 
 def assert_http2(processes, requests):
     """Raises an error unless the connection between the two HAProxies used HTTP/2."""
-    with socket.socket(socket.AF_UNIX) as stats:
-        stats.connect(str(processes.directory / "haproxy-serving.socket"))
-        stats.sendall(b"show stat\n")
-        told = b"".join(iter(lambda: stats.recv(65536), b"")).decode()
-    lines = [line.split(",") for line in told.strip().splitlines()]
-    frontend = dict(zip(lines[0], next(line for line in lines[1:] if line[1] == "FRONTEND")))
-    streams = int(frontend.get("h2_headers_rcvd") or 0)
+    streams = http2_requests(processes, "haproxy-serving")
     if streams < requests:
         raise Unable(f"the two HAProxies used HTTP/2 for {streams} of {requests} requests")
+
+
+def http2_requests(processes, name):
+    """Returns the number of requests that a HAProxy has received over HTTP/2."""
+    lines = [line.split(",") for line in ask_haproxy(processes, name, "show stat").strip().splitlines()]
+    frontend = dict(zip(lines[0], next(line for line in lines[1:] if line[1] == "FRONTEND")))
+    return int(frontend.get("h2_headers_rcvd") or 0)
+
+
+def ask_haproxy(processes, name, command):
+    """Returns the response of a HAProxy to a command on its socket."""
+    with socket.socket(socket.AF_UNIX) as stats:
+        stats.connect(str(processes.directory / f"{name}.socket"))
+        stats.sendall(f"{command}\n".encode())
+        return b"".join(iter(lambda: stats.recv(65536), b"")).decode()
