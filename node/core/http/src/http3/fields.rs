@@ -65,7 +65,7 @@ fn append(headers: &mut Headers, name: &[u8], value: &[u8]) -> Result<(), Error>
         return Err(Error::malformed("invalid header name or misplaced pseudo-header"));
     }
     // Checks every byte, because that is faster than stopping at the first one found.
-    if value.iter().fold(false, |found, byte| found | matches!(byte, ..b'\t' | b'\n'..b' ' | 0x7f)) {
+    if value.iter().fold(false, |found, byte| found | matches!(byte, 0x00..=0x08 | 0x0a..=0x1f | 0x7f)) {
         return Err(Error::malformed("header value contains a control character"));
     }
     if is_connection_specific(name) && !(name == b"te" && value.eq_ignore_ascii_case(b"trailers")) {
