@@ -20,6 +20,10 @@ mod gate;
 mod history;
 #[path = "../fuzz/targets/http1.rs"]
 mod http1;
+#[path = "../fuzz/targets/http3_control.rs"]
+mod http3_control;
+#[path = "../fuzz/targets/http3_request.rs"]
+mod http3_request;
 #[path = "../fuzz/targets/model_request.rs"]
 mod model_request;
 #[path = "../fuzz/targets/model_response.rs"]
@@ -27,15 +31,7 @@ mod model_response;
 
 #[test]
 fn dns_seeds_pass_with_any_one_byte_changed() {
-    replay("dns", |seed| {
-        for at in 0..seed.len() {
-            let mut query = seed.to_vec();
-            for byte in 0..=u8::MAX {
-                query[at] = byte;
-                dns::fuzz(&query);
-            }
-        }
-    });
+    replay("dns", |seed| change_each_byte(seed, dns::fuzz));
 }
 
 #[test]
@@ -69,6 +65,12 @@ fn http1_seeds_pass() {
 }
 
 #[test]
+fn http3_seeds_pass_with_any_one_byte_changed() {
+    replay("http3_control", |seed| change_each_byte(seed, http3_control::fuzz));
+    replay("http3_request", |seed| change_each_byte(seed, http3_request::fuzz));
+}
+
+#[test]
 fn model_request_seeds_pass() {
     replay("model_request", model_request::fuzz);
 }
@@ -76,6 +78,16 @@ fn model_request_seeds_pass() {
 #[test]
 fn model_response_seeds_pass() {
     replay("model_response", model_response::fuzz);
+}
+
+fn change_each_byte(seed: &[u8], fuzz: fn(&[u8])) {
+    for at in 0..seed.len() {
+        let mut input = seed.to_vec();
+        for byte in 0..=u8::MAX {
+            input[at] = byte;
+            fuzz(&input);
+        }
+    }
 }
 
 fn replay(target: &str, fuzz: fn(&[u8])) {
