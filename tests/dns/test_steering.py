@@ -1,11 +1,12 @@
 """Clients on several continents resolve their tenants through Unbound, while regions fail and return."""
 
 import itertools
+import shutil
 import time
 
 from fleet import ANYWHERE, RESTRICTED, backend
 from harness import Case, eventually, run
-from resolvers import ZONE, delegated_fleet, dig
+from resolvers import ZONE, Root, delegated_fleet, dig
 
 # The first two bytes of networks that the embedded database locates. They appear only inside queries.
 NETWORKS = {"DE": "141.20", "PL": "149.156", "US": "18.9", "BR": "143.107", "JP": "133.11", "KR": "147.46"}
@@ -29,7 +30,18 @@ class Steering(Case):
         cls.nodes["ap-northeast"].command += ("--set", f"ingress.tcp={cls.nodes['ap-northeast'].address}:5432")
         cls.fleet.add_tenant("database", f'mode = "tcp"\n{ANYWHERE}', "port = 5432")
         root.add(f"database.test. 3600 CNAME database.{ZONE}.")
+        cls.add_http3(root)
         cls.fleet.start()
+
+    @classmethod
+    def add_http3(cls, root: Root) -> None:
+        cls.nodes["eu-central"].command += ("--set", "ingress.http3=true")
+        cls.nodes["us-east"].command += ("--set", "ingress.http3=true", "--set", "ingress.redirect_port=8443")
+        shutil.copy(cls.directory / "authority/ca.pem", cls.fleet.documents / "clients.pem")
+        cls.fleet.add_tenant("secure", f"redirect_http = true\n{ANYWHERE}")
+        cls.fleet.add_tenant("secure-eu", f"redirect_http = true\n{RESTRICTED}")
+        cls.fleet.add_tenant("mutual", f'redirect_http = true\n{ANYWHERE}\naccess = "anyone"\nconsumers.partner.ca = "clients.pem"')
+        root.add(*(f"{tenant}.test. 3600 CNAME {tenant}.{ZONE}." for tenant in ("secure", "secure-eu", "mutual")))
 
     def setUp(self):
         self.recover()
@@ -44,6 +56,15 @@ class Steering(Case):
 
     def test_clients_of_a_service_get_only_nodes_with_its_port(self):
         self.assertEqual({self.regions("database", country) for country in NETWORKS}, {"ap-northeast"})
+
+    def test_https_record_offers_http3_only_where_the_client_gets_it(self) -> None:
+        def records(tenant: str) -> list[str]:
+            subnets = [f"+subnet={NETWORKS[country]}.0.0/24" for country in ("DE", "US", "JP")]
+            return [" ".join(dig(f"{tenant}.test", "HTTPS", subnet).values) for subnet in subnets]
+
+        self.assertEqual(records("secure"), ['1 . alpn="h3,h2"', '1 . alpn="h3,h2" port=8443', '1 . alpn="h2"'])
+        self.assertEqual(records("secure-eu"), ['1 . alpn="h3,h2"'] * 3)
+        self.assertEqual(records("mutual"), ['1 . alpn="h2"'] * 3)
 
     def test_answer_for_an_unknown_location_is_not_cached_for_others(self):
         for subnet in "192.0.2.0/24", "10.0.0.0/24", "0.0.0.0/0":

@@ -57,6 +57,7 @@ fn authority() -> Authority {
         unreached: BTreeSet::new(),
         expired_limit: None,
         ports: None,
+        http3_port: Some(8443),
     };
     let edges =
         vec![edge("eu", vec![[192, 0, 2, 1].into(), [1_u16; 8].into()]), edge("us", vec![OUTSIDE.into()])];

@@ -28,6 +28,8 @@ pub struct Responder {
     /// The addresses that name servers give to clients for this node.
     public: Vec<IpAddr>,
     ports: Ports,
+    /// The UDP port at which clients reach this node by HTTP/3.
+    http3_port: Option<u16>,
     /// The regions that this node cannot reach.
     pub(crate) unreached: RefCell<Vec<RegionKey>>,
     /// The longest `unconfirmed_max` that has passed at this node.
@@ -43,6 +45,7 @@ impl Responder {
         clock: Arc<dyn Clock>,
         public: Vec<IpAddr>,
         ports: Ports,
+        http3_port: Option<u16>,
     ) -> Self {
         Self {
             shared,
@@ -50,6 +53,7 @@ impl Responder {
             clock,
             public,
             ports,
+            http3_port,
             unreached: RefCell::default(),
             expired_limit_ms: Cell::default(),
             outdated: RefCell::default(),
@@ -63,6 +67,7 @@ impl Responder {
             unreached: self.unreached.borrow().clone(),
             expired_limit_ms: self.expired_limit_ms.get(),
             ports: Some(self.ports.clone()),
+            http3_port: self.http3_port,
         }
     }
 

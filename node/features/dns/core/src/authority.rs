@@ -13,6 +13,7 @@ use hickory_proto::rr::{DNSClass, RecordType};
 use crate::challenges::Challenges;
 use crate::directory::Edge;
 use crate::edges::{Edges, Explanation};
+use crate::https_record::{Http3Listeners, HttpsRecord, record_data};
 use crate::query::Query;
 use crate::rate_limit::{RateLimiter, Verdict};
 use crate::response::{Code, Response, UDP_BYTES_MAX};
@@ -34,6 +35,7 @@ pub struct ServedZone {
     pub zone: Arc<Zone>,
     pub locator: Arc<Locator>,
     edges: Edges,
+    http3: Http3Listeners,
 }
 
 /// The circumstances of a query.
@@ -136,8 +138,13 @@ impl Authority {
                     }
                 }
             }
-            (Owner::Tenant(profile), RecordType::HTTPS) if profile.has_https_record => {
-                response.answer(kind, DnsZone::TTL_S, HTTPS_WITH_H2);
+            (Owner::Tenant(profile), RecordType::HTTPS) if profile.https_record != HttpsRecord::Absent => {
+                let mut http3_port = None;
+                if profile.https_record == HttpsRecord::WithHttp3 && !served.http3.is_empty() {
+                    response.is_scoped = true;
+                    http3_port = served.http3_port(profile, served.locate(query, arrival.resolver));
+                }
+                response.answer(kind, DnsZone::TTL_S, &record_data(http3_port));
             }
             (Owner::Challenge(tenant), RecordType::TXT | RecordType::ANY) => {
                 for data in self.challenges.records(tenant, arrival.now) {
@@ -167,7 +174,8 @@ impl Authority {
 impl ServedZone {
     /// `here` is this node's region in the zone's policy.
     pub fn new(zone: Arc<Zone>, locator: Arc<Locator>, here: RegionIndex, edges: Vec<Edge>) -> Self {
-        Self { edges: Edges::new(&zone.policy.fleet, here, edges), zone, locator }
+        let http3 = Http3Listeners::new(&zone.policy.fleet, &edges);
+        Self { edges: Edges::new(&zone.policy.fleet, here, edges), http3, zone, locator }
     }
 
     pub fn edges(&self) -> &[Edge] {
@@ -177,9 +185,19 @@ impl ServedZone {
     /// Returns `None` if there is no such tenant.
     pub fn explain(&self, id: &TenantId, client: Option<IpAddr>) -> Option<Explanation<'_>> {
         let policy = &self.zone.policy;
-        let profile = Profile::of(policy.tenant(policy.tenant_by_id(id)?)?, all_regions(&policy.fleet));
+        let profile =
+            Profile::of(policy.tenant(policy.tenant_by_id(id)?)?, policy, all_regions(&policy.fleet));
         let location = client.map_or(Location::Unknown, |address| self.locator.locate(address));
         Some(self.edges.explain(&policy.fleet, &profile, location))
+    }
+
+    /// Returns the port at which all addresses that a client gets serve the tenant by HTTP/3.
+    fn http3_port(&self, profile: &Profile, client: Location) -> Option<u16> {
+        let addresses = [Family::Ipv4, Family::Ipv6]
+            .map(|family| self.edges.select(profile, family, client).unwrap_or_default());
+        let listener = self.http3.common_to(addresses.iter().flat_map(|addresses| addresses.iter()))?;
+        // QUIC is never forwarded, and the client may be in another country than its resolver.
+        profile.receivers.always_include(listener.regions).then_some(listener.port)
     }
 
     fn locate(&self, query: &Query<'_>, resolver: IpAddr) -> Location {
@@ -216,5 +234,3 @@ const ADDRESSES_MAX: usize = 4;
 const UDP_BYTES_MIN: u16 = 512;
 const CHALLENGE_TTL_S: u32 = 1;
 const APEX_TTL_S: u32 = 3_600;
-/// `1 . alpn=h2` (RFC 9460). Address hints would make the record depend on the client.
-const HTTPS_WITH_H2: &[u8] = b"\0\x01\0\0\x01\0\x03\x02h2";

@@ -55,6 +55,8 @@ pub struct Edge {
     pub expired_limit: Option<Duration>,
     /// Its listeners for services; `None` if its release does not say.
     pub ports: Option<Ports>,
+    /// The UDP port at which clients reach it by HTTP/3.
+    pub http3_port: Option<u16>,
 }
 
 /// What probes show of a node.
@@ -101,6 +103,7 @@ impl Directory {
             unreached: description.unreached.into_iter().take(RegionSet::REGIONS_MAX).collect(),
             expired_limit: description.expired_limit_ms.map(Duration::from_millis),
             ports: description.ports,
+            http3_port: description.http3_port.filter(|port| *port != 0),
         };
         let last_responsive = before.as_ref().map_or(now, |before| before.last_responsive);
         let last_relaxed =

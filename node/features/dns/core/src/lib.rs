@@ -7,6 +7,7 @@ mod authority;
 mod challenges;
 mod directory;
 mod edges;
+mod https_record;
 mod messages;
 mod ports;
 mod query;

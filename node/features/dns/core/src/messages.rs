@@ -45,6 +45,9 @@ pub struct Description {
     /// Its listeners for services. Earlier releases do not say which they have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<Ports>,
+    /// The UDP port at which clients reach it by HTTP/3. Earlier releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http3_port: Option<u16>,
 }
 
 impl Call {

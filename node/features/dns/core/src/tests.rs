@@ -20,6 +20,8 @@ use hickory_proto::rr::{DNSClass, Name, RData};
 use super::Standing::{Cordoned, Draining, Healthy, Overloaded, Starting, Unreachable};
 use super::*;
 
+mod https_records;
+
 const GERMANY: &str = "134.76.10.0/24";
 const SPAIN: &str = "150.214.0.0/16";
 const USA: &str = "18.9.22.0/24";
@@ -32,8 +34,11 @@ fn policy() -> Arc<Policy> {
         "{FLEET}[regions.west]\ncountry = 'US'\nlatitude = 45.8\nlongitude = -119.7
         [dns]\nzone = 'Edge.Test.'\nname_servers = ['ns2.test', 'ns1.test']"
     );
-    let mut secure = tenant("secure", "allow = ['any']");
-    secure.text = [b"redirect_http = true\n", &secure.text[..]].concat();
+    let secure = |id: &str, residency: &str| {
+        let mut secure = tenant(id, residency);
+        secure.text = [b"redirect_http = true\n", &secure.text[..]].concat();
+        secure
+    };
     let mut bank = tenant("bank", "allow = ['any']");
     bank.text = [b"unconfirmed_max = '1m'\n", &bank.text[..]].concat();
     let split = "allow = ['country:US']\nreceive = 'allowed'\nunknown = 'refuse'
@@ -43,7 +48,9 @@ fn policy() -> Arc<Policy> {
         tenant("no_label", "allow = ['any']"),
         tenant("union", "allow = ['set:EU']\nreceive = 'allowed'"),
         tenant("split", split),
-        secure,
+        secure("secure", "allow = ['any']"),
+        secure("secure-union", "allow = ['set:EU']\nreceive = 'allowed'"),
+        secure("secure-split", &split.replace("['country:US']", "['country:US', 'country:FR']")),
         bank,
         tenant("berlin", "allow = ['country:DE']"),
         service("own", "mode = 'tls'\nmatch = [{ host = 'own.example' }]"),
@@ -73,6 +80,7 @@ fn server_with_cuts(here: &str, nodes: &[(&str, &str, Standing)], cuts: &[(usize
         unreached: cuts.iter().filter(|cut| cut.0 == at).flat_map(|cut| cut.1.split(' ')).map(key).collect(),
         expired_limit: None,
         ports: None,
+        http3_port: None,
     });
     server_with_edges(here, edges.collect())
 }
@@ -511,6 +519,7 @@ fn server_with_ports(nodes: [(&str, Standing, &str); 3]) -> Authority {
                 has_https: ports.contains("443"),
                 tcp: ports.split_whitespace().map(|port| port.parse().unwrap()).collect(),
             }),
+            http3_port: None,
         });
     server_with_edges("us", edges.collect())
 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use graticule_geo::Location;
 use graticule_node_base::{RegionIndex, RegionSet};
-use graticule_node_policy::policy::{ClientCountry, DnsZone, Fleet, Mode, Policy, Receiving, Tenant};
+use graticule_node_policy::policy::{ClientCountry, DnsZone, Fleet, Policy, Receiving, Tenant};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
+use crate::https_record::HttpsRecord;
 use crate::ports::{Coverage, Ports};
 use crate::query::LABEL_BYTES_MAX;
 
@@ -32,8 +33,7 @@ pub(crate) struct Profile {
     /// A node that reaches none of these regions cannot get the tenant's requests served.
     pub(crate) served_in: RegionSet,
     pub(crate) unconfirmed_max: Option<Duration>,
-    /// Browsers that see an HTTPS record stop using HTTP.
-    pub(crate) has_https_record: bool,
+    pub(crate) https_record: HttpsRecord,
     /// The listeners that a TCP or TLS service needs.
     pub(crate) ports: Option<Ports>,
 }
@@ -64,7 +64,7 @@ impl Zone {
         let mut shared = FxHashMap::default();
         let all = all_regions(&policy.fleet);
         for tenant in policy.tenants.iter().filter(|tenant| tenant.id.is_dns_label()) {
-            let profile = Profile::of(tenant, all);
+            let profile = Profile::of(tenant, policy, all);
             let next = zone.profiles.len();
             let at = match profile.receivers {
                 Receivers::Fixed(regions) => {
@@ -72,7 +72,7 @@ impl Zone {
                         regions,
                         profile.served_in,
                         profile.unconfirmed_max,
-                        profile.has_https_record,
+                        profile.https_record,
                         profile.ports.clone(),
                     );
                     *shared.entry(key).or_insert(next)
@@ -138,12 +138,12 @@ impl Zone {
 }
 
 impl Profile {
-    pub(crate) fn of(tenant: &Arc<Tenant>, all: RegionSet) -> Self {
+    pub(crate) fn of(tenant: &Arc<Tenant>, policy: &Policy, all: RegionSet) -> Self {
         Self {
             receivers: Receivers::of(tenant, all),
             served_in: tenant.served_in(),
             unconfirmed_max: tenant.unconfirmed_max,
-            has_https_record: tenant.redirect_http && tenant.mode == Mode::Http,
+            https_record: HttpsRecord::of(tenant, policy),
             ports: Ports::needed_by(tenant),
         }
     }
@@ -180,6 +180,12 @@ impl Receivers {
                 regions_for(tenant, client.country().map_or(ClientCountry::Unknown, ClientCountry::Known))
             }
         }
+    }
+
+    /// Returns whether nodes in these regions decrypt the connections of all clients, and forward none. A country without
+    /// regions gets its refusal from any that is named.
+    pub(crate) fn always_include(&self, regions: RegionSet) -> bool {
+        !self.any(|receiving| !receiving.is_empty() && !regions.difference(receiving).is_empty())
     }
 
     /// Returns whether the regions of some client satisfy a condition.
