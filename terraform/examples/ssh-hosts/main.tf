@@ -50,6 +50,7 @@ module "config" {
 
   ingress = {
     https          = local.https
+    http3          = var.http3 && try(var.load_balancers[each.value.region].udp, true)
     ready_path     = local.ready_path
     proxy_protocol = try(var.load_balancers[each.value.region].proxy_protocol, [])
     trusted        = try(var.load_balancers[each.value.region].trusted, [])
@@ -65,7 +66,7 @@ module "sample_config" {
   mesh           = var.mesh
   address        = "127.0.0.1"
   root_keys      = local.root_keys
-  ingress        = { https = local.https, ready_path = local.ready_path }
+  ingress        = { https = local.https, http3 = var.http3, ready_path = local.ready_path }
   drain          = { delay_seconds = var.drain_delay_seconds }
   settings       = var.node_settings
   acme           = var.acme

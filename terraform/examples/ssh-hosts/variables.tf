@@ -80,12 +80,13 @@ variable "load_balancers" {
   description = <<-TEXT
     By region, the load balancer in front of its hosts. A rollout requires a readiness request through `url`, such as
     http://192.0.2.1. `proxy_protocol` are the networks from which it sends PROXY headers, and `trusted` those from which
-    it sends X-Forwarded-For.
+    it sends X-Forwarded-For. With `udp`, it forwards UDP port 443 without PROXY headers, and keeps the addresses of clients.
   TEXT
   type = map(object({
     url            = optional(string)
     proxy_protocol = optional(list(string), [])
     trusted        = optional(list(string), [])
+    udp            = optional(bool, false)
   }))
   default  = {}
   nullable = false
@@ -155,6 +156,13 @@ variable "ingress_certificates" {
   description = "A directory with certificates for clients: pairs of NAME.pem and NAME.key, or those of certbot. Enables HTTPS."
   type        = string
   default     = null
+}
+
+variable "http3" {
+  description = "Whether nodes with HTTPS also serve HTTP/3, on UDP port 443. Regions with a load balancer do so only if it has `udp`."
+  type        = bool
+  default     = false
+  nullable    = false
 }
 
 variable "tcp_ports" {

@@ -3,6 +3,12 @@
 locals {
   ports          = merge({ http = 80 }, var.https ? { https = 443 } : {}, { for port in var.tcp_ports : "tcp-${port}" => port })
   balanced_ports = var.load_balancer ? local.ports : {}
+
+  client_rules = merge(
+    { for name, port in local.ports : name => { protocol = "tcp", port = port } },
+    var.http3 ? { http3 = { protocol = "udp", port = 443 } } : {},
+  )
+  balanced_rules = var.load_balancer ? local.client_rules : {}
 }
 
 # Removes the rules that AWS creates by default. The default group of an existing VPC belongs to its owner.
@@ -81,14 +87,14 @@ resource "aws_vpc_security_group_ingress_rule" "metrics" {
 }
 
 resource "aws_vpc_security_group_ingress_rule" "clients" {
-  for_each = local.ports
+  for_each = local.client_rules
 
   region            = var.location
   security_group_id = var.load_balancer ? aws_security_group.load_balancer[0].id : aws_security_group.node.id
   description       = "Clients"
-  ip_protocol       = "tcp"
-  from_port         = each.value
-  to_port           = each.value
+  ip_protocol       = each.value.protocol
+  from_port         = each.value.port
+  to_port           = each.value.port
   cidr_ipv4         = "0.0.0.0/0"
   tags              = local.plain_tags
 }
@@ -107,27 +113,27 @@ resource "aws_vpc_security_group_ingress_rule" "resolvers" {
 }
 
 resource "aws_vpc_security_group_ingress_rule" "from_load_balancer" {
-  for_each = local.balanced_ports
+  for_each = local.balanced_rules
 
   region                       = var.location
   security_group_id            = aws_security_group.node.id
   description                  = "Requests and health checks"
-  ip_protocol                  = "tcp"
-  from_port                    = each.value
-  to_port                      = each.value
+  ip_protocol                  = each.value.protocol
+  from_port                    = each.value.port
+  to_port                      = each.value.port
   referenced_security_group_id = aws_security_group.load_balancer[0].id
   tags                         = local.plain_tags
 }
 
 resource "aws_vpc_security_group_egress_rule" "to_nodes" {
-  for_each = local.balanced_ports
+  for_each = local.balanced_rules
 
   region                       = var.location
   security_group_id            = aws_security_group.load_balancer[0].id
   description                  = "Requests and health checks"
-  ip_protocol                  = "tcp"
-  from_port                    = each.value
-  to_port                      = each.value
+  ip_protocol                  = each.value.protocol
+  from_port                    = each.value.port
+  to_port                      = each.value.port
   referenced_security_group_id = aws_security_group.node.id
   tags                         = local.plain_tags
 }

@@ -1,5 +1,11 @@
 # A network load balancer that passes TCP through, and reports client addresses with the PROXY protocol.
 
+locals {
+  # A port has only one listener, so HTTPS and HTTP/3 share it. PROXY headers would also precede datagrams, so its target
+  # group sends none. It keeps the addresses of clients, from which nodes expect no header.
+  balanced_protocols = { for name, port in local.balanced_ports : name => var.http3 && name == "https" ? "TCP_UDP" : "TCP" }
+}
+
 resource "aws_lb" "this" {
   #checkov:skip=CKV_AWS_91:Network load balancers log only TLS listeners; nodes have their own access log.
   #checkov:skip=CKV_AWS_150:Removing a region from the map must remove its load balancer.
@@ -47,10 +53,10 @@ resource "aws_lb_target_group" "this" {
   region             = var.location
   vpc_id             = local.vpc_id
   target_type        = "ip"
-  protocol           = "TCP"
+  protocol           = local.balanced_protocols[each.key]
   port               = each.value
-  proxy_protocol_v2  = true
-  preserve_client_ip = false
+  proxy_protocol_v2  = local.balanced_protocols[each.key] == "TCP"
+  preserve_client_ip = local.balanced_protocols[each.key] != "TCP"
   tags               = local.tags
 
   health_check {
@@ -64,10 +70,19 @@ resource "aws_lb_target_group" "this" {
     unhealthy_threshold = 2
   }
 
-  # A draining node fails its health check, but must be able to finish its requests.
-  target_health_state {
-    enable_unhealthy_connection_termination = false
-    unhealthy_draining_interval             = 1200
+  # A draining node fails its health check, but must be able to finish its requests. AWS permits this only without UDP.
+  dynamic "target_health_state" {
+    for_each = local.balanced_protocols[each.key] == "TCP" ? [1] : []
+
+    content {
+      enable_unhealthy_connection_termination = false
+      unhealthy_draining_interval             = 1200
+    }
+  }
+
+  lifecycle {
+    # Another protocol replaces the group, which cannot be deleted while its listener uses it.
+    create_before_destroy = true
   }
 }
 
@@ -86,7 +101,7 @@ resource "aws_lb_listener" "this" {
 
   region            = var.location
   load_balancer_arn = aws_lb.this[0].arn
-  protocol          = "TCP"
+  protocol          = local.balanced_protocols[each.key]
   port              = each.value
   tags              = local.plain_tags
 

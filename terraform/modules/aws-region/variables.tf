@@ -94,6 +94,26 @@ variable "https" {
   nullable    = false
 }
 
+variable "http3" {
+  description = <<-TEXT
+    Whether UDP port 443 is open too, as in ingress.http3 of the nodes. With a load balancer, a change replaces the target
+    group of port 443, which then keeps the addresses of clients instead of sending PROXY headers.
+  TEXT
+  type        = bool
+  default     = false
+  nullable    = false
+
+  validation {
+    condition     = !var.http3 || var.https
+    error_message = "HTTP/3 uses the port and the certificates of HTTPS. Set https too."
+  }
+
+  validation {
+    condition     = !(var.http3 && var.load_balancer && var.https_health_checks)
+    error_message = "With http3, the load balancer sends no PROXY headers to port 443, and nodes would refuse its checks there. Remove https_health_checks."
+  }
+}
+
 variable "tcp_ports" {
   description = "Further TCP ports that are open to clients, as in tcp_ports of node-config."
   type        = set(number)

@@ -22,6 +22,7 @@ module "aws" {
   network       = each.value.network
   load_balancer = each.value.load_balancer
   https         = local.https
+  http3         = local.http3[each.key]
   tcp_ports     = var.tcp_ports
   name_server   = contains(local.name_server_regions, each.key)
   ready_path    = local.ready_path

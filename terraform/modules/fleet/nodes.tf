@@ -22,6 +22,11 @@ locals {
   seed_candidates = flatten([for number in [1, 2, 3] : [for name, node in local.nodes : name if node.number == number]])
   seeds           = [for index, name in local.seed_candidates : "${local.addresses[name]}:7400" if index < 8]
 
+  # The load balancers of Hetzner do not forward UDP.
+  http3 = {
+    for name, region in local.regions : name => coalesce(region.http3, var.http3 && (region.cloud == "aws" || !region.load_balancer))
+  }
+
   has_pairs      = var.ingress_certificates != null
   https          = local.has_pairs || var.acme != null
   ready_path     = "/.graticule/ready"
@@ -73,6 +78,7 @@ module "config" {
 
   ingress = {
     https          = local.https ? "0.0.0.0:443" : null
+    http3          = local.http3[each.value.region]
     certificates   = local.has_pairs
     ready_path     = local.ready_path
     proxy_protocol = each.value.load_balancer ? local.load_balancer_sources[each.value.region] : []
@@ -88,7 +94,6 @@ module "sample_config" {
   mesh           = var.mesh
   address        = "127.0.0.1"
   root_keys      = var.signing.root_keys
-  ingress        = { https = local.https ? "0.0.0.0:443" : null, certificates = local.has_pairs, ready_path = local.ready_path }
   drain          = { delay_seconds = var.drain_delay_seconds }
   settings       = var.node_settings
   acme           = var.acme
@@ -98,6 +103,13 @@ module "sample_config" {
   waf            = var.waf
   admin_tokens   = var.admin_tokens
   metrics_listen = local.metrics_listen
+
+  ingress = {
+    https        = local.https ? "0.0.0.0:443" : null
+    http3        = anytrue(values(local.http3))
+    certificates = local.has_pairs
+    ready_path   = local.ready_path
+  }
 }
 
 module "rollout" {

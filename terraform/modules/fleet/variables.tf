@@ -15,7 +15,8 @@ variable "regions" {
     The whole fleet, by the name of each region. `cloud` is aws or hetzner, and only the module fleet needs it. `location`
     is the cloud's name of the region, and `size` the machine type of new nodes. The nodes are named REGION-1 to
     REGION-COUNT. `network` is 10.74.0.0/16 by default; regions can be peered only if theirs differ. `zones` and `vpc`, an
-    existing VPC with public subnets, apply to AWS only, and `load_balancer_type` to Hetzner.
+    existing VPC with public subnets, apply to AWS only, and `load_balancer_type` to Hetzner. `http3` replaces the
+    input of that name for one region.
   TEXT
   type = map(object({
     cloud         = optional(string)
@@ -27,6 +28,7 @@ variable "regions" {
     longitude     = number
     labels        = optional(list(string), [])
     load_balancer = optional(bool, true)
+    http3         = optional(bool)
     network       = optional(string)
     zones         = optional(list(string))
 
@@ -49,6 +51,13 @@ variable "regions" {
   validation {
     condition     = alltrue([for region in var.regions : region.vpc == null || (region.network == null && region.zones == null)])
     error_message = "A region in an existing vpc has the networks and zones of its subnets. Remove network and zones."
+  }
+
+  validation {
+    condition = alltrue([
+      for region in var.regions : region.http3 != true || !region.load_balancer || coalesce(region.cloud, local.clouds[0]) == "aws"
+    ])
+    error_message = "The load balancers of Hetzner do not forward UDP, so a region there with http3 needs load_balancer = false."
   }
 
   validation {
@@ -136,12 +145,12 @@ variable "node_settings" {
 
   validation {
     condition = alltrue(concat(
-      [for key in ["http", "https", "ready_path"] : try(var.node_settings.ingress[key], null) == null],
+      [for key in ["http", "https", "http3", "ready_path"] : try(var.node_settings.ingress[key], null) == null],
       [for key in ["listen", "advertise"] : try(var.node_settings.mesh[key], null) == null],
       [var.metrics == null || try(var.node_settings.metrics.listen, null) == null],
       [for region in var.regions : !region.load_balancer || try(var.node_settings.ingress.proxy_protocol, null) == null],
     ))
-    error_message = "Firewalls and load balancers depend on ingress.http, ingress.https, ingress.ready_path, mesh.listen and mesh.advertise, with a load balancer on ingress.proxy_protocol, and with `metrics` on metrics.listen. Remove them from node_settings."
+    error_message = "Firewalls and load balancers depend on ingress.http, ingress.https, ingress.http3, ingress.ready_path, mesh.listen and mesh.advertise, with a load balancer on ingress.proxy_protocol, and with `metrics` on metrics.listen. Remove them from node_settings."
   }
 }
 
@@ -152,6 +161,21 @@ variable "ingress_certificates" {
   TEXT
   type        = string
   default     = null
+}
+
+variable "http3" {
+  description = <<-TEXT
+    Whether nodes also serve HTTP/3, on UDP port 443. It needs HTTPS, and a package of release 0.4.0. Regions behind a load
+    balancer of Hetzner stay on TCP. Behind one of AWS, a change interrupts port 443, so change running regions one at a time.
+  TEXT
+  type        = bool
+  default     = false
+  nullable    = false
+
+  validation {
+    condition     = local.https || !anytrue([for region in var.regions : coalesce(region.http3, var.http3)])
+    error_message = "HTTP/3 uses the port and the certificates of HTTPS. Set acme or ingress_certificates too."
+  }
 }
 
 variable "tcp_ports" {

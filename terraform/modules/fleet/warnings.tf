@@ -24,6 +24,13 @@ check "distinct_networks" {
   }
 }
 
+check "http3_reaches_all_regions" {
+  assert {
+    condition     = !var.http3 || alltrue([for name, region in var.regions : local.http3[name] || region.http3 != null])
+    error_message = "The load balancers of Hetzner do not forward UDP, so regions behind them have no HTTP/3. Confirm that with http3 = false in these regions."
+  }
+}
+
 check "authority_key_in_state" {
   assert {
     condition     = !var.certificates.generate

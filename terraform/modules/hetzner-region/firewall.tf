@@ -64,4 +64,16 @@ resource "hcloud_firewall" "this" {
       source_ips  = ["0.0.0.0/0"]
     }
   }
+
+  dynamic "rule" {
+    for_each = var.http3 ? [443] : []
+
+    content {
+      description = "Clients with HTTP/3"
+      direction   = "in"
+      protocol    = "udp"
+      port        = tostring(rule.value)
+      source_ips  = ["0.0.0.0/0"]
+    }
+  }
 }

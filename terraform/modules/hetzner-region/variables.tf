@@ -87,6 +87,18 @@ variable "https" {
   nullable    = false
 }
 
+variable "http3" {
+  description = "Whether UDP port 443 is open too, as in ingress.http3 of the nodes."
+  type        = bool
+  default     = false
+  nullable    = false
+
+  validation {
+    condition     = !var.http3 || (var.https && !var.load_balancer)
+    error_message = "HTTP/3 needs https, and load_balancer = false, because the load balancers of Hetzner do not forward UDP."
+  }
+}
+
 variable "tcp_ports" {
   description = "Further TCP ports that are open to clients, as in tcp_ports of node-config."
   type        = set(number)

@@ -5,7 +5,7 @@ locals {
   table_order = ["ingress", "mesh", "admin", "history", "drain"]
   key_order = {
     ""      = ["name", "data", "documents", "workers"]
-    ingress = ["http", "https", "certificates", "ready_path", "proxy_protocol", "trusted"]
+    ingress = ["http", "https", "http3", "certificates", "ready_path", "proxy_protocol", "trusted"]
     mesh    = ["listen", "advertise", "seeds", "certificate", "key", "authorities"]
     drain   = ["delay", "deadline"]
   }

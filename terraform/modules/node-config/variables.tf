@@ -65,11 +65,12 @@ variable "seeds" {
 variable "ingress" {
   description = <<-TEXT
     The settings of [ingress]. With https, the certificates for clients are in /etc/graticule/ingress, unless
-    `certificates` is false because all come from `acme`.
+    `certificates` is false because all come from `acme`. `http3` also listens on the UDP port of HTTPS, and needs release 0.4.0.
   TEXT
   type = object({
     http           = optional(string, "0.0.0.0:80")
     https          = optional(string)
+    http3          = optional(bool, false)
     certificates   = optional(bool, true)
     ready_path     = optional(string, "/.graticule/ready")
     proxy_protocol = optional(list(string), [])
@@ -83,6 +84,11 @@ variable "ingress" {
       for address in compact([var.ingress.http, var.ingress.https]) : can(regex("^([0-9.]*|\\[[0-9a-f:]+\\]):[0-9]{1,5}$", address))
     ])
     error_message = "http and https are ADDRESS:PORT, such as 0.0.0.0:80 or :80."
+  }
+
+  validation {
+    condition     = !var.ingress.http3 || var.ingress.https != null || try(var.settings.ingress.https, null) != null || var.acme != null
+    error_message = "http3 uses the port and the certificates of HTTPS. Set https or acme too."
   }
 
   validation {

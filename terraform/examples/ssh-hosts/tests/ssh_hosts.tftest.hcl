@@ -49,6 +49,21 @@ run "hosts_keep_their_users_and_ports" {
   }
 }
 
+run "http3_is_offered_only_where_udp_arrives" {
+  command = plan
+
+  variables {
+    acme           = { email = "ops@example.com" }
+    http3          = true
+    load_balancers = { eu-central = { proxy_protocol = ["10.1.0.0/24"] } }
+  }
+
+  assert {
+    condition     = [for name, node in module.config : name if strcontains(node.files["/etc/graticule/node.toml"], "http3")] == ["us-east-1", "us-east-2"]
+    error_message = "Nodes must not offer HTTP/3 behind a load balancer without udp."
+  }
+}
+
 run "options_reach_the_nodes" {
   command = plan
 

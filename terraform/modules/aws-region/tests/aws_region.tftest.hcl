@@ -26,6 +26,39 @@ run "invalid_inputs_are_rejected" {
   expect_failures = [var.location, var.ssh_networks, var.network]
 }
 
+run "http3_excludes_https_health_checks" {
+  command = plan
+
+  variables {
+    http3               = true
+    https_health_checks = true
+  }
+
+  expect_failures = [var.http3]
+}
+
+run "http3_shares_the_listener_of_https" {
+  variables {
+    http3 = true
+  }
+
+  assert {
+    condition = [
+      for name, group in aws_lb_target_group.this :
+      "${aws_lb_listener.this[name].protocol} ${group.protocol} ${group.port} ${group.proxy_protocol_v2} ${group.preserve_client_ip} ${group.health_check[0].port}"
+    ] == ["TCP TCP 80 true false 80", "TCP_UDP TCP_UDP 443 false true 80"]
+    error_message = "Port 443 must carry both protocols, with the addresses of clients instead of PROXY headers."
+  }
+
+  assert {
+    condition = alltrue([
+      for rules in [aws_vpc_security_group_ingress_rule.clients, aws_vpc_security_group_egress_rule.to_nodes, aws_vpc_security_group_ingress_rule.from_load_balancer] :
+      toset([for rule in rules : "${rule.ip_protocol} ${rule.from_port}-${rule.to_port}"]) == toset(["tcp 80-80", "tcp 443-443", "udp 443-443"])
+    ])
+    error_message = "UDP port 443 must be open from clients to the load balancer, and from there to the nodes."
+  }
+}
+
 run "name_server" {
   variables {
     name_server = true
@@ -44,6 +77,11 @@ run "behind_a_load_balancer" {
   assert {
     condition     = length(aws_vpc_security_group_ingress_rule.resolvers) == 0
     error_message = "Port 53 must be closed by default."
+  }
+
+  assert {
+    condition     = alltrue([for rule in aws_vpc_security_group_ingress_rule.clients : rule.ip_protocol == "tcp"])
+    error_message = "UDP port 443 must be closed by default."
   }
 
   assert {

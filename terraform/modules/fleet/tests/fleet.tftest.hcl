@@ -102,6 +102,27 @@ run "region_is_removed" {
   }
 }
 
+run "http3_is_offered_only_where_udp_arrives" {
+  variables {
+    certificates = { authority = "${run.keys.directory}/authority", renewal_url = "https://ca.example" }
+    acme         = { email = "ops@example.com" }
+    http3        = true
+    regions = {
+      ap = { cloud = "aws", location = "ap-southeast-1", count = 1, country = "SG", latitude = 1, longitude = 103, http3 = false }
+      eu = { cloud = "aws", location = "eu-central-1", count = 1, country = "DE", latitude = 50.111, longitude = 8.68 }
+      fi = { cloud = "hetzner", location = "hel1", count = 1, country = "FI", latitude = 60, longitude = 25, load_balancer = false }
+      us = { cloud = "hetzner", location = "ash", count = 1, country = "US", latitude = 39, longitude = -77 }
+    }
+  }
+
+  assert {
+    condition     = [for name, node in module.config : name if strcontains(node.files["/etc/graticule/node.toml"], "http3")] == ["eu-1", "fi-1"]
+    error_message = "Nodes must not offer HTTP/3 behind a load balancer of Hetzner, or in a region that declines it."
+  }
+
+  expect_failures = [check.http3_reaches_all_regions]
+}
+
 run "generated_authority_warns_and_stays_secret" {
   variables {
     certificates = { generate = true }

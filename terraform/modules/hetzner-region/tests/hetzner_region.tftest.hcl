@@ -26,6 +26,30 @@ run "invalid_inputs_are_rejected" {
   expect_failures = [var.location, var.ssh_networks, var.network]
 }
 
+run "http3_cannot_pass_the_load_balancer" {
+  command = plan
+
+  variables {
+    http3 = true
+  }
+
+  expect_failures = [var.http3]
+}
+
+run "http3_with_direct_addresses" {
+  command = plan
+
+  variables {
+    http3         = true
+    load_balancer = false
+  }
+
+  assert {
+    condition     = toset([for rule in hcloud_firewall.this.rule : "${rule.protocol} ${rule.port}" if contains(rule.source_ips, "0.0.0.0/0")]) == toset(["tcp 80", "tcp 443", "udp 443"])
+    error_message = "Everyone must reach port 443 with both protocols."
+  }
+}
+
 run "name_server" {
   variables {
     name_server = true
