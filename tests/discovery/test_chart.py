@@ -175,6 +175,9 @@ class Chart(Guided):
             ({"settings": {"ingress": {"tcp": ["0.0.0.0:80"]}}}, "would share the port"),
             ({"extraEnv": [{"name": "GRATICULE_INGRESS__HTTP", "value": "0.0.0.0:81"}]}, "below `settings`"),
             ({"podLabels": {"app.kubernetes.io/name": "a"}}, "selects the pods"),
+            ({"http3": {"enabled": True}}, "needs HTTPS"),
+            ({"http3": {"separateService": True}}, "needs http3.enabled"),
+            ({"http3": {"serviceAnnotations": {"a": "b"}}}, "need http3.separateService"),
             ({"service": {"nodePorts": {"https": 30443}}}, "no listener https"),
             ({"service": {"type": "NodePort", "loadBalancerClass": "a"}}, "needs service.type"),
             ({"controller": {"enabled": True, "invitation": "a"}}, "needs a node of the fleet"),
@@ -214,6 +217,37 @@ class Chart(Guided):
         self.assertEqual(pod["terminationGracePeriodSeconds"], 125)
         self.assertEqual(container["resources"]["requests"]["memory"], f"{256 + 128}Mi")
         self.assertTrue(created["Service", "other-eu-west-admin"]["publishNotReadyAddresses"])
+
+    def test_http3_has_the_ports_of_https_in_one_service_or_its_own(self) -> None:
+        def ports(values: dict[str, object], name: str) -> list[tuple[int, str, int | None]]:
+            service = {"httpsPort": 4443, "nodePorts": {"https": 30443}, "allocateLoadBalancerNodePorts": False}
+            created = self.accepted({"tlsSecrets": ["shop"], "service": service} | values)
+            (container,) = created["StatefulSet", "other-eu-west"]["template"]["spec"]["containers"]
+            targets = {(port["name"], port["protocol"]): port["containerPort"] for port in container["ports"]}
+            secure = [port for port in created["Service", name]["ports"] if targets[port["targetPort"], port["protocol"]] == 8443]
+            return [(port["port"], port["protocol"], port.get("nodePort")) for port in secure]
+
+        tcp = (4443, "TCP", 30443)
+        self.assertEqual(ports({"http3": {"enabled": True}}, "other-eu-west"), [tcp, (4443, "UDP", 30443)])
+        self.assertEqual(ports({"settings": {"ingress": {"http3": True}}}, "other-eu-west"), [tcp, (4443, "UDP", 30443)])
+        separate: dict[str, object] = {"http3": {"enabled": True, "separateService": True}}
+        self.assertEqual(ports(separate, "other-eu-west"), [tcp])
+        self.assertEqual(ports(separate, "other-eu-west-http3"), [(4443, "UDP", None)])
+        self.assertRegex(render({"controller": {"enabled": True}} | separate), '"http3" = true.*"redirect_port" = 443')
+        self.assertNotIn("http3", render({"tlsSecrets": ["shop"]}), "nodes of release 0.3.0 reject the key")
+
+    def test_client_side_upgrade_cannot_break_https_by_adding_http3(self) -> None:
+        kubectl("create", "namespace", "patched")
+        install = ("helm", "upgrade", "--install", "other", CHART, "--namespace=patched", "--set=region=eu,replicas=0,tlsSecrets={shop}")
+        run(*install, "--server-side=false")
+        with self.assertRaisesRegex(AssertionError, "would break HTTPS"):
+            run(*install, "--set=http3.enabled=true")
+        for flags, expected in (
+            (["--set=http3.enabled=true,http3.skipUpgradeCheck=true", "--server-side=true"], "TCP TCP UDP"),
+            (["--set=http3.enabled=false"], "TCP TCP"),
+        ):
+            run(*install, *flags)
+            self.assertEqual(kubectl("get", "service/other-eu", "-n", "patched", "-o=jsonpath={.spec.ports[*].protocol}"), expected)
 
     def test_memory_request_covers_the_defaults_and_stays_below_a_limit(self):
         for resources, expected in ({}, f"{256 + 256 + 2 * 128}Mi"), ({"limits": {"memory": "300Mi"}}, None):

@@ -104,6 +104,17 @@ ports:
 # Secrets of the type kubernetes.io/tls with server certificates. These, settings.acme or the controller turn on HTTPS.
 tlsSecrets: []
 
+# HTTP/3 on the UDP port of HTTPS. Clients are told service.httpsPort, or settings.ingress.redirect_port if that is set.
+http3:
+  # Needs HTTPS, and a load balancer that forwards UDP without PROXY headers and keeps the addresses of clients.
+  enabled: false
+  # For load balancers that cannot mix protocols: the UDP port gets the Service NAME-http3, which must get the same address.
+  separateService: false
+  # The annotations of that Service, instead of service.annotations.
+  serviceAnnotations: {}
+  # Permits a change of the UDP port in a release that Helm has applied client-side. Add --server-side=true, or --force in Helm 3.
+  skipUpgradeCheck: false
+
 service:
   type: LoadBalancer
   # `Cluster` hides the addresses of clients, which residency rules, IP lists and rate limits need.
@@ -112,7 +123,7 @@ service:
   httpsPort: 443
   # Each listener in settings.ingress.tcp has its own port, and each in settings.ingress.dns has 53. Map others here: {"5432": 15432}.
   ports: {}
-  # By `http`, `https`, or the port of another listener in the pod.
+  # By `http`, `https`, `http3`, or the port of another listener in the pod. In one Service, `http3` defaults to `https`.
   nodePorts: {}
   annotations: {}
   labels: {}

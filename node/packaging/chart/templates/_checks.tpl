@@ -33,8 +33,17 @@
     {{- fail (printf "settings.ingress: neither the Service nor the kubelet can reach %s; listen on 0.0.0.0 or [::]" .) -}}
   {{- end -}}
 {{- end -}}
+{{- if and $config.ingress.http3 (not $config.ingress.https) -}}
+  {{- fail "HTTP/3 needs HTTPS; set tlsSecrets, settings.acme or controller.enabled" -}}
+{{- end -}}
+{{- if and (.Values.http3).separateService (not (and $config.ingress.http3 (eq .Values.service.type "LoadBalancer"))) -}}
+  {{- fail "http3.separateService needs http3.enabled and service.type=LoadBalancer" -}}
+{{- end -}}
+{{- if and (.Values.http3).serviceAnnotations (not .Values.http3.separateService) -}}
+  {{- fail "http3.serviceAnnotations need http3.separateService" -}}
+{{- end -}}
 {{- range .Values.extraEnv -}}
-  {{- if regexMatch "^GRATICULE_(NAME|DATA|WORKERS|INGRESS__(HTTPS?|TCP|DNS|READY_PATH)|MESH__(LISTEN|ADVERTISE|CERTIFICATE|KEY)|(ADMIN|METRICS)__LISTEN|DRAIN__DEADLINE)$" .name -}}
+  {{- if regexMatch "^GRATICULE_(NAME|DATA|WORKERS|INGRESS__(HTTPS?|HTTP3|TCP|DNS|READY_PATH)|MESH__(LISTEN|ADVERTISE|CERTIFICATE|KEY)|(ADMIN|METRICS)__LISTEN|DRAIN__DEADLINE)$" .name -}}
     {{- fail (printf "extraEnv: the pod must agree with %s; set it below `settings`" .name) -}}
   {{- end -}}
 {{- end -}}
@@ -61,7 +70,35 @@
 {{- if and (.Values.podMonitor).enabled (include "graticule.isLoopback" $config.metrics.listen) -}}
   {{- fail "podMonitor cannot reach settings.metrics.listen" -}}
 {{- end -}}
+{{- if not (.Values.http3).skipUpgradeCheck }}{{ include "graticule.http3UpgradeCheck" . }}{{ end -}}
 {{- if $hasController }}{{ include "graticule.controllerChecks" . }}{{ end -}}
+{{- end -}}
+
+{{/* A client-side patch identifies ports by their numbers alone, so it would apply a change of the UDP port to that of TCP. */}}
+{{- define "graticule.http3UpgradeCheck" -}}
+{{- $name := include "graticule.name" . -}}
+{{- $wanted := dict -}}
+{{- range include "graticule.listeners" . | fromJsonArray -}}
+  {{- if eq .name "http3" -}}
+    {{- $_ := set $wanted "StatefulSet" (int .port) -}}
+    {{- if not ($.Values.http3).separateService }}{{ $_ := set $wanted "Service" (int .servicePort) }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- range $kind, $version := dict "Service" "v1" "StatefulSet" "apps/v1" -}}
+  {{- with lookup $version $kind $.Release.Namespace $name -}}
+    {{- $present := 0 -}}
+    {{- range .spec.ports | default (first (dig "template" "spec" "containers" (list dict) .spec)).ports -}}
+      {{- if eq (toString .name) "http3" }}{{ $present = int (.port | default .containerPort) }}{{ end -}}
+    {{- end -}}
+    {{- $isServerSide := false -}}
+    {{- range .metadata.managedFields -}}
+      {{- if and (eq (toString .manager) "helm") (eq (toString .operation) "Apply") }}{{ $isServerSide = true }}{{ end -}}
+    {{- end -}}
+    {{- if and (not $isServerSide) (ne $present (int (get $wanted $kind))) -}}
+      {{- fail (printf "a client-side upgrade that changes the port of HTTP/3 would break HTTPS in the %s %s; upgrade with --server-side=true (Helm 4) or --force (Helm 3), and with --set http3.skipUpgradeCheck=true" $kind $name) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "graticule.controllerChecks" -}}

@@ -71,6 +71,11 @@ securityContext:
 {{- $found := list (dict "name" "http" "port" (include "graticule.port" $ingress.http) "servicePort" .Values.service.httpPort) -}}
 {{- with $ingress.https -}}
   {{- $found = append $found (dict "name" "https" "port" (include "graticule.port" .) "servicePort" $.Values.service.httpsPort) -}}
+  {{- if $ingress.http3 -}}
+    {{- /* Without this, `kubectl apply` would turn an existing TCP port into the UDP port with its number. */ -}}
+    {{- $_ := set (last $found) "protocol" "TCP" -}}
+    {{- $found = append $found (dict "name" "http3" "port" (include "graticule.port" .) "protocol" "UDP" "servicePort" $.Values.service.httpsPort) -}}
+  {{- end -}}
 {{- end -}}
 {{- range $ingress.tcp -}}
   {{- $port := include "graticule.port" . -}}

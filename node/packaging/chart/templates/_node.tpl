@@ -35,6 +35,9 @@ ingress:
   https: "{{ $any }}:{{ .Values.ports.https }}"
   redirect_port: {{ .Values.service.httpsPort }}
   {{- end }}
+  {{- if (.Values.http3).enabled }}
+  http3: true
+  {{- end }}
   {{- if .Values.tlsSecrets }}
   certificates: /etc/graticule/tls
   {{- end }}

@@ -1,11 +1,29 @@
-{{- $service := .Values.service -}}
+{{- $listeners := include "graticule.listeners" . | fromJsonArray -}}
+{{- $nodePorts := deepCopy (.Values.service.nodePorts | default dict) -}}
+{{- $main := dict "suffix" "" "service" .Values.service "annotations" .Values.service.annotations "listeners" $listeners -}}
+{{- $public := list $main -}}
+{{- if (.Values.http3).separateService -}}
+  {{- range $listeners -}}
+    {{- if eq .name "http3" -}}
+      {{- $_ := set $main "listeners" (without $listeners .) -}}
+      {{- /* No two Services can have the same cluster address or node port. */ -}}
+      {{- $service := omit $.Values.service "clusterIP" "healthCheckNodePort" -}}
+      {{- $public = append $public (dict "suffix" "-http3" "service" $service "annotations" $.Values.http3.serviceAnnotations "listeners" (list .)) -}}
+    {{- end -}}
+  {{- end -}}
+{{- else -}}
+  {{- /* Clients are told one port for both protocols. */ -}}
+  {{- $_ := set $nodePorts "http3" ($nodePorts.http3 | default $nodePorts.https) -}}
+{{- end -}}
+{{- range $public }}
+{{- $service := .service }}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "graticule.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- merge (deepCopy ($service.labels | default dict)) (include "graticule.labels" . | fromYaml) | toYaml | nindent 4 }}
-  {{- with $service.annotations }}
+  name: {{ include "graticule.name" $ }}{{ .suffix }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- merge (deepCopy ($service.labels | default dict)) (include "graticule.labels" $ | fromYaml) | toYaml | nindent 4 }}
+  {{- with .annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
@@ -21,15 +39,15 @@ spec:
   {{- if kindIs "bool" $service.allocateLoadBalancerNodePorts }}
   allocateLoadBalancerNodePorts: {{ $service.allocateLoadBalancerNodePorts }}
   {{- end }}
-  selector: {{- include "graticule.selector" . | nindent 4 }}
+  selector: {{- include "graticule.selector" $ | nindent 4 }}
   ports:
-    {{- range include "graticule.listeners" . | fromJsonArray }}
-    {{- $nodePorts := $service.nodePorts | default dict }}
+    {{- range .listeners }}
     - { name: {{ .name }}, port: {{ int .servicePort }}, targetPort: {{ .name }}
       {{- with .protocol }}, protocol: {{ . }}{{ end }}
       {{- with get $nodePorts .name | default (get $nodePorts .port) }}, nodePort: {{ int . }}{{ end }} }
     {{- end }}
 ---
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
