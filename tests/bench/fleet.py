@@ -77,6 +77,9 @@ class Fleet:
         for region in REGIONS:
             name, own = f"{region}-1", ("--region", region, "--node", f"{region}-1")
             self.graticule("init", self.home, *own)
+            # With HTTP/3, responses would have a header that those of the peers lack.
+            configuration = self.home / f"{name}.toml"
+            configuration.write_text(configuration.read_text().replace("\nhttp3 = true\n", "\n"))
             self.graticule("ca", "issue", "--ca", self.home / "authority", *own, "--out", self.home / "certificates")
             settings = {
                 "workers": workers, "ingress.http": local(http[region]), "ingress.https": local(https[region]),
@@ -84,7 +87,7 @@ class Fleet:
                 "mesh.listen": local(mesh[region]), "mesh.advertise": local(mesh[region]),
                 "mesh.seeds": ",".join(local(port) for other, port in mesh.items() if other != region),
             } | self.settings(name)
-            command = self.command(self.home / f"{name}.toml")
+            command = self.command(configuration)
             command += [word for key, value in settings.items() for word in ("--set", f"{key}={value}")]
             nodes.append(processes.start(f"{name}-{workers}{label}", command, {core}))
         name = f"Graticule{label}" + (f", {workers} workers" if workers > 1 else "")
