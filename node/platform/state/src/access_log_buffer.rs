@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use graticule_node_telemetry::access_log::{Entry, Timestamps};
 use tokio::sync::mpsc::Sender;
-use tokio::sync::mpsc::error::TrySendError;
 
 /// Buffers and sends the access log lines of one worker. Never blocks: lines for a full queue are
 /// dropped and counted.
@@ -22,8 +21,8 @@ pub struct AccessLogBuffer {
 pub enum LogMessage {
     /// Write these lines.
     Lines {
-        /// Complete lines.
-        text: Vec<u8>,
+        /// Complete lines. The worker uses the memory again once this is dropped.
+        text: Arc<Vec<u8>>,
         /// The number of lines.
         count: u32,
     },
@@ -36,6 +35,8 @@ struct Batch {
     text: Vec<u8>,
     count: u32,
     timestamps: Timestamps,
+    /// The previous batch. New memory would cost a page fault for every ten lines.
+    sent: Option<Arc<Vec<u8>>>,
 }
 
 impl AccessLogBuffer {
@@ -58,24 +59,25 @@ impl AccessLogBuffer {
         }
     }
 
-    /// Sends the buffered lines, even if the batch is not full.
+    /// Sends the buffered lines, even if the batch is not full. Frees the memory if there are none.
     pub fn flush(&self) {
         let batch = &mut *self.batch.borrow_mut();
         if batch.count > 0 {
             self.pass_on(batch);
+        } else {
+            batch.text = Vec::new();
+            batch.sent = None;
         }
     }
 
     fn pass_on(&self, batch: &mut Batch) {
-        let text = std::mem::take(&mut batch.text);
+        let mut spare = batch.sent.take().and_then(Arc::into_inner).unwrap_or_default();
+        spare.clear();
+        let text = Arc::new(std::mem::replace(&mut batch.text, spare));
+        batch.sent = Some(Arc::clone(&text));
         let count = std::mem::take(&mut batch.count);
-        if let Err(error) = self.batches.try_send(LogMessage::Lines { text, count }) {
+        if self.batches.try_send(LogMessage::Lines { text, count }).is_err() {
             self.drops.fetch_add(count.into(), Ordering::Relaxed);
-            // The memory is reused for the next lines.
-            if let TrySendError::Full(LogMessage::Lines { text, .. }) = error {
-                batch.text = text;
-                batch.text.clear();
-            }
         }
     }
 }

@@ -69,6 +69,27 @@ fn full_batch_is_sent_and_lines_for_full_queue_are_counted() {
 }
 
 #[test]
+fn memory_of_a_batch_is_reused_only_after_it_was_written() {
+    let (sender, mut receiver) = channel(1);
+    let buffer = AccessLogBuffer::new(sender, Arc::default());
+    let mut batch_of = |node| {
+        buffer.write(&entry(node));
+        buffer.flush();
+        let Ok(LogMessage::Lines { text, .. }) = receiver.try_recv() else { panic!("no lines") };
+        text
+    };
+    let unwritten = batch_of("first");
+    let written = batch_of("second").as_ptr();
+    drop(batch_of("third"));
+    let reused = batch_of("fourth");
+    assert_eq!(reused.as_ptr(), written);
+    for (text, node) in [(unwritten, "first"), (reused, "fourth")] {
+        let text = String::from_utf8_lossy(&text);
+        assert!(text.lines().count() == 1 && text.contains(node), "{text}");
+    }
+}
+
+#[test]
 fn remaining_lines_are_sent_on_drop() {
     let (sender, mut receiver) = channel(1);
     let buffer = AccessLogBuffer::new(sender, Arc::default());

@@ -44,7 +44,7 @@ impl LoggingNode {
         let mut lines = Vec::new();
         while let Ok(LogMessage::Lines { text, .. }) = self.lines.borrow_mut().try_recv() {
             lines.extend(
-                String::from_utf8(text)
+                str::from_utf8(&text)
                     .unwrap()
                     .lines()
                     .map(|line| serde_json::from_str::<Value>(line).unwrap()),
