@@ -77,7 +77,7 @@ impl TenantRequest {
                 prompt: None,
             };
             request.with_fields(&ContentCondition {
-                headers: claim.header.iter().cloned().collect(),
+                headers: claim.header.as_deref().into_iter().cloned().collect(),
                 ..ContentCondition::default()
             })
         })

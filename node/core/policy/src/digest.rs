@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::digest::{Context, SHA256, digest};
 use graticule_node_base::text::Hex;
 
 /// A SHA-256 digest of one or all documents.
@@ -39,8 +39,14 @@ impl fmt::Debug for Digest {
 }
 
 /// A canonical encoding under construction.
-#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Canonical(Vec<u8>);
+
+impl Default for Canonical {
+    fn default() -> Self {
+        Self(Vec::with_capacity(USUAL_BYTES))
+    }
+}
 
 impl Canonical {
     /// Begins an encoding of the kind `name`, which ends with the version of the encoding.
@@ -85,7 +91,25 @@ impl Canonical {
     pub fn digest(&self) -> Digest {
         Digest::of(&self.0)
     }
+
+    /// Returns the digest of this encoding followed by a [list](Self::list) and `rest`, and holds only one part of
+    /// the list in memory at a time.
+    pub(crate) fn digest_with_list(self, parts: impl ExactSizeIterator<Item = Self>, rest: &Self) -> Digest {
+        let mut context = Context::new(&SHA256);
+        context.update(&self.number(parts.len() as u64).0);
+        for part in parts {
+            context.update(&(part.0.len() as u64).to_be_bytes());
+            context.update(&part.0);
+        }
+        context.update(&rest.0);
+        let mut sum = [0; 32];
+        sum.copy_from_slice(context.finish().as_ref());
+        Digest(sum)
+    }
 }
+
+/// Most encodings fit, and need not grow in several steps.
+const USUAL_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {
@@ -107,6 +131,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn streamed_list_has_the_digest_of_the_whole_encoding(parts: Vec<String>, rest: String) {
+            let whole = Canonical::of("kind").list(texts(&parts)).text(&rest).digest();
+            let rest = Canonical::default().text(&rest);
+            prop_assert_eq!(Canonical::of("kind").digest_with_list(texts(&parts).into_iter(), &rest), whole);
+        }
+
         #[test]
         fn different_lists_have_different_encodings(a: Vec<String>, b: Vec<String>) {
             let equal = Canonical::default().list(texts(&a)) == Canonical::default().list(texts(&b));

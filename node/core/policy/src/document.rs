@@ -107,7 +107,7 @@ pub fn load_sources(
     cache: &mut DocumentCache,
 ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
     let reading = parsed_documents::ParsedDocuments::of(fleet, sources, None, cache);
-    let loaded = reading.build_policy();
+    let loaded = reading.build_policy(cache);
     let conflicts = if loaded.is_some() { Vec::new() } else { conflicts::conflicts(&reading.claimants()) };
     let conflicts = conflicts.into_iter().map(|conflict| conflict.diagnostic).collect();
     let diagnostics = reading.into_diagnostics(conflicts);

@@ -53,7 +53,7 @@ pub use provider::{ModelAlias, ModelTarget, Models, Provider, ProviderName};
 pub use receiving::Receiving;
 pub use residency::{Permission, PermittedCountries, Receive, Residency, Route, UnknownLocation};
 pub use signer::{BackendPattern, BroadClaim, Signer, SignerName};
-pub use tenant::{NamedPools, Succession, Tenant};
+pub use tenant::{NamedPools, Succession, Tenant, TenantSettings};
 pub use tenant_matcher::{
     CredentialMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,
 };

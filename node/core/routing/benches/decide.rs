@@ -104,12 +104,11 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
 fn tenant(number: u32, tiers: &[Range<usize>]) -> Tenant {
     let permission = Permission::new(tiers.iter().map(|tier| tier.clone().map(region).collect()));
     let all = permission.all;
-    Tenant {
-        claims: vec![claim(number)],
-        pools: all.iter().map(|region| (region, pool())).collect(),
-        pool_regions: all,
-        ..Tenant::of(id(number).parse().unwrap(), permission)
-    }
+    let mut tenant = Tenant::of(id(number).parse().unwrap(), permission);
+    tenant.claims = [claim(number)].into();
+    tenant.pools = all.iter().map(|region| (region, pool())).collect();
+    tenant.pool_regions = all;
+    tenant
 }
 
 /// Returns a zero-padded id, so that tenants are in the order of their ids.

@@ -2,6 +2,7 @@
 //!
 //! The rate at which the buckets of fleet-wide budgets fill is set by the leases of `graticule-node-consensus`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_policy::policy::{Budget, BudgetLimit, Policy, Tenant, TenantIndex};
@@ -60,8 +61,9 @@ impl Budgets {
         let positions = policy.positions_in(&self.tenants).zip(&policy.tenants);
         let unchanged: Vec<_> =
             positions.map(|(at, tenant)| at.filter(|at| Arc::ptr_eq(&self.tenants[*at], tenant))).collect();
+        let mut headers = BTreeSet::new();
         let next = |(at, tenant): (&Option<usize>, &Arc<Tenant>)| {
-            at.map_or_else(|| self.next_limiters(tenant), |at| Arc::clone(&self.by_tenant[at]))
+            at.map_or_else(|| self.next_limiters(tenant, &mut headers), |at| Arc::clone(&self.by_tenant[at]))
         };
         let by_tenant: Vec<_> = unchanged.iter().zip(&policy.tenants).map(next).collect();
         let mut all: Vec<_> = by_tenant.iter().flat_map(|limiters| limiters.iter().cloned()).collect();
@@ -101,9 +103,10 @@ impl Budgets {
         self.by_tenant.get(tenant.0 as usize).map_or(&[], |limiters| limiters)
     }
 
-    /// Returns the limiters for the next document of a tenant, in the order in which requests pass them.
-    fn next_limiters(&self, tenant: &Tenant) -> Arc<[Arc<Limiter>]> {
-        let next = |budget: SharedBudget| self.next_limiter(tenant, budget);
+    /// Returns the limiters for the next document of a tenant, in the order in which requests pass them. New ones share
+    /// equal policy headers through `headers`.
+    fn next_limiters(&self, tenant: &Tenant, headers: &mut BTreeSet<Arc<str>>) -> Arc<[Arc<Limiter>]> {
+        let next = |budget: SharedBudget| self.next_limiter(tenant, budget, headers);
         let mut limiters: Vec<_> =
             SharedBudget::all(tenant).filter(|budget| !budget.is_quota()).map(next).collect();
         // What a node's own limits reject is no demand for a share of the fleet's budget.
@@ -111,7 +114,12 @@ impl Budgets {
         if limiters.is_empty() { Arc::default() } else { limiters.into() }
     }
 
-    fn next_limiter(&self, tenant: &Tenant, budget: SharedBudget) -> Arc<Limiter> {
+    fn next_limiter(
+        &self,
+        tenant: &Tenant,
+        budget: SharedBudget,
+        headers: &mut BTreeSet<Arc<str>>,
+    ) -> Arc<Limiter> {
         let key = BudgetKey::new(&tenant.id, &tenant.life.qualify(&budget.name));
         let regions = tenant.regions_charging(&budget).map(Box::new);
         match self.get(&key) {
@@ -121,6 +129,11 @@ impl Budgets {
             previous => {
                 let mut limiter = Limiter::new(key, budget, previous.map(Arc::as_ref), self.seed);
                 limiter.regions = regions;
+                if let Some(equal) = headers.get(&limiter.policy_header) {
+                    limiter.policy_header = Arc::clone(equal);
+                } else {
+                    headers.insert(Arc::clone(&limiter.policy_header));
+                }
                 Arc::new(limiter)
             }
         }

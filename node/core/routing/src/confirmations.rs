@@ -73,7 +73,9 @@ mod tests {
     use super::*;
 
     fn limited(id: &str) -> Tenant {
-        Tenant { unconfirmed_max: Some(Duration::from_secs(5)), ..document(id, &[&[0]]) }
+        let mut tenant = document(id, &[&[0]]);
+        tenant.unconfirmed_max = Some(Duration::from_secs(5));
+        tenant
     }
 
     fn at(seconds: u64) -> Moment {
@@ -100,7 +102,8 @@ mod tests {
 
     #[test]
     fn longest_expired_limit_grows_with_the_age_of_the_confirmation() {
-        let patient = Tenant { unconfirmed_max: Some(Duration::from_secs(20)), ..limited("b") };
+        let mut patient = limited("b");
+        patient.unconfirmed_max = Some(Duration::from_secs(20));
         let tenants = [limited("a"), patient, document("free", &[&[0]])].map(Arc::new);
         let longest = |known: &Confirmations, now| {
             known.longest_expired_limit(&tenants, at(now)).map(|limit| limit.as_secs())

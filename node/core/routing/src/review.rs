@@ -141,8 +141,8 @@ impl OpenRequest<'_> {
 
 impl ForwardedConnection {
     pub fn new(tenant: &Tenant, receiver: RegionName, client: Option<IpAddr>) -> Self {
-        let Tenant { id, life, suspended, .. } = tenant;
-        Self { tenant: id.clone(), life: life.clone(), is_suspended: *suspended, receiver, client }
+        let Tenant { id, life, .. } = tenant;
+        Self { tenant: id.clone(), life: life.clone(), is_suspended: tenant.suspended, receiver, client }
     }
 
     /// Returns why it must end under the documents of `snapshot`, if it must.

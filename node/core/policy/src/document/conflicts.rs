@@ -59,11 +59,6 @@ pub(super) fn conflicts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     conflicts
 }
 
-/// Returns whether there are conflicts that [`build_policy`] does not notice.
-pub(super) fn conflict_beyond_claims(tenants: &[Claimant<'_>]) -> bool {
-    !same_ids(tenants).is_empty() || !shared_hosts(tenants).is_empty()
-}
-
 fn same_ids(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     let pairs = tenants.windows(2).enumerate().filter(|(_, pair)| pair[0].id.value == pair[1].id.value);
     let conflict = |(at, pair): (usize, &[Claimant<'_>])| {
@@ -112,7 +107,7 @@ fn same_claim(tenants: &[Claimant<'_>], found: &MatchConflict) -> Conflict {
 type Hosts<'d> = BTreeMap<String, Vec<(usize, &'d Located<TenantMatch>)>>;
 
 /// Returns the tenants that share a host although they must not.
-fn shared_hosts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
+pub(super) fn shared_hosts(tenants: &[Claimant<'_>]) -> Vec<Conflict> {
     if tenants.iter().all(|tenant| tenant.exclusive_hosts.is_none()) {
         return Vec::new();
     }
@@ -260,9 +255,11 @@ fn digest(Documents { fleet, plans, tenants }: &Documents) -> Digest {
     let tenant = |document: &Arc<TenantDocument>| {
         Canonical::default().text(document.id().as_str()).bytes(&document.digest().0)
     };
-    let canonical = Canonical::of("policy/1").bytes(&fleet.digest().0).list(tenants.iter().map(tenant));
     // Fleets without plans have the same digest as in releases without them.
-    plans.iter().fold(canonical, |all, plan| all.text(plan.name().as_str()).bytes(&plan.digest().0)).digest()
+    let plans = plans
+        .iter()
+        .fold(Canonical::default(), |all, plan| all.text(plan.name().as_str()).bytes(&plan.digest().0));
+    Canonical::of("policy/1").bytes(&fleet.digest().0).digest_with_list(tenants.iter().map(tenant), &plans)
 }
 
 #[cfg(test)]

@@ -7,17 +7,19 @@ use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Location};
 use graticule_node_reader::source::Source;
 
 use super::Documents;
-use super::conflicts::{Claimant, build_policy, conflict_beyond_claims};
+use super::conflicts::{Claimant, build_policy, shared_hosts};
 use super::fleet::{self, FleetDocument, FleetNames, FleetParseResult};
 use super::plans::{self, PlanDocument};
 use super::sources::Sources;
-use super::tenant::{TenantDocument, TenantParseResult};
+use super::tenant::TenantDocument;
 use crate::policy::{DocumentVersion, PlanName, Policy, Tenant};
 
 mod cache;
+mod parsed_tenant;
 mod tenant_reader;
 
 pub use cache::DocumentCache;
+pub(super) use parsed_tenant::ParsedTenant;
 pub(super) use tenant_reader::TenantReader;
 
 /// The results of reading a fleet document and the tenants' documents.
@@ -31,20 +33,7 @@ pub(super) struct ParsedDocuments {
     plan_diagnostics: Vec<Diagnostic>,
     /// The results of reading the tenants' documents, ordered by id and file; those without an id come
     /// first.
-    pub(super) tenants: Vec<Arc<ParsedTenant>>,
-}
-
-/// The result of reading one tenant's document.
-#[derive(Debug)]
-pub(super) struct ParsedTenant {
-    /// The file name that diagnostics show.
-    pub(super) file: Arc<str>,
-    /// The document's diagnostics, in the order of its text.
-    pub(super) diagnostics: Vec<Diagnostic>,
-    /// The parts that could be read.
-    pub(super) reading: TenantParseResult,
-    /// The resolved form, if this document and the fleet document are valid.
-    pub(super) tenant: Option<Arc<Tenant>>,
+    pub(super) tenants: Vec<ParsedTenant>,
 }
 
 impl ParsedDocuments {
@@ -76,8 +65,8 @@ impl ParsedDocuments {
             Some((plan.name().clone(), plan))
         });
         let plans = plans.collect();
-        let mut pass = cache.begin(fleet, plans);
-        let mut tenants: Vec<Arc<ParsedTenant>> = of_tenants
+        let mut pass = cache.begin(fleet, plans, of_tenants.len());
+        let mut tenants: Vec<ParsedTenant> = of_tenants
             .into_iter()
             .map(|at| pass.tenant(sources, at, parsed_fleet.document.as_deref(), names))
             .collect();
@@ -106,21 +95,36 @@ impl ParsedDocuments {
         self.tenants.iter().filter_map(|read| read.claimant(&self.plans)).collect()
     }
 
-    /// Returns the policy and the documents, if all of them are valid and none conflict.
-    pub(super) fn build_policy(&self) -> Option<(Policy, Documents)> {
+    /// Returns the policy and the documents, if all of them are valid and none conflict. `cache` is the one that they
+    /// were read with, and has both if nothing has changed since the reading before.
+    pub(super) fn build_policy(&self, cache: &mut DocumentCache) -> Option<(Policy, Documents)> {
         let fleet = self.fleet.document.as_ref().filter(|_| self.fleet_is_valid())?;
-        let valid =
-            self.tenants.iter().map(|read| Some((read.reading.document.as_ref()?, read.tenant.as_ref()?)));
-        let valid = valid.collect::<Option<Vec<_>>>()?;
-        if conflict_beyond_claims(&self.claimants()) {
-            return None;
+        if cache.built.is_none() {
+            cache.built = self.combine(fleet);
         }
-        let documents = Documents {
+        cache.built.clone()
+    }
+
+    fn combine(&self, fleet: &Arc<FleetDocument>) -> Option<(Policy, Documents)> {
+        let mut documents = Documents {
             fleet: Arc::clone(fleet),
             plans: self.plans.values().cloned().collect(),
-            tenants: valid.iter().map(|(document, _)| Arc::clone(document)).collect(),
+            tenants: Vec::with_capacity(self.tenants.len()),
         };
-        let tenants = valid.into_iter().map(|(_, tenant)| Arc::clone(tenant)).collect();
+        let mut tenants: Vec<Arc<Tenant>> = Vec::with_capacity(self.tenants.len());
+        let mut has_exclusive_hosts = false;
+        for read in &self.tenants {
+            let (document, tenant) = read.resolved()?;
+            if tenants.last().is_some_and(|last| last.id == tenant.id) {
+                return None;
+            }
+            has_exclusive_hosts |= read.exclusive_hosts().is_some();
+            documents.tenants.push(Arc::clone(document));
+            tenants.push(Arc::clone(tenant));
+        }
+        if has_exclusive_hosts && !shared_hosts(&self.claimants()).is_empty() {
+            return None;
+        }
         Some((build_policy(&documents, tenants)?, documents))
     }
 
@@ -129,7 +133,7 @@ impl ParsedDocuments {
         let own = self
             .tenants
             .iter()
-            .flat_map(|read| read.diagnostics.iter().filter(|found| found.file == *read.file));
+            .flat_map(|read| read.diagnostics().iter().filter(|found| found.file == read.file()));
         let inherited = inherited_diagnostics(&self.tenants, &self.plan_diagnostics);
         let mut found: Vec<_> =
             own.cloned().chain(inherited).chain(self.plan_diagnostics).chain(more).collect();
@@ -165,15 +169,15 @@ fn read_plan(
 
 /// Returns the diagnostics of tenants that are located in other files. Those of a plan occur once for all its tenants,
 /// and not if they are among those `of_plans` themselves.
-fn inherited_diagnostics(tenants: &[Arc<ParsedTenant>], of_plans: &[Diagnostic]) -> Vec<Diagnostic> {
+fn inherited_diagnostics(tenants: &[ParsedTenant], of_plans: &[Diagnostic]) -> Vec<Diagnostic> {
     fn place(found: &Diagnostic) -> impl Ord {
         (&found.file, found.line, found.column, found.severity)
     }
     let mut others = Vec::new();
     let mut by_place = BTreeMap::new();
     for read in tenants {
-        for found in read.diagnostics.iter().filter(|found| found.file != *read.file) {
-            match read.reading.id.as_ref().filter(|_| plans::is_plan(&found.file)) {
+        for found in read.diagnostics().iter().filter(|found| found.file != read.file()) {
+            match read.id().filter(|_| plans::is_plan(&found.file)) {
                 Some(id) => by_place.entry(place(found)).or_insert((found, &id.value, 0_usize)).2 += 1,
                 None => others.push(found.clone()),
             }
@@ -192,30 +196,16 @@ fn inherited_diagnostics(tenants: &[Arc<ParsedTenant>], of_plans: &[Diagnostic])
 }
 
 impl ParsedTenant {
-    fn new(reading: TenantParseResult, tenant: Option<Arc<Tenant>>, diagnostics: Diagnostics) -> Self {
-        Self {
-            file: Arc::clone(diagnostics.file()),
-            diagnostics: diagnostics.into_diagnostics(),
-            reading,
-            tenant,
-        }
-    }
-
-    pub(super) fn has_errors(&self) -> bool {
-        self.diagnostics.iter().any(Diagnostic::is_error)
-    }
-
     /// Returns the parts that can conflict with other tenants, if the id is known.
     fn claimant<'c>(&'c self, plans: &'c BTreeMap<PlanName, Arc<PlanDocument>>) -> Option<Claimant<'c>> {
         Some(Claimant {
-            plan_file: self.reading.plan.as_ref().and_then(|name| Some(&plans.get(name)?.text.file)),
-            file: &self.file,
-            id: self.reading.id.as_ref()?,
-            claims: &self.reading.claims,
-            exclusive_hosts: self.reading.exclusive_hosts,
-            is_platform: self.reading.plan.is_none()
-                && self.reading.document.as_ref().is_none_or(|document| !document.is_managed),
-            family: self.reading.document.as_ref().and_then(|document| document.family()),
+            plan_file: self.plan().and_then(|name| Some(&plans.get(name)?.text.file)),
+            file: self.file(),
+            id: self.id()?,
+            claims: self.claims(),
+            exclusive_hosts: self.exclusive_hosts(),
+            is_platform: self.plan().is_none() && self.document().is_none_or(|document| !document.is_managed),
+            family: self.document().and_then(|document| document.family()),
         })
     }
 
@@ -223,9 +213,9 @@ impl ParsedTenant {
     ///
     /// Adds an error to `found` if it is, and a warning if its contents differ under the same version.
     pub(super) fn reject_if_older(&self, active: &TenantDocument, found: &mut Vec<Diagnostic>) -> bool {
-        let Some(new) = &self.reading.document else { return false };
+        let Some(new) = self.document() else { return false };
         let change = VersionChange { active: active.version(), new: new.version() };
-        let diagnostics = Diagnostics::new(&self.file);
+        let diagnostics = Diagnostics::new(self.file());
         let what = || format!("tenant `{}`", new.id());
         if change.is_decrease() {
             diagnostics.error_with(new.version.location, change.message(&what()), change.help());
@@ -244,7 +234,7 @@ impl ParsedTenant {
     }
 
     fn order(&self) -> (Option<&str>, &str) {
-        (self.reading.id.as_ref().map(|id| id.value.as_str()), &self.file)
+        (self.id().map(|id| id.value.as_str()), self.file())
     }
 }
 

@@ -63,7 +63,7 @@ pub fn reload_sources(
         reading.reject_older_fleet(&previous.fleet);
     }
     let outcome = match (&reading.fleet.document, reading.fleet_is_valid()) {
-        (Some(fleet), true) => select_all(oldest_permitted, &reading).unwrap_or_else(|| {
+        (Some(fleet), true) => select_all(oldest_permitted, &reading, cache).unwrap_or_else(|| {
             DocumentSelection::new(previous, &reading, may_go_back)
                 .resolve_conflicts(fleet, reading.plans.values().cloned().collect())
         }),
@@ -78,8 +78,12 @@ pub fn reload_sources(
 }
 
 /// Returns the outcome in the usual case: all documents are valid, none conflict, and none is older than in `previous`.
-fn select_all(previous: Option<&Documents>, reading: &ParsedDocuments) -> Option<SelectionOutcome> {
-    let (policy, documents) = reading.build_policy()?;
+fn select_all(
+    previous: Option<&Documents>,
+    reading: &ParsedDocuments,
+    cache: &mut DocumentCache,
+) -> Option<SelectionOutcome> {
+    let (policy, documents) = reading.build_policy(cache)?;
     let mut diagnostics = Vec::new();
     let mut before = previous.into_iter().flat_map(|previous| &previous.tenants).peekable();
     for (read, new) in reading.tenants.iter().zip(&documents.tenants) {
@@ -129,7 +133,7 @@ impl<'r> DocumentSelection<'r> {
             let last_good = before.by_id.get(&id).copied();
             let older = !may_go_back
                 && last_good.is_some_and(|last_good| read.reject_if_older(last_good, &mut diagnostics));
-            let new = if older { None } else { read.reading.document.as_ref().zip(read.tenant.as_ref()) };
+            let new = if older { None } else { read.resolved() };
             candidates.insert(id, TenantCandidates { last_good, new });
         }
         if has_unidentified {
@@ -254,8 +258,8 @@ impl<'r> PreviousDocuments<'r> {
     /// Returns the tenant of a document: by its id, else by the previous tenant of its file, else by the
     /// file's name.
     fn tenant_id(&self, read: &ParsedTenant) -> Option<TenantId> {
-        let name = &*read.file;
-        let own = read.reading.id.as_ref().map(|id| &id.value);
+        let name = read.file();
+        let own = read.id().map(|id| &id.value);
         let by_file = || self.by_id.iter().map(|(id, document)| (&*document.file, *id)).collect();
         let known = own.or_else(|| self.by_file.get_or_init(by_file).get(name).copied()).cloned();
         known.or_else(|| name.rsplit(['/', '\\']).next()?.strip_suffix(".toml")?.parse().ok())

@@ -19,7 +19,7 @@ use super::tenant::{
 };
 use crate::policy::{
     Ask, ContentRule, Gate, Inherited, NamedPools, Permission, PermittedCountries, PoolIndex, PoolName,
-    PoolShare, Receive, Receiving, Residency, Route, Tenant, TrafficSplit, UnknownLocation,
+    PoolShare, Receive, Receiving, Residency, Route, Tenant, TenantSettings, TrafficSplit, UnknownLocation,
 };
 
 mod model_budgets;
@@ -31,7 +31,7 @@ pub(super) use names::check_names;
 /// Resolves `document` in `fleet`, and reports rules that cannot be satisfied.
 pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnostics: &Diagnostics) -> Tenant {
     let resolver = Resolver { fleet, models: document.models.as_ref(), diagnostics };
-    let tenant = resolver.tenant(document);
+    let tenant = with_settings(document, Arc::new(resolver.settings(document)));
     resolver.check_inherited_routes(document, &tenant);
     resolver.check_authorizers(document, &tenant);
     model_budgets::check(document, fleet.fleet(), diagnostics);
@@ -52,6 +52,21 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
     tenant
 }
 
+/// Returns the tenant of a document whose body is known to resolve to `settings`.
+pub(super) fn with_settings(document: &TenantDocument, settings: Arc<TenantSettings>) -> Tenant {
+    Tenant {
+        id: document.id().clone(),
+        life: document.life.clone().unwrap_or_default(),
+        is_life_written: document.life.is_some(),
+        is_managed: document.is_managed,
+        succession: None,
+        version: document.version(),
+        claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
+        proofs: Arc::clone(&document.proofs),
+        settings,
+    }
+}
+
 /// Resolves the parts of one document in a fleet.
 pub(super) struct Resolver<'r> {
     pub(super) fleet: &'r FleetDocument,
@@ -60,7 +75,7 @@ pub(super) struct Resolver<'r> {
 }
 
 impl Resolver<'_> {
-    fn tenant(&self, document: &TenantDocument) -> Tenant {
+    fn settings(&self, document: &TenantDocument) -> TenantSettings {
         let fleet = self.fleet.fleet();
         let pools = match &document.shared_pool {
             Some(name) => {
@@ -74,15 +89,7 @@ impl Resolver<'_> {
             .signed_by
             .as_ref()
             .and_then(|signer| crate::policy::Signer::backend_networks_of(signer, signers));
-        Tenant {
-            claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
-            proofs: Arc::clone(&document.proofs),
-            id: document.id.value.clone(),
-            life: document.life.clone().unwrap_or_default(),
-            is_life_written: document.life.is_some(),
-            is_managed: document.is_managed,
-            succession: None,
-            version: document.version(),
+        TenantSettings {
             plan: document.plan().cloned(),
             suspended: document.suspended,
             unconfirmed_max: document.unconfirmed_max,

@@ -1,5 +1,6 @@
 //! A tenant, and the selection of its rules and pools for a request.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,6 @@ use super::{
 
 /// The validated document of one tenant.
 #[derive(Debug, Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
 pub struct Tenant {
     pub id: TenantId,
     /// Distinguishes it from earlier and later tenants with this id.
@@ -27,6 +27,18 @@ pub struct Tenant {
     /// Set by a node if another tenant has had this id before.
     pub succession: Option<Succession>,
     pub version: DocumentVersion,
+    /// The claims that its requests are recognised by, as written, without those of unproven hosts.
+    pub claims: Box<[TenantMatch]>,
+    /// The hosts that need or have a proof of ownership, in order.
+    pub proofs: Arc<[HostProof]>,
+    /// Everything else, which it dereferences to. A change through the tenant copies them first.
+    pub settings: Arc<TenantSettings>,
+}
+
+/// The part of a tenant that does not identify it. Tenants with the same plan and the same keys share one.
+#[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent keys")]
+pub struct TenantSettings {
     /// The plan that it inherits keys from.
     pub plan: Option<PlanName>,
     /// Whether all its requests are refused.
@@ -36,10 +48,6 @@ pub struct Tenant {
     pub mode: Mode,
     /// Whether nodes with `[acme]` order certificates for its hosts.
     pub acme: bool,
-    /// The claims that its requests are recognised by, as written, without those of unproven hosts.
-    pub claims: Vec<TenantMatch>,
-    /// The hosts that need or have a proof of ownership, in order.
-    pub proofs: Arc<[HostProof]>,
     /// Where it may be served, for requests that no route matches.
     pub residency: Residency,
     /// Rules for some of its paths, longest path prefix first.
@@ -92,6 +100,21 @@ pub struct Succession {
     pub owns_files: bool,
 }
 
+impl Deref for Tenant {
+    type Target = TenantSettings;
+
+    #[inline]
+    fn deref(&self) -> &TenantSettings {
+        &self.settings
+    }
+}
+
+impl DerefMut for Tenant {
+    fn deref_mut(&mut self) -> &mut TenantSettings {
+        Arc::make_mut(&mut self.settings)
+    }
+}
+
 impl Tenant {
     /// The lowest `unconfirmed_max`. It leaves room for one confirmation to fail.
     pub const UNCONFIRMED_MIN: Duration = Duration::from_secs(5);
@@ -101,20 +124,12 @@ impl Tenant {
     /// Creates a tenant without claims and pools, with the same rules for all clients and the defaults
     /// of documents.
     pub fn of(id: TenantId, permission: Permission) -> Self {
-        Self {
-            id,
-            life: Life::UNNAMED,
-            is_life_written: false,
-            is_managed: false,
-            succession: None,
-            version: DocumentVersion(1),
+        let settings = TenantSettings {
             plan: None,
             suspended: false,
             unconfirmed_max: None,
             mode: Mode::Http,
             acme: true,
-            claims: Vec::new(),
-            proofs: Arc::default(),
             residency: Residency::for_all_clients(permission),
             routes: Arc::default(),
             pools: Arc::default(),
@@ -134,6 +149,17 @@ impl Tenant {
             gate: None,
             models: None,
             backend_networks: None,
+        };
+        Self {
+            id,
+            life: Life::UNNAMED,
+            is_life_written: false,
+            is_managed: false,
+            succession: None,
+            version: DocumentVersion(1),
+            claims: Box::default(),
+            proofs: Arc::default(),
+            settings: Arc::new(settings),
         }
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
+use std::sync::Arc;
 
 use graticule_node_base::text::TextHasher;
 use graticule_node_http::headers::Headers;
@@ -28,7 +29,7 @@ use scope::Scope;
 pub struct TenantMatch {
     pub host: Option<HostPattern>,
     pub path_prefix: Option<PathPrefix>,
-    pub header: Option<HeaderMatch>,
+    pub header: Option<Box<HeaderMatch>>,
     /// Never together with `header`.
     pub credential: Option<Box<CredentialMatch>>,
     /// The port of a TCP service. Never together with another part.
@@ -108,7 +109,8 @@ type Hosts = HashMap<Box<str>, Scope, BuildHasherDefault<TextHasher>>;
 /// An index of all tenants' claims. A lookup takes a few hash lookups, and allocates only to decode a token.
 #[derive(Debug, Clone, Default)]
 pub struct TenantMatcher {
-    exact: Hosts,
+    /// Clones share it, because it has an entry for most tenants.
+    exact: Arc<Hosts>,
     wildcard: Hosts,
     any_host: Scope,
     ports: BTreeMap<u16, Scope>,
@@ -118,7 +120,7 @@ pub struct TenantMatcher {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct MatchPosition {
     tenant: TenantIndex,
-    claim: usize,
+    claim: u32,
 }
 
 impl TenantMatcher {
@@ -129,16 +131,18 @@ impl TenantMatcher {
         let mut index = Self::default();
         let mut conflicts = Vec::new();
         let tenants = tenants.into_iter();
-        index.exact.reserve(tenants.size_hint().0);
+        let mut exact = Hosts::default();
+        exact.reserve(tenants.size_hint().0);
         for (tenant, claims) in tenants {
             for (at, claim) in claims.as_ref().iter().enumerate() {
-                let second = MatchPosition { tenant, claim: at };
-                if let Err(first) = index.scope(claim).insert(claim, second) {
+                let second = MatchPosition { tenant, claim: at as u32 };
+                if let Err(first) = index.scope(&mut exact, claim).insert(claim, second) {
                     conflicts.push(MatchConflict::between(first, second, claim));
                 }
             }
         }
-        index.exact.shrink_to_fit();
+        exact.shrink_to_fit();
+        index.exact = Arc::new(exact);
         if conflicts.is_empty() { Ok(index) } else { Err(conflicts) }
     }
 
@@ -192,12 +196,12 @@ impl TenantMatcher {
         self.exact.contains_key(host) || suffixes(host).any(|suffix| self.wildcard.contains_key(suffix))
     }
 
-    fn scope(&mut self, claim: &TenantMatch) -> &mut Scope {
+    fn scope<'s>(&'s mut self, exact: &'s mut Hosts, claim: &TenantMatch) -> &'s mut Scope {
         if let Some(port) = claim.port {
             return self.ports.entry(port).or_default();
         }
         match &claim.host {
-            Some(HostPattern::Exact(host)) => self.exact.entry(host.as_str().into()).or_default(),
+            Some(HostPattern::Exact(host)) => exact.entry(host.as_str().into()).or_default(),
             Some(HostPattern::Wildcard(suffix)) => self.wildcard.entry(suffix.as_str().into()).or_default(),
             None => &mut self.any_host,
         }
@@ -208,9 +212,9 @@ impl MatchConflict {
     fn between(first: MatchPosition, second: MatchPosition, claim: &TenantMatch) -> Self {
         Self {
             first: first.tenant,
-            first_claim: first.claim,
+            first_claim: first.claim as usize,
             second: second.tenant,
-            second_claim: second.claim,
+            second_claim: second.claim as usize,
             claim: claim.to_string(),
         }
     }

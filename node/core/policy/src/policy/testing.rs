@@ -41,7 +41,10 @@ pub fn document(id: &str, tiers: &[&[usize]]) -> Tenant {
     let permission = permission(tiers);
     let pool_regions = permission.all;
     let pools = pool_regions.iter().map(|region| (region, pool())).collect();
-    Tenant { pools, pool_regions, ..Tenant::of(tenant_id(id), permission) }
+    let mut tenant = Tenant::of(tenant_id(id), permission);
+    tenant.pools = pools;
+    tenant.pool_regions = pool_regions;
+    tenant
 }
 
 fn pool() -> Pool {

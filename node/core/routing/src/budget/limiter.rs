@@ -22,11 +22,11 @@ pub struct Limiter {
     /// The regions whose nodes charge it; `None` for all.
     pub regions: Option<Box<RegionSet>>,
     /// The value of the header `RateLimit-Policy`.
-    pub policy_header: Box<str>,
+    pub policy_header: Arc<str>,
     /// Tokens and counters, which outlast changes of the limit.
     pub meter: Arc<Meter>,
-    /// Has hashed everything about a client's bucket except the client.
-    hasher: DefaultHasher,
+    /// Has hashed everything about a client's bucket except the client; `None` if clients have no buckets.
+    hasher: Option<Box<DefaultHasher>>,
     tag: Tag,
 }
 
@@ -69,6 +69,7 @@ impl Limiter {
             }
         }
         let tag = Tag::new(hasher.finish());
+        let hasher = budget.limit.per_client().is_some().then(|| Box::new(hasher));
         Self { key, policy_header: policy_header(&budget).into(), budget, regions: None, meter, hasher, tag }
     }
 
@@ -78,7 +79,7 @@ impl Limiter {
         consumer: Option<&ConsumerName>,
         subject: Option<&str>,
     ) -> u64 {
-        let mut hasher = self.hasher.clone();
+        let mut hasher = self.hasher.as_deref().cloned().unwrap_or_default();
         match (self.budget.limit, consumer) {
             (BudgetLimit::PerConsumer(_), Some(consumer)) => consumer.hash(&mut hasher),
             // Subjects are unique only at their issuer.

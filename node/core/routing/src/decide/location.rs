@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     fn asking() -> Residency {
-        let mut rules = document("a", &[&[0]]).residency;
+        let mut rules = document("a", &[&[0]]).residency.clone();
         rules.by_client.push(([country("CH")].into_iter().collect(), permission(&[&[1]])));
         rules
     }
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn client_is_not_located_if_no_rule_depends_on_it() {
-        let rules = document("a", &[&[0]]).residency;
+        let rules = document("a", &[&[0]]).residency.clone();
         let located = client(&rules, Some([192, 0, 2, 1].into()), |_| panic!("located without need"));
         assert_eq!(located, ClientCountry::NotAsked);
     }

@@ -64,7 +64,7 @@ mod tests {
     /// All clients in 0, then 1; Swiss ones in 2; German ones in 3. The last rule also names Swiss ones,
     /// but in vain.
     fn rules(unknown: UnknownLocation) -> Residency {
-        let mut rules = document("a", &[&[0], &[1]]).residency;
+        let mut rules = document("a", &[&[0], &[1]]).residency.clone();
         rules.by_client = vec![
             ([country("CH")].into_iter().collect(), tiers(&[&[2]])),
             ([country("DE"), country("CH")].into_iter().collect(), tiers(&[&[3]])),
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn country_is_ignored_if_no_rule_depends_on_it() {
-        let plain = document("a", &[&[0]]).residency;
+        let plain = document("a", &[&[0]]).residency.clone();
         let carried = [ClientCountry::NotAsked, ClientCountry::Unknown, ClientCountry::Known(country("CH"))];
         for client in carried {
             assert!(permits_relayed(&plain, client, region(0)));

@@ -65,11 +65,10 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
 
 fn tenant(number: usize, pool: Option<Pool>) -> Tenant {
     let here = RegionSet::from_iter([region(0)]);
-    Tenant {
-        pool_regions: if pool.is_some() { here } else { RegionSet::EMPTY },
-        pools: pool.into_iter().map(|pool| (region(0), pool)).collect(),
-        ..Tenant::of(format!("tenant-{number:05}").parse().unwrap(), Permission::new([here]))
-    }
+    let mut tenant = Tenant::of(format!("tenant-{number:05}").parse().unwrap(), Permission::new([here]));
+    tenant.pool_regions = if pool.is_some() { here } else { RegionSet::EMPTY };
+    tenant.pools = pool.into_iter().map(|pool| (region(0), pool)).collect();
+    tenant
 }
 
 /// Creates one unnamed pool per tenant with these usable backends; `None` for tenants without a pool

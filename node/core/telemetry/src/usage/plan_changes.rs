@@ -113,7 +113,8 @@ mod tests {
 
     fn policy(plan: &str) -> Arc<Policy> {
         let mut policy = policy_with_budgets("");
-        let tenant = Tenant { plan: plan.parse().ok(), ..Tenant::clone(&policy.tenants[0]) };
+        let mut tenant = Tenant::clone(&policy.tenants[0]);
+        tenant.plan = plan.parse().ok();
         policy.tenants[0] = Arc::new(tenant);
         Arc::new(policy)
     }

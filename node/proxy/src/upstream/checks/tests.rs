@@ -29,7 +29,10 @@ fn tenant(number: usize, at: RegionIndex, backends: &[SocketAddr]) -> Tenant {
     let here = RegionSet::from_iter([at]);
     let pool = Pool { check: Some(check()), ..Pool::of(backends.iter().copied()) };
     let id = format!("tenant-{number}").parse().unwrap();
-    Tenant { pools: [(at, pool)].into(), pool_regions: here, ..Tenant::of(id, Permission::new([here])) }
+    let mut tenant = Tenant::of(id, Permission::new([here]));
+    tenant.pools = [(at, pool)].into();
+    tenant.pool_regions = here;
+    tenant
 }
 
 /// Returns a policy with these regions and a tenant for each list of backends, which are its pool in

@@ -13,9 +13,9 @@ pub(super) fn claim(claim: &TenantMatch) -> String {
     }
     let path = claim.path_prefix.as_ref().map_or("", PathPrefix::as_str);
     let requests = match (&claim.host, &claim.header) {
-        (Some(host), header) => format!("host {host}{path}{}", with_header(header.as_ref())),
+        (Some(host), header) => format!("host {host}{path}{}", with_header(header.as_deref())),
         (None, Some(header)) if path.is_empty() => format!("header {}", header_text(header)),
-        (None, header) => format!("path {}{}", path_text(path), with_header(header.as_ref())),
+        (None, header) => format!("path {}{}", path_text(path), with_header(header.as_deref())),
     };
     claim.credential.iter().fold(requests, |requests, credential| format!("{requests} with {credential}"))
 }
@@ -86,12 +86,12 @@ mod tests {
 
     #[test]
     fn claims_are_described_by_their_conditions() {
-        let described = |host: Option<&str>, path, header| {
+        let described = |host: Option<&str>, path, header: Option<HeaderMatch>| {
             let host = host.map(|host| host.parse().unwrap());
             claim(&TenantMatch {
                 host,
                 path_prefix: PathPrefix::new(path),
-                header,
+                header: header.map(Box::new),
                 credential: None,
                 port: None,
             })

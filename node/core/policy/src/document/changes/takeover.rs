@@ -222,9 +222,11 @@ mod tests {
             port: None,
             host: None,
             path_prefix: PathPrefix::new(path),
-            header: header.map(|value| HeaderMatch {
-                name: http::HeaderName::from_static("x-tenant"),
-                value: http::HeaderValue::from_static(value),
+            header: header.map(|value| {
+                Box::new(HeaderMatch {
+                    name: http::HeaderName::from_static("x-tenant"),
+                    value: http::HeaderValue::from_static(value),
+                })
             }),
         };
         let api = claim("/api", None);

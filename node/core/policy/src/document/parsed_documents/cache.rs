@@ -7,10 +7,11 @@ use graticule_node_reader::source::Source;
 
 use super::{ParsedTenant, TenantReader};
 use crate::digest::Canonical;
+use crate::document::Documents;
 use crate::document::fleet::{FleetDocument, FleetNames};
 use crate::document::plans::{PlanDocument, Plans};
 use crate::document::sources::Sources;
-use crate::policy::{Digest, PlanName};
+use crate::policy::{Digest, PlanName, Policy};
 use crate::rules::shared::files::{FileReader, Files};
 
 /// A cache of the parsed tenants' documents of one fleet document. Its size is proportional to the
@@ -23,6 +24,8 @@ pub struct DocumentCache {
     plans: Plans,
     /// Ordered by file name.
     tenants: Vec<CachedRead>,
+    /// What the fleet document, `plans` and `tenants` result in, if that is known and valid.
+    pub(super) built: Option<(Policy, Documents)>,
     files: Files,
     /// The files that the documents named when they were last read.
     named_files: Vec<Box<str>>,
@@ -37,7 +40,7 @@ struct CachedRead {
     contents: Digest,
     /// The [stamp](Sources::stamp) that the source had before it was read.
     stamp: Option<u64>,
-    read: Arc<ParsedTenant>,
+    read: ParsedTenant,
 }
 
 /// One reading of all tenants.
@@ -66,11 +69,12 @@ impl DocumentCache {
         &self.files
     }
 
-    /// Begins to read the tenants with this fleet document and these plans.
+    /// Begins to read `count` tenants with this fleet document and these plans.
     pub(super) fn begin(
         &mut self,
         fleet: &Source,
         mut plans: BTreeMap<PlanName, Arc<PlanDocument>>,
+        count: usize,
     ) -> Pass<'_> {
         let mut changed_plans: BTreeSet<_> = self.plans.by_name.keys().chain(plans.keys()).cloned().collect();
         for (name, plan) in &mut plans {
@@ -85,13 +89,14 @@ impl DocumentCache {
         }
         self.plans.by_name = plans;
         let mut earlier = std::mem::take(&mut self.tenants);
-        self.tenants.reserve(earlier.len() + earlier.len() / 16);
+        self.tenants.reserve_exact(count);
         if self.fleet.as_ref() != Some(fleet) {
             self.fleet = Some(fleet.clone());
             earlier = Vec::new();
         }
         if earlier.is_empty() || !changed_plans.is_empty() {
             self.plans.forget_templates();
+            self.built = None;
         }
         Pass { cache: self, earlier, next: 0, changed_plans }
     }
@@ -105,13 +110,11 @@ impl Pass<'_> {
         at: usize,
         fleet: Option<&FleetDocument>,
         names: Option<&FleetNames>,
-    ) -> Arc<ParsedTenant> {
+    ) -> ParsedTenant {
         let earlier = self.earlier(&sources.name(at));
         let DocumentCache { plans, files, tenants, .. } = &mut *self.cache;
-        let earlier = earlier.filter(|earlier| {
-            let reading = &earlier.read.reading;
-            reading.plan.as_ref().is_none_or(|plan| !self.changed_plans.contains(plan))
-                && files.are_unchanged(&reading.files)
+        let earlier = earlier.filter(|CachedRead { read, .. }| {
+            read.plan().is_none_or(|plan| !self.changed_plans.contains(plan)) && read.has_current_files(files)
         });
         let stamp = sources.stamp(at);
         let cached = match earlier {
@@ -129,17 +132,17 @@ impl Pass<'_> {
                 let contents = contents(&source);
                 let reader = TenantReader { fleet, names, plans: Some(plans), files };
                 let same = earlier.filter(|earlier| earlier.contents == contents).map(|earlier| earlier.read);
-                CachedRead { contents, stamp, read: same.unwrap_or_else(|| Arc::new(reader.read(&source))) }
+                CachedRead { contents, stamp, read: same.unwrap_or_else(|| reader.read(&source).into()) }
             }
         };
-        let read = Arc::clone(&cached.read);
+        let read = cached.read.clone();
         tenants.push(cached);
         read
     }
 
     fn earlier(&mut self, file: &str) -> Option<CachedRead> {
-        if self.earlier.get(self.next).is_none_or(|next| *next.read.file != *file) {
-            self.next = self.earlier.binary_search_by(|cached| (*cached.read.file).cmp(file)).ok()?;
+        if self.earlier.get(self.next).is_none_or(|next| next.read.file() != file) {
+            self.next = self.earlier.binary_search_by(|cached| cached.read.file().cmp(file)).ok()?;
         }
         self.next += 1;
         self.earlier.get(self.next - 1).cloned()
@@ -147,7 +150,12 @@ impl Pass<'_> {
 
     /// Ends the pass, and returns its plans.
     pub(super) fn finish(self) -> BTreeMap<PlanName, Arc<PlanDocument>> {
-        self.cache.tenants.sort_by(|one, other| one.read.file.cmp(&other.read.file));
+        self.cache.tenants.sort_by(|one, other| one.read.file().cmp(other.read.file()));
+        let is_unchanged = self.earlier.len() == self.cache.tenants.len()
+            && self.earlier.iter().zip(&self.cache.tenants).all(|(old, new)| old.read.is_same(&new.read));
+        if !is_unchanged {
+            self.cache.built = None;
+        }
         self.cache.named_files = self.cache.files.finish();
         self.cache.plans.by_name.clone()
     }
@@ -194,6 +202,37 @@ mod tests {
             ["::1", "::1", "::2"].map(|list| load(&mut cache, &fleet_source(), Some(list)).unwrap());
         assert_eq!(reused(&first, &same), [true, true]);
         assert_eq!(reused(&same, &changed), [false, true]);
+    }
+
+    #[test]
+    fn policy_from_the_cache_equals_a_new_one_after_every_kind_of_change() {
+        let plan = |country: &str| {
+            Source::new("plans/p.toml", format!("version = 1\nresidency.allow = ['country:{country}']"))
+        };
+        let [a, b] = ["a", "b"].map(|id| tenant(id, "allow = ['any']"));
+        let other_b = tenant("b", "allow = ['country:DE']");
+        let other_fleet = Source::new("fleet.toml", FLEET.replace("\"DE\", \"FR\"", "\"DE\""));
+        let mut cache = DocumentCache::default();
+        let mut digests = BTreeSet::new();
+        for (fleet, sources) in [
+            (fleet_source(), vec![a.clone()]),
+            (fleet_source(), vec![a.clone(), b.clone()]),
+            (fleet_source(), vec![a.clone(), other_b]),
+            (fleet_source(), vec![b.clone()]),
+            (fleet_source(), vec![b.clone(), plan("DE")]),
+            (fleet_source(), vec![b.clone(), plan("FR")]),
+            (other_fleet.clone(), vec![b.clone(), plan("FR")]),
+            (other_fleet, Vec::new()),
+            (fleet_source(), Vec::new()),
+        ] {
+            let expected = crate::document::load(&fleet, &sources).unwrap().policy;
+            assert!(digests.insert(expected.digest));
+            for _ in 0..2 {
+                assert!(load_cached(&fleet, &sources, &mut cache).unwrap().policy.is_same_as(&expected));
+            }
+        }
+        load_cached(&fleet_source(), &[a.clone(), b], &mut cache).unwrap();
+        assert!(load_cached(&fleet_source(), &[a.clone(), a], &mut cache).is_err(), "a second document");
     }
 
     #[test]

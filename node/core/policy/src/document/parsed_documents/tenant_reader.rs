@@ -8,12 +8,11 @@ use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Entry, Node, Value};
 use graticule_node_reader::value_readers::parsed;
 
-use super::ParsedTenant;
 use crate::digest::Canonical;
 use crate::document::fleet::{FleetDocument, FleetNames};
 use crate::document::life_text;
 use crate::document::plans::{PlanDocument, Plans, Template};
-use crate::document::resolve::{check_names, resolve};
+use crate::document::resolve::{check_names, resolve, with_settings};
 use crate::document::spellings::parse;
 use crate::document::tenant::plan::merge;
 use crate::document::tenant::reading::{self, Origin, is_identity};
@@ -34,8 +33,36 @@ pub(in crate::document) struct TenantReader<'r> {
     pub(in crate::document) files: &'r Files,
 }
 
+/// The result of reading one tenant's document.
+#[derive(Debug)]
+pub(in crate::document) struct TenantReading {
+    /// The file name that diagnostics show.
+    pub(in crate::document) file: Arc<str>,
+    /// The document's diagnostics, in the order of its text.
+    pub(in crate::document) diagnostics: Vec<Diagnostic>,
+    /// The parts that could be read.
+    pub(in crate::document) reading: TenantParseResult,
+    /// The resolved form, if this document and the fleet document are valid.
+    pub(in crate::document) tenant: Option<Arc<Tenant>>,
+}
+
+impl TenantReading {
+    fn new(reading: TenantParseResult, tenant: Option<Arc<Tenant>>, diagnostics: Diagnostics) -> Self {
+        Self {
+            file: Arc::clone(diagnostics.file()),
+            diagnostics: diagnostics.into_diagnostics(),
+            reading,
+            tenant,
+        }
+    }
+
+    pub(in crate::document) fn has_errors(&self) -> bool {
+        self.diagnostics.iter().any(Diagnostic::is_error)
+    }
+}
+
 impl TenantReader<'_> {
-    pub(in crate::document) fn read(self, source: &Source) -> ParsedTenant {
+    pub(in crate::document) fn read(self, source: &Source) -> TenantReading {
         let diagnostics = Diagnostics::new(&source.name);
         let text = Text::of(source, &diagnostics);
         let Some((text, tree)) = text.and_then(|text| parse(&text, &diagnostics).map(|tree| (text, tree)))
@@ -77,7 +104,7 @@ impl TenantReader<'_> {
         name: &Node,
         origin: Origin<'_>,
         diagnostics: Diagnostics,
-    ) -> ParsedTenant {
+    ) -> TenantReading {
         reading::read_id(tree, &diagnostics);
         let plan: Option<PlanName> = parsed(&diagnostics, name);
         let tree = merge(&[], tree, |_| true).tree;
@@ -96,7 +123,7 @@ impl TenantReader<'_> {
         plan: &PlanDocument,
         origin: &Origin<'_>,
         mut diagnostics: Diagnostics,
-    ) -> ParsedTenant {
+    ) -> TenantReading {
         diagnostics.inherit_from(&plan.text.file);
         let entries = own.as_table().unwrap_or_default();
         let plan_budgets = Arc::clone(&plan.specimen.budgets);
@@ -149,7 +176,7 @@ impl TenantReader<'_> {
         of_body.fold(key, append_entry)
     }
 
-    fn resolved(self, mut reading: TenantParseResult, diagnostics: Diagnostics) -> ParsedTenant {
+    fn resolved(self, mut reading: TenantParseResult, diagnostics: Diagnostics) -> TenantReading {
         reading.document.take_if(|_| diagnostics.has_errors());
         let document = reading.document.as_deref();
         if let Some((document, names)) = document.zip(self.names) {
@@ -158,7 +185,7 @@ impl TenantReader<'_> {
         let valid = document.zip(self.fleet).filter(|_| !diagnostics.has_errors());
         let tenant = valid.map(|(document, fleet)| resolve(document, fleet, &diagnostics));
         let tenant = tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new);
-        ParsedTenant::new(reading, tenant, diagnostics)
+        TenantReading::new(reading, tenant, diagnostics)
     }
 }
 
@@ -168,23 +195,15 @@ fn from_template(
     template: &Template,
     origin: &Origin<'_>,
     diagnostics: Diagnostics,
-) -> ParsedTenant {
+) -> TenantReading {
     let reading = reading::read_with_body(identity, &template.document.body, origin, &diagnostics);
-    let tenant = reading.document.as_ref().zip(template.tenant.as_ref()).map(|(document, like)| Tenant {
-        id: document.id().clone(),
-        life: document.life.clone().unwrap_or_default(),
-        is_life_written: document.life.is_some(),
-        is_managed: document.is_managed,
-        version: document.version(),
-        claims: document.claims.iter().map(|claim| claim.value.clone()).collect(),
-        proofs: Arc::clone(&document.proofs),
-        ..Tenant::clone(like)
-    });
+    let resolved = reading.document.as_ref().zip(template.tenant.as_ref());
+    let tenant = resolved.map(|(document, like)| with_settings(document, Arc::clone(&like.settings)));
     finished(TenantParseResult { files: template.files.clone(), ..reading }, tenant, diagnostics)
 }
 
 /// Adds a warning that was found for this tenant, or at the same place of one with the same keys.
-fn with_warning(mut read: ParsedTenant, warning: Option<Diagnostic>) -> ParsedTenant {
+fn with_warning(mut read: TenantReading, warning: Option<Diagnostic>) -> TenantReading {
     if let Some(warning) = warning {
         read.diagnostics.push(Diagnostic { file: read.file.to_string(), ..warning });
         read.diagnostics.sort_by_key(|found| (found.line, found.column));
@@ -197,9 +216,9 @@ fn finished(
     mut reading: TenantParseResult,
     tenant: Option<Tenant>,
     diagnostics: Diagnostics,
-) -> ParsedTenant {
+) -> TenantReading {
     reading.document.take_if(|_| diagnostics.has_errors());
-    ParsedTenant::new(reading, tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new), diagnostics)
+    TenantReading::new(reading, tenant.filter(|_| !diagnostics.has_errors()).map(Arc::new), diagnostics)
 }
 
 fn own_keys(entries: &[Entry]) -> u64 {

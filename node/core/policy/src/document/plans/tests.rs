@@ -60,6 +60,28 @@ fn regions(policy: &Policy, tenant: usize) -> Vec<&str> {
 }
 
 #[test]
+fn tenants_share_settings_only_if_their_plan_and_keys_are_equal() {
+    let own = ["", "", "suspended = true", "residency.allow = ['country:DE']", "weight = 5", ""];
+    let mut sources: Vec<_> =
+        ["a", "b", "c", "d", "e", "f"].into_iter().zip(own).map(|(id, keys)| tenant(id, keys)).collect();
+    sources.push(plan(PRO));
+    let policy = loaded(&sources).policy;
+    let first = &policy.tenants[0];
+    let shares: Vec<_> =
+        policy.tenants.iter().map(|other| Arc::ptr_eq(&other.settings, &first.settings)).collect();
+    assert_eq!(shares, [true, true, false, false, false, true]);
+    let values = |tenant: &Tenant| (tenant.suspended, tenant.residency.reach().len(), tenant.weight);
+    let found: Vec<_> = policy.tenants.iter().map(|tenant| values(tenant)).collect();
+    let usual = (false, 2, 4);
+    assert_eq!(found, [usual, usual, (true, 2, 4), (false, 1, 4), (false, 2, 5), usual]);
+    assert_eq!(policy.tenants[5].claims[0].to_string(), "host `f.app.example`");
+
+    let mut changed = Tenant::clone(first);
+    changed.suspended = true;
+    assert_eq!([&changed, first, &policy.tenants[1]].map(values), [(true, 2, 4), usual, usual]);
+}
+
+#[test]
 fn tenant_of_three_lines_gets_everything_from_its_plan() {
     let LoadedDocuments { policy, warnings, .. } = loaded(&[plan(PRO), tenant("a", "")]);
     assert_eq!(shown(&warnings), "");

@@ -231,7 +231,7 @@ proptest! {
     ) {
         let rules = format!("allow = {allow:?}\ndeny = {deny:?}\nfallback = {fallback:?}");
         let document = check_tenant(&tenant("a", &rules), None).0.unwrap();
-        let permission = resolve(&document, &fleet(), &Diagnostics::new("x")).residency.permission;
+        let permission = resolve(&document, &fleet(), &Diagnostics::new("x")).residency.permission.clone();
         let denied = by_hand(&deny);
         let expected = fallback.iter().fold(by_hand(&allow), |all, tier| all.union(by_hand(tier)));
         prop_assert_eq!(permission.all, expected.difference(denied));

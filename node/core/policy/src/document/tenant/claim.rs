@@ -91,7 +91,7 @@ fn read_match(diagnostics: &Diagnostics, node: &Node, id: &str) -> Vec<Located<T
         return Vec::new();
     };
     let path_prefix = table.optional("path_prefix", path_prefix).map(|at| at.value);
-    let header = table.optional("header", HeaderMatch::read).map(|at| at.value);
+    let header = table.optional("header", HeaderMatch::read).map(|at| Box::new(at.value));
     let credential = credential(&table, id).map(Box::new);
     let port = table.optional("port", count(1..=u16::MAX)).map(|at| at.value);
     let written = |key| table.entry(key).is_some();

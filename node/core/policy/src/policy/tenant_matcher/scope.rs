@@ -15,10 +15,16 @@ use crate::policy::TenantIndex;
 pub(super) struct Scope {
     /// Claims for all paths.
     root: Claimants,
-    /// Claims by path prefix, without a trailing `/`.
-    by_prefix: HashMap<Box<str>, Claimants>,
+    by_prefix: Option<Box<ByPrefix>>,
     /// All tenants with a claim, in ascending order. Most hosts have one.
     tenants: SmallVec<[TenantIndex; 4]>,
+}
+
+/// The claims with a path prefix.
+#[derive(Debug, Clone, Default)]
+struct ByPrefix {
+    /// By prefix, without a trailing `/`.
+    claimants: HashMap<Box<str>, Claimants>,
     /// Number of segments of the longest prefix, which limits the search in long paths.
     segments_max: usize,
 }
@@ -52,8 +58,9 @@ impl Scope {
         if prefix.is_empty() {
             return self.root.insert(claim, position);
         }
-        self.segments_max = self.segments_max.max(prefix.matches('/').count());
-        self.by_prefix.entry(prefix.into()).or_default().insert(claim, position)
+        let by_prefix = self.by_prefix.get_or_insert_default();
+        by_prefix.segments_max = by_prefix.segments_max.max(prefix.matches('/').count());
+        by_prefix.claimants.entry(prefix.into()).or_default().insert(claim, position)
     }
 
     /// Returns the tenant that has all claims, if one has.
@@ -68,8 +75,9 @@ impl Scope {
 
     /// Returns the tenant that claims `path` and the headers of the search, if any.
     pub(super) fn find(&self, path: &str, search: &Search<'_>) -> Option<Recognition> {
-        let by_prefix =
-            prefixes(path, self.segments_max).find_map(|prefix| self.by_prefix.get(prefix)?.find(search));
+        let by_prefix = self.by_prefix.as_deref().and_then(|ByPrefix { claimants, segments_max }| {
+            prefixes(path, *segments_max).find_map(|prefix| claimants.get(prefix)?.find(search))
+        });
         by_prefix.or_else(|| self.root.find(search))
     }
 }

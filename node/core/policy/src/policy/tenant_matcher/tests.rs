@@ -17,10 +17,10 @@ fn claim(text: &str) -> TenantMatch {
         path_prefix: part(1).map(|path| PathPrefix::new(path).unwrap()),
         header: part(2).map(|header| {
             let (name, value) = header.split_once('=').unwrap();
-            HeaderMatch {
+            Box::new(HeaderMatch {
                 name: HeaderName::from_bytes(name.as_bytes()).unwrap(),
                 value: HeaderValue::from_str(value).unwrap(),
-            }
+            })
         }),
     }
 }
