@@ -11,9 +11,15 @@ use graticule_node_shared::{Moment, Quota};
 use super::rate_estimate::RateEstimate;
 use crate::lease::portion::{Demand, WHOLE};
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Traffic {
     sampled: Moment,
+    /// `None` until the first request, because many budgets never have one at a node.
+    rates: Option<Box<Rates>>,
+}
+
+#[derive(Debug, Default)]
+struct Rates {
     requested: Average,
     admitted: Average,
     current: RateEstimate,
@@ -52,12 +58,35 @@ impl Average {
 
 impl Traffic {
     pub(super) fn new(now: Moment) -> Self {
-        Self { sampled: now, ..Self::default() }
+        Self { sampled: now, rates: None }
     }
 
     /// Reads the counters. Returns `false` if the budget was idle and still is.
     pub(super) fn sample(&mut self, meter: &Meter, quota: Option<Quota>, now: Moment) -> bool {
         let elapsed = now.since(std::mem::replace(&mut self.sampled, now));
+        if self.rates.is_none() && meter.admitted() == 0 && meter.exceeded() == 0 {
+            return false;
+        }
+        self.rates.get_or_insert_default().sample(meter, quota, elapsed, now)
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.rates.as_ref().is_some_and(|rates| rates.active_until.is_some())
+    }
+
+    /// Returns the average number of all requests, and of the admitted ones, per second; or that of their tokens.
+    pub(super) fn averages(&self) -> [f64; 2] {
+        self.rates.as_deref().map_or([0.0; 2], Rates::averages)
+    }
+
+    /// Returns the demand, or `None` if the budget is idle.
+    pub(super) fn demand(&self, quota: Quota) -> Option<Demand> {
+        self.rates.as_ref()?.demand(quota)
+    }
+}
+
+impl Rates {
+    fn sample(&mut self, meter: &Meter, quota: Option<Quota>, elapsed: Duration, now: Moment) -> bool {
         let admitted = meter.admitted();
         let requested = admitted + meter.exceeded();
         // A request to a model can end long after it was counted.
@@ -98,20 +127,14 @@ impl Traffic {
         true
     }
 
-    pub(super) fn is_active(&self) -> bool {
-        self.active_until.is_some()
-    }
-
-    /// Returns the average number of all requests, and of the admitted ones, per second; or that of their tokens.
-    pub(super) fn averages(&self) -> [f64; 2] {
+    fn averages(&self) -> [f64; 2] {
         match &self.tokens {
             Some(tokens) => [tokens.requested.per_second, tokens.used.per_second],
             None => [self.requested.per_second, self.admitted.per_second],
         }
     }
 
-    /// Returns the demand, or `None` if the budget is idle.
-    pub(super) fn demand(&self, quota: Quota) -> Option<Demand> {
+    fn demand(&self, quota: Quota) -> Option<Demand> {
         self.active_until?;
         let share = |per_second: f64| {
             let fraction = (per_second / quota.rate.per_second()).min(1.0);
