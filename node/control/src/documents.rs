@@ -12,7 +12,7 @@ use graticule_node_policy::document::{
 };
 use graticule_node_reader::diagnostics::{Cause, Diagnostic, Severity};
 use graticule_node_reader::source::Source;
-use graticule_node_runtime::world::Disk;
+use graticule_node_runtime::world::{Disk, StampedFiles};
 use graticule_node_tls::identity::{inspection, read_roots};
 
 mod export;
@@ -31,6 +31,8 @@ pub struct TenantFiles<'t> {
     pub paths: &'t [PathBuf],
     /// The stamp of each; empty if they are not known.
     pub stamps: &'t [u64],
+    /// Takes the place of `paths` and `stamps` if the disk provides it.
+    pub provided: Option<&'t StampedFiles>,
     /// Whether files that have the same stamps as at the last reload need not be read.
     pub trusts_stamps: bool,
 }
@@ -87,16 +89,16 @@ impl Documents {
         plans: &[PathBuf],
         cache: &mut DocumentCache,
     ) -> Result<LoadedDocuments, Vec<Diagnostic>> {
-        let files = self
-            .disk
-            .list(&self.tenants())
+        let provided = self.disk.stamped_list(&self.tenants());
+        let files = if provided.is_some() { Ok(Vec::new()) } else { self.disk.list(&self.tenants()) };
+        let files = files
             .map_err(|error| vec![listing_error(&self.tenants(), &format!("cannot be listed: {error}"))])?;
         cache.set_file_reader(self.file_reader());
         let misnamed = document::misnamed(&files);
         let paths: Vec<_> = files.into_iter().filter(|path| is_document(path)).collect();
         let listed = ListedFiles {
             documents: self,
-            tenants: TenantFiles { paths: &paths, ..TenantFiles::default() },
+            tenants: TenantFiles { paths: &paths, provided: provided.as_deref(), ..TenantFiles::default() },
             plans,
         };
         let mut loaded = match document::load_sources(&self.source(&self.fleet()), &listed, cache) {
@@ -224,7 +226,7 @@ impl Documents {
 
     /// Reads a document. If that fails, the error is reported for this document only.
     fn source(&self, path: &Path) -> Source {
-        let name = path.display().to_string();
+        let name = name_of(path).into_owned();
         match self.disk.read_signed(path, Source::BYTES_MAX) {
             Ok((text, signed_by)) => Source { signed_by, ..Source::new(name, text) },
             Err(error) => Source::unreadable(name, error.to_string()),
@@ -233,24 +235,33 @@ impl Documents {
 }
 
 impl ListedFiles<'_> {
-    fn path(&self, at: usize) -> &Path {
-        self.tenants.paths.get(at).unwrap_or_else(|| &self.plans[at - self.tenants.paths.len()])
+    fn tenant_count(&self) -> usize {
+        self.tenants.provided.map_or(self.tenants.paths.len(), |provided| provided.suffixes.len())
+    }
+
+    fn path(&self, at: usize) -> Cow<'_, Path> {
+        match (at.checked_sub(self.tenant_count()), self.tenants.provided) {
+            (Some(at), _) => Cow::Borrowed(&self.plans[at]),
+            (None, Some(provided)) => Cow::Owned(provided.path(at)),
+            (None, None) => Cow::Borrowed(&self.tenants.paths[at]),
+        }
     }
 }
 
 impl Sources for ListedFiles<'_> {
     fn count(&self) -> usize {
-        self.tenants.paths.len() + self.plans.len()
+        self.tenant_count() + self.plans.len()
     }
 
     fn name(&self, at: usize) -> Cow<'_, str> {
-        let path = self.path(at);
-        // The check for UTF-8 alone is much faster.
-        path.to_str().map_or_else(|| path.to_string_lossy(), Cow::Borrowed)
+        match self.path(at) {
+            Cow::Borrowed(path) => name_of(path),
+            Cow::Owned(path) => Cow::Owned(name_of(&path).into_owned()),
+        }
     }
 
     fn stamp(&self, at: usize) -> Option<u64> {
-        self.tenants.stamps.get(at).copied()
+        self.tenants.provided.map_or(self.tenants.stamps, |provided| &provided.stamps).get(at).copied()
     }
 
     fn trusts_stamps(&self) -> bool {
@@ -258,8 +269,13 @@ impl Sources for ListedFiles<'_> {
     }
 
     fn read(&self, at: usize) -> Cow<'_, Source> {
-        Cow::Owned(self.documents.source(self.path(at)))
+        Cow::Owned(self.documents.source(&self.path(at)))
     }
+}
+
+fn name_of(path: &Path) -> Cow<'_, str> {
+    // The check for UTF-8 alone is much faster.
+    path.to_str().map_or_else(|| path.to_string_lossy(), Cow::Borrowed)
 }
 
 fn has_no_tenant_with_plan(loaded: &LoadedDocuments) -> bool {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use graticule_node_consensus::history::{Catalogue, DocumentsInForce};
 use graticule_node_consensus::raft::Replica;
 use graticule_node_consensus::replication::{CatchUp, Consensus};
-use graticule_node_runtime::task::Background;
+use graticule_node_runtime::task::{Background, Threads};
 use graticule_node_runtime::world::World;
 use tokio::sync::{mpsc, oneshot};
 
@@ -26,6 +26,7 @@ mod documents;
 mod driver;
 mod erasure;
 mod fetcher;
+mod first_checks;
 mod founding;
 mod publisher;
 mod requests;
@@ -46,6 +47,7 @@ pub struct DriverParts {
     background: Arc<Background>,
     /// The thread that waits for the disk.
     disk_thread: Background,
+    threads: Threads,
     file: HistoryFile,
     saves: SaveQueue,
     replica: Replica,
@@ -80,6 +82,7 @@ pub async fn run(
         world,
         background,
         disk_thread,
+        threads: _,
         file,
         saves,
         replica,

@@ -33,7 +33,7 @@ pub(super) mod certificates;
 mod files;
 
 use certificates::{load_admin_certificates, load_certificates, load_identity};
-use files::ReadFiles;
+use files::{ParsedFiles, ReadFiles};
 
 /// The files and sockets of a node, and the state that its runtimes share.
 pub(super) struct Resources {
@@ -85,8 +85,8 @@ impl Resources {
         let net = Arc::new(GuardedNet::new(world.net, config.destination_rules()));
         let world = World { net: net.clone(), ..world };
         let mut loader = Loader { world, net, config: Arc::new(config), identity, threads };
-        let mut history = loader.open_history().await?;
-        let files = loader.read_files(history.as_deref_mut()).await?;
+        let (parsed, history) = loader.open_documents().await?;
+        let files = loader.clone().complete_in_background(parsed).await?;
         let mut resources = Self::bind(loader, files, history)?;
         Box::pin(resources.uploads.load()).await;
         let Self { world, config, shared, identity, certificates, uploads, .. } = &resources;
@@ -186,27 +186,36 @@ struct Loader {
 }
 
 impl Loader {
-    /// Opens the history of documents, if it is configured. From then on, its documents are files of the world.
-    async fn open_history(&mut self) -> Result<Option<Box<DriverParts>>, StartError> {
-        let Some(history) = &self.config.history else { return Ok(None) };
+    /// Opens the history of documents if it is configured, and reads the documents. From then on, those of the history
+    /// are files of the world. If some of them cannot be loaded, others take their place, so that all other tenants
+    /// are served.
+    async fn open_documents(&mut self) -> Result<(ParsedFiles, Option<Box<DriverParts>>), StartError> {
+        let Some(history) = &self.config.history else {
+            return Ok((self.clone().parse_in_background().await?, None));
+        };
+        let loader = self.clone();
+        let parse = async move |world: World| Self { world, ..loader }.parse_in_background().await;
         // Boxed, because few nodes need this large future, and only once.
-        let opening =
-            Box::pin(replication::open(&self.world, &self.config, history, &self.identity, self.threads));
-        let opened = opening.await.map_err(StartError::History)?;
+        let opening = Box::pin(replication::open(
+            &self.world,
+            &self.config,
+            history,
+            &self.identity,
+            self.threads,
+            parse,
+        ));
+        let mut opened = opening.await.map_err(StartError::History)?;
         self.world = opened.world;
-        Ok(Some(opened.parts))
-    }
-
-    /// Reads the documents and geo databases. If documents of the history cannot be loaded, others take their
-    /// place, so that all other tenants are served.
-    async fn read_files(&self, history: Option<&mut DriverParts>) -> Result<ReadFiles, StartError> {
-        let Some(history) = history else { return self.clone().read_in_background().await };
         loop {
-            let found = match self.clone().read_in_background().await {
-                Err(StartError::Documents(found)) => found,
-                read => return read,
+            let parsed = match opened.read.take() {
+                Some(parsed) => parsed,
+                None => self.clone().parse_in_background().await,
             };
-            if !Box::pin(history.replace_failed(&self.config, &self.identity, &found)).await {
+            let found = match parsed {
+                Err(StartError::Documents(found)) => found,
+                parsed => return Ok((parsed?, Some(opened.parts))),
+            };
+            if !Box::pin(opened.parts.replace_failed(&self.config, &self.identity, &found)).await {
                 return Err(StartError::Documents(found));
             }
         }

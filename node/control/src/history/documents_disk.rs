@@ -43,16 +43,18 @@ impl DocumentsDisk {
 
     /// Presents these documents from now on.
     pub(crate) fn present(&self, documents: Arc<DocumentsInForce>) {
-        let [mut tenants, mut plans] = <[StampedFiles; 2]>::default();
+        let [mut tenants, mut plans] =
+            [(); 2].map(|()| StampedFiles { prefix: self.prefix.clone(), ..StampedFiles::default() });
+        let count = documents.documents().count();
+        tenants.suffixes.reserve_exact(count);
+        tenants.stamps.reserve_exact(count);
         for document in documents.documents() {
             let listing = match &document.path {
                 path if path.is_tenant() => &mut tenants,
                 path if path.is_plan() => &mut plans,
                 _ => continue,
             };
-            let mut path = OsString::with_capacity(self.prefix.len() + document.path.as_str().len());
-            path.extend([&*self.prefix, document.path.as_str().as_ref()]);
-            listing.paths.push(path.into());
+            listing.suffixes.push(document.path.to_shared());
             listing.stamps.push(stamp(document));
         }
         let number = self.presentation() + 1;
@@ -110,8 +112,8 @@ impl Disk for DocumentsDisk {
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
-        self.stamped_list(directory)
-            .map_or_else(|| self.disk.list(directory), |files| Ok(files.paths.clone()))
+        let Some(files) = self.stamped_list(directory) else { return self.disk.list(directory) };
+        Ok((0..files.suffixes.len()).map(|at| files.path(at)).collect())
     }
 
     fn stamped_list(&self, directory: &Path) -> Option<Arc<StampedFiles>> {

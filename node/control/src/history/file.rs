@@ -54,9 +54,9 @@ impl HistoryFile {
     }
 
     fn read(&mut self) -> Result<SavedHistory, StoreError> {
-        let (store, contents) = Store::open(&*self.disk, &self.path)?;
-        let saved = SavedHistory::read(&contents).and_then(check_whole);
-        let saved = saved.map_err(|problem| self.error(StoreProblem::Damaged(problem)))?;
+        let (store, saved) = Store::open_with(&*self.disk, &self.path, |contents, records| {
+            SavedHistory::read_with(&contents, records.map(|(_, record)| record)).and_then(check_whole)
+        })?;
         self.store = Some(store);
         Ok(saved)
     }

@@ -23,6 +23,14 @@ pub(crate) struct SavedHistory {
 impl SavedHistory {
     /// Decodes the contents of a store.
     pub(crate) fn read(contents: &Contents) -> Result<Self, String> {
+        Self::read_with(contents, contents.records.iter().map(|(_, record)| record))
+    }
+
+    /// Like [`read`](Self::read), with the values of the records apart from the other contents.
+    pub(crate) fn read_with(
+        contents: &Contents,
+        records: impl Iterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<Self, String> {
         let number = |key: &str| contents.meta.get(key).and_then(|value| value.as_slice().try_into().ok());
         let number = |key: &str| number(key).map(u64::from_be_bytes);
         let meta = |key: &str| contents.meta.get(key).map(Vec::as_slice);
@@ -35,7 +43,6 @@ impl SavedHistory {
         };
         Replica::new(VoterId(0), &log, 0, Moment::default()).map_err(|error| error.to_string())?;
         let applied = number(APPLIED).unwrap_or_default();
-        let records = contents.records.iter().map(|(_, record)| record.as_slice());
         let catalogue = Catalogue::restore(
             number(HISTORY).unwrap_or_default(),
             applied,

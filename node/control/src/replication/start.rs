@@ -18,43 +18,46 @@ use graticule_node_tls::identity::Identity;
 use rand::Rng;
 use tokio::time::timeout;
 
-use super::DriverParts;
 use super::consensus::SaveQueue;
 use super::fetcher::log_discarded;
 use super::seeds::Seeds;
+use super::{DriverParts, first_checks};
 use crate::history::TrustedKeys;
 use crate::history::documents_disk::DocumentsDisk;
 use crate::history::file::HistoryFile;
 
 /// The history of a node that is about to start, and the world in which its documents are files.
 #[derive(Debug)]
-pub struct HistoryStart {
+pub struct HistoryStart<T> {
     pub world: World,
     pub parts: Box<DriverParts>,
+    /// What was read from exactly these documents while their signatures were checked, if anything.
+    pub read: Option<T>,
 }
 
 /// Opens the history in the data directory. If neither it nor the directory of documents contains any, waits
 /// until a seed has them.
-pub async fn open(
+///
+/// `read` may be called with documents whose signatures are still being checked, so it must have no effect beyond its
+/// result. That is returned only if they all pass.
+pub async fn open<T>(
     world: &World,
     config: &NodeConfig,
     history: &HistoryConfig,
     identity: &Identity,
     threads: Threads,
-) -> Result<HistoryStart, String> {
+    read: impl AsyncFnOnce(World) -> T,
+) -> Result<HistoryStart<T>, String> {
     let mut parts = Box::new(DriverParts::read(world, config, history, identity, threads).await?);
     let has_files = world.disk.stamp(&config.documents.join("fleet.toml")).is_ok();
     let damaged = parts.file.damaged();
     if parts.catalogue.index() > 0 {
-        if let Err(problem) = parts.activate().await {
+        return match parts.activate(read).await {
+            Ok(read) => Ok(HistoryStart { world: parts.world.clone(), parts, read }),
             // The root keys may have been replaced while this node was down.
-            return if parts.copy_once(config, identity, true).await {
-                parts.start().await
-            } else {
-                Err(problem)
-            };
-        }
-        return Ok(HistoryStart { world: parts.world.clone(), parts });
+            Err(_) if parts.copy_once(config, identity, true).await => parts.start().await,
+            Err(problem) => Err(problem),
+        };
     }
     if has_files && damaged.is_none() {
         // The fleet may not have a history yet. The node can serve, and copies a large one while it runs.
@@ -95,6 +98,7 @@ impl DriverParts {
             world: World { disk: Arc::clone(&disk) as Arc<_>, ..world.clone() },
             background: Arc::new(background),
             disk_thread,
+            threads,
             file,
             saves: queue,
             replica: replica.map_err(|error| error.to_string())?,
@@ -107,9 +111,9 @@ impl DriverParts {
         })
     }
 
-    async fn start(mut self: Box<Self>) -> Result<HistoryStart, String> {
-        self.activate().await?;
-        Ok(HistoryStart { world: self.world.clone(), parts: self })
+    async fn start<T>(mut self: Box<Self>) -> Result<HistoryStart<T>, String> {
+        self.activate(async |_| ()).await?;
+        Ok(HistoryStart { world: self.world.clone(), parts: self, read: None })
     }
 
     /// Makes one attempt to copy the catalogue from a seed, and returns whether it has replaced this node's. One that
@@ -196,7 +200,7 @@ impl DriverParts {
         }
         // If no seed responds, the documents on the disk have to suffice.
         if self.copy_once(config, identity, false).await && self.catalogue.index() != before {
-            return self.activate().await.is_ok();
+            return self.activate(async |_| ()).await.is_ok();
         }
         self.replace_unreadable(&config.documents, diagnostics)
     }
@@ -226,32 +230,48 @@ impl DriverParts {
         !unreadable.is_empty()
     }
 
-    /// Puts the documents of the catalogue into force, if there are any.
-    async fn activate(&mut self) -> Result<(), String> {
+    /// Puts the documents of the catalogue into force, if there are any. Calls `read` while it checks the signatures of
+    /// tenants, and returns its result if these are all accepted.
+    async fn activate<T>(&mut self, read: impl AsyncFnOnce(World) -> T) -> Result<Option<T>, String> {
         if self.catalogue.index() == 0 {
-            return Ok(());
+            return Ok(None);
         }
         let keys = Arc::clone(&self.keys);
         let catalogue = Arc::clone(&self.catalogue);
-        let selecting = self.background.run(move || keys.in_force(&catalogue, &DocumentsInForce::default()));
-        let in_force = selecting.await.ok_or("the check of the documents has panicked")?;
-        for rejected in &in_force.rejected {
-            let path = &rejected.path;
-            let version = rejected.version;
-            let reason = rejected.problem.to_string();
-            if *path == DocumentPath::fleet() && in_force.fleet().is_none() {
-                return Err(format!(
-                    "{path}: {reason}; correct `root` in `[history]` of this node's configuration"
-                ));
-            }
+        let presume = move || DocumentsInForce::presumed(&catalogue, &keys.node, keys.root_signers());
+        let (presumed, unchecked) = self.background.run(presume).await.ok_or(PANICKED)?;
+        let fleet = presumed.rejected.iter().find(|rejected| rejected.path == DocumentPath::fleet());
+        if let Some(RejectedDocument { path, problem, .. }) = fleet
+            && presumed.fleet().is_none()
+        {
+            return Err(format!(
+                "{path}: {problem}; correct `root` in `[history]` of this node's configuration"
+            ));
+        }
+        let presumed = Arc::new(presumed);
+        self.disk.present(Arc::clone(&presumed));
+        let checking = first_checks::refused(unchecked, &self.background, self.threads);
+        let (refused, read) = tokio::join!(checking, read(self.world.clone()));
+        let refused = refused.ok_or(PANICKED)?;
+        let is_confirmed = refused.is_empty();
+        if is_confirmed {
+            self.in_force = presumed;
+        } else {
+            let keys = Arc::clone(&self.keys);
+            let catalogue = Arc::clone(&self.catalogue);
+            let correct = move || presumed.corrected(&refused, &catalogue, &keys.node, keys.root_signers());
+            self.in_force = Arc::new(self.background.run(correct).await.ok_or(PANICKED)?);
+            self.disk.present(Arc::clone(&self.in_force));
+        }
+        for RejectedDocument { path, version, problem } in &self.in_force.rejected {
+            let reason = problem.to_string();
             tracing::error!(%path, version, reason, "rejected a document because of its signature");
         }
-        self.in_force = Arc::new(in_force);
-        self.disk.present(Arc::clone(&self.in_force));
-        Ok(())
+        Ok(is_confirmed.then_some(read))
     }
 }
 
+const PANICKED: &str = "the check of the documents has panicked";
 /// How long a node that has documents waits for newer ones before it starts.
 const SEED_TIMEOUT: Duration = Duration::from_secs(3);
 const SEED_PAUSE: Duration = Duration::from_secs(1);

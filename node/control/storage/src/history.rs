@@ -34,6 +34,9 @@ pub struct Contents {
     pub records: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
+/// The keys and values of the records, sorted by key.
+pub type Records<'r> = dyn Iterator<Item = (Vec<u8>, Vec<u8>)> + 'r;
+
 /// Changes that are written in one transaction, all or none, in the order of the fields.
 #[derive(Debug, Default, Clone)]
 pub struct Transaction {
@@ -59,6 +62,10 @@ impl Transaction {
 }
 
 impl Contents {
+    fn with(self, records: &mut Records<'_>) -> Self {
+        Self { records: records.collect(), ..self }
+    }
+
     /// Returns the transaction that turns these contents into those that `whole` writes to an empty store. It leaves
     /// out what is equal, so that it needs little room on a disk that is nearly full.
     pub fn changes_to(&self, mut whole: Transaction) -> Transaction {
@@ -78,7 +85,17 @@ impl Store {
     /// Opens the store at `path` and reads its contents. Creates it if the file is missing or empty. A
     /// file that is refused is not changed.
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<(Self, Contents), StoreError> {
-        let opened = database::open(disk, path, create, read);
+        Self::open_with(disk, path, |contents, records| Ok(contents.with(records)))
+    }
+
+    /// Like [`open`](Self::open), and holds only one record in memory at a time. `decode` gets the records apart from
+    /// the other contents. If it fails, the store counts as damaged.
+    pub fn open_with<T>(
+        disk: &dyn Disk,
+        path: &Path,
+        decode: impl FnOnce(Contents, &mut Records<'_>) -> Result<T, String>,
+    ) -> Result<(Self, T), StoreError> {
+        let opened = database::open(disk, path, create, |database| read(database, decode));
         let (database, contents) = opened.map_err(|problem| StoreError { path: path.to_owned(), problem })?;
         Ok((Self { path: path.to_owned(), database }, contents))
     }
@@ -86,7 +103,8 @@ impl Store {
     /// Reads the contents without locking or changing the file. A write during the call can make it appear damaged.
     pub fn peek(disk: &dyn Disk, path: &Path) -> Result<Contents, StoreError> {
         let copy = disk.read(path, PEEKED_BYTES_MAX).map_err(StoreProblem::Io);
-        let contents = copy.and_then(|copy| database::read_copy(copy, read));
+        let read_all = |database: &Database| read(database, |contents, records| Ok(contents.with(records)));
+        let contents = copy.and_then(|copy| database::read_copy(copy, read_all));
         contents.map_err(|problem| StoreError { path: path.to_owned(), problem })
     }
 
@@ -115,7 +133,10 @@ fn create(writing: &WriteTransaction) -> Result<(), redb::Error> {
     Ok(())
 }
 
-fn read(database: &Database) -> Result<Contents, StoreProblem> {
+fn read<T>(
+    database: &Database,
+    decode: impl FnOnce(Contents, &mut Records<'_>) -> Result<T, String>,
+) -> Result<T, StoreProblem> {
     let reading = database.begin_read()?;
     let format = reading.open_table(STORE)?.get(FORMAT_KEY)?.map_or(0, |format| format.value());
     if format > FORMAT {
@@ -126,13 +147,22 @@ fn read(database: &Database) -> Result<Contents, StoreProblem> {
     let records = reading.open_table(RECORDS)?;
     let meta = meta.iter()?.map(|entry| entry.map(|(key, value)| (key.value().into(), value.value().into())));
     let log = log.iter()?.map(|entry| entry.map(|(index, value)| (index.value(), value.value().into())));
-    let records =
-        records.iter()?.map(|entry| entry.map(|(key, value)| (key.value().into(), value.value().into())));
-    Ok(Contents {
+    let contents = Contents {
         meta: meta.collect::<Result<_, StorageError>>()?,
         log: log.collect::<Result<_, StorageError>>()?,
-        records: records.collect::<Result<_, StorageError>>()?,
-    })
+        records: Vec::new(),
+    };
+    let mut outcome = Ok(());
+    let decoded = decode(
+        contents,
+        &mut records.iter()?.map_while(|entry| {
+            let (key, value) = entry.map_err(|error| outcome = Err(error)).ok()?;
+            Some((key.value().to_vec(), value.value().to_vec()))
+        }),
+    );
+    // An error of the disk ends the records early, whatever `decode` makes of that.
+    outcome?;
+    decoded.map_err(StoreProblem::Damaged)
 }
 
 fn write(

@@ -20,12 +20,14 @@ mod permission;
 mod recovery_order;
 mod relation;
 mod rollout;
+mod shared_document;
 mod signature;
 mod signer_networks;
 mod signer_rights;
 mod summary;
 #[cfg(test)]
 pub(crate) mod testing;
+mod unchecked;
 
 pub use acceptance::{
     ChangeRefusal, check_change, check_change_with, check_fallbacks_readable, check_founding, check_readable,
@@ -52,3 +54,4 @@ pub use rollout::{ChangeReport, RolloutStep, Rollouts, TenantReport, serving_reg
 pub use signature::{Contents, Signature, SignedDocument};
 pub use signer_rights::{RecordProblem, RejectedDocument, RootSigners, SignatureProblem, SignerRights};
 pub use summary::summary;
+pub use unchecked::UncheckedDocuments;

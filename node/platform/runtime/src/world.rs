@@ -3,6 +3,7 @@
 //! Production implements it with sockets and files ([`World::system`]), the simulator with memory.
 //! Nothing else in the node opens a socket, reads a clock, draws a random number or touches a file.
 
+use std::ffi::OsString;
 use std::fmt::{self, Debug};
 use std::future::Future;
 use std::io;
@@ -189,10 +190,22 @@ pub trait Chance: Debug + Send + Sync {
 /// The files of a directory at one moment.
 #[derive(Debug, Default)]
 pub struct StampedFiles {
-    /// In sort order.
-    pub paths: Vec<PathBuf>,
+    /// What all paths begin with.
+    pub prefix: OsString,
+    /// The rest of each path, in sort order.
+    pub suffixes: Vec<Arc<str>>,
     /// The [stamp](Disk::stamp) of each. No two files have the same.
     pub stamps: Vec<u64>,
+}
+
+impl StampedFiles {
+    /// Returns the path of the file at a position.
+    pub fn path(&self, at: usize) -> PathBuf {
+        let suffix = &*self.suffixes[at];
+        let mut path = OsString::with_capacity(self.prefix.len() + suffix.len());
+        path.extend([&*self.prefix, suffix.as_ref()]);
+        path.into()
+    }
 }
 
 /// Files. Calls may block until the disk responds, so a running node makes them on a background thread,

@@ -59,8 +59,13 @@ impl DocumentFiles {
         // periodically and on request.
         let trusts_stamps = self.cache.may_go_back || reason == ReadReason::Changed && !is_requested;
         let stamps = self.watcher.directory_stamps();
-        let tenants =
-            self.watcher.directory_files().map(|paths| TenantFiles { paths, stamps, trusts_stamps });
+        let provided = self.watcher.provided_files();
+        let tenants = self.watcher.directory_files().map(|paths| TenantFiles {
+            paths,
+            stamps,
+            provided,
+            trusts_stamps,
+        });
         let reloaded = self.documents.reload(tenants, &self.loaded, &mut self.cache);
         if !self.watcher.finish_read() && !is_requested {
             return;

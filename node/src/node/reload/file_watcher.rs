@@ -159,8 +159,8 @@ impl FileWatcher {
     /// are included: a file counts as removed only if the directory can be listed and no longer has an
     /// entry for it.
     pub(in crate::node) fn directory_files(&self) -> Result<&[PathBuf], &str> {
-        if let Some(provided) = &self.provided {
-            return Ok(&provided.paths);
+        if self.provided.is_some() {
+            return Ok(&[]);
         }
         match self.directory.as_ref().and_then(|directory| directory.fault.as_deref()) {
             Some(fault) => Err(fault),
@@ -170,7 +170,12 @@ impl FileWatcher {
 
     /// Returns the stamps of the [files of the directory](Self::directory_files) at the last poll.
     pub(in crate::node) fn directory_stamps(&self) -> &[u64] {
-        self.provided.as_ref().map_or(&self.stamps[self.named..], |provided| &provided.stamps)
+        &self.stamps[self.named..]
+    }
+
+    /// Returns the files of the directory at the last poll, if the disk provides them. There are no others then.
+    pub(in crate::node) fn provided_files(&self) -> Option<&StampedFiles> {
+        self.provided.as_deref()
     }
 
     /// Returns whether anything has changed since the last poll. Unless `all` is set, checks only the

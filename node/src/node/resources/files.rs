@@ -31,20 +31,43 @@ pub(super) struct ReadFiles {
     pub(super) thread: Background,
 }
 
+/// The documents, before anything is done with them.
+pub(super) struct ParsedFiles {
+    documents: Documents,
+    loaded: LoadedDocuments,
+    cache: DocumentCache,
+    /// The thread that has read them.
+    thread: Background,
+}
+
 impl Loader {
-    /// Reads the files on a new thread.
-    pub(super) async fn read_in_background(self) -> Result<ReadFiles, StartError> {
+    /// Reads the documents on a new thread. This has no effect, so their signatures may be checked meanwhile.
+    pub(super) async fn parse_in_background(self) -> Result<ParsedFiles, StartError> {
         let thread = Background::start("files", self.threads).map_err(StartError::thread)?;
-        let read = thread.run(move || self.read_here()).await;
-        let (snapshot, files) =
-            read.ok_or_else(|| StartError::thread("the thread that reads files panicked"))??;
+        let documents = Documents::new(self.config.documents.clone(), Arc::clone(&self.world.disk));
+        let parse = move || {
+            let mut cache = DocumentCache::default();
+            documents.load_cached(&mut cache).map(|loaded| (documents, loaded, cache))
+        };
+        let parsed = thread.run(parse).await.ok_or_else(|| StartError::thread(PANICKED))?;
+        let (documents, loaded, cache) = parsed.map_err(StartError::Documents)?;
+        Ok(ParsedFiles { documents, loaded, cache, thread })
+    }
+
+    /// Reads the other files, and makes the first snapshot of the documents.
+    pub(super) async fn complete_in_background(self, parsed: ParsedFiles) -> Result<ReadFiles, StartError> {
+        let ParsedFiles { documents, loaded, cache, thread } = parsed;
+        let read = thread.run(move || self.complete(documents, loaded, cache)).await;
+        let (snapshot, files) = read.ok_or_else(|| StartError::thread(PANICKED))??;
         Ok(ReadFiles { snapshot, files, thread })
     }
 
-    fn read_here(&self) -> Result<(Snapshot, LoadedFiles), StartError> {
-        let documents = Documents::new(self.config.documents.clone(), Arc::clone(&self.world.disk));
-        let mut cache = DocumentCache::default();
-        let mut loaded = documents.load_cached(&mut cache).map_err(StartError::Documents)?;
+    fn complete(
+        &self,
+        documents: Documents,
+        mut loaded: LoadedDocuments,
+        cache: DocumentCache,
+    ) -> Result<(Snapshot, LoadedFiles), StartError> {
         loaded.warnings.iter().for_each(|warning| tracing::warn!(%warning, "documents"));
         let mut lives = LivesFile::open(&self.world, &self.config);
         lives.follow(&mut loaded);
@@ -75,3 +98,5 @@ impl Loader {
         })
     }
 }
+
+const PANICKED: &str = "the thread that reads files panicked";

@@ -18,6 +18,7 @@ use crate::node::check::faults;
 use crate::node::worker::workers;
 
 mod boot;
+mod first_history;
 mod redirect;
 
 /// A temporary directory with documents and a certificate authority.

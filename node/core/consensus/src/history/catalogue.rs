@@ -72,7 +72,7 @@ impl Catalogue {
     /// random number that identifies it.
     pub fn found(history: u64, documents: Vec<SignedDocument>, index: u64, accepted_ms: u64) -> Self {
         let mut catalogue = Self { history, index, ..Self::default() };
-        catalogue.put(Record::Change(ChangeRecord::founding(&documents, index, accepted_ms)));
+        catalogue.put_change(ChangeRecord::founding(&documents, index, accepted_ms));
         for document in documents {
             catalogue.put_document(DocumentRecord::first(document, index));
         }
@@ -122,7 +122,9 @@ impl Catalogue {
     /// Returns all changes that are remembered, the oldest first.
     pub fn changes(&self) -> impl DoubleEndedIterator<Item = &ChangeRecord> {
         let all = self.records.range(RecordKey::Change(0)..=RecordKey::Change(u64::MAX));
-        all.filter_map(|(_, record)| if let Record::Change(change) = &**record { Some(change) } else { None })
+        all.filter_map(
+            |(_, record)| if let Record::Change(change) = &**record { Some(&**change) } else { None },
+        )
     }
 
     /// Returns the voters, and the nodes that were voters.
@@ -142,7 +144,7 @@ impl Catalogue {
     pub(super) fn documents(&self) -> impl Iterator<Item = &DocumentRecord> {
         let all = self.records.values();
         all.filter_map(
-            |record| if let Record::Document(document) = &**record { Some(&**document) } else { None },
+            |record| if let Record::Document(document) = &**record { Some(document) } else { None },
         )
     }
 
@@ -151,7 +153,7 @@ impl Catalogue {
         let paths = DocumentPath::tenants();
         let before = self.records.range(..RecordKey::Document(paths.start));
         before.chain(self.records.range(RecordKey::Document(paths.end)..)).filter_map(|(_, record)| {
-            if let Record::Document(document) = &**record { Some(&**document) } else { None }
+            if let Record::Document(document) = &**record { Some(document) } else { None }
         })
     }
 
@@ -160,7 +162,7 @@ impl Catalogue {
         let paths = DocumentPath::plans();
         let all = self.records.range(RecordKey::Document(paths.start)..RecordKey::Document(paths.end));
         all.filter_map(|(_, record)| match &**record {
-            Record::Document(document) if document.path.is_plan() => Some(&**document),
+            Record::Document(document) if document.path.is_plan() => Some(document),
             _ => None,
         })
     }
@@ -179,12 +181,12 @@ impl Catalogue {
 
     /// Returns the version of a document that is in force where no rollout applies, if it is not removed.
     pub fn active(&self, path: &DocumentPath) -> Option<&SignedDocument> {
-        self.document(path)?.active.as_ref().filter(|active| active.contents.is_some())
+        self.document(path)?.active.as_deref().filter(|active| active.contents.is_some())
     }
 
     /// Returns the version of a document that was in force before the active one.
     pub fn previous(&self, path: &DocumentPath) -> Option<&SignedDocument> {
-        self.document(path)?.previous.as_ref()
+        self.document(path)?.previous.as_deref()
     }
 
     /// Returns the latest version of a document that was signed, or 0 if there is none.
@@ -200,12 +202,16 @@ impl Catalogue {
 
     /// Returns the documents that are in force where no rollout applies, ordered by path.
     pub fn all_active(&self) -> impl Iterator<Item = &SignedDocument> {
-        let active = self.documents().filter_map(|document| document.active.as_ref());
+        let active = self.documents().filter_map(|document| document.active.as_deref());
         active.filter(|active| active.contents.is_some())
     }
 
     fn put_document(&mut self, document: DocumentRecord) {
-        self.put(Record::Document(Box::new(document)));
+        self.put(Record::Document(document));
+    }
+
+    fn put_change(&mut self, change: ChangeRecord) {
+        self.put(Record::Change(Box::new(change)));
     }
 
     fn remove(&mut self, key: RecordKey) {
@@ -220,13 +226,32 @@ impl Catalogue {
         self.unsaved.insert(key);
     }
 
-    fn put(&mut self, record: Record) {
+    fn put(&mut self, mut record: Record) {
+        self.share_paths(&mut record);
         let key = record.key();
         if self.records.get(&key).is_some_and(|known| **known == record) {
             return;
         }
         self.unsaved.insert(key.clone());
         self.insert(key, record);
+    }
+
+    /// Replaces the copies of paths that a decoded record has by pointers to one.
+    fn share_paths(&self, record: &mut Record) {
+        match record {
+            Record::Document(DocumentRecord { path, active: Some(active), .. }) if active.path == *path => {
+                *path = active.path.clone();
+            }
+            Record::Change(change) => {
+                change.documents.shrink_to_fit();
+                for changed in &mut change.documents {
+                    if let Some(known) = self.document(&changed.path) {
+                        changed.path = known.path.clone();
+                    }
+                }
+            }
+            _ => {}
+        }
     }
 
     fn insert(&mut self, key: RecordKey, mut record: Record) {
@@ -265,16 +290,17 @@ impl Catalogue {
     }
 
     /// Restores a catalogue from stored records. `complete_until` is that of the stored catalogue.
-    pub fn restore<'r>(
+    pub fn restore(
         history: u64,
         index: u64,
         complete_until: u64,
-        stored: impl IntoIterator<Item = &'r [u8]>,
+        stored: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<Self, String> {
         let rejected_after = (complete_until < index).then_some(complete_until);
         let mut catalogue = Self { history, index, rejected_after, ..Self::default() };
         for record in stored {
-            let record: Record = codec::decode(record)?;
+            let mut record: Record = codec::decode(record.as_ref())?;
+            catalogue.share_paths(&mut record);
             catalogue.insert(record.key(), record);
         }
         catalogue.erase_in_copies(Erasures::default().digest());

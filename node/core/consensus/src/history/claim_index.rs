@@ -31,16 +31,29 @@ impl ClaimIndex {
     pub(super) fn follow(&mut self, catalogue: &Catalogue) {
         let plans = catalogue.plans();
         let keeps_claims = self.plans.have_claims_of(&plans);
-        let mut known = std::mem::take(&mut self.tenants).into_iter().peekable();
-        self.tenants.reserve(known.len());
-        for active in catalogue.all_active().filter(|active| active.path.is_tenant()) {
-            while known.next_if(|tenant| tenant.path < active.path).is_some() {}
-            let same = known.next_if(|tenant| tenant.path == active.path).filter(|tenant| {
-                tenant.signature == active.signature
-                    && tenant.claimed.is_some()
-                    && (keeps_claims || tenant.plan.is_none())
-            });
-            self.tenants.push(same.unwrap_or_else(|| IndexedTenant::of(active, &plans)));
+        let mut active = catalogue.all_active().filter(|active| active.path.is_tenant()).peekable();
+        let mut new = Vec::new();
+        self.tenants.retain(|tenant| {
+            new.extend(std::iter::from_fn(|| active.next_if(|active| active.path < tenant.path)));
+            let is_reusable = tenant.claimed.is_some() && (keeps_claims || tenant.plan.is_none());
+            is_reusable
+                && active
+                    .next_if(|active| active.path == tenant.path && active.signature == tenant.signature)
+                    .is_some()
+        });
+        new.extend(active);
+        if self.tenants.capacity() < self.tenants.len() + new.len() {
+            self.tenants.reserve_exact(new.len() + (self.tenants.len() + new.len()) / 16);
+        }
+        let indexed = new.iter().map(|active| IndexedTenant::of(active, &plans));
+        if new.len() > INSERTED_MAX {
+            self.tenants.extend(indexed);
+            self.tenants.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        } else {
+            for tenant in indexed {
+                let at = self.tenants.partition_point(|other| other.path < tenant.path);
+                self.tenants.insert(at, tenant);
+            }
         }
         self.plans = plans;
     }
@@ -94,3 +107,34 @@ impl IndexedTenant {
 
 /// Comparing more tenants than these with each of the others takes longer than parsing all.
 const COMPARED_MAX: usize = 256;
+/// Inserting more tenants than these one by one takes longer than sorting all.
+const INSERTED_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::testing::{Author, BOTH, GERMANY, append, founded, immediate};
+
+    #[test]
+    fn index_has_the_active_versions_in_order_after_few_and_many_changes() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        let mut index = ClaimIndex::default();
+        let added = |id: &str| root.revise(id, 1, [BOTH, ""]);
+        for revisions in [
+            vec![added("zeta"), added("a")],
+            (0..=INSERTED_MAX).map(|number| added(&format!("t{number}"))).collect(),
+            vec![root.revise("acme", 2, [GERMANY, BOTH]), root.revise("t7", 3, ["", BOTH]), added("m")],
+            vec![root.revise("zeta", 3, ["", BOTH])],
+        ] {
+            append(&mut catalogue, revisions.into_iter().map(immediate));
+            index.follow(&catalogue);
+            let active = catalogue.all_active().filter(|active| active.path.is_tenant());
+            let expected: Vec<_> = active.map(|active| (&active.path, active.signature)).collect();
+            let indexed: Vec<_> =
+                index.tenants.iter().map(|tenant| (&tenant.path, tenant.signature)).collect();
+            assert_eq!(indexed, expected);
+        }
+        assert_eq!(index.len(), INSERTED_MAX + 3);
+    }
+}

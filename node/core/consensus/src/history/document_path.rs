@@ -67,6 +67,11 @@ impl DocumentPath {
         &self.0
     }
 
+    /// Returns the path as text, without a copy.
+    pub fn to_shared(&self) -> Arc<str> {
+        Arc::clone(&self.0)
+    }
+
     /// Returns what the path leads to.
     pub fn kind(&self) -> DocumentKind {
         match tenant_of(&self.0) {

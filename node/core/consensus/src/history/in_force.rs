@@ -1,6 +1,7 @@
 //! Selects the documents that are in force on one node, and verifies them.
 
 use std::collections::BTreeSet;
+use std::ops::Deref;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::signer_key::{SignedBy, SignerKey};
@@ -8,15 +9,17 @@ use graticule_node_policy::policy::Fleet;
 
 use super::catalogue::{Catalogue, DocumentRecord};
 use super::document_path::DocumentPath;
+use super::shared_document::SharedDocument;
 use super::signature::{Contents, SignedDocument};
 use super::signer_networks::SignerNetworks;
 use super::signer_rights::{RejectedDocument, RootSigners, SignatureProblem, SignerRights};
+use super::unchecked::UncheckedDocuments;
 
 /// The documents that are in force on one node, all with valid signatures.
 #[derive(Debug, Clone, Default)]
 pub struct DocumentsInForce {
     /// Ordered by path, without removals.
-    documents: Vec<SignedDocument>,
+    documents: Vec<SharedDocument>,
     networks: SignerNetworks,
     /// The keys of the root signers that they were checked with.
     root: Vec<SignerKey>,
@@ -28,13 +31,59 @@ impl DocumentsInForce {
     /// Selects the documents of `catalogue` for `node`. A document whose signature is not accepted keeps the
     /// version in `previous`. Only signatures that are not in `previous` are computed.
     pub fn of(catalogue: &Catalogue, node: &NodeName, root: RootSigners<'_>, previous: &Self) -> Self {
+        Self::select(catalogue, node, root, previous, |_, _| false).0
+    }
+
+    /// Returns what [`of`](Self::of) returns for a node that has just started, provided that all of the unchecked
+    /// documents of tenants pass their checks. It must have no effect until they have.
+    pub fn presumed(
+        catalogue: &Catalogue,
+        node: &NodeName,
+        root: RootSigners<'_>,
+    ) -> (Self, UncheckedDocuments) {
+        let mut unchecked = Vec::new();
+        let postpone = |document: &SharedDocument, rights: &SignerRights| {
+            // It is usual for a removal to outlive its signer.
+            let is_postponed = document.path.is_tenant()
+                && (document.contents.is_some() || rights.check_permission(document).is_ok());
+            if is_postponed {
+                unchecked.push(document.clone());
+            }
+            is_postponed
+        };
+        let (presumed, rights) = Self::select(catalogue, node, root, &Self::default(), postpone);
+        (presumed, UncheckedDocuments::new(unchecked, rights))
+    }
+
+    /// Returns the documents in force, given that all [presumed](Self::presumed) ones but `refused` have passed.
+    #[must_use]
+    pub fn corrected(
+        &self,
+        refused: &BTreeSet<DocumentPath>,
+        catalogue: &Catalogue,
+        node: &NodeName,
+        root: RootSigners<'_>,
+    ) -> Self {
+        let mut checked = self.clone();
+        checked.documents.retain(|document| !refused.contains(&document.path));
+        Self::of(catalogue, node, root, &checked)
+    }
+
+    /// Also returns the rights of the signers. A version that `postpone` takes is selected without a check.
+    fn select(
+        catalogue: &Catalogue,
+        node: &NodeName,
+        root: RootSigners<'_>,
+        previous: &Self,
+        mut postpone: impl FnMut(&SharedDocument, &SignerRights) -> bool,
+    ) -> (Self, SignerRights) {
         let fleet = DocumentPath::fleet();
         let mut selection = Self { root: root.keys.to_vec(), ..Self::default() };
-        if let Some(versions) = catalogue
-            .document(&fleet)
-            .and_then(|record| Versions::of(record, catalogue, node, previous.get(fleet.as_str())))
+        let used_fleet = previous.position(fleet.as_str()).ok().map(|at| &previous.documents[at]);
+        if let Some(versions) =
+            catalogue.document(&fleet).and_then(|record| Versions::of(record, catalogue, node, used_fleet))
         {
-            selection.add(&versions, &root.rights(None));
+            selection.add(versions, &root.rights(None));
         }
         let listed = selection.fleet();
         let rights = root.rights(listed.as_ref());
@@ -48,42 +97,42 @@ impl DocumentsInForce {
             let last_good = used.next_if(|used| used.path == record.path);
             let Some(versions) = Versions::of(record, catalogue, node, last_good) else { continue };
             // The limits of some signers can only be checked by parsing the document.
-            if has_same_rights
-                && versions.last_good == Some(versions.chosen)
-                && !rejected.contains(&versions.chosen.path)
-            {
+            let is_checked = has_same_rights
+                && versions.last_good == Some(&versions.chosen)
+                && !rejected.contains(&versions.chosen.path);
+            if is_checked || postpone(&versions.chosen, &rights) {
                 selection.insert(versions.chosen);
             } else {
-                selection.add(&versions, &rights);
+                selection.add(versions, &rights);
             }
         }
         selection.networks = previous.networks.follow(listed.as_ref(), root.keys, selection.documents());
-        selection
+        (selection, rights)
     }
 
-    fn add(&mut self, versions: &Versions<'_>, rights: &SignerRights) {
+    fn add(&mut self, versions: Versions<'_>, rights: &SignerRights) {
         let Err(problem) = versions.check(rights) else { return self.insert(versions.chosen) };
         let substitute = versions.substitute(rights);
         // A removal makes no difference if there is nothing to remove.
         if substitute.is_some() || versions.chosen.contents.is_some() {
-            self.rejected.push(RejectedDocument::new(versions.chosen, &problem));
+            self.rejected.push(RejectedDocument::new(&versions.chosen, &problem));
         }
         if let Some(substitute) = substitute {
-            self.insert(substitute);
+            self.insert(substitute.clone());
         }
     }
 
     /// Puts a document into force, unless it is a removal.
-    fn insert(&mut self, document: &SignedDocument) {
+    fn insert(&mut self, document: SharedDocument) {
         if document.contents.is_none() {
             return;
         }
         if self.documents.last().is_none_or(|last| last.path < document.path) {
-            return self.documents.push(document.clone());
+            return self.documents.push(document);
         }
         match self.position(document.path.as_str()) {
-            Ok(at) => self.documents[at] = document.clone(),
-            Err(at) => self.documents.insert(at, document.clone()),
+            Ok(at) => self.documents[at] = document,
+            Err(at) => self.documents.insert(at, document),
         }
     }
 
@@ -93,16 +142,16 @@ impl DocumentsInForce {
 
     /// Returns the document with this path.
     pub fn get(&self, path: &str) -> Option<&SignedDocument> {
-        self.documents.get(self.position(path).ok()?)
+        self.documents.get(self.position(path).ok()?).map(Deref::deref)
     }
 
     /// Replaces a document by the version before it, or removes it if it is in force already or there is none.
     pub fn step_back(&mut self, path: &DocumentPath, catalogue: &Catalogue) {
         let removed = self.position(path.as_str()).ok().map(|at| self.documents.remove(at));
         if let Some(previous) =
-            catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_ref())
+            catalogue.previous(path).filter(|previous| Some(*previous) != removed.as_deref())
         {
-            self.insert(previous);
+            self.insert(previous.clone().into());
         }
     }
 
@@ -123,7 +172,7 @@ impl DocumentsInForce {
 
     /// Returns all documents, ordered by path.
     pub fn documents(&self) -> impl Iterator<Item = &SignedDocument> {
-        self.documents.iter()
+        self.documents.iter().map(Deref::deref)
     }
 
     /// Returns whether there is no document.
@@ -135,11 +184,11 @@ impl DocumentsInForce {
 /// The versions of one document that a node can use.
 struct Versions<'d> {
     /// The version that the history puts into force on the node.
-    chosen: &'d SignedDocument,
+    chosen: SharedDocument,
     /// The version that the node has used so far; `None` if it has just started.
-    last_good: Option<&'d SignedDocument>,
+    last_good: Option<&'d SharedDocument>,
     /// The version before the active one.
-    before: Option<&'d SignedDocument>,
+    before: Option<&'d SharedDocument>,
 }
 
 impl<'d> Versions<'d> {
@@ -147,7 +196,7 @@ impl<'d> Versions<'d> {
         record: &'d DocumentRecord,
         catalogue: &Catalogue,
         node: &NodeName,
-        last_good: Option<&'d SignedDocument>,
+        last_good: Option<&'d SharedDocument>,
     ) -> Option<Self> {
         let chosen = version_on(node, record, catalogue)?;
         Some(Self { chosen, last_good, before: record.previous.as_ref() })
@@ -155,31 +204,28 @@ impl<'d> Versions<'d> {
 
     /// Checks the chosen version. Its signature is not computed again if the node uses it already.
     fn check(&self, rights: &SignerRights) -> Result<(), SignatureProblem> {
-        if self.last_good == Some(self.chosen) {
-            rights.check_permission(self.chosen)
+        if self.last_good == Some(&self.chosen) {
+            rights.check_permission(&self.chosen)
         } else {
-            rights.check(self.chosen)
+            rights.check(&self.chosen)
         }
     }
 
     /// Returns the version to use if the chosen one is not accepted.
-    fn substitute(&self, rights: &SignerRights) -> Option<&'d SignedDocument> {
+    fn substitute(&self, rights: &SignerRights) -> Option<&'d SharedDocument> {
         self.last_good.or_else(|| self.before.filter(|before| rights.check(before).is_ok()))
     }
 }
 
 /// Returns the version of a document that is in force on `node`.
-fn version_on<'d>(
-    node: &NodeName,
-    record: &'d DocumentRecord,
-    catalogue: &Catalogue,
-) -> Option<&'d SignedDocument> {
+fn version_on(node: &NodeName, record: &DocumentRecord, catalogue: &Catalogue) -> Option<SharedDocument> {
     let candidate = record.candidate.as_ref().filter(|candidate| {
         let change = catalogue.changes().find(|change| change.index == candidate.change);
         change.is_some_and(|change| change.state.nodes().contains(node))
     });
     let candidate = candidate.map(|candidate| &candidate.revision.document);
-    candidate.or(record.kept_on(node)).or(record.active.as_ref())
+    let partial = candidate.or(record.kept_on(node));
+    partial.map(|partial| partial.clone().into()).or_else(|| record.active.clone())
 }
 
 #[cfg(test)]
@@ -217,15 +263,45 @@ mod tests {
         }
     }
 
-    /// Selects the documents of a node that has just started, and whose root signer is the first author.
+    /// Selects the documents of a node that has just started, and whose root signer is the first author. Postponing
+    /// the checks must give the same.
     fn at_start(catalogue: &Catalogue, name: &str) -> DocumentsInForce {
         let root = [Author::new(1).key()];
-        DocumentsInForce::of(
-            catalogue,
-            &node(name),
-            RootSigners { mesh: &mesh(), keys: &root },
-            &DocumentsInForce::default(),
-        )
+        let root = RootSigners { mesh: &mesh(), keys: &root };
+        let checked = DocumentsInForce::of(catalogue, &node(name), root, &DocumentsInForce::default());
+        let (mut presumed, unchecked) = DocumentsInForce::presumed(catalogue, &node(name), root);
+        let refused: BTreeSet<_> =
+            (0..unchecked.parts()).flat_map(|part| unchecked.refused_in(part)).collect();
+        if !refused.is_empty() {
+            presumed = presumed.corrected(&refused, catalogue, &node(name), root);
+        }
+        assert_eq!((&presumed.documents, &presumed.rejected), (&checked.documents, &checked.rejected));
+        checked
+    }
+
+    #[test]
+    fn postponed_checks_find_forged_documents_and_removals_in_every_part() {
+        let root = Author::new(1);
+        let mut catalogue = founded(&root);
+        let forged = |id: &str, version, regions| {
+            let mut revision = Author::new(9).revise(id, version, regions);
+            revision.document.key = root.key();
+            immediate(revision)
+        };
+        let ids: Vec<_> = (0..150).map(|number| format!("t{number:03}")).collect();
+        append(&mut catalogue, ids.iter().map(|id| immediate(root.revise(id, 1, [BOTH, ""]))));
+        append(
+            &mut catalogue,
+            [
+                forged("acme", 2, ["", BOTH]),
+                forged("t070", 3, [GERMANY, BOTH]),
+                forged("zeta", 1, [BOTH, ""]),
+            ],
+        );
+        let documents = at_start(&catalogue, "first");
+        let rejected: Vec<_> = documents.rejected.iter().map(|rejected| rejected.path.clone()).collect();
+        assert_eq!(rejected, ["acme", "t070", "zeta"].map(path));
+        assert_eq!(["acme", "t070", "zeta"].map(|id| version(&documents, id)), [Some(1), Some(1), None]);
     }
 
     fn version(documents: &DocumentsInForce, id: &str) -> Option<u64> {

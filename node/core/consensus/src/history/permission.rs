@@ -125,7 +125,7 @@ fn versions_from<'a>(
 fn affected_tenants<'a>(catalogue: &'a Catalogue, after: &Outcome<'a>) -> BTreeSet<&'a DocumentPath> {
     let mut names: Vec<String> =
         after.replaced().filter(|path| path.is_file()).map(ToString::to_string).collect();
-    let plans = catalogue.plan_records().filter_map(|record| record.active.as_ref());
+    let plans = catalogue.plan_records().filter_map(|record| record.active.as_deref());
     let with_files: Vec<_> = plans.filter(|plan| names.iter().any(|file| may_name(plan, file))).collect();
     for path in after.replaced().chain(with_files.into_iter().map(|plan| &plan.path)) {
         if let DocumentKind::Plan(name) = path.kind() {

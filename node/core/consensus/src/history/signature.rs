@@ -1,10 +1,11 @@
 //! Signed documents.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
 
-use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
+use aws_lc_rs::signature::{ED25519, ParsedPublicKey};
 use bytes::Bytes;
 use graticule_gossip_core::MeshName;
 use graticule_node_base::signer_key::SignerKey;
@@ -90,8 +91,7 @@ impl SignedDocument {
 
     /// Returns whether the holder of the key has signed this document for `mesh`.
     pub fn is_authentic(&self, mesh: &MeshName) -> bool {
-        let signed = Self::signed_bytes(mesh, &self.path, self.version, self.contents.as_deref());
-        UnparsedPublicKey::new(&ED25519, self.key.as_bytes()).verify(&signed, &self.signature.0).is_ok()
+        Verifier::default().is_authentic(self, mesh)
     }
 
     /// Returns the document as a source for parsers, unless it is a removal.
@@ -113,6 +113,23 @@ impl SignedDocument {
     /// Returns the digest of the contents.
     pub fn digest(&self) -> Option<Digest> {
         self.contents.as_ref().map(|contents| Digest::of(&**contents))
+    }
+}
+
+/// Verifies signatures, and parses each public key only once.
+#[derive(Default)]
+pub(super) struct Verifier {
+    /// `None` for an invalid key.
+    keys: BTreeMap<SignerKey, Option<ParsedPublicKey>>,
+}
+
+impl Verifier {
+    pub(super) fn is_authentic(&mut self, document: &SignedDocument, mesh: &MeshName) -> bool {
+        let SignedDocument { path, version, contents, key, signature } = document;
+        let signed = SignedDocument::signed_bytes(mesh, path, *version, contents.as_deref());
+        let key =
+            self.keys.entry(*key).or_insert_with(|| ParsedPublicKey::new(&ED25519, key.as_bytes()).ok());
+        key.as_ref().is_some_and(|key| key.verify_sig(&signed, &signature.0).is_ok())
     }
 }
 
@@ -173,6 +190,16 @@ mod tests {
         ] {
             assert!(!changed.is_authentic(&mesh()), "{changed:?}");
         }
+    }
+
+    #[test]
+    fn verifier_uses_the_key_of_each_document() {
+        let mut verifier = Verifier::default();
+        let by_other = Author::new(2).sign("list.txt", 1, None);
+        let relabelled = SignedDocument { key: by_other.key, ..signed() };
+        let results =
+            [signed(), relabelled, by_other].map(|document| verifier.is_authentic(&document, &mesh()));
+        assert_eq!(results, [true, false, true]);
     }
 
     #[test]

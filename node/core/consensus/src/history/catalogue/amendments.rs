@@ -3,7 +3,6 @@
 
 use super::Catalogue;
 use super::change_record::{ChangeState, ChangedDocument};
-use super::record::Record;
 use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
 use crate::history::signature::SignedDocument;
@@ -34,7 +33,7 @@ impl Catalogue {
             } else if change.state.is_rolling() {
                 change.state = ChangeState::RolledBack { reason: "the tenant was removed".to_owned() };
             }
-            self.put(Record::Change(change));
+            self.put_change(change);
         }
         self.put_document(record.amended(self.index, revisions));
     }

@@ -10,6 +10,7 @@ use crate::history::document_path::DocumentPath;
 use crate::history::entry::Revision;
 use crate::history::erasures::Erasure;
 use crate::history::memo::Memory;
+use crate::history::shared_document::SharedDocument;
 use crate::history::signature::SignedDocument;
 use crate::history::signer_rights::{RecordProblem, RejectedDocument, SignerRights};
 
@@ -26,13 +27,13 @@ pub(in crate::history) struct DocumentRecord {
     pub(super) latest: u64,
     /// The version that is in force where no rollout applies. It can be a removal.
     #[n(3)]
-    pub(in crate::history) active: Option<SignedDocument>,
+    pub(in crate::history) active: Option<SharedDocument>,
     /// The version before the active one.
     #[n(4)]
-    pub(in crate::history) previous: Option<SignedDocument>,
+    pub(in crate::history) previous: Option<SharedDocument>,
     /// The version that is being rolled out.
     #[n(5)]
-    pub(in crate::history) candidate: Option<Candidate>,
+    pub(in crate::history) candidate: Option<Box<Candidate>>,
     /// Versions that halted changes have left in force on some nodes. No node is in two of them.
     #[n(6)]
     kept: Vec<KeptVersion>,
@@ -128,7 +129,7 @@ impl DocumentRecord {
     pub(super) fn first(document: SignedDocument, modified: u64) -> Self {
         let path = document.path.clone();
         let latest = document.version;
-        Self { modified, latest, active: Some(document), ..Self::unpublished(path) }
+        Self { modified, latest, active: Some(document.into()), ..Self::unpublished(path) }
     }
 
     /// Returns the record after the entry at `index` has published a new version.
@@ -138,10 +139,10 @@ impl DocumentRecord {
         }
         let latest = revision.fallback.version;
         if immediate {
-            let active = Some(revision.document.clone());
+            let active = Some(revision.document.clone().into());
             return Self { modified: index, latest, previous: self.active, active, kept: Vec::new(), ..self };
         }
-        let candidate = Some(Candidate { change: index, revision: revision.clone() });
+        let candidate = Some(Box::new(Candidate { change: index, revision: revision.clone() }));
         Self { modified: index, latest, candidate, ..self }
     }
 
@@ -150,7 +151,7 @@ impl DocumentRecord {
         let [first, .., last] = revisions else { return self };
         self.modified = index;
         self.latest = last.fallback.version;
-        self.previous = self.active.replace(first.document.clone());
+        self.previous = self.active.replace(first.document.clone().into());
         if revisions.iter().all(|revision| revision.document.contents.is_none()) {
             return Self { candidate: None, kept: Vec::new(), failure: None, ..self };
         }
@@ -167,23 +168,22 @@ impl DocumentRecord {
     pub(super) fn in_force(&self) -> impl Iterator<Item = Option<&SignedDocument>> {
         let candidate = self.candidate.iter().map(|candidate| &candidate.revision.document);
         let partial = self.kept.iter().map(|kept| &kept.document).chain(candidate);
-        std::iter::once(self.active.as_ref()).chain(partial.map(Some))
+        std::iter::once(self.active.as_deref()).chain(partial.map(Some))
     }
 
     /// Returns the record after a rollout has ended at the entry `index`. `nodes` are those that used the
     /// candidate.
     pub(super) fn settled(mut self, index: u64, nodes: &[NodeName], ending: Ending) -> Self {
-        let Some(Candidate { revision: Revision { document, fallback }, .. }) = self.candidate.take() else {
-            return self;
-        };
+        let Some(candidate) = self.candidate.take() else { return self };
+        let Revision { document, fallback } = candidate.revision;
         self.modified = index;
         for kept in &mut self.kept {
             kept.nodes.retain(|node| ending != Ending::Accepted && !nodes.contains(node));
         }
         self.kept.retain(|kept| !kept.nodes.is_empty());
         match ending {
-            Ending::Accepted => self.previous = self.active.replace(document),
-            Ending::RolledBack => self.active = Some(fallback),
+            Ending::Accepted => self.previous = self.active.replace(document.into()),
+            Ending::RolledBack => self.active = Some(fallback.into()),
             Ending::Kept => self.kept.push(KeptVersion { nodes: nodes.to_vec(), document }),
         }
         self
@@ -196,10 +196,8 @@ impl DocumentRecord {
 
     /// Returns all versions. `nodes` returns the nodes on which a change that is being rolled out is in force.
     pub(super) fn overview<'c>(&'c self, nodes: impl Fn(u64) -> &'c [NodeName]) -> DocumentVersions<'c> {
-        let rolling = self.candidate.iter().map(|Candidate { change, revision }| PartialVersion {
-            document: &revision.document,
-            nodes: nodes(*change),
-            rolling: Some(*change),
+        let rolling = self.candidate.as_deref().into_iter().map(|Candidate { change, revision }| {
+            PartialVersion { document: &revision.document, nodes: nodes(*change), rolling: Some(*change) }
         });
         let kept = self.kept.iter().map(|kept| PartialVersion {
             document: &kept.document,
@@ -209,8 +207,8 @@ impl DocumentRecord {
         DocumentVersions {
             path: &self.path,
             latest: self.latest,
-            active: self.active.as_ref(),
-            previous: self.previous.as_ref(),
+            active: self.active.as_deref(),
+            previous: self.previous.as_deref(),
             partial: rolling.chain(kept).collect(),
         }
     }
@@ -228,20 +226,20 @@ impl DocumentRecord {
 
     /// Returns all signed versions in this record.
     pub(super) fn versions(&self) -> impl Iterator<Item = &SignedDocument> {
-        self.current_versions().chain(&self.previous)
+        self.current_versions().chain(self.previous.as_deref())
     }
 
     /// Returns the versions that are in force somewhere, or may be soon.
     pub(super) fn current_versions(&self) -> impl Iterator<Item = &SignedDocument> {
         let candidate = self.candidate.iter().map(|candidate| &candidate.revision);
         let candidate = candidate.flat_map(|revision| [&revision.document, &revision.fallback]);
-        self.active.iter().chain(self.kept.iter().map(|kept| &kept.document)).chain(candidate)
+        self.active.as_deref().into_iter().chain(self.kept.iter().map(|kept| &kept.document)).chain(candidate)
     }
 
     /// Returns the version that the record puts into force, for a message about `problem`.
     pub(super) fn rejected(&self, problem: RecordProblem) -> RejectedDocument {
         let candidate = self.candidate.as_ref().map(|candidate| &candidate.revision.document);
-        let version = candidate.or(self.active.as_ref()).map_or(self.latest, |signed| signed.version);
+        let version = candidate.or(self.active.as_deref()).map_or(self.latest, |signed| signed.version);
         RejectedDocument { path: self.path.clone(), version, problem }
     }
 

@@ -143,7 +143,7 @@ impl Catalogue {
             }
         }
         self.remember_change(change);
-        self.put(Record::Change(ChangeRecord::published(change, self.index)));
+        self.put_change(ChangeRecord::published(change, self.index));
         self.forget_old_changes();
         Ok(())
     }
@@ -162,12 +162,12 @@ impl Catalogue {
                 ChangeState::Active
             }
         };
-        self.put(Record::Change(ChangeRecord {
+        self.put_change(ChangeRecord {
             state: reached,
             modified: self.index,
             requests: stage.requests,
             ..change
-        }));
+        });
         Ok(())
     }
 
@@ -182,7 +182,7 @@ impl Catalogue {
             self.settle(&change, Ending::RolledBack, Some(&reason));
             ChangeState::RolledBack { reason }
         };
-        self.put(Record::Change(ChangeRecord { state, modified: self.index, ..change }));
+        self.put_change(ChangeRecord { state, modified: self.index, ..change });
         Ok(())
     }
 

@@ -104,7 +104,7 @@ impl Catalogue {
         let counts = self.records.range(RecordKey::Counts(0)..=RecordKey::Counts(u16::MAX));
         self.erase_counts(counts.map(|(key, _)| key.clone()).collect());
         for change in self.changes().filter_map(|change| self.without_words(change)).collect::<Vec<_>>() {
-            self.put(Record::Change(change));
+            self.put_change(change);
         }
     }
 

@@ -32,9 +32,9 @@ pub(super) enum RecordKey {
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(super) enum Record {
     #[n(0)]
-    Document(#[n(0)] Box<DocumentRecord>),
+    Document(#[n(0)] DocumentRecord),
     #[n(1)]
-    Change(#[n(0)] ChangeRecord),
+    Change(#[n(0)] Box<ChangeRecord>),
     #[n(2)]
     Voter(#[n(0)] VoterRecord),
     #[n(3)]

@@ -6,7 +6,6 @@ use super::Catalogue;
 use super::change_record::{ChangeRecord, ChangeState};
 use super::document_record::DocumentRecord;
 use super::kept_text::{KeptText, TextOrigin, Texts};
-use super::record::Record;
 use crate::history::document_path::{DocumentKind, DocumentPath};
 use crate::history::signature::SignedDocument;
 
@@ -29,7 +28,7 @@ impl Catalogue {
             earlier.iter().cloned().chain([KeptText::of(active, Some(origin.clone()))]).collect()
         } else {
             let kept = |signed| KeptText::of(signed, self.origins([signed]).remove(path));
-            record.previous.iter().chain([active]).map(kept).collect()
+            record.previous.as_deref().into_iter().chain([&**active]).map(kept).collect()
         };
         trim(&mut texts, Self::TEXTS_MAX, usize::MAX);
         texts
@@ -44,7 +43,7 @@ impl Catalogue {
         let records: Vec<_> =
             change.documents.iter().filter_map(|changed| self.document(&changed.path)).collect();
         let without_texts = records.iter().filter(|record| record.texts.is_none());
-        let mut origins = self.origins(without_texts.filter_map(|record| record.previous.as_ref()));
+        let mut origins = self.origins(without_texts.filter_map(|record| record.previous.as_deref()));
         let records: Vec<DocumentRecord> = records.into_iter().cloned().collect();
         let digest = self.erasures.digest();
         for mut record in records {
@@ -104,7 +103,7 @@ impl Catalogue {
         for mut change in changes.cloned().collect::<Vec<_>>() {
             change.summary.iter_mut().for_each(|lines| lines.retain(|line| !is_about(line)));
             change.modified = self.index;
-            self.put(Record::Change(change));
+            self.put_change(change);
         }
     }
 }

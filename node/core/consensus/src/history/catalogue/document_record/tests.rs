@@ -24,7 +24,7 @@ fn roll_out(record: DocumentRecord, nodes: &[&str], ending: Ending) -> DocumentR
 }
 
 fn version_on(record: &DocumentRecord, name: &str) -> u64 {
-    record.kept_on(&node(name)).or(record.active.as_ref()).unwrap().version
+    record.kept_on(&node(name)).or(record.active.as_deref()).unwrap().version
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn kept_version_is_forgotten_when_no_node_uses_it() {
 #[test]
 fn record_with_a_document_of_another_path_is_refused() {
     let root = Author::new(1);
-    let mut record = DocumentRecord { active: Some(root.sign("other.txt", 1, None)), ..first(&root) };
+    let mut record = DocumentRecord { active: Some(root.sign("other.txt", 1, None).into()), ..first(&root) };
     assert!(record.verify(None, &root.rights("")).unwrap_err().to_string().contains("contradicts itself"));
 }
 

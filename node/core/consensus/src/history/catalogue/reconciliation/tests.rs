@@ -136,9 +136,9 @@ fn invented_changes_neither_stop_a_leader_nor_bring_old_versions_back() {
     let old = founded(&root());
     let current = changed(&old, "acme", GERMANY, 1);
     let mut forged = idle(&old, 9);
-    current.changes().for_each(|change| forged.put(Record::Change(change.clone())));
+    current.changes().for_each(|change| forged.put_change(change.clone()));
     assert_eq!(meet(&current, &forged), conflict(ConflictKind::Fork, false));
-    forged.put(Record::Change(ChangeRecord { accepted_ms: 9, ..current.changes().last().unwrap().clone() }));
+    forged.put_change(ChangeRecord { accepted_ms: 9, ..current.changes().last().unwrap().clone() });
     assert_eq!(meet(&current, &forged), conflict(ConflictKind::Fork, false));
 }
 

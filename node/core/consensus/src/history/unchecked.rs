@@ -1,0 +1,36 @@
+//! The checks of signatures that a start has postponed, in parts that several threads can share.
+
+use super::document_path::DocumentPath;
+use super::shared_document::SharedDocument;
+use super::signature::Verifier;
+use super::signer_rights::SignerRights;
+
+/// Documents whose signatures and signers are still to be checked.
+#[derive(Debug)]
+pub struct UncheckedDocuments {
+    documents: Vec<SharedDocument>,
+    rights: SignerRights,
+}
+
+impl UncheckedDocuments {
+    pub(super) fn new(documents: Vec<SharedDocument>, rights: SignerRights) -> Self {
+        Self { documents, rights }
+    }
+
+    /// Returns the number of parts.
+    pub fn parts(&self) -> usize {
+        self.documents.len().div_ceil(PART_DOCUMENTS)
+    }
+
+    /// Checks one part, and returns the paths of the documents that are not accepted.
+    pub fn refused_in(&self, part: usize) -> Vec<DocumentPath> {
+        let mut verifier = Verifier::default();
+        let documents = self.documents.chunks(PART_DOCUMENTS).nth(part).unwrap_or_default();
+        let refused =
+            documents.iter().filter(|document| self.rights.check_with(&mut verifier, document).is_err());
+        refused.map(|document| document.path.clone()).collect()
+    }
+}
+
+/// These take a few milliseconds.
+const PART_DOCUMENTS: usize = 64;
