@@ -23,7 +23,7 @@ def graticule(*arguments):
     return done
 
 
-def eventually(what, action, seconds=120):
+def eventually(what, action, seconds=120, pause=0.2):
     deadline = time.monotonic() + seconds
     while True:
         try:
@@ -34,7 +34,7 @@ def eventually(what, action, seconds=120):
             problem = error
         if time.monotonic() > deadline:
             raise RuntimeError(f"{what}: {problem}")
-        time.sleep(0.2)
+        time.sleep(pause)
 
 
 def get(port, path, **headers):

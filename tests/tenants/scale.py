@@ -1,6 +1,6 @@
 """Measures one node with many tenants on three plans: the time until it is ready, its memory, and a sign-up.
 
-`graticule` must be in PATH, and optimised.
+The programs must be optimised.
 """
 
 import argparse
@@ -13,9 +13,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from fleet import Fleet, eventually
+from fleet import Fleet, eventually, get
 
-IDLE_SECONDS = 10
+SETTLE_SECONDS = 3
+IDLE_SECONDS = 5
 SIGN_UPS = 20
 
 
@@ -24,7 +25,7 @@ def restart(node):
     node.kill()
     started = time.monotonic()
     node.start()
-    node.until_ready()
+    eventually("the node is ready", lambda: get(node.admin, "/v1/ready")[0] == 200, pause=0.02)
     return time.monotonic() - started
 
 
@@ -57,7 +58,7 @@ def call_api(fleet, node, tenant):
 
 def measure(source, fleet, node, sign_up, count):
     ready = restart(node)
-    time.sleep(IDLE_SECONDS / 2)
+    time.sleep(SETTLE_SECONDS)
     memory, before = memory_mib(node), cpu_seconds(node)
     time.sleep(IDLE_SECONDS)
     idle = (cpu_seconds(node) - before) / IDLE_SECONDS
@@ -83,7 +84,12 @@ def main():
     parser.add_argument("port", type=int, help="the first of 40 free ports")
     parser.add_argument("--tenants", type=int, default=99_900)
     parser.add_argument("--keys", action="store_true", help="give each tenant a consumer with an API key")
+    parser.add_argument("--binary", type=Path, help="the program `graticule`; by default the one in PATH")
     options = parser.parse_args()
+    if options.binary:
+        if options.binary.name != "graticule" or not options.binary.is_file():
+            parser.error(f"{options.binary} is not a file with the name `graticule`")
+        os.environ["PATH"] = f"{options.binary.parent.absolute()}{os.pathsep}{os.environ['PATH']}"
     with tempfile.TemporaryDirectory() as directory:
         fleet = Fleet(Path(directory), options.port, regions=1)
         [node] = fleet.nodes
