@@ -28,6 +28,10 @@ impl Block {
         self.pieces.last().map_or(0, |last| last.start + last.extent.written().len())
     }
 
+    pub(crate) fn pieces(&self) -> usize {
+        self.pieces.len()
+    }
+
     pub(crate) fn append(&mut self, mut data: &[u8], memory: &Arc<dyn Memory>) {
         while !data.is_empty() {
             let mut extent = self.memory.get_or_insert_with(|| Arc::clone(memory)).take(data.len());

@@ -82,6 +82,11 @@ impl Body {
         }
     }
 
+    /// Returns the number of its extents in the arena.
+    pub(crate) fn pieces(&self) -> usize {
+        self.stored.pieces()
+    }
+
     /// Returns the memory of a sealed body.
     pub(crate) fn weight(&self) -> usize {
         self.stored.weight()

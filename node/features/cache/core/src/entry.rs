@@ -13,7 +13,7 @@ use crate::block::{Block, allocated};
 use crate::body::Body;
 use crate::conditions;
 use crate::freshness::{Exchange, Freshness};
-use crate::purge::{self, Mark};
+use crate::purge::{self, Marks};
 use crate::secret::Digest;
 use crate::vary::Vary;
 
@@ -36,7 +36,7 @@ pub struct Head {
     echoes_request_id: bool,
     pub(crate) vary: Vary,
     pub(crate) variant: Digest,
-    pub(crate) marks: Box<[Mark]>,
+    pub(crate) marks: Marks,
 }
 
 /// The response to one request.
@@ -85,6 +85,13 @@ impl Head {
         }
     }
 
+    /// Frees all memory that it refers to. It cannot be used afterwards.
+    pub(crate) fn clear(&mut self) {
+        self.packed_headers = Block::default();
+        self.vary = Vary::default();
+        self.marks = Marks::new();
+    }
+
     /// Returns a copy of the headers with room for more.
     fn headers(&self) -> Headers {
         Headers::unpack(&self.packed_headers.contiguous())
@@ -128,7 +135,7 @@ impl Head {
             ARC_BYTES + size_of::<Entry>(),
             ARC_BYTES + size_of::<Body>(),
             self.vary.names().len(),
-            size_of_val(&*self.marks),
+            if self.marks.spilled() { size_of_val(&*self.marks) } else { 0 },
         ];
         self.packed_headers.weight() + parts.into_iter().map(allocated).sum::<usize>()
     }

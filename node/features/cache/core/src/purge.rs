@@ -11,6 +11,7 @@ use graticule_node_policy::policy::Gate;
 use http::uri::{Authority, PathAndQuery};
 use http::{StatusCode, Uri};
 use siphasher::sip::SipHasher13;
+use smallvec::SmallVec;
 
 /// The hash of a URL, prefix or tag, which is the same on all nodes. A collision only purges too much.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,8 +95,11 @@ pub fn invalidated_urls(
         .collect()
 }
 
+/// The marks of a response. Those of a short path without tags need no allocation.
+pub(crate) type Marks = SmallVec<[Mark; 4]>;
+
 /// Returns all marks by which a response can be purged.
-pub(crate) fn marks(authority: &Authority, path: &str, url: Mark, response: &Headers) -> Box<[Mark]> {
+pub(crate) fn marks(authority: &Authority, path: &str, url: Mark, response: &Headers) -> Marks {
     let keys = response
         .elements("surrogate-key")
         .chain(response.elements("cache-tag"))
@@ -105,7 +109,7 @@ pub(crate) fn marks(authority: &Authority, path: &str, url: Mark, response: &Hea
     marks.extend(prefixes(without_port(authority), path));
     marks.extend(tags.by_ref().take(TAGS_MAX).map(Mark::of_tag));
     marks.extend(tags.next().map(|_| Mark::ANY_TAG));
-    marks.as_slice().into()
+    Marks::from_slice(&marks)
 }
 
 /// Returns the marks of the host, and of each further segment of a normalized path.

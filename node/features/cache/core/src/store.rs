@@ -22,9 +22,11 @@ mod entries;
 mod fetches;
 mod partition;
 mod purge_log;
+mod spare;
 
 use fetches::Group;
 use partition::Partition;
+use spare::SpareEntries;
 
 /// The cache of a node. `W` is what requests wait on for the fetch of another.
 #[derive(Debug)]
@@ -37,6 +39,7 @@ pub struct Store<W> {
     statistics: Statistics,
     /// The part of the used memory that fetches have reserved.
     reserved_bytes: usize,
+    spare_entries: SpareEntries,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -80,6 +83,7 @@ impl<W> Default for Store<W> {
             sequence: 0,
             statistics: Statistics::default(),
             reserved_bytes: 0,
+            spare_entries: SpareEntries::default(),
         }
     }
 }
@@ -175,6 +179,11 @@ impl<W> Store<W> {
     /// Removes an entry that the response to a fetch supersedes.
     pub fn remove(&mut self, ticket: &Ticket, entry: &Arc<Entry>) {
         self.change(&ticket.tenant, |partition| partition.entries.remove(ticket.profile.key, entry));
+    }
+
+    /// Returns an entry, if possible in the memory of an evicted one. Afterwards, `body` is that of the entry.
+    pub fn new_entry(&mut self, head: Head, body: &mut Arc<Body>) -> Arc<Entry> {
+        self.spare_entries.new_entry(head, body)
     }
 
     /// Ends a fetch, and stores its response unless that was purged meanwhile.
@@ -285,7 +294,9 @@ impl<W> Store<W> {
             };
             let Some(victim) = larger.chain([tenant]).find(has_entries).cloned() else { return false };
             let before = self.statistics.entries;
-            self.change(&victim, |partition| partition.entries.evict());
+            if let Some(evicted) = self.change(&victim, |partition| partition.entries.evict()).flatten() {
+                self.spare_entries.keep(evicted);
+            }
             self.statistics.evictions += (before - self.statistics.entries) as u64;
         }
         true

@@ -9,7 +9,7 @@ use crate::request::Profile;
 use crate::secret::{Digest, Parts};
 
 /// The names of the selecting headers: in lower case, sorted, and separated by commas.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Vary(Box<str>);
 
 impl Vary {

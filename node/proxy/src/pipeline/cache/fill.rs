@@ -1,6 +1,6 @@
 //! Reads a body into the cache at the backend's speed, while the first client reads it at its own.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -91,7 +91,9 @@ impl Fill {
         let Self { mut claim, head, mut source, writer, .. } = self;
         match result {
             Ok(()) => {
-                claim.complete(&Arc::new(Entry { head, body: writer.close(End::default()) }));
+                let entry = writer.complete(head, &claim);
+                claim.complete(&entry);
+                drop(entry);
                 // A stream that is dropped just before its end would be reset.
                 if !source.is_end_stream() {
                     drop(timeout(END_TIMEOUT, source.frame()).await);
@@ -159,13 +161,22 @@ impl Writer {
         Ok(())
     }
 
+    fn complete(self, head: Head, claim: &Claim) -> Arc<Entry> {
+        let mut buffer = self.seal(End::default());
+        claim.request.gateway.shared.cache.write().new_entry(head, &mut buffer.body)
+    }
+
     fn close(self, end: End) -> Arc<Body> {
+        Arc::clone(&self.seal(end).body)
+    }
+
+    fn seal(&self, end: End) -> RefMut<'_, Buffer> {
         let mut buffer = self.buffer.borrow_mut();
         if let Some(body) = Arc::get_mut(&mut buffer.body) {
             body.seal(&self.memory);
         }
         buffer.end = Some(end);
-        Arc::clone(&buffer.body)
+        buffer
     }
 }
 

@@ -155,22 +155,32 @@ impl Entries {
         self.resources.range(keys).next().is_none()
     }
 
-    /// Removes one resource that was not used lately.
-    pub(super) fn evict(&mut self) {
+    /// Removes one resource that was not used lately, and returns its newest entry.
+    pub(super) fn evict(&mut self) -> Option<Arc<Entry>> {
         let round = self.resources.range(self.hand..).chain(self.resources.range(..self.hand));
         for (key, resource) in round.cycle().take(STEP_RESOURCES_MAX) {
             self.hand = *key;
             let Some(credit) = resource.credit.load(Ordering::Relaxed).checked_sub(1) else { break };
             resource.credit.store(credit, Ordering::Relaxed);
         }
-        if let Some(mut resource) = self.resources.remove(&self.hand) {
-            resource.remove(&mut self.account, |_| true);
+        let variants = self.resources.remove(&self.hand)?.variants;
+        let mut newest = None;
+        for Variant { entry, .. } in variants {
+            self.account.release(&entry);
+            newest = Some(entry);
         }
+        newest
     }
 
     /// Removes what is purged or expired from some resources. Returns the key to continue at.
     pub(super) fn sweep(&mut self, from: Key, purges: &PurgeLog, now: Moment) -> Option<Key> {
-        let (&last, _) = self.resources.range(from..).take(STEP_RESOURCES_MAX).last()?;
+        let mut pieces = 0;
+        let step = self.resources.range(from..).take(STEP_RESOURCES_MAX).take_while(|(_, resource)| {
+            let has_time = pieces < STEP_PIECES_MAX;
+            pieces += resource.variants.iter().map(|variant| variant.entry.body.pieces()).sum::<usize>();
+            has_time
+        });
+        let (&last, _) = step.last()?;
         let next = self.resources.range(last..).nth(1).map(|(key, _)| *key);
         let unused = self.resources.extract_if(from..=last, |_, resource| {
             resource.remove(&mut self.account, |variant| !variant.is_live(purges, now));
@@ -243,5 +253,7 @@ const CREDIT_MAX: u8 = 4;
 const UNCOLLAPSED_PERIOD: Duration = Duration::from_secs(10);
 /// Limits the time for which one operation keeps lookups waiting.
 const STEP_RESOURCES_MAX: usize = 256;
+/// Each piece of a body is freed separately.
+const STEP_PIECES_MAX: usize = 2_048;
 /// A key and a resource in a node of the tree that is half full.
 const RESOURCE_BYTES: usize = 2 * size_of::<(Key, Resource)>();

@@ -88,6 +88,28 @@ fn entry_counts_little_more_than_its_bytes() {
 }
 
 #[test]
+fn new_entry_takes_over_an_evicted_one_that_nobody_uses() {
+    for is_used in [false, true] {
+        let mut node = Node::new("cache = true");
+        node.put(URL, "", &format!("{FRESH}\netag: \"old\""), 100_000);
+        let old = node.find(URL, "").unwrap();
+        let address = Arc::as_ptr(&old);
+        let held = is_used.then(|| old.body.read(0..10));
+        drop(old);
+        let get = node.get("a.example/new", "");
+        let Entry { head, mut body } =
+            Arc::into_inner(node.entry(&get, 200, FRESH, b"new").unwrap()).unwrap();
+        let mut ticket = node.begin(&get);
+        node.store.reserve(&mut ticket, &head, BYTES_MAX - 50_000).unwrap();
+        let new = node.store.new_entry(head, &mut body);
+        assert!(is_used || Arc::as_ptr(&new) == address);
+        assert!(Arc::ptr_eq(&new.body, &body) && body.read(0..body.length()) == b"new"[..]);
+        assert!(!new.head.add_validators(&mut Headers::new()));
+        assert!(held.is_none_or(|held| held == [0; 10][..]));
+    }
+}
+
+#[test]
 fn all_tenants_can_be_purged_at_once() {
     let mut node = Node::new("cache = true");
     let urls = ["a.example/x", "b.example/x"];
