@@ -158,6 +158,7 @@ impl<'a, H: Handler> Session<'a, H> {
                 _ => {}
             }
         }
+        self.driver.quic.wake_writers();
         if self.driver.address() != self.client.address {
             self.follow_client()?;
         }

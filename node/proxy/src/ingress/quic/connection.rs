@@ -22,6 +22,10 @@ pub(in crate::ingress) struct QuicConnection {
     pub(super) is_woken: Cell<bool>,
     /// The request streams that are in use.
     pub(super) streams: RefCell<BTreeMap<StreamId, Rc<StreamSignals>>>,
+    /// The number of writes so far that the library has taken anything of.
+    pub(super) writes: Cell<u64>,
+    /// The writers that have room again, each with the number of its last write.
+    writable: RefCell<Vec<(u64, Waker)>>,
     /// The number of request bodies that are arriving.
     pub(in crate::ingress) uploads: Cell<u32>,
     /// The number of streams that were ended for errors of the client.
@@ -37,6 +41,8 @@ pub(in crate::ingress) struct QuicConnection {
 pub(super) struct StreamSignals {
     pub(super) reader: RefCell<Option<Waker>>,
     pub(super) writer: RefCell<Option<Waker>>,
+    /// The number of the stream's last write among those of its connection.
+    pub(super) last_write: Cell<u64>,
     /// Whether the stream may have input that no one has looked at.
     pub(super) is_readable: Cell<bool>,
     /// Whether the whole response has been written.
@@ -59,6 +65,8 @@ impl QuicConnection {
             driver: RefCell::default(),
             is_woken: Cell::new(true),
             streams: RefCell::default(),
+            writes: Cell::default(),
+            writable: RefCell::default(),
             uploads: Cell::default(),
             stream_errors: Cell::default(),
             was_blocked: Cell::default(),
@@ -133,9 +141,23 @@ impl QuicConnection {
         false
     }
 
+    /// Records room for more output on a request stream, for [`wake_writers`](Self::wake_writers).
     pub(in crate::ingress) fn handle_writable(&self, id: StreamId) {
-        if let Some(signals) = self.streams.borrow().get(&id) {
-            signals.writer.take().into_iter().for_each(Waker::wake);
+        if let Some(signals) = self.streams.borrow().get(&id)
+            && let Some(writer) = signals.writer.take()
+        {
+            self.writable.borrow_mut().push((signals.last_write.get(), writer));
+        }
+    }
+
+    /// Wakes the writer first that has waited longest, because it may take all of the connection's room. In the
+    /// library's order, two downloads would starve a third.
+    #[inline]
+    pub(in crate::ingress) fn wake_writers(&self) {
+        let mut writable = self.writable.borrow_mut();
+        if !writable.is_empty() {
+            writable.sort_unstable_by_key(|(last_write, _)| *last_write);
+            writable.drain(..).for_each(|(_, writer)| writer.wake());
         }
     }
 

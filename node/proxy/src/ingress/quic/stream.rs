@@ -116,6 +116,10 @@ impl RequestStream {
         {}
         self.quic.wake();
         let left_bytes = frames.len() + payload.len();
+        if left_bytes < unsent_bytes {
+            self.quic.writes.set(self.quic.writes.get() + 1);
+            self.signals.last_write.set(self.quic.writes.get());
+        }
         if left_bytes == 0 {
             return Flushed::All;
         }

@@ -179,6 +179,31 @@ fn uploads_that_no_one_reads_are_bounded_and_block_no_other_request() {
 }
 
 #[test]
+fn downloads_of_one_connection_take_turns() {
+    run(async {
+        let body = Bytes::from(vec![0; 64 << 20]);
+        let handler = Rc::new(HandlerFn(move |_: Box<ClientRequest<Upload>>| {
+            std::future::ready(Response::new(ResponseBody::own(body.clone())))
+        }));
+        let fixture = Fixture::connect(&handler, 10, 0).await;
+        let received = Rc::new([0; 4].map(Cell::new));
+        let mut readers = Vec::new();
+        for index in 0..received.len() {
+            let (mut send, mut receive) = fixture.open(GET_FIELD).await;
+            send.finish().unwrap();
+            let received = Rc::clone(&received);
+            readers.push(task::spawn("reader", async move {
+                while let Ok(Some(chunk)) = receive.read_chunk(usize::MAX, true).await {
+                    received[index].set(received[index].get() + chunk.bytes.len());
+                }
+            }));
+        }
+        eventually("all have data", || received.iter().all(|bytes| bytes.get() > 100_000)).await;
+        assert!(received.iter().all(|bytes| bytes.get() < 32 << 20), "{received:?}");
+    });
+}
+
+#[test]
 fn drain_names_the_last_request_and_finishes_it() {
     run(async {
         let handler = Rc::new(Sizes::default());
