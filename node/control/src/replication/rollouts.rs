@@ -1,5 +1,6 @@
 //! Conducts rollouts while this node leads the history: collects reports, and writes the next stages.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -94,7 +95,9 @@ impl RolloutConductor {
         let own = &self.context.keys.node;
         let now = self.context.now();
         self.rollouts.report(change, own.clone(), report(&self.context, documents, catch_up, change), now);
-        for (node, _) in live.iter().filter(|(node, _)| node != own).take(REPORTS_MAX) {
+        let record = documents.catalogue().changes().find(|known| known.index == change);
+        let stage = record.map(|record| record.state.nodes()).unwrap_or_default();
+        for node in reporters(live, own, stage) {
             self.request_report(change, node.clone());
         }
     }
@@ -121,6 +124,27 @@ impl RolloutConductor {
             }
         });
     }
+}
+
+/// Returns the nodes to ask for reports. If there are too many, these are the nodes of the `stage`, and equally many others of
+/// each region, because only a node that has reported can be in a later stage.
+fn reporters<'n>(
+    live: &'n [(NodeName, RegionName)],
+    own: &NodeName,
+    stage: &[NodeName],
+) -> Vec<&'n NodeName> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    let mut ranked = Vec::new();
+    for (node, region) in live.iter().filter(|(node, _)| node != own) {
+        let count = counts.entry(region).or_default();
+        *count += 1;
+        ranked.push((if stage.contains(node) { 0 } else { *count }, node));
+    }
+    ranked.sort_unstable();
+    ranked.truncate(REPORTS_MAX.max(stage.len() + counts.len()));
+    let mut nodes: Vec<_> = ranked.into_iter().map(|(_, node)| node).collect();
+    nodes.sort_unstable();
+    nodes
 }
 
 /// Returns the entry that ends a rollout. The nodes that use the change keep it if the previous documents
@@ -267,5 +291,24 @@ const EXCUSED: [Reason; 4] =
     [Reason::PolicySkew, Reason::Draining, Reason::Overloaded, Reason::RulesUnconfirmed];
 /// The interval at which the leader collects reports.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// The maximum number of nodes that are asked for reports.
+/// The maximum number of nodes that are asked for reports, unless the stage and the regions need more.
 const REPORTS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_region_and_the_stage_report_in_a_large_fleet() {
+        let member = |at: usize| -> (NodeName, RegionName) {
+            (format!("n{at:03}").parse().unwrap(), format!("r{}", at / 100).parse().unwrap())
+        };
+        let live: Vec<_> = (0..1_000).map(member).collect();
+        let asked = reporters(&live, &live[0].0, &[live[999].0.clone()]);
+        assert_eq!(asked.len(), REPORTS_MAX);
+        assert!(asked.contains(&&live[999].0) && !asked.contains(&&live[0].0));
+        for region in live.chunks(100) {
+            assert!(region.iter().filter(|(node, _)| asked.contains(&node)).count() >= 6);
+        }
+    }
+}
