@@ -27,6 +27,8 @@ pub struct Outbound {
     /// [`MeshAddress::base`](graticule_gossip_core::MeshAddress::base). It is not verified: a hostile
     /// member can announce any address, and the carrier decides whether to dial it.
     pub to: SocketAddr,
+    /// Whether the message begins an exchange, so that any other peer can take it as well.
+    pub is_opening: bool,
     /// At most [`MESSAGE_BYTES_MAX`] bytes.
     pub message: Bytes,
 }

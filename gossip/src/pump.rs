@@ -34,8 +34,9 @@ impl Pump {
             tokio::select! {
                 biased;
                 Some((to, envelope)) = self.transport.outbound.recv() => {
+                    let is_opening = matches!(envelope.message, ChitchatMessage::Syn { .. });
                     if let Some(message) = self.encode(envelope).await {
-                        self.post(Outbound { to, message });
+                        self.post(Outbound { to, is_opening, message });
                     }
                 }
                 Some(inbound) = self.carrier.inbound.recv() => {

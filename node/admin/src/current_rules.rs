@@ -3,6 +3,7 @@
 //! A confirmation counts from the moment of the question, and only once the node uses what the answer names. It compares
 //! no clocks of different nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -112,7 +113,9 @@ async fn follow_peers(state: &AdminState, history: &HistoryHandle) {
             continue;
         }
         let view = Arc::clone(&state.view.borrow());
-        let others = view.live().map(|live| live.node.clone()).filter(|node| *node != state.node);
+        // Each other member would have to be dialled.
+        let kept: BTreeSet<_> = state.tunnels.borrow().iter().map(|tunnel| tunnel.node.clone()).collect();
+        let others = view.live().map(|live| live.node.clone()).filter(|node| kept.contains(node));
         let peers = others.sample(&mut state.world.random.generator(), PEERS_ASKED_MAX);
         let asking: Vec<_> = peers.into_iter().map(|peer| follow_peer(state, history, peer)).collect();
         join_all(asking).await;

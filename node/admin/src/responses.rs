@@ -229,6 +229,8 @@ mod tests {
             rtt: None,
             acceptance_timeout: std::time::Duration::ZERO,
             awaited_until: None,
+            is_unconfirmed: false,
+            unused_for: std::time::Duration::ZERO,
         }
     }
 

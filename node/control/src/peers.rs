@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use graticule_gossip::Inbound;
 use graticule_gossip_core::{NodeName, View};
-use graticule_node_link::tunnel::{self};
+use graticule_node_link::tunnel::{self, TunnelPurpose};
+use graticule_node_mesh::mesh::SMALL_FLEET_NODES_MAX;
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
 use graticule_node_state::NodeState;
@@ -37,6 +38,7 @@ mod links;
 mod load;
 mod loss;
 mod lost;
+mod on_demand;
 mod port_check;
 mod probes;
 mod quotas;
@@ -65,6 +67,8 @@ pub struct MeshSettings {
     pub dial: BTreeMap<NodeName, SocketAddr>,
     /// Maximum number of peers in one region that this node keeps tunnels to.
     pub tunnels_per_region_max: usize,
+    /// Whether all peers count as used, as on a name server, which sends clients to them.
+    pub uses_all_peers: bool,
     /// Returns the members that have a role in a feature, to which there are tunnels beyond that maximum.
     pub leaders: fn(&View) -> Vec<NodeName>,
 }
@@ -105,6 +109,8 @@ pub struct Mesh {
     cordons: Arc<CordonStore>,
     history: Option<HistoryHandle>,
     port_checks: Semaphore,
+    on_demand: on_demand::OnDemandTunnels,
+    announcements: history::Announcements,
     clocks: clocks::Clocks,
     handlers: RefCell<Vec<Rc<dyn CallHandler>>>,
     pub(crate) quotas: quotas::QuotaBooks,
@@ -172,6 +178,8 @@ impl Mesh {
             cordons,
             history,
             port_checks: Semaphore::new(port_check::PORT_CHECKS_MAX),
+            on_demand: on_demand::OnDemandTunnels::default(),
+            announcements: history::Announcements::default(),
             handlers: RefCell::default(),
             quotas: quotas::QuotaBooks::default(),
         })
@@ -229,6 +237,16 @@ impl Mesh {
             self.keep_time(),
             self.keep_detours()
         );
+    }
+
+    /// Returns whether the fleet has so many members that a node must save on what it sends to each peer.
+    fn is_large(&self) -> bool {
+        self.view.borrow().members.len() > SMALL_FLEET_NODES_MAX
+    }
+
+    /// Returns the purpose of a control tunnel that is dialled now.
+    fn purpose(&self) -> TunnelPurpose {
+        if self.is_large() { TunnelPurpose::QuietControl } else { TunnelPurpose::Control }
     }
 
     /// Returns an error with the reason if there must be no tunnel with `peer`.

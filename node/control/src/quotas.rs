@@ -137,7 +137,7 @@ async fn answer_of(exchange: &mut Option<impl Future<Output = Answer> + Unpin>) 
     }
 }
 
-async fn report_to_leader(mesh: &Mesh, call: Call) -> Answer {
+async fn report_to_leader(mesh: &Rc<Mesh>, call: Call) -> Answer {
     let Some(leader) = mesh.leader() else { return Answer::Unavailable };
     timeout(Bookkeeper::ANSWER_TIMEOUT, mesh.call_about_quotas(&leader, &call))
         .await

@@ -304,5 +304,5 @@ fn start_history(
 /// The lengths of the queues between pools and discovery.
 const SERVICE_CHANGES_MAX: usize = 4;
 const SERVICE_REPORTS_MAX: usize = 256;
-/// Maximum number of queued admin calls to other nodes. Each list that is watched makes 16 at once.
-const REMOTE_CALLS_MAX: usize = 256;
+/// Maximum number of queued admin calls to other nodes. Some calls go to all members at once.
+const REMOTE_CALLS_MAX: usize = 4 * graticule_gossip_core::NODES_MAX;

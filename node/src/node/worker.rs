@@ -241,6 +241,7 @@ async fn refresh(shared: Arc<NodeState>, tunnels: Rc<Tunnels>, gateway: Rc<Gatew
     let mut published = shared.published();
     while published.changed().await.is_ok() {
         tunnels.refresh(&shared.snapshot());
+        tunnels.report_open_streams(&shared.peers);
         gateway.refresh();
     }
 }

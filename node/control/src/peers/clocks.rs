@@ -79,7 +79,8 @@ impl Mesh {
             if is_chosen && let Err(error) = self.read_clock(&link).await {
                 tracing::debug!(node = %link.peer.node, %error, "cannot read the clock of a peer");
             }
-            let _ = timeout(READING_INTERVAL, jumps.changed()).await;
+            let interval = if self.is_large() { LARGE_FLEET_READING_INTERVAL } else { READING_INTERVAL };
+            let _ = timeout(interval, jumps.changed()).await;
         }
     }
 
@@ -126,3 +127,4 @@ const TICK: Duration = Duration::from_millis(100);
 const TICKS_PER_DECISION: u64 = 100;
 /// How often the clock of each peer is read.
 const READING_INTERVAL: Duration = Duration::from_secs(10);
+const LARGE_FLEET_READING_INTERVAL: Duration = Duration::from_mins(1);

@@ -1,5 +1,6 @@
 //! Exchanges messages about the history of documents with other nodes.
 
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +17,13 @@ use tokio::time::timeout;
 use super::streams::{CALL_TIMEOUT, HISTORY_TIMEOUT, read_all};
 use super::{Link, Mesh};
 
+/// What this node has told all peers about its history.
+#[derive(Debug, Default)]
+pub(super) struct Announcements {
+    last: RefCell<Bytes>,
+    count: Cell<u64>,
+}
+
 impl Mesh {
     /// Sends a notice to a node. It is lost if there is no tunnel to it, or too much in flight.
     pub(crate) fn notify(&self, node: &NodeName, notice: &Notice) {
@@ -24,11 +32,22 @@ impl Mesh {
         }
     }
 
-    /// Sends a notice to all nodes that there are tunnels to.
+    /// Sends a notice to all nodes that there are tunnels to. In a large fleet, peers take turns at getting one that only
+    /// repeats the last, unless either end is a voter: that is how nodes know that there still is a leader.
     pub(crate) fn broadcast(&self, notice: &Notice) {
         let message = Bytes::from(notice.encode());
         let mut links = self.links.all();
         links.dedup_by(|other, link| other.peer.node == link.peer.node);
+        let is_repeated = self.announcements.last.replace(message.clone()) == message;
+        let count = self.announcements.count.replace(self.announcements.count.get() + 1);
+        if is_repeated && self.is_large() {
+            let voters = self.voters();
+            if !voters.contains(&self.shared.snapshot().here.node) {
+                links.retain(|link| {
+                    (count + link.number).is_multiple_of(TURNS) || voters.contains(&link.peer.node)
+                });
+            }
+        }
         for link in links {
             send(&link, message.clone());
         }
@@ -150,6 +169,8 @@ fn framed(message: &[u8]) -> Bytes {
     whole.freeze()
 }
 
+/// Notices are repeated every 2 s, and a peer forgets one after 10 s.
+const TURNS: u64 = 3;
 /// Room for the names and numbers around an entry.
 const ENVELOPE_BYTES_MAX: usize = 1_024;
 const NOTICE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + ENVELOPE_BYTES_MAX;

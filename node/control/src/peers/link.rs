@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule_node_link::tunnel::{self, Dial, PeeringError, Renewal, ShutdownReason, TunnelPurpose};
+use graticule_node_link::tunnel::{self, Dial, PeeringError, Renewal, ShutdownReason};
 use graticule_node_mesh::mesh::Backoff;
 use graticule_node_runtime::task;
 use graticule_node_state::PeerTarget;
@@ -77,7 +77,7 @@ impl Mesh {
         let dial = || {
             let expect = expect.clone();
             let expected_rtt = target.expected_rtt;
-            let dial = Dial { address: target.base, expect, expected_rtt, carries: TunnelPurpose::Control };
+            let dial = Dial { address: target.base, expect, expected_rtt, carries: self.purpose() };
             tunnel::dial(&self.endpoint, &self.identity, dial, admit)
         };
         let seen = Cell::new(self.links.newest());
@@ -143,7 +143,7 @@ impl Mesh {
             address: connection.remote_address(),
             expect: ExpectedPeer::node(peer.node.clone(), peer.region.clone()),
             expected_rtt: connection.rtt(),
-            carries: TunnelPurpose::Control,
+            carries: self.purpose(),
         };
         tunnel::dial(&self.endpoint, &self.identity, dial, |peer| self.admit(peer)).await
     }

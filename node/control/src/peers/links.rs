@@ -26,6 +26,8 @@ pub enum Role {
     Target(PeerId),
     /// This node dialled the tunnel to a seed, to discover other nodes.
     Seed,
+    /// This node dialled the tunnel for calls to a member that is no target.
+    OnDemand,
     /// The peer dialled the tunnel.
     Accepted,
 }

@@ -15,10 +15,11 @@ pub(super) struct LossMeter {
 
 impl LossMeter {
     /// Returns the share of packets that were lost since the last measurement, if it is time for another
-    /// one.
-    pub(super) fn measure(&self, connection: &Connection, now: Moment) -> Option<f32> {
+    /// one. That takes longer if probes `are_rare`.
+    pub(super) fn measure(&self, connection: &Connection, are_rare: bool, now: Moment) -> Option<f32> {
+        let interval = if are_rare { RARE_PROBES_INTERVAL } else { INTERVAL };
         let before = self.before.get();
-        if before.is_some_and(|(at, ..)| now.since(at) < INTERVAL) {
+        if before.is_some_and(|(at, ..)| now.since(at) < interval) {
             return None;
         }
         let path = connection.stats().path;
@@ -36,6 +37,7 @@ fn share(sent: u64, lost: u64) -> f32 {
 
 /// A tunnel sends about ten packets a second, which are too few for a shorter interval.
 const INTERVAL: Duration = Duration::from_secs(5);
+const RARE_PROBES_INTERVAL: Duration = Duration::from_mins(1);
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use graticule_gossip_core::NodeName;
 use graticule_node_base::BodyError;
 use graticule_node_mesh::framing::{ExceptionsDecoder, StreamKind};
-use graticule_node_mesh::mesh::{Exceptions, PROBE_INTERVAL_MAX, Probe, ProbedTunnel, Probing};
+use graticule_node_mesh::mesh::{Exceptions, Probe, ProbedTunnel, Probing, REST_INTERVAL};
 use graticule_node_runtime::task;
 use graticule_node_shared::{Moment, PeerId};
 use quinn::Connection;
@@ -29,10 +29,10 @@ pub(super) struct PeerProbing {
     target_link: Cell<u64>,
     /// Whether a request for the peer's exceptions is in progress.
     is_fetching_exceptions: Cell<bool>,
-    /// Notified when a tunnel is closed, because probes may have to move to another one.
+    /// Notified when a tunnel is closed, because probes may have to move to another one, and when a rest begins or ends.
     schedule_changed: Notify,
-    /// When the last probe has arrived.
-    heard_at: Cell<Option<Moment>>,
+    /// From when the silence since the last probe is an outage.
+    outage_from: Cell<Moment>,
     /// When the last outage has ended, in either direction.
     returned_at: Cell<Moment>,
 }
@@ -47,7 +47,7 @@ impl PeerProbing {
             target_link: Cell::new(0),
             is_fetching_exceptions: Cell::new(false),
             schedule_changed: Notify::new(),
-            heard_at: Cell::new(None),
+            outage_from: Cell::default(),
             returned_at: Cell::default(),
         }
     }
@@ -61,9 +61,9 @@ impl PeerProbing {
     }
 
     /// Records a probe, and returns whether it is one of the first after an outage.
-    fn heard(&self, probe: &Probe, now: Moment) -> bool {
-        let was_silent =
-            self.heard_at.replace(Some(now)).is_none_or(|before| now.since(before) >= OUTAGE_MIN);
+    fn heard(&self, probe: &Probe, interval: Duration, now: Moment) -> bool {
+        let pause = if interval == REST_INTERVAL { interval } else { Duration::ZERO };
+        let was_silent = self.outage_from.replace(now + pause + OUTAGE_MIN) <= now;
         if was_silent || probe.deaf {
             self.returned_at.set(now);
         }
@@ -84,7 +84,13 @@ impl Mesh {
     /// Sends, receives and answers probes on a tunnel until it is closed.
     pub(super) async fn serve_probes(self: &Rc<Self>, link: &Rc<Link>) {
         let mut news = self.tracking.news();
+        let mut woken = self.tracking.woken();
+        let mut was_resting = false;
         loop {
+            let is_resting = link.pair.peer.get().is_some_and(|peer| self.tracking.is_resting(peer));
+            if std::mem::replace(&mut was_resting, is_resting) && !is_resting {
+                link.probed.borrow_mut().wake();
+            }
             let schedule_changed = link.pair.schedule_changed.notified();
             let due = self.due(link);
             let now = self.world.clock.now();
@@ -106,6 +112,7 @@ impl Mesh {
                     link.pair.probing.borrow().news(&mut link.probed.borrow_mut(), interval, now);
                 }
                 () = schedule_changed => {}
+                Ok(()) = woken.changed() => {}
             }
         }
     }
@@ -115,8 +122,7 @@ impl Mesh {
     }
 
     fn interval(&self, link: &Link) -> Duration {
-        let followed = link.pair.peer.get().and_then(|peer| self.tracking.probe_interval(peer));
-        followed.unwrap_or(PROBE_INTERVAL_MAX)
+        self.tracking.pair_interval(link.pair.peer.get(), &link.pair.probing.borrow())
     }
 
     fn send_probe(&self, link: &Link, at_once: bool) {
@@ -126,7 +132,8 @@ impl Mesh {
         let mut probing = link.pair.probing.borrow_mut();
         let mut tunnel = link.probed.borrow_mut();
         let probe = probing.next(&mut tunnel, at_once, peer.is_some(), report, now);
-        let probe = Probe { deaf: peer.is_some_and(|peer| self.tracking.is_silent(peer)), ..probe };
+        let may_rest = self.tracking.may_rest(peer);
+        let probe = Probe { deaf: peer.is_some_and(|peer| self.tracking.is_silent(peer)), may_rest, ..probe };
         if let Some(peer) = peer {
             self.tracking.probe_sent(peer, probe.seq);
         }
@@ -135,7 +142,7 @@ impl Mesh {
         if let Ok(datagram) = probe.encode() {
             let _ = link.connection.send_datagram(datagram);
         }
-        if let Some((peer, loss)) = peer.zip(link.loss.measure(&link.connection, now)) {
+        if let Some((peer, loss)) = peer.zip(link.loss.measure(&link.connection, may_rest, now)) {
             self.tracking.set_loss(peer, loss);
         }
     }
@@ -146,6 +153,7 @@ impl Mesh {
             Err(error) => return tracing::debug!(node = %link.peer.node, %error, "received an invalid probe"),
         };
         let now = self.world.clock.now();
+        let were_rare = self.interval(link) == REST_INTERVAL;
         let answers = {
             let mut probing = link.pair.probing.borrow_mut();
             let mut tunnel = link.probed.borrow_mut();
@@ -154,12 +162,16 @@ impl Mesh {
             }
             probing.received(&mut tunnel, &probe, now)
         };
-        if link.pair.heard(&probe, now) {
-            self.shared.paths.resume(&link.peer.node);
-        }
         // Before the answer is sent, so that it does not report this peer as silent.
         if let Some(peer) = link.pair.peer.get() {
             self.tracking.handle_probe(peer, &probe);
+        }
+        let interval = self.interval(link);
+        if link.pair.heard(&probe, interval, now) {
+            self.shared.paths.resume(&link.peer.node);
+        }
+        if were_rare != (interval == REST_INTERVAL) {
+            link.pair.schedule_changed.notify_waiters();
         }
         if answers {
             self.send_probe(link, true);

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_base::BodyError;
@@ -87,10 +88,11 @@ impl Mesh {
     }
 
     /// Sends a call to a node, which may be this one. Any failure results in [`Answer::Unavailable`].
-    pub(crate) async fn call_about_quotas(&self, node: &NodeName, call: &Call) -> Answer {
+    pub(crate) async fn call_about_quotas(self: &Rc<Self>, node: &NodeName, call: &Call) -> Answer {
         if *node == self.shared.snapshot().here.node {
             return self.decide_about_quotas(node, call).await;
         }
+        self.dial_on_demand(node).await;
         let Some(link) = self.links.to(node) else { return Answer::Unavailable };
         let answer = exchange(&link.connection, StreamKind::Quota, &call.encode(), Call::BYTES_MAX).await;
         answer.and_then(|answer| Ok(Answer::decode(&answer)?)).unwrap_or_else(|error| {

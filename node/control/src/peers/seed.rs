@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use graticule_node_link::tunnel::{self, Dial, PeeringError, Renewal, TunnelPurpose};
+use graticule_node_link::tunnel::{self, Dial, PeeringError, Renewal};
 use graticule_node_mesh::mesh::Backoff;
 use graticule_node_runtime::task;
 use graticule_node_tls::identity::{ExpectedPeer, PeerIdentity};
@@ -98,12 +98,8 @@ impl Mesh {
         &self,
         address: SocketAddr,
     ) -> Result<(Connection, PeerIdentity), PeeringError> {
-        let dial = Dial {
-            address,
-            expect: ExpectedPeer::ANY,
-            expected_rtt: SEED_RTT,
-            carries: TunnelPurpose::Control,
-        };
+        let dial =
+            Dial { address, expect: ExpectedPeer::ANY, expected_rtt: SEED_RTT, carries: self.purpose() };
         tunnel::dial(&self.endpoint, &self.identity, dial, |peer| self.admit(peer)).await
     }
 

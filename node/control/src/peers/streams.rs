@@ -159,9 +159,13 @@ impl Mesh {
             }
             StreamKind::Admin => {
                 let call = only(AdminCallDecoder::new(), bytes)?;
-                match self.answer_port_check(link, &call).await.or_else(|| self.tell_time(&call)) {
-                    Some(report) => report.encode(&mut answer)?,
-                    None => (self.admin.0)(call).await.encode(&mut answer)?,
+                if let Some(report) =
+                    self.answer_port_check(link, &call).await.or_else(|| self.tell_time(&call))
+                {
+                    report.encode(&mut answer)?;
+                } else {
+                    self.on_demand.record_call(&link.peer.node);
+                    (self.admin.0)(call).await.encode(&mut answer)?;
                 }
             }
             kind => return Err(format!("unexpected kind {kind:?} of a stream on a control tunnel").into()),
@@ -172,19 +176,27 @@ impl Mesh {
         Ok(())
     }
 
-    /// Sends an admin call to a node and returns its answer. If there is no tunnel to it and
+    /// Sends an admin call to a node and returns its answer. If there is no tunnel to it, none can be dialled and
     /// `may_pass_on` is set, the call is forwarded by another node of its region.
     pub async fn call_admin(
-        &self,
+        self: &Rc<Self>,
         node: &NodeName,
         call: AdminCall,
         may_pass_on: bool,
     ) -> Result<AdminAnswer, String> {
+        let was_dialled = if may_pass_on {
+            self.dial_on_demand(node).await
+        } else {
+            // The node that has passed the call on waits for the answer.
+            timeout(FORWARDED_DIAL_TIMEOUT, self.dial_on_demand(node)).await.unwrap_or(true)
+        };
         let first = self.call_peer(node, &call).await;
         if !may_pass_on || self.links.to(node).is_some() {
             return first;
         }
-        for neighbour in self.neighbours(node) {
+        // A node that could not be dialled is probably dead, and each neighbour takes a while to find that out.
+        let count = if was_dialled { NEIGHBOURS_MAX / 2 } else { NEIGHBOURS_MAX };
+        for neighbour in self.neighbours(node).into_iter().take(count) {
             match self.call_peer(&neighbour, &call.forwarded_to(node)).await {
                 // This neighbour has no tunnel to the node either, or its release does not support
                 // forwarding.
@@ -201,7 +213,7 @@ impl Mesh {
         let Some(member) = view.member(node) else { return Vec::new() };
         let others = view.live_in(&member.announcement.region).map(|other| &other.node);
         let others = others.filter(|other| *other != node && self.links.to(other).is_some());
-        others.take(NEIGHBOURS_MAX).cloned().collect()
+        others.cloned().collect()
     }
 
     async fn call_peer(&self, node: &NodeName, call: &AdminCall) -> Result<AdminAnswer, String> {
@@ -265,6 +277,8 @@ const NEIGHBOURS_MAX: usize = 4;
 /// Maximum size of the answer to an admin call between nodes.
 pub const REMOTE_ADMIN_BYTES_MAX: usize = framing::ADMIN_BODY_BYTES_MAX + 64;
 const REMOTE_ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a forwarded call waits for a tunnel within the region.
+const FORWARDED_DIAL_TIMEOUT: Duration = Duration::from_millis(750);
 /// Maximum size of a request on a control tunnel.
 const CALL_BYTES_MAX: usize = 4 * 1024;
 const READ_TIMEOUT: Duration = Duration::from_secs(5);

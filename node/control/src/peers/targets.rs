@@ -33,6 +33,7 @@ impl Mesh {
         loop {
             let seen = Arc::clone(&view.borrow_and_update());
             self.links.learn_view(&seen);
+            self.tracking.set_sparing(self.is_large() && !self.settings.uses_all_peers);
             let snapshot = self.shared.snapshot();
             let voters = self.voters();
             let selected = self.select_targets(&snapshot, &seen, &voters);
@@ -132,7 +133,7 @@ impl Mesh {
     }
 }
 
-fn expected_rtt(fleet: &Fleet, here: RegionIndex, there: RegionIndex) -> Duration {
+pub(super) fn expected_rtt(fleet: &Fleet, here: RegionIndex, there: RegionIndex) -> Duration {
     match (fleet.region(here), fleet.region(there)) {
         (Some(here), Some(there)) => mesh::rtt_by_distance(here.coordinates, there.coordinates),
         _ => Duration::ZERO,

@@ -11,7 +11,7 @@ use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_link::tunnel::Paths;
 use graticule_node_mesh::detour::{Detour, Standing};
 use graticule_node_mesh::mesh::{
-    Condition, Exceptions, MeshEvent, MeshState, Peer, Probe, Report, Tracker, TunnelStatus,
+    Condition, Exceptions, MeshEvent, MeshState, Peer, Probe, Probing, Report, Tracker, TunnelStatus,
 };
 use graticule_node_policy::policy::{Fleet, TenantId};
 use graticule_node_runtime::world::World;
@@ -33,6 +33,8 @@ pub struct Tracking {
     exceptions: RefCell<Exceptions>,
     /// Changed when a probe should be sent to peers immediately.
     news: watch::Sender<()>,
+    /// Changed when the rest of a peer has ended.
+    woken: watch::Sender<()>,
     load: Cell<f32>,
     targets: RefCell<BTreeMap<PeerId, (PeerTarget, Option<Outage>)>>,
     /// The share of packets that were lost on the way to each kept peer.
@@ -73,6 +75,7 @@ impl Tracking {
             report: Cell::new(report),
             exceptions: RefCell::new(exceptions),
             news: watch::Sender::default(),
+            woken: watch::Sender::default(),
             load: Cell::new(0.0),
             targets: RefCell::default(),
             losses: RefCell::default(),
@@ -101,6 +104,23 @@ impl Tracking {
     /// Returns a receiver that changes when a probe should be sent to peers immediately.
     pub fn news(&self) -> watch::Receiver<()> {
         self.news.subscribe()
+    }
+
+    /// Returns a receiver that changes when the rest of a peer has ended.
+    pub(super) fn woken(&self) -> watch::Receiver<()> {
+        self.woken.subscribe()
+    }
+
+    /// See [`Tracker::set_sparing`].
+    pub(super) fn set_sparing(&self, is_sparing: bool) {
+        if self.tracker.borrow().is_sparing() != is_sparing {
+            self.touch(|tracker, now| tracker.set_sparing(is_sparing, now));
+        }
+    }
+
+    /// Returns whether this node keeps a tunnel to `node`, or tries to.
+    pub(super) fn is_kept(&self, node: &NodeName) -> bool {
+        self.targets.borrow().values().any(|(target, _)| target.node == *node)
     }
 
     /// Sets the state that this node reports to peers, and sends it immediately if it has changed.
@@ -234,9 +254,26 @@ impl Tracking {
         self.tracker.borrow().peer(peer).is_some_and(|peer| peer.is_silent(now))
     }
 
-    /// Returns the interval between probes to a peer, or `None` if it is not tracked.
+    /// Returns the interval of frequent probes to a peer, or `None` if it is not tracked.
     pub fn probe_interval(&self, peer: PeerId) -> Option<Duration> {
         self.tracker.borrow().peer(peer).map(Peer::probe_interval)
+    }
+
+    /// Returns the current interval between probes to a node, which is `peer` if it is tracked.
+    pub(super) fn pair_interval(&self, peer: Option<PeerId>, probing: &Probing) -> Duration {
+        let tracker = self.tracker.borrow();
+        probing.interval(peer.and_then(|peer| tracker.peer(peer)))
+    }
+
+    /// Returns whether this node can do with rare probes of a node, which is `peer` if it is tracked.
+    pub(super) fn may_rest(&self, peer: Option<PeerId>) -> bool {
+        let tracker = self.tracker.borrow();
+        tracker.is_sparing() && !peer.and_then(|peer| tracker.peer(peer)).is_some_and(Peer::is_needed)
+    }
+
+    /// See [`Peer::is_resting`].
+    pub(super) fn is_resting(&self, peer: PeerId) -> bool {
+        self.tracker.borrow().peer(peer).is_some_and(Peer::is_resting)
     }
 
     /// Updates the tracker, and wakes its task only if the state has changed. Hundreds of probes arrive
@@ -296,6 +333,9 @@ impl Tracking {
                 self.news.send_replace(());
             }
         }
+        if tracker.take_woken() {
+            self.woken.send_replace(());
+        }
         let news = self.unpublished.take() || state.is_some();
         if let Some(state) = state {
             shared.update(|snapshot| snapshot.mesh = state);
@@ -343,6 +383,11 @@ pub async fn run(
                 for (peer, sent) in shared.peers.take_suspects() {
                     tracking.read_acknowledgements(peer);
                     tracking.touch(|tracker, now| tracker.request_timed_out(peer, sent, now));
+                }
+            }
+            () = shared.peers.used() => {
+                for (peer, how) in shared.peers.take_uses() {
+                    tracking.touch(|tracker, now| tracker.used(peer, how, now));
                 }
             }
             Some((peer, tenant)) = refusals.recv() => {

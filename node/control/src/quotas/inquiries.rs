@@ -19,7 +19,7 @@ pub(super) async fn answer(mesh: Rc<Mesh>, QuotaInquiry { call, reply }: QuotaIn
 }
 
 /// Without a leader, a read returns what this node knows.
-async fn ask_leader(mesh: &Mesh, call: &Call) -> Result<UsedAmounts, String> {
+async fn ask_leader(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, String> {
     let attempts = async {
         loop {
             if let Some(leader) = mesh.leader()
@@ -43,7 +43,7 @@ async fn ask_leader(mesh: &Mesh, call: &Call) -> Result<UsedAmounts, String> {
     })
 }
 
-async fn ask_all(mesh: &Mesh, call: &Call) -> Result<UsedAmounts, String> {
+async fn ask_all(mesh: &Rc<Mesh>, call: &Call) -> Result<UsedAmounts, String> {
     let nodes = mesh.live_nodes();
     let answers =
         join_all(nodes.iter().map(|node| timeout(TIMEOUT, mesh.call_about_quotas(node, call)))).await;

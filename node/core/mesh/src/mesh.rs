@@ -40,9 +40,10 @@ pub use probe::Probe;
 pub use probing::{ProbedTunnel, Probing};
 pub use selection::{TUNNELS_PER_REGION_MAX, select};
 pub use timeouts::{
-    PROBE_INTERVAL_MAX, PROBE_INTERVAL_MIN, SUSPECT_WAIT_MAX, acceptance_timeout, probe_interval,
+    PROBE_INTERVAL_MAX, PROBE_INTERVAL_MIN, REST_INTERVAL, SUSPECT_WAIT_MAX, acceptance_timeout,
+    probe_interval,
 };
-pub use tracker::{MeshEvent, Tracker};
+pub use tracker::{MeshEvent, PeerUse, SMALL_FLEET_NODES_MAX, Tracker};
 pub use traffic::{Limit, Traffic, TrafficCounts};
 
 /// The mesh as measured by this node. Part of a snapshot, which is replaced as a whole.
@@ -113,6 +114,10 @@ pub struct PeerState {
     pub acceptance_timeout: Duration,
     /// If the peer is suspect: until when requests that can go nowhere else wait for it to respond again.
     pub awaited_until: Option<Moment>,
+    /// Whether the peer is probed rarely, or has not answered since that ended. It may have been dead for seconds.
+    pub is_unconfirmed: bool,
+    /// How long ago a use of the peer's region was last reported; zero in a small fleet, where none needs to be.
+    pub unused_for: Duration,
 }
 
 impl PeerState {

@@ -170,6 +170,8 @@ fn mesh(exceptions: u32) -> MeshState {
         rtt: Some(Duration::from_millis(20)),
         acceptance_timeout: Duration::from_millis(150),
         awaited_until: None,
+        is_unconfirmed: false,
+        unused_for: Duration::ZERO,
     };
     let regions = standings.iter().enumerate().map(|(at, standing)| RegionState {
         cost: standing.cost,

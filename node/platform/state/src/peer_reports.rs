@@ -5,16 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
+use graticule_node_mesh::mesh::PeerUse;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_shared::{Moment, PeerId, Suspects};
 use tokio::sync::{Notify, mpsc, watch};
 
-/// The control runtime names the peers to dial. Workers report those that do not answer, or refuse a tenant.
+/// The control runtime names the peers to dial. Workers report those that they use, and those that do not answer or
+/// refuse a tenant.
 #[derive(Debug)]
 pub struct PeerReports {
     targets: watch::Sender<Arc<Vec<PeerTarget>>>,
     suspects: Suspects,
     suspected: Notify,
+    /// The marks for each [`PeerUse`]. Their times mean nothing.
+    current_uses: Suspects,
+    next_uses: Suspects,
+    used: Notify,
     refusals: mpsc::Sender<(PeerId, TenantId)>,
 }
 
@@ -28,6 +34,9 @@ impl PeerReports {
             targets: watch::Sender::default(),
             suspects: Suspects::new(PEERS_MAX),
             suspected: Notify::new(),
+            current_uses: Suspects::new(PEERS_MAX),
+            next_uses: Suspects::new(PEERS_MAX),
+            used: Notify::new(),
             refusals: sender,
         };
         (reports, receiver)
@@ -61,6 +70,31 @@ impl PeerReports {
         // If the queue is full, the refusal is dropped. It only matters for the next second, and will
         // occur again.
         let _ = self.refusals.try_send((peer, tenant.clone()));
+    }
+
+    /// Called by a worker, now and then, if it uses the region of a peer or would use it next.
+    pub fn report_use(&self, peer: PeerId, how: PeerUse) {
+        if self.uses(how).mark(peer, Moment::default()) {
+            self.used.notify_one();
+        }
+    }
+
+    /// Waits until a worker has reported a use.
+    pub async fn used(&self) {
+        self.used.notified().await;
+    }
+
+    /// Returns the uses that were reported since the last call.
+    pub fn take_uses(&self) -> Vec<(PeerId, PeerUse)> {
+        let taken = |how| self.uses(how).take().map(move |(peer, _)| (peer, how));
+        [PeerUse::Current, PeerUse::Next].into_iter().flat_map(taken).collect()
+    }
+
+    fn uses(&self, how: PeerUse) -> &Suspects {
+        match how {
+            PeerUse::Current => &self.current_uses,
+            PeerUse::Next => &self.next_uses,
+        }
     }
 
     /// Waits until a worker has reported an unanswered message.

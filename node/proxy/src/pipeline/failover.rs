@@ -1,7 +1,7 @@
 //! Routes a request around what it has already tried, and finds out what follows a failed attempt.
 
 use graticule_node_base::{Reason, RegionIndex, RegionSet};
-use graticule_node_mesh::mesh::{SUSPECT_WAIT_MAX, TenantLookup};
+use graticule_node_mesh::mesh::{PeerUse, SUSPECT_WAIT_MAX, TenantLookup};
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Request, Snapshot, awaited_until, decide};
 use graticule_node_routing::retry::{
@@ -203,6 +203,19 @@ impl Failover {
         tried.insert(region);
         let routed = decide(&gateway.snapshot(), &self.request(facts, tried));
         !matches!(routed.decision, Decision::Refuse(_))
+    }
+
+    /// Tells the control runtime where the request would be relayed if `region` failed.
+    #[cold]
+    pub(super) fn report_next_region(&self, gateway: &Gateway, facts: &RequestFacts, region: RegionIndex) {
+        let snapshot = gateway.snapshot();
+        let mut tried = self.tried_regions;
+        tried.insert(region);
+        if let Decision::Relay { region: next, .. } = decide(&snapshot, &self.request(facts, tried)).decision
+            && let Some(peer) = snapshot.mesh.region(next).and_then(|next| next.peers.first())
+        {
+            gateway.shared.peers.report_use(peer.id, PeerUse::Next);
+        }
     }
 
     fn request<'f>(&self, facts: &'f RequestFacts, tried: RegionSet) -> Request<'f> {

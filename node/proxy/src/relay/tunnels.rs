@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use graticule_node_link::tunnel::{Backlog, CONNECTION_STREAMS_MAX, Session};
 use graticule_node_mesh::framing::ProtocolVersion;
-use graticule_node_mesh::mesh::{self, Condition, PeerState};
+use graticule_node_mesh::mesh::{self, Condition, PeerState, PeerUse};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::Task;
 use graticule_node_runtime::world::Clock;
 use graticule_node_shared::{Moment, PeerId};
-use graticule_node_state::PeerTarget;
+use graticule_node_state::{PeerReports, PeerTarget};
 use quinn::Connection;
 use tokio::sync::Notify;
 
@@ -34,6 +34,11 @@ pub struct Tunnel {
     reachable: Cell<bool>,
     turned_reachable: Notify,
     turned_connected: Notify,
+    /// See [`PeerState::is_unconfirmed`].
+    is_unconfirmed: Cell<bool>,
+    turned_confirmed: Notify,
+    /// See [`PeerState::unused_for`].
+    unused_for: Cell<Duration>,
     timers: SpareTimers,
 }
 
@@ -52,6 +57,9 @@ impl Tunnel {
             reachable: Cell::new(false),
             turned_reachable: Notify::new(),
             turned_connected: Notify::new(),
+            is_unconfirmed: Cell::new(false),
+            turned_confirmed: Notify::new(),
+            unused_for: Cell::default(),
             timers: SpareTimers::default(),
         }
     }
@@ -175,7 +183,51 @@ impl Tunnel {
         }
     }
 
+    /// Tells the control runtime that the peer is used, unless it has just been told. Returns whether it did.
+    #[inline]
+    pub(crate) fn report_use(&self, reports: &PeerReports) -> bool {
+        let is_due = self.unused_for.get() >= USE_REPORT_INTERVAL;
+        if is_due {
+            self.unused_for.take();
+            reports.report_use(self.target.id, PeerUse::Current);
+        }
+        is_due
+    }
+
+    /// Returns whether the peer was probed so rarely that it may have been dead for seconds.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.is_unconfirmed.get()
+    }
+
+    /// Waits until the peer answers the probe that [`report_use`](Self::report_use) has caused, and returns whether it has.
+    /// A suspect peer is awaited only by a request that can go nowhere else.
+    pub(crate) async fn until_confirmed(&self, clock: &dyn Clock, may_leave: impl Fn() -> bool) -> bool {
+        let confirmed = async {
+            while self.is_unconfirmed() {
+                self.turned_confirmed.notified().await;
+            }
+        };
+        let giving_up = async {
+            self.suspected().await;
+            tokio::time::sleep(SUSPICIONS_SPREAD).await;
+            if !may_leave() {
+                self.given_up(clock).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = confirmed => self.reachable.get(),
+            () = giving_up => false,
+            // The control runtime is late, or a busy link drops the probes while it carries requests.
+            () = tokio::time::sleep(self.acceptance_timeout() + CONFIRMATION_DELAY_MAX) => self.is_peer_responsive(),
+        }
+    }
+
     fn set_state(&self, peer: &PeerState) {
+        self.unused_for.set(peer.unused_for);
+        if self.is_unconfirmed.replace(peer.is_unconfirmed) && !peer.is_unconfirmed {
+            self.turned_confirmed.notify_waiters();
+        }
         // The path has become longer, for example by a detour.
         if let Some(rtt) = peer.rtt
             && rtt > self.lowest_rtt.get() * 3 / 2
@@ -272,7 +324,26 @@ impl Tunnels {
             }
         }
     }
+
+    /// Reports the use of peers that get no new requests, but have long responses or connections.
+    pub fn report_open_streams(&self, reports: &PeerReports) {
+        for (tunnel, _) in self.by_peer.borrow().iter().flatten() {
+            let has_streams = tunnel.in_flight() > 0 || Rc::strong_count(&tunnel.connections) > 1;
+            if has_streams && tunnel.unused_for.get() >= STREAM_REPORT_INTERVAL {
+                tunnel.report_use(reports);
+            }
+        }
+    }
 }
 
+/// How often a request reports that its region is used.
+const USE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for open streams. It is longer, because only a new request can name the region that it would use next.
+const STREAM_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The nodes of a dead region are woken together, and become suspect within this time. A request that left sooner would
+/// spend its attempts on them.
+const SUSPICIONS_SPREAD: Duration = Duration::from_millis(10);
+/// Longer than a suspect peer is awaited.
+const CONFIRMATION_DELAY_MAX: Duration = Duration::from_millis(1_500);
 /// Shorter round trips say nothing about the network.
 const RTT_MIN: Duration = Duration::from_micros(50);

@@ -110,6 +110,7 @@ pub(super) fn settings(NodeConfig { mesh, ingress, .. }: &NodeConfig, seeds: Vec
         } else {
             NAME_SERVER_TUNNELS_PER_REGION_MAX
         },
+        uses_all_peers: !ingress.dns.is_empty(),
         leaders: graticule_node_acme::leaders,
     }
 }
@@ -155,4 +156,4 @@ async fn pass_on_calls(mesh: Rc<Mesh>, mut calls: mpsc::Receiver<RemoteCall>) {
 /// Maximum number of queued gossip messages in each direction.
 const GOSSIP_QUEUE_MAX: usize = 1_024;
 /// A name server names only the nodes that it probes.
-const NAME_SERVER_TUNNELS_PER_REGION_MAX: usize = 64;
+const NAME_SERVER_TUNNELS_PER_REGION_MAX: usize = 128;

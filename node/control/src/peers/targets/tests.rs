@@ -66,7 +66,13 @@ fn mesh() -> Rc<Mesh> {
     let dial = [("nat-1".parse().unwrap(), LOOPBACK)].into();
     Mesh::new(
         parts,
-        MeshSettings { leaders: |_| Vec::new(), seeds: Vec::new(), dial, tunnels_per_region_max: MAX },
+        MeshSettings {
+            leaders: |_| Vec::new(),
+            seeds: Vec::new(),
+            dial,
+            tunnels_per_region_max: MAX,
+            uses_all_peers: false,
+        },
     )
 }
 

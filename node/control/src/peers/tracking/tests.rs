@@ -27,6 +27,7 @@ fn answer(received_seq: u64, load: f32) -> Probe {
         at_once: true,
         wants_answer: false,
         deaf: false,
+        may_rest: false,
         report: report(load),
     }
 }

@@ -20,6 +20,7 @@ impl Probe {
             (self.wants_answer, ANSWER_WANTED),
             (self.report.draining, DRAINING),
             (self.deaf, DEAF),
+            (self.may_rest, MAY_REST),
         ];
         out.put_u8(flags.into_iter().filter(|(set, _)| *set).map(|(_, flag)| flag).sum());
         out.put_f32(self.report.load);
@@ -53,6 +54,7 @@ impl Probe {
             at_once: is(AT_ONCE),
             wants_answer: is(ANSWER_WANTED),
             deaf: is(DEAF),
+            may_rest: is(MAY_REST),
             report,
         })
     }
@@ -66,6 +68,7 @@ const AT_ONCE: u8 = 1;
 const ANSWER_WANTED: u8 = 2;
 const DRAINING: u8 = 4;
 const DEAF: u8 = 8;
+const MAY_REST: u8 = 16;
 /// The length of a probe: version, two sequence numbers, flags, load, fleet version, policy digest,
 /// digest of exceptions.
 pub const PROBE_BYTES: usize = 1 + 8 + 8 + 1 + 4 + 8 + 32 + 8;
@@ -82,7 +85,15 @@ mod tests {
             policy_digest: [9; 32],
             exceptions: ExceptionsDigest(3),
         };
-        Probe { seq: 2, received_seq: 1, at_once: true, wants_answer: false, deaf: false, report }
+        Probe {
+            seq: 2,
+            received_seq: 1,
+            at_once: true,
+            wants_answer: false,
+            deaf: false,
+            may_rest: false,
+            report,
+        }
     }
 
     fn changed(at: usize, bytes: &[u8]) -> Bytes {
@@ -93,10 +104,11 @@ mod tests {
 
     #[test]
     fn flags_are_independent_of_each_other() {
-        for flags in 0..16u8 {
-            let [at_once, wants_answer, draining, deaf] = [1, 2, 4, 8].map(|flag| flags & flag != 0);
+        for flags in 0..32u8 {
+            let [at_once, wants_answer, draining, deaf, may_rest] =
+                [1, 2, 4, 8, 16].map(|flag| flags & flag != 0);
             let report = Report { draining, ..probe().report };
-            let original = Probe { at_once, wants_answer, deaf, report, ..probe() };
+            let original = Probe { at_once, wants_answer, deaf, may_rest, report, ..probe() };
             assert_eq!(Probe::decode(original.encode().unwrap()), Ok(original));
         }
     }
@@ -104,7 +116,7 @@ mod tests {
     #[test]
     fn unknown_flags_and_trailing_fields_are_ignored() {
         let flags = probe().encode().unwrap()[17];
-        assert_eq!(Probe::decode(changed(17, &[flags | 0xF0])), Ok(probe()));
+        assert_eq!(Probe::decode(changed(17, &[flags | 0xE0])), Ok(probe()));
         let longer = Bytes::from([&probe().encode().unwrap()[..], &[1, 2, 3]].concat());
         assert_eq!(Probe::decode(longer), Ok(probe()));
     }

@@ -7,7 +7,7 @@ use graticule_node_shared::Moment;
 
 use super::load::checked;
 use super::rtt::LowestRtt;
-use super::timeouts::{SUSPECT_WAIT_MAX, acknowledgement_validity, answer_timeout, silence};
+use super::timeouts::{SUSPECT_WAIT_MAX, acknowledgement_validity, answer_timeout, rest_timeout, silence};
 use super::{
     Condition, ExceptionSet, Exceptions, ExceptionsDigest, Report, acceptance_timeout, probe_interval,
 };
@@ -27,6 +27,9 @@ use waiting::{Limits, Waiting};
 ///
 /// Probes are delayed or lost on a busy link. So a peer is not suspect while it acknowledges the packets of request
 /// tunnels, which proves that it runs and that both directions work.
+///
+/// A peer that this node does not need rests: rare probes are enough, and it never becomes suspect in that state. It is
+/// woken when it is needed or a probe is missing, and all timeouts begin at that moment.
 #[derive(Debug, Clone)]
 pub struct Peer {
     connected: bool,
@@ -36,6 +39,9 @@ pub struct Peer {
     acknowledged_at: Option<Moment>,
     /// Whether the last probe of the peer reported that it receives nothing from this node.
     deaf: bool,
+    /// Whether this node uses the peer, or would use it next.
+    is_needed: bool,
+    pace: Pace,
     waiting: Waiting,
     rtt: LowestRtt,
     /// Used until a round-trip time has been measured.
@@ -44,6 +50,15 @@ pub struct Peer {
     exceptions: Arc<ExceptionSet>,
     /// The digest of `exceptions`.
     digest: ExceptionsDigest,
+}
+
+/// How often this node expects probes of a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    Frequent,
+    Resting,
+    /// Frequent again, but the peer has answered no probe since its rest.
+    Woken,
 }
 
 impl Peer {
@@ -55,6 +70,8 @@ impl Peer {
             suspect_since: None,
             acknowledged_at: None,
             deaf: false,
+            is_needed: true,
+            pace: Pace::Frequent,
             waiting: Waiting::default(),
             rtt: LowestRtt::default(),
             rtt_guess,
@@ -68,6 +85,7 @@ impl Peer {
     /// discarded.
     pub fn connected(&mut self, now: Moment) {
         self.connected = true;
+        self.pace = Pace::Frequent;
         self.suspect_since = None;
         self.deaf = false;
         self.waiting = Waiting::since(now);
@@ -89,9 +107,33 @@ impl Peer {
     /// Handles the loss of the tunnel.
     pub fn disconnected(&mut self) {
         self.connected = false;
+        self.pace = Pace::Frequent;
         self.suspect_since = None;
         self.deaf = false;
         self.waiting = Waiting::default();
+    }
+
+    /// Sets whether this node uses the peer, or would use it next. If not, the peer rests from its next probe on.
+    pub fn set_needed(&mut self, is_needed: bool, now: Moment) {
+        self.is_needed = is_needed;
+        if is_needed {
+            self.wake(now);
+        }
+    }
+
+    /// Returns whether this node uses the peer, or would use it next.
+    pub fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+
+    /// Returns whether rare probes are enough.
+    pub fn is_resting(&self) -> bool {
+        self.pace == Pace::Resting
+    }
+
+    /// Returns whether the peer rests, or has answered no probe since it did.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.pace != Pace::Frequent
     }
 
     /// Records that probe number `seq` was sent. Send one every [`Peer::probe_interval`], each with a
@@ -108,10 +150,16 @@ impl Peer {
             return;
         }
         self.waiting.received(now);
-        if let Some(sent_at) = self.waiting.probe_answered(probe.received_seq)
-            && probe.at_once
-        {
-            self.rtt.record(now.since(sent_at), now);
+        if let Some(sent_at) = self.waiting.probe_answered(probe.received_seq) {
+            if probe.at_once {
+                self.rtt.record(now.since(sent_at), now);
+            }
+            if self.pace == Pace::Woken {
+                self.pace = Pace::Frequent;
+            }
+        }
+        if probe.deaf {
+            self.wake(now);
         }
         self.deaf = probe.deaf && self.has_overdue_probe(now);
         if probe.report.exceptions == ExceptionsDigest::NONE && self.digest != ExceptionsDigest::NONE {
@@ -119,6 +167,9 @@ impl Peer {
         }
         self.report = Some(Report { load: checked(probe.report.load), ..probe.report });
         self.update_suspicion(now);
+        if self.pace == Pace::Frequent && !self.is_needed && !self.is_suspect() && !probe.deaf {
+            self.pace = Pace::Resting;
+        }
     }
 
     /// Records when the last acknowledgement arrived in a request tunnel. It takes effect with the next event, and is only
@@ -162,6 +213,7 @@ impl Peer {
     /// [`Peer::acceptance_timeout`].
     pub fn request_timed_out(&mut self, sent_at: Moment, now: Moment) {
         if self.connected {
+            self.wake(now);
             self.waiting.request_unanswered(sent_at);
             self.update_suspicion(now);
         }
@@ -174,12 +226,15 @@ impl Peer {
         if lag >= LAG_MIN && !self.is_suspect() {
             self.waiting.extend_timeouts(lag + BACKLOG_READ_TIME);
         }
+        if self.rests_until().is_some_and(|until| until <= now) {
+            self.wake(now);
+        }
         self.update_suspicion(now);
     }
 
     /// Returns when to call [`Peer::handle_timeout`] unless another event comes first.
     pub fn poll_timeout(&self) -> Option<Moment> {
-        if self.is_suspect() { None } else { self.suspect_from() }
+        if self.is_suspect() { None } else { self.rests_until().or_else(|| self.suspect_from()) }
     }
 
     /// Returns whether the peer can receive requests.
@@ -198,7 +253,7 @@ impl Peer {
         acceptance_timeout(self.distance())
     }
 
-    /// Returns the interval at which to probe the peer.
+    /// Returns the interval at which to probe the peer unless both nodes rest.
     pub fn probe_interval(&self) -> Duration {
         probe_interval(self.distance())
     }
@@ -229,6 +284,22 @@ impl Peer {
         &self.exceptions
     }
 
+    fn wake(&mut self, now: Moment) {
+        if self.is_resting() {
+            self.pace = Pace::Woken;
+            self.waiting = Waiting::since(now);
+        }
+    }
+
+    /// Returns when the peer is woken unless a probe arrives; `None` unless it rests.
+    fn rests_until(&self) -> Option<Moment> {
+        if !self.is_resting() {
+            return None;
+        }
+        let limit = rest_timeout(self.distance());
+        self.waiting.deadline(Limits { silence: limit, answer: limit, request: limit })
+    }
+
     fn update_suspicion(&mut self, now: Moment) {
         let is_suspect = self.suspect_from().is_some_and(|from| from <= now);
         self.suspect_since = is_suspect.then(|| self.suspect_since.unwrap_or(now));
@@ -254,6 +325,9 @@ impl Peer {
 
     /// Returns when the peer is overdue unless a probe arrives.
     fn deadline(&self) -> Option<Moment> {
+        if self.is_resting() {
+            return None;
+        }
         if self.deaf {
             return Some(Moment::default());
         }
@@ -273,5 +347,7 @@ const LAG_MIN: Duration = Duration::from_millis(5);
 /// Time to read the responses that have arrived during the lag.
 const BACKLOG_READ_TIME: Duration = Duration::from_millis(10);
 
+#[cfg(test)]
+mod rest_tests;
 #[cfg(test)]
 mod tests;

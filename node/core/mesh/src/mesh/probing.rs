@@ -6,13 +6,15 @@
 //! nodes see that the other one is alive. If no probe arrives in time, the follower sends its own, over
 //! its own tunnel if the leader's is missing. Once per second, the follower requests an immediate
 //! answer, to measure the round-trip time itself.
+//!
+//! The roles are the same if both nodes rest. Only the interval is longer.
 
 use std::time::Duration;
 
 use graticule_gossip_core::NodeName;
 use graticule_node_shared::Moment;
 
-use super::Report;
+use super::{PROBE_INTERVAL_MAX, Peer, REST_INTERVAL, Report};
 use crate::mesh::Probe;
 
 /// The state of probing between this node and one peer, over all tunnels between them.
@@ -33,6 +35,8 @@ pub struct Probing {
     measured_at: Option<Moment>,
     /// When the peer's request for an immediate answer was last granted.
     obeyed_at: Option<Moment>,
+    /// Whether the last probe of the peer said that it can do with rare probes.
+    may_peer_rest: bool,
 }
 
 /// One of the tunnels between two nodes.
@@ -61,6 +65,7 @@ impl Probing {
             led_at: None,
             measured_at: None,
             obeyed_at: None,
+            may_peer_rest: false,
         }
     }
 
@@ -85,6 +90,16 @@ impl Probing {
     pub fn ended(&mut self, tunnel: &ProbedTunnel) {
         if !tunnel.is_probing {
             self.led_at = None;
+        }
+    }
+
+    /// Returns the interval of probes, which is long only if neither node needs them often. `peer` is `None` if this node
+    /// only answers.
+    pub fn interval(&self, peer: Option<&Peer>) -> Duration {
+        if self.may_peer_rest && peer.is_none_or(Peer::is_resting) {
+            REST_INTERVAL
+        } else {
+            peer.map_or(PROBE_INTERVAL_MAX, Peer::probe_interval)
         }
     }
 
@@ -132,6 +147,7 @@ impl Probing {
     /// immediately.
     pub fn received(&mut self, tunnel: &mut ProbedTunnel, probe: &Probe, now: Moment) -> bool {
         self.last_received_seq = probe.seq;
+        self.may_peer_rest = probe.may_rest;
         tunnel.received_at = Some(now);
         if tunnel.is_probing {
             if probe.at_once {
@@ -146,7 +162,7 @@ impl Probing {
         !probe.at_once && !is_within(tunnel.sent_at, ANSWER_INTERVAL_MIN, now)
     }
 
-    /// Returns the probe to send over a tunnel now, with `deaf` unset. `at_once` is whether it is an
+    /// Returns the probe to send over a tunnel now, with `deaf` and `may_rest` unset. `at_once` is whether it is an
     /// immediate answer, and `follows` whether this node needs to know the round-trip time.
     pub fn next(
         &mut self,
@@ -174,8 +190,16 @@ impl Probing {
             at_once,
             wants_answer,
             deaf: false,
+            may_rest: false,
             report,
         }
+    }
+}
+
+impl ProbedTunnel {
+    /// Handles the end of the peer's rest. A follower does not wait for the leader, which does not know of that yet.
+    pub fn wake(&mut self) {
+        self.has_unsent_news |= self.is_probing;
     }
 }
 

@@ -24,6 +24,8 @@ pub fn peer(id: u32, condition: Condition) -> PeerState {
         rtt: None,
         acceptance_timeout: Duration::from_millis(150),
         awaited_until: None,
+        is_unconfirmed: false,
+        unused_for: Duration::ZERO,
     }
 }
 

@@ -46,6 +46,11 @@ pub(super) fn acknowledgement_validity(rtt: Duration) -> Duration {
     silence(rtt).min(acceptance_timeout(rtt).saturating_sub(rtt))
 }
 
+/// Returns how long a resting peer may send nothing, or leave a probe unanswered, until it is probed often again.
+pub(super) fn rest_timeout(rtt: Duration) -> Duration {
+    rtt.saturating_add(REST_INTERVAL + PROBE_INTERVAL_MAX)
+}
+
 /// Returns how long after its failure a peer may still get requests.
 fn detection_time_max(rtt: Duration) -> Duration {
     rtt.saturating_mul(3).max(SILENCE_MAX)
@@ -55,6 +60,8 @@ fn detection_time_max(rtt: Duration) -> Duration {
 pub const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The probe interval of the farthest peers.
 pub const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(250);
+/// The probe interval of two nodes of a large fleet that do not use each other.
+pub const REST_INTERVAL: Duration = Duration::from_secs(3);
 /// How long after a peer has become suspect it is awaited by requests that can go nowhere else. That is enough for a few
 /// lost probes at any distance.
 pub const SUSPECT_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -17,12 +17,15 @@ mod member;
 mod reach;
 mod refusals;
 mod regions;
+mod uses;
 
 use event::Events;
 pub use event::MeshEvent;
 use member::Member;
 use reach::ReachableRegions;
 use regions::Regions;
+use uses::RegionUses;
+pub use uses::{PeerUse, SMALL_FLEET_NODES_MAX};
 
 /// Tracks all peers. The caller reports events, calls [`Tracker::handle_timeout`] at the time that
 /// [`Tracker::poll_timeout`] returns, and after either publishes [`Tracker::poll_state`] and records
@@ -40,6 +43,8 @@ pub struct Tracker {
     changed: bool,
     state: Arc<MeshState>,
     reach: ReachableRegions,
+    /// `None` while all peers are probed often.
+    uses: Option<RegionUses>,
     events: Events,
 }
 
@@ -57,6 +62,7 @@ impl Tracker {
             changed: true,
             state: Arc::default(),
             reach: ReachableRegions::default(),
+            uses: None,
             events: Events::default(),
         };
         tracker.update(now);
@@ -97,6 +103,38 @@ impl Tracker {
     /// Sets this node's own load, which counts towards the load of its region.
     pub fn set_own_load(&mut self, load: f32) {
         self.own_load = load;
+    }
+
+    /// Sets whether the peers that this node neither uses nor would use next are probed rarely.
+    pub fn set_sparing(&mut self, is_sparing: bool, now: Moment) {
+        if is_sparing == self.is_sparing() {
+            return;
+        }
+        self.uses = is_sparing.then(RegionUses::default);
+        for member in self.members.values_mut() {
+            member.unused_for = Duration::ZERO;
+            member.watch(now, &mut self.events, |peer| peer.set_needed(true, now));
+        }
+        self.update_needs(now);
+        self.changed = true;
+    }
+
+    /// See [`Tracker::set_sparing`].
+    pub fn is_sparing(&self) -> bool {
+        self.uses.is_some()
+    }
+
+    /// Records a use of the region of a peer.
+    pub fn used(&mut self, id: PeerId, how: PeerUse, now: Moment) {
+        if let Some((uses, member)) = self.uses.as_mut().zip(self.members.get(&id)) {
+            uses.record(&member.region, how, now);
+            self.update_needs(now);
+        }
+    }
+
+    /// Returns whether the rest of a peer has ended since the last call, so that it must be probed at once.
+    pub fn take_woken(&mut self) -> bool {
+        std::mem::take(&mut self.events.has_woken)
     }
 
     /// See [`Peer::connected`].
@@ -226,8 +264,20 @@ impl Tracker {
         }
     }
 
-    /// Updates costs, loads and preferences.
+    /// Tells each peer whether it is needed.
+    fn update_needs(&mut self, now: Moment) {
+        let Some(uses) = &mut self.uses else { return };
+        let needed = uses.needed(&self.members, now);
+        for (id, member) in &mut self.members {
+            member.unused_for = uses.unused_for(&member.region, now);
+            self.changed |=
+                member.watch(now, &mut self.events, |peer| peer.set_needed(needed.contains(id), now));
+        }
+    }
+
+    /// Updates needs, costs, loads and preferences.
     fn update(&mut self, now: Moment) {
+        self.update_needs(now);
         let standings: Vec<RegionMetrics> = self.regions.standings(&self.members, self.own_load);
         self.preference.update(&standings, now);
         self.next_update = now + UPDATE_INTERVAL;

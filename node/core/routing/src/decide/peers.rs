@@ -8,7 +8,8 @@ use graticule_node_shared::PeerId;
 use super::{Snapshot, two_choices};
 
 /// Returns a node of `region` that can serve `tenant`: of two drawn at random, the one with fewer of
-/// this node's requests in flight. A cordoned node is returned only if no other one is left.
+/// this node's requests in flight. A cordoned node is returned only if no other one is left, and an unconfirmed one
+/// only if no confirmed one is in service.
 ///
 /// Excludes the nodes in `tried`, where this request has already failed. `random` is uniform over all
 /// values. Returns `None` if no node is left; the region then counts as tried.
@@ -23,13 +24,17 @@ pub fn choose<'r>(
     let tenant_lookup = TenantLookup::new(tenant);
     let peers = &snapshot.mesh.region(region)?.peers;
     let able = peers.iter().filter(|peer| peer.can_serve(&tenant_lookup) && !tried.contains(&peer.id));
-    if snapshot.cordons.cordoned_count() > 0 {
-        let in_service = able.clone().filter(|peer| !snapshot.is_cordoned(&peer.node, region));
-        if let Some(peer) = two_choices::pick(in_service, |peer| in_flight(peer.id), random) {
-            return Some(peer);
-        }
+    let in_service = able.clone().filter(|peer| !snapshot.is_cordoned(&peer.node, region));
+    let chosen = if snapshot.cordons.cordoned_count() > 0 && in_service.clone().next().is_some() {
+        two_choices::pick(in_service.clone(), |peer| in_flight(peer.id), random)?
+    } else {
+        two_choices::pick(able, |peer| in_flight(peer.id), random)?
+    };
+    if !chosen.is_unconfirmed {
+        return Some(chosen);
     }
-    two_choices::pick(able, |peer| in_flight(peer.id), random)
+    let confirmed = in_service.filter(|peer| !peer.is_unconfirmed);
+    two_choices::pick(confirmed, |peer| in_flight(peer.id), random).or(Some(chosen))
 }
 
 /// Returns a node of `region` that responds and is not in `tried`, whatever the state of its backends.
@@ -78,6 +83,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn unconfirmed_node_is_chosen_only_if_no_confirmed_one_is_left(random: u32) {
+            let peers = (0..6).map(|id| PeerState { is_unconfirmed: id != 4, ..peer(id, Condition::Usable) });
+            let snapshot = with_peers(peers.collect());
+            let chosen = |tried| choose(&snapshot, region(1), &tenant_id("shop"), tried, |_| 0, random);
+            prop_assert_eq!(chosen(&[]).map(|peer| peer.id), Some(PeerId(4)));
+            prop_assert!(chosen(&[PeerId(4)]).is_some());
+        }
+
         #[test]
         fn failed_node_is_never_chosen_again(tried in proptest::collection::vec(0u32..6, 0..6), random: u32) {
             let snapshot = with_peers((0..6).map(|id| peer(id, Condition::Usable)).collect());

@@ -60,7 +60,7 @@ pub async fn dial(
     dial: Dial,
     admit: impl Fn(&PeerIdentity) -> Result<(), PeerRefusal>,
 ) -> Result<(Connection, PeerIdentity), PeeringError> {
-    let expects_credit = dial.carries != TunnelPurpose::Control;
+    let expects_credit = !dial.carries.is_control();
     let mut connection = connect(endpoint, identity, &dial, expects_credit).await?;
     if expects_credit && !protocol_version(&connection).has_credit() {
         // The window of a stream was announced before the peer's release was known, and only credit would limit it.

@@ -8,7 +8,7 @@ use graticule_node_mesh::backlog::Window;
 use graticule_node_mesh::congestion::{ACKNOWLEDGEMENT_DELAY, WINDOW_BYTES_MAX};
 use graticule_node_mesh::detour::ENVELOPE_BYTES;
 use graticule_node_mesh::framing::PROBE_BYTES;
-use graticule_node_mesh::mesh::PROBE_INTERVAL_MAX;
+use graticule_node_mesh::mesh::{PROBE_INTERVAL_MAX, REST_INTERVAL};
 use quinn::{
     AckFrequencyConfig, ConnectionError, ConnectionId, IdleTimeout, MtuDiscoveryConfig, TransportConfig,
     VarInt,
@@ -39,16 +39,28 @@ pub enum TunnelPurpose {
     Requests(Congestion),
     /// Gossip, probes and admin calls, in both directions.
     Control,
+    /// The same, dialled in a large fleet, where probes may be rare. It has fewer keep-alive packets and more patience.
+    QuietControl,
+}
+
+impl TunnelPurpose {
+    pub(super) fn is_control(self) -> bool {
+        matches!(self, Self::Control | Self::QuietControl)
+    }
 }
 
 /// Returns the transport configuration of one tunnel.
 pub(super) fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
-    let is_control = settings.carries == TunnelPurpose::Control;
+    let is_control = settings.carries.is_control();
+    let is_quiet = settings.carries == TunnelPurpose::QuietControl;
+    let keep_alive = if is_quiet { QUIET_KEEP_ALIVE_INTERVAL } else { KEEP_ALIVE_INTERVAL };
+    // The lower timeout of the two sides applies, so the dialling one decides.
+    let control_idle_ms = if is_quiet || !settings.dialled { QUIET_IDLE_MS_MAX } else { CONTROL_IDLE_MS_MAX };
     let streams = if is_control || settings.dialled { CONTROL_STREAMS_MAX } else { REQUEST_STREAMS_FIRST };
     let stream_window = if settings.has_credit { CREDITED_WINDOW_BYTES } else { STREAM_WINDOW_BYTES };
     let window = if is_control { CONTROL_WINDOW_BYTES } else { CONNECTION_WINDOW_BYTES };
-    let idle_ms = if is_control { CONTROL_IDLE_MS_MAX } else { REQUEST_IDLE_MS_MAX };
+    let idle_ms = if is_control { control_idle_ms } else { REQUEST_IDLE_MS_MAX };
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(streams))
         .max_concurrent_uni_streams(VarInt::from_u32(GOSSIP_STREAMS_MAX))
@@ -57,7 +69,7 @@ pub(super) fn transport(settings: TransportSettings) -> Arc<TransportConfig> {
         .send_window(SEND_WINDOW_BYTES)
         .max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(idle_ms))))
         // Keep-alive packets from one side are sufficient.
-        .keep_alive_interval(settings.dialled.then_some(KEEP_ALIVE_INTERVAL))
+        .keep_alive_interval(settings.dialled.then_some(keep_alive))
         .initial_rtt(settings.initial_rtt.clamp(INITIAL_RTT_MIN, INITIAL_RTT_MAX))
         .datagram_receive_buffer_size(None)
         .datagram_send_buffer_size(PROBES_BYTES_MAX)
@@ -142,6 +154,10 @@ pub(super) const SEND_WINDOW_BYTES: u64 = WINDOW_BYTES_MAX + WINDOW_BYTES_MAX / 
 pub(super) const URGENT_SEND_WINDOW_BYTES: u64 = SEND_WINDOW_BYTES + 8 * 1024 * 1024;
 /// The idle timeout of a control tunnel, after which the peer is unreachable.
 const CONTROL_IDLE_MS_MAX: u32 = 5_000;
+/// The same for a quiet one. It leaves as much time to repeat a lost keep-alive packet.
+const QUIET_IDLE_MS_MAX: u32 = 7_500;
+/// Rare probes come just before it, and take the place of keep-alive packets.
+const QUIET_KEEP_ALIVE_INTERVAL: Duration = REST_INTERVAL.saturating_add(PROBE_INTERVAL_MAX);
 /// The idle timeout of a request tunnel. Its streams survive an outage of 20 s, and learn of a longer one before the 30 s
 /// after which many clients give up.
 const REQUEST_IDLE_MS_MAX: u32 = 25_000;

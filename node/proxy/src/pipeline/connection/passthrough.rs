@@ -172,6 +172,7 @@ async fn find_receiver(gateway: &Gateway, connection: &OpaqueConnection) -> Opti
         let (peer, head, terms) = choose(&tried)?;
         tried.push(peer);
         let Some(tunnel) = gateway.tunnels.get(peer) else { continue };
+        tunnel.report_use(&gateway.shared.peers);
         let attempt = ConnectionAttempt {
             head: &head,
             hello: Some(connection.hello.clone()),

@@ -212,6 +212,9 @@ impl EdgeConnection<'_> {
             .and_then(|peer| gateway.tunnels.get(peer.id))
             .ok_or(Failure::not_sent(Reason::NoCompliantRegion))?;
         failover.add_tried_peer(tunnel.target.id);
+        if tunnel.report_use(&gateway.shared.peers) {
+            failover.report_next_region(gateway, facts, region);
+        }
         let attempt = ConnectionAttempt {
             head,
             hello: None,

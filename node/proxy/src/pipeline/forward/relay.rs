@@ -59,6 +59,16 @@ impl RelayAttempt<'_> {
         if keeps_body {
             gateway.buffers.keep(self.body, &tenant.id);
         }
+        if tunnel.report_use(&gateway.shared.peers) {
+            self.failover.report_next_region(gateway, self.facts, region);
+        }
+        if tunnel.is_unconfirmed() && !self.survives_dead_peer() {
+            let confirming = tunnel.until_confirmed(&*gateway.world.clock, || self.may_leave(tenant, region));
+            // Boxed, because it would enlarge the future of every request.
+            if !Box::pin(confirming).await {
+                return Err(self.handle_failure(Failure::not_sent(Reason::TunnelTimeout), peer, tenant));
+            }
+        }
         let version = if let Some(version) = tunnel.version() {
             version
         } else {
@@ -157,6 +167,11 @@ impl RelayAttempt<'_> {
     fn may_leave(&self, tenant: &Tenant, region: RegionIndex) -> bool {
         self.failover.has_other_node(self.gateway, tenant, region)
             || self.failover.has_other_region(self.gateway, self.facts, region)
+    }
+
+    /// Returns whether the request can certainly be sent again after it was written to a dead peer.
+    fn survives_dead_peer(&self) -> bool {
+        self.facts.request.method.is_idempotent() && self.body.is_empty()
     }
 
     /// Returns whether the request has a body, and may have to wait for backends in `region`.

@@ -145,7 +145,15 @@ fn probe() -> Probe {
         policy_digest: [7; 32],
         exceptions: ExceptionsDigest(9),
     };
-    Probe { seq: 2, received_seq: 1, at_once: true, wants_answer: false, deaf: false, report }
+    Probe {
+        seq: 2,
+        received_seq: 1,
+        at_once: true,
+        wants_answer: false,
+        deaf: false,
+        may_rest: false,
+        report,
+    }
 }
 
 fn any_cuts() -> impl Strategy<Value = Vec<usize>> {
@@ -246,9 +254,10 @@ proptest! {
 
     #[test]
     fn probes_round_trip(
-        (seq, received_seq, at_once, wants_answer, deaf) in any::<(u64, u64, bool, bool, bool)>(), report in any_report(),
+        (seq, received_seq, at_once, wants_answer, deaf, may_rest) in any::<(u64, u64, bool, bool, bool, bool)>(),
+        report in any_report(),
     ) {
-        let probe = Probe { seq, received_seq, at_once, wants_answer, deaf, report };
+        let probe = Probe { seq, received_seq, at_once, wants_answer, deaf, may_rest, report };
         prop_assert_eq!(Probe::decode(probe.encode().unwrap()), Ok(probe));
     }
 

@@ -32,6 +32,7 @@ fn answer(received_seq: u64) -> Probe {
         at_once: true,
         wants_answer: false,
         deaf: false,
+        may_rest: false,
         report: report(),
     }
 }

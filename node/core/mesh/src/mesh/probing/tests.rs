@@ -209,6 +209,7 @@ fn answers_are_not_answered_and_requested_ones_are_limited() {
         at_once,
         wants_answer,
         deaf: false,
+        may_rest: false,
         report: report(),
     };
     let mut accepted = sides[B].tunnel(false);
@@ -233,6 +234,7 @@ fn answers_to_excessive_probes_are_limited() {
             at_once: false,
             wants_answer: false,
             deaf: false,
+            may_rest: false,
             report: report(),
         };
         if side.received(&mut accepted, &probe, at(moment)) {
@@ -253,6 +255,7 @@ fn late_duplicate_and_excessive_probes_are_ignored() {
         at_once: false,
         wants_answer: false,
         deaf: false,
+        may_rest: false,
         report: report(),
     };
     assert!(side.admits(&mut accepted, &probe(2), at(1_000)));

@@ -89,6 +89,8 @@ impl MeshEvent {
 pub(super) struct Events {
     waiting: VecDeque<MeshEvent>,
     lost: u64,
+    /// Whether the rest of a peer has ended. That is too frequent to be logged.
+    pub(super) has_woken: bool,
 }
 
 impl Events {

@@ -1,6 +1,7 @@
 //! A tracked peer with its name, its region and the tenants that it has refused.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_gossip_core::{NodeName, RegionName};
 use graticule_node_policy::policy::TenantId;
@@ -15,12 +16,14 @@ pub(super) struct Member {
     pub(super) node: NodeName,
     pub(super) region: RegionName,
     pub(super) peer: Peer,
+    /// See [`PeerState::unused_for`].
+    pub(super) unused_for: Duration,
     refusals: Refusals,
 }
 
 impl Member {
     pub(super) fn new(node: NodeName, region: RegionName, peer: Peer) -> Self {
-        Self { node, region, peer, refusals: Refusals::default() }
+        Self { node, region, peer, unused_for: Duration::ZERO, refusals: Refusals::default() }
     }
 
     /// Applies `input` to the peer and emits an event if its condition changes. Returns whether to
@@ -28,10 +31,17 @@ impl Member {
     pub(super) fn watch(&mut self, now: Moment, events: &mut Events, input: impl FnOnce(&mut Peer)) -> bool {
         let before = self.peer.condition();
         let exceptions = Arc::clone(self.peer.exceptions());
+        let was_resting = self.peer.is_resting();
+        let was_unconfirmed = self.peer.is_unconfirmed();
         input(&mut self.peer);
+        let has_woken = was_resting && !self.peer.is_resting();
+        events.has_woken |= has_woken;
         let waited = self.peer.unanswered_since().map(|since| now.since(since)).unwrap_or_default();
         let event = MeshEvent::of_change(&self.node, before, self.peer.condition(), waited);
-        let changed = event.is_some() || !Arc::ptr_eq(&exceptions, self.peer.exceptions());
+        let changed = event.is_some()
+            || has_woken
+            || was_unconfirmed != self.peer.is_unconfirmed()
+            || !Arc::ptr_eq(&exceptions, self.peer.exceptions());
         if let Some(event) = event {
             events.push(event);
         }
@@ -62,6 +72,8 @@ impl Member {
             rtt: self.peer.rtt(),
             acceptance_timeout: self.peer.acceptance_timeout(),
             awaited_until: self.peer.awaited_until(),
+            is_unconfirmed: self.peer.is_unconfirmed(),
+            unused_for: self.unused_for,
         }
     }
 

@@ -30,7 +30,15 @@ fn report(load: f32) -> Report {
 
 /// The immediate answer of a peer to probe `received_seq`.
 fn answer(received_seq: u64, report: Report) -> Probe {
-    Probe { seq: received_seq, received_seq, at_once: true, wants_answer: false, deaf: false, report }
+    Probe {
+        seq: received_seq,
+        received_seq,
+        at_once: true,
+        wants_answer: false,
+        deaf: false,
+        may_rest: false,
+        report,
+    }
 }
 
 /// A tracker in region 0 of three.
@@ -297,4 +305,60 @@ fn region_events_follow_first_and_last_reachable_node() {
     assert_eq!(regions(&mut tracker), "+r001");
     tracker.remove(a);
     assert_eq!(regions(&mut tracker), "-r001", "removing the last tracked node loses the region");
+}
+
+/// Returns a sparing tracker with five resting peers in each of the regions 1 and 2.
+fn with_resting_peers() -> (Tracker, [Vec<PeerId>; 2]) {
+    let mut tracker = tracker();
+    let ids = [1, 2].map(|region| {
+        (0..5)
+            .map(|number| add(&mut tracker, &format!("n{region}-{number}"), region, 10, 0.0))
+            .collect::<Vec<_>>()
+    });
+    tracker.set_sparing(true, at(20));
+    for id in ids.iter().flatten() {
+        tracker.received(*id, &answer(1, report(0.0)), at(30));
+    }
+    assert!(ids.iter().flatten().all(|id| tracker.peer(*id).unwrap().is_resting()));
+    (tracker, ids)
+}
+
+fn needed_count(tracker: &Tracker, ids: &[PeerId]) -> usize {
+    ids.iter().filter(|id| tracker.peer(**id).unwrap().is_needed()).count()
+}
+
+#[test]
+fn used_region_and_two_peers_of_the_next_are_needed_for_half_a_minute() {
+    let (mut tracker, [used, next]) = with_resting_peers();
+    assert!(!tracker.take_woken());
+    tracker.used(used[3], PeerUse::Current, at(1_000));
+    tracker.used(next[0], PeerUse::Next, at(1_000));
+    assert!(tracker.take_woken() && !tracker.take_woken());
+    assert_eq!([&used, &next].map(|ids| needed_count(&tracker, ids)), [5, 2]);
+    tracker.handle_timeout(at(30_900), Duration::ZERO);
+    assert_eq!(needed_count(&tracker, &used), 5);
+    let state = tracker.poll_state().unwrap();
+    assert_eq!(state.regions[1].peers[0].unused_for, Duration::from_millis(29_900));
+    tracker.handle_timeout(at(31_000), Duration::ZERO);
+    assert_eq!([&used, &next].map(|ids| needed_count(&tracker, ids)), [0, 0]);
+}
+
+#[test]
+fn next_region_is_checked_as_a_whole_if_its_probed_peers_fail() {
+    let (mut tracker, [_, next]) = with_resting_peers();
+    tracker.used(next[0], PeerUse::Next, at(1_000));
+    let suspects = |tracker: &mut Tracker, now| {
+        tracker.handle_timeout(at(now), Duration::ZERO);
+        next.iter().filter(|id| tracker.peer(**id).unwrap().condition() == Condition::Suspect).count()
+    };
+    assert_eq!([1_250, 1_500].map(|now| suspects(&mut tracker, now)), [2, 5]);
+}
+
+#[test]
+fn all_peers_are_needed_again_if_the_fleet_becomes_small() {
+    let (mut tracker, ids) = with_resting_peers();
+    tracker.set_sparing(false, at(1_000));
+    assert!(tracker.take_woken());
+    assert_eq!(needed_count(&tracker, &ids.concat()), 10);
+    assert_eq!(tracker.poll_state().unwrap().regions[1].peers[0].unused_for, Duration::ZERO);
 }
