@@ -72,6 +72,7 @@ struct RunContext {
     invariant_checks: Cell<u64>,
     documents: UsedDocuments,
     writes: invariants::Writes,
+    routes: invariants::UsedRoutes,
 }
 
 /// A modification of the running fleet that is not part of the scenario, for tests that inject bugs.
@@ -194,6 +195,7 @@ impl RunContext {
             traffic: RefCell::default(),
             wallets: RefCell::new(scenario.loads.iter().map(|load| Wallet::new(&scenario, load)).collect()),
             writes: invariants::Writes::default(),
+            routes: invariants::UsedRoutes::default(),
             waiting: Cell::default(),
             invariant_checks: Cell::default(),
             scenario,

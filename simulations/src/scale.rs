@@ -1,6 +1,6 @@
 //! Measures the cost and the convergence time of a fleet, in one run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use graticule_gossip::{EnvelopeStore, MessageTotals};
 use graticule_node_runtime::task;
 use graticule_node_runtime::world::World;
+use graticule_node_state::NodeState;
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -31,8 +32,11 @@ pub struct Survey {
     pub seed: u64,
     /// Time from the start of all nodes until all gossip views were equal.
     pub agreed_after_start_ms: u64,
-    /// Time from a node's crash until no other node considered it usable.
+    /// Time from a node's crash until no node that used it, or would have used it next, considered it usable. In a small
+    /// fleet, that is every node.
     pub spared_after_death_ms: Option<u64>,
+    /// The same for all nodes, including those that probed it rarely.
+    pub noticed_after_death_ms: Option<u64>,
     /// Time from a node's crash until every other node's gossip view showed it as dead.
     pub agreed_after_death_ms: Option<u64>,
     /// Gossip messages that a node sends per second.
@@ -77,7 +81,10 @@ pub(crate) fn survey(nodes: u16, seed: u64) -> io::Result<Survey> {
         regions: scenario.fleet.regions.len(),
         seed,
         agreed_after_start_ms: outcome.start.map(|start| start.agreed_ms).unwrap_or_default(),
-        spared_after_death_ms: death.as_ref().and_then(|death| death.spared_after_ms(&outcome)),
+        spared_after_death_ms: death
+            .as_ref()
+            .and_then(|death| death.spared_after_ms(&outcome, |node| last.watchers.contains(node))),
+        noticed_after_death_ms: death.as_ref().and_then(|death| death.spared_after_ms(&outcome, |_| true)),
         agreed_after_death_ms: death.as_ref().and_then(|death| death.agreed_after_ms(&outcome)),
         gossip: last.gossip_since(&first).per_node(nodes),
         control: last.control_since(&first).per_node(nodes),
@@ -105,10 +112,10 @@ impl MeteredRun {
             measure(Meter::of(simulation, fleet), shared);
         })?;
         let readings = readings.lock().unwrap_or_else(PoisonError::into_inner);
-        let [first, last] = readings[..] else {
+        let [first, last] = &readings[..] else {
             return Err(io::Error::other("the run ended before the measurement was complete"));
         };
-        Ok(Self { outcome, first, last })
+        Ok(Self { outcome, first: first.clone(), last: last.clone() })
     }
 }
 
@@ -126,11 +133,14 @@ fn measure(meter: Meter, readings: Arc<Mutex<Vec<Reading>>>) {
 struct Meter {
     simulation: Simulation,
     gossip: EnvelopeStore,
+    nodes: Vec<Arc<NodeState>>,
 }
 
 /// Resource usage up to a point in time.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct Reading {
+    /// The nodes that probe often the one that will crash.
+    watchers: BTreeSet<String>,
     gossip: MessageTotals,
     control: SentTraffic,
     cpu: Duration,
@@ -165,13 +175,20 @@ impl FleetTraffic {
 
 impl Meter {
     fn of(simulation: &Simulation, fleet: &Fleet) -> Self {
-        Self { simulation: simulation.clone(), gossip: fleet.gossip().clone() }
+        let nodes = fleet.machines().filter_map(|machine| machine.shared().ok()).collect();
+        Self { simulation: simulation.clone(), gossip: fleet.gossip().clone(), nodes }
     }
 
     fn read(&self) -> Reading {
         let gossip = self.gossip.carried();
         let control = self.simulation.departed(MESH_PORT);
-        Reading { gossip, control, cpu: cpu_time() }
+        let snapshots = self.nodes.iter().map(|node| node.snapshot());
+        let watching = snapshots.filter(|snapshot| {
+            let mut peers = snapshot.mesh.regions.iter().flat_map(|region| &region.peers);
+            peers.any(|peer| peer.node.as_str() == stage::CRASHED && !peer.is_unconfirmed)
+        });
+        let watchers = watching.map(|snapshot| snapshot.here.node.to_string()).collect();
+        Reading { watchers, gossip, control, cpu: cpu_time() }
     }
 }
 
@@ -192,11 +209,11 @@ impl Death {
         Some(Self { node: fault.nodes.first()?.clone(), at_ms: fault.at_ms })
     }
 
-    /// Returns the time until the last node that considered it usable has changed its condition.
-    fn spared_after_ms(&self, outcome: &Outcome) -> Option<u64> {
+    /// Returns the time until the last node that `counts` and considered it usable has changed its condition.
+    fn spared_after_ms(&self, outcome: &Outcome, counts: impl Fn(&str) -> bool) -> Option<u64> {
         let mut held = BTreeMap::new();
         let mut spared = None;
-        for change in outcome.tunnels.iter().filter(|change| change.to == self.node) {
+        for change in outcome.tunnels.iter().filter(|change| change.to == self.node && counts(&change.from)) {
             let was_usable = held.insert(&change.from, change.condition == "usable") == Some(true);
             if was_usable && change.at_ms >= self.at_ms {
                 spared = Some(change.at_ms);

@@ -12,6 +12,7 @@ mod forty_nodes;
 mod history;
 mod history_conflicts;
 mod history_store;
+mod large_fleets;
 mod leaving;
 mod logging;
 mod models;

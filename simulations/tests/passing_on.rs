@@ -42,7 +42,7 @@ fn plan() -> FleetPlan {
 }
 
 #[test]
-fn admin_requests_reach_nodes_without_a_tunnel_through_neighbours() {
+fn admin_requests_reach_nodes_without_a_tunnel() {
     crate::logging::init();
     Simulation::run(1, async |simulation| {
         let fleet = Fleet::start(&simulation, &plan()).await.unwrap();

@@ -72,16 +72,19 @@ fn head() {
         "agreed: ms until all gossip views were equal, after the start and after a crash; spared: ms until no node",
     );
     print(
-        "would route to the crashed one; gossip, control: kB per second and node; CPU: ms per second and node",
+        "that used the crashed one would route to it; gossip, control: kB per second and node; datagrams: of control,",
     );
+    print("per second and node; CPU: ms per second and node");
     print("");
-    print(" nodes  regions  agreed (start)  spared  agreed (death)  gossip  control    CPU  x real time");
+    print(
+        " nodes  regions  agreed (start)  spared  agreed (death)  gossip  control  datagrams    CPU  x real time",
+    );
 }
 
 fn line(survey: &Survey) {
     let known = |ms: Option<u64>| ms.map_or_else(|| "-".to_owned(), |ms| ms.to_string());
     print(format_args!(
-        "{:>6}  {:>7}  {:>14}  {:>6}  {:>14}  {:>6.1}  {:>7.1}  {:>5.1}  {:>11.1}",
+        "{:>6}  {:>7}  {:>14}  {:>6}  {:>14}  {:>6.1}  {:>7.1}  {:>9.0}  {:>5.1}  {:>11.1}",
         survey.nodes,
         survey.regions,
         survey.agreed_after_start_ms,
@@ -89,6 +92,7 @@ fn line(survey: &Survey) {
         known(survey.agreed_after_death_ms),
         survey.gossip.bytes / 1_000.0,
         survey.control.bytes / 1_000.0,
+        survey.control.messages,
         survey.node_cpu_ms,
         survey.times_real_time,
     ));

@@ -22,6 +22,7 @@ pub(super) use at_most_once::Writes;
 pub(super) use budgets::within_budgets;
 pub(super) use gossip::called_dead;
 pub(super) use keys::KeyObserver;
+pub(super) use latency::UsedRoutes;
 use residency::{Decider, Deciders};
 pub(super) use residency::{RecordedRequest, recording_places};
 

@@ -45,6 +45,8 @@ pub fn text(nodes: u16) -> String {
     text + LOAD
 }
 
+/// The node that crashes in [`LOAD`].
+pub(super) const CRASHED: &str = "eu-west-1";
 const LOAD: &str = r#"
 [tenants.union]
 pools = ["any"]

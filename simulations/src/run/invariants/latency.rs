@@ -1,11 +1,20 @@
 //! Checks that known suspects do not delay responses.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
+
+use graticule_node_mesh::mesh::SMALL_FLEET_NODES_MAX;
 
 use super::{FinishedRequest, SETTLED, SLACK};
 use crate::Link;
 use crate::fleet::RegionPlan;
 use crate::scenario::Fault;
+
+/// For each edge, load and serving region: when the first and the last request without a long pause between were sent.
+#[derive(Debug, Default)]
+pub(in crate::run) struct UsedRoutes(RefCell<BTreeMap<(String, usize, String), Range<Duration>>>);
 
 impl FinishedRequest<'_> {
     /// Checks that known suspects cause no delay: once the promised detection time has passed, a response
@@ -19,6 +28,9 @@ impl FinishedRequest<'_> {
         };
         let way = self.round_trip(region);
         let took_max = way + region.backend_latency + SLACK + self.context.driver.delay_max();
+        if self.has_begun_to_use(region) {
+            return;
+        }
         if took > took_max && self.are_suspects_known() && !self.may_be_delayed() && !self.may_have_detoured()
         {
             let what = format!(
@@ -27,6 +39,25 @@ impl FinishedRequest<'_> {
             );
             self.violation("suspects-are-spared", &what);
         }
+    }
+
+    /// Records that `region` has served the request. Returns whether the edge is one of a large fleet that has only just
+    /// begun to send such requests there, and so may not know yet which peers are alive.
+    fn has_begun_to_use(&self, region: &RegionPlan) -> bool {
+        let regions = &self.context.scenario.fleet.regions;
+        let nodes: usize = regions.iter().map(|region| usize::from(region.nodes)).sum();
+        if nodes <= SMALL_FLEET_NODES_MAX || region.name == self.edge_region.name {
+            return false;
+        }
+        let sent = self.sample.sent;
+        let mut routes = self.context.routes.0.borrow_mut();
+        let route = (self.sample.last_edge.clone(), self.sample.load, region.name.clone());
+        let used = routes.entry(route).or_insert(sent..sent);
+        if sent > used.end + USE_PAUSE_MAX {
+            used.start = sent;
+        }
+        used.end = used.end.max(sent);
+        sent < used.start + self.detection_time()
     }
 
     /// Returns the longest round trip between the edge and a region without faults.
@@ -103,6 +134,8 @@ fn delays(fault: &Fault) -> bool {
 
 /// The promised detection time of a crashed peer nearby.
 const SUSPECTED_WITHIN_MIN: Duration = Duration::from_millis(250);
+/// A node remembers a use for 30 s, and records one each second.
+const USE_PAUSE_MAX: Duration = Duration::from_secs(28);
 /// Tolerance for times of faults and requests, which are each rounded to a millisecond.
 const MOMENT: Duration = Duration::from_millis(5);
 /// The amount of data that crosses a link at once, in ten packets. Larger bodies take several round
@@ -112,7 +145,7 @@ const BODY_BYTES_QUICK: u32 = 12_000;
 #[cfg(test)]
 mod tests {
     use crate::judge::{Fate, Sample};
-    use crate::run::testing::{NONE, answered, ms, sample, served, taking};
+    use crate::run::testing::{NONE, TestRun, answered, ms, sample, served, taking};
 
     const DELAYED: [&str; 1] = ["suspects-are-spared"];
 
@@ -128,6 +161,20 @@ mod tests {
         assert_eq!(after(92, "eu"), DELAYED);
         assert_eq!(after(150, "us"), NONE);
         assert_eq!(after(160, "us"), DELAYED);
+    }
+
+    #[test]
+    fn in_a_large_fleet_only_the_first_requests_to_a_region_may_be_delayed() {
+        let run = TestRun::new(&[
+            "regions.us = { country = 'US', latitude = 39.0, longitude = -77.5, nodes = 40 }",
+        ]);
+        let check = |sent_ms| {
+            let request = taking(500, sample("eu-1", sent_ms, served("us")));
+            run.advance_to(request.sent + request.took).send(request.sent);
+            run.check(|context| crate::run::invariants::answered(context, &request))
+        };
+        assert_eq!(check(0), NONE);
+        assert_eq!(check(1_000), DELAYED);
     }
 
     #[test]
