@@ -68,6 +68,8 @@ pub fn snapshot(policy: Policy, (node, region): (&str, &str), peers: &[PeerTarge
         rtt: None,
         acceptance_timeout: Duration::from_millis(150),
         awaited_until: None,
+        is_unconfirmed: false,
+        unused_for: Duration::ZERO,
     };
     let state = |region: &graticule_node_policy::policy::Region| RegionState {
         cost: Cost(1_000),

@@ -4,6 +4,7 @@ use super::Report;
 
 /// A datagram that a node sends to a peer repeatedly.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags on the wire")]
 pub struct Probe {
     /// The sequence number: 1 for the first probe, increased by 1 for each further one.
     pub seq: u64,
