@@ -74,8 +74,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let exceptions = ExceptionsDigest(9);
         let report =
             Report { load: 0.5, draining: false, fleet_version: 3, policy_digest: [7; 32], exceptions };
-        let probe =
-            Probe { seq: 7, received_seq: 6, at_once: true, wants_answer: false, deaf: false, may_rest: false, report };
+        let probe = Probe {
+            seq: 7,
+            received_seq: 6,
+            at_once: true,
+            wants_answer: false,
+            deaf: false,
+            may_rest: false,
+            report,
+        };
         out.extend_from_slice(&probe.encode()?);
         Ok(())
     })?;

@@ -59,15 +59,10 @@ impl RelayAttempt<'_> {
         if keeps_body {
             gateway.buffers.keep(self.body, &tenant.id);
         }
-        if tunnel.report_use(&gateway.shared.peers) {
-            self.failover.report_next_region(gateway, self.facts, region);
-        }
+        self.report_use(&tunnel, region);
         if tunnel.is_unconfirmed() && !self.survives_dead_peer() {
-            let confirming = tunnel.until_confirmed(&*gateway.world.clock, || self.may_leave(tenant, region));
             // Boxed, because it would enlarge the future of every request.
-            if !Box::pin(confirming).await {
-                return Err(self.handle_failure(Failure::not_sent(Reason::TunnelTimeout), peer, tenant));
-            }
+            Box::pin(self.confirm(&tunnel, tenant, region)).await?;
         }
         let version = if let Some(version) = tunnel.version() {
             version
@@ -167,6 +162,27 @@ impl RelayAttempt<'_> {
     fn may_leave(&self, tenant: &Tenant, region: RegionIndex) -> bool {
         self.failover.has_other_node(self.gateway, tenant, region)
             || self.failover.has_other_region(self.gateway, self.facts, region)
+    }
+
+    /// Tells the control runtime now and then which region is used, and which would be next.
+    #[inline]
+    fn report_use(&self, tunnel: &Tunnel, region: RegionIndex) {
+        if tunnel.report_use(&self.gateway.shared.peers) {
+            self.failover.report_next_region(self.gateway, self.facts, region);
+        }
+    }
+
+    /// Waits until a peer that was probed rarely has shown that it is alive.
+    async fn confirm(
+        &mut self,
+        tunnel: &Tunnel,
+        tenant: &Tenant,
+        region: RegionIndex,
+    ) -> Result<(), Failure> {
+        if tunnel.until_confirmed(&*self.gateway.world.clock, || self.may_leave(tenant, region)).await {
+            return Ok(());
+        }
+        Err(self.handle_failure(Failure::not_sent(Reason::TunnelTimeout), tunnel.target.id, tenant))
     }
 
     /// Returns whether the request can certainly be sent again after it was written to a dead peer.
