@@ -99,7 +99,7 @@ fn start(
     secret: &TunnelSecret,
     carries: TunnelPurpose,
 ) -> io::Result<Endpoint> {
-    let is_for_requests = carries != TunnelPurpose::Control;
+    let is_for_requests = !carries.is_control();
     let server = with_transport(server, carries, is_for_requests, address);
     let config = config(world, secret, address.port(), is_for_requests);
     Endpoint::new_with_abstract_socket(config, Some(server), socket, Arc::new(TokioRuntime))
