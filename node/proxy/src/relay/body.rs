@@ -73,7 +73,7 @@ impl TunnelBody {
         if is_last || bytes < PACKET_PIECE_BYTES_MIN && self.remaining == BodyLength::Unknown {
             return first;
         }
-        let mut pieces = SmallVec::<[Bytes; PIECES_MAX]>::new();
+        let mut pieces = SmallVec::<[Bytes; 16]>::new();
         pieces.push(first);
         while bytes < GATHERED_BYTES
             && pieces.len() < PIECES_MAX
@@ -186,8 +186,8 @@ impl Body for TunnelBody {
     }
 }
 
-/// Gathering ends when it has reached this size.
-const GATHERED_BYTES: usize = 64 * 1024;
-const PIECES_MAX: usize = 64;
+/// Gathering ends when it has reached this size. One more packet still fits into 128 KiB, above which allocations cost more.
+const GATHERED_BYTES: usize = 112 * 1024;
+const PIECES_MAX: usize = 96;
 /// Shorter pieces in a body of unknown length are usually messages, after which nothing has arrived.
 const PACKET_PIECE_BYTES_MIN: usize = 1_024;

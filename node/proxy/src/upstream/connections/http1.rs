@@ -365,4 +365,4 @@ impl SendError {
 /// The number of bytes to reserve for a read from a quiet connection, from a busy one, and from one that has filled that.
 const READ_BYTES_MIN: usize = 4 * 1024;
 const READ_BYTES_BUSY: usize = 32 * 1024;
-const READ_BYTES_MAX: usize = 64 * 1024;
+const READ_BYTES_MAX: usize = 128 * 1024;

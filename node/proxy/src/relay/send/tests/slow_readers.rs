@@ -42,13 +42,14 @@ async fn unread(edge: &Edge, count: usize) -> Answers {
     answers
 }
 
-/// Reads this many chunks, of 16 KiB at most.
+/// Reads at least this many bytes.
 async fn take(
     answer: &mut Response<Box<TunnelBody>>,
-    pieces: usize,
+    mut bytes: usize,
 ) -> Result<(), graticule_node_base::BodyError> {
-    for _ in 0..pieces {
-        answer.body_mut().frame().await.ok_or("the body has ended")??;
+    while bytes > 0 {
+        let frame = answer.body_mut().frame().await.ok_or("the body has ended")??;
+        bytes = bytes.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
     }
     Ok(())
 }
@@ -58,7 +59,7 @@ async fn going_on(answers: &mut Answers) -> Vec<bool> {
     let mut going_on = Vec::new();
     for answer in answers {
         // More than what is buffered here when a response is cut off.
-        going_on.push(take(answer, 200).await.is_ok());
+        going_on.push(take(answer, 300_000).await.is_ok());
     }
     going_on
 }
@@ -134,7 +135,7 @@ fn only_the_slowest_readers_are_cut_off_if_there_are_too_many() {
         for round in 1..=6 {
             // All but the last two read slowly: they take something, but never all that has arrived.
             for answer in &mut answers[..8] {
-                take(answer, 2).await.ok();
+                take(answer, 2_000).await.ok();
             }
             until_still(&polled).await;
             backlog.sweep();
