@@ -22,7 +22,9 @@ from processes import Processes
 
 PROXIES = ["nginx", "HAProxy", "Graticule"]
 # The node's memory grows in huge pages of 2 MiB, which only many small connections average out.
-NODE_CONNECTIONS, PEER_CONNECTIONS, TLS_CONNECTIONS = 16_000, 4_000, 2_000
+NODE_CONNECTIONS, PEER_CONNECTIONS = 16_000, 4_000
+# Connections with TLS are at least this many times as large, so fewer suffice.
+TLS_FACTOR = 8
 WARM_UP_CONNECTIONS = 50
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, SETTINGS = 0, 1, 4
@@ -90,7 +92,7 @@ def table(binary: Path, proxies: list[str]) -> str:
 
 def measure(binary: Path, proxy: str, kind: Kind) -> float:
     """Returns the bytes per connection."""
-    count = TLS_CONNECTIONS if kind.alpn else NODE_CONNECTIONS if proxy == "Graticule" else PEER_CONNECTIONS
+    count = (NODE_CONNECTIONS if proxy == "Graticule" else PEER_CONNECTIONS) // (TLS_FACTOR if kind.alpn else 1)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols([kind.alpn or "http/1.1"])
