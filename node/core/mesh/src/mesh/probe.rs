@@ -4,6 +4,7 @@ use super::Report;
 
 /// A datagram that a node sends to a peer repeatedly.
 #[derive(Debug, Clone, Copy, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags on the wire")]
 pub struct Probe {
     /// The sequence number: 1 for the first probe, increased by 1 for each further one.
     pub seq: u64,
@@ -18,6 +19,8 @@ pub struct Probe {
     /// Whether the sender has received nothing from the peer for too long. Its own probes may still
     /// arrive.
     pub deaf: bool,
+    /// Whether the sender can do with rare probes. They become rare if both nodes say so, which earlier releases never do.
+    pub may_rest: bool,
     /// The state that the sender reports.
     pub report: Report,
 }

@@ -59,6 +59,11 @@ impl RelayAttempt<'_> {
         if keeps_body {
             gateway.buffers.keep(self.body, &tenant.id);
         }
+        self.report_use(&tunnel, region);
+        if tunnel.is_unconfirmed() && !self.survives_dead_peer() {
+            // Boxed, because it would enlarge the future of every request.
+            Box::pin(self.confirm(&tunnel, tenant, region)).await?;
+        }
         let version = if let Some(version) = tunnel.version() {
             version
         } else {
@@ -157,6 +162,32 @@ impl RelayAttempt<'_> {
     fn may_leave(&self, tenant: &Tenant, region: RegionIndex) -> bool {
         self.failover.has_other_node(self.gateway, tenant, region)
             || self.failover.has_other_region(self.gateway, self.facts, region)
+    }
+
+    /// Tells the control runtime now and then which region is used, and which would be next.
+    #[inline]
+    fn report_use(&self, tunnel: &Tunnel, region: RegionIndex) {
+        if tunnel.report_use(&self.gateway.shared.peers) {
+            self.failover.report_next_region(self.gateway, self.facts, region);
+        }
+    }
+
+    /// Waits until a peer that was probed rarely has shown that it is alive.
+    async fn confirm(
+        &mut self,
+        tunnel: &Tunnel,
+        tenant: &Tenant,
+        region: RegionIndex,
+    ) -> Result<(), Failure> {
+        if tunnel.until_confirmed(&*self.gateway.world.clock, || self.may_leave(tenant, region)).await {
+            return Ok(());
+        }
+        Err(self.handle_failure(Failure::not_sent(Reason::TunnelTimeout), tunnel.target.id, tenant))
+    }
+
+    /// Returns whether the request can certainly be sent again after it was written to a dead peer.
+    fn survives_dead_peer(&self) -> bool {
+        self.facts.request.method.is_idempotent() && self.body.is_empty()
     }
 
     /// Returns whether the request has a body, and may have to wait for backends in `region`.
