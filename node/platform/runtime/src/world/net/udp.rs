@@ -8,13 +8,14 @@ use std::future::Future;
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use futures_util::task::AtomicWaker;
 use quinn::udp::{RecvMeta, Transmit, UdpSocketState};
 use quinn::{AsyncUdpSocket, UdpPoller};
+use rustix::io::Errno;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
@@ -28,8 +29,10 @@ pub(super) struct QuicSocket {
     io: UdpSocket,
     state: UdpSocketState,
     /// Sends batches of jumbo frames. Older kernels refuse one that exceeds the MTU with an error after which the
-    /// library would never use batches again.
+    /// library would never use ECN again.
     jumbo_state: UdpSocketState,
+    /// The most datagrams in one batch. The library's own limit becomes 1 after errors that concern only one address.
+    segments_max: AtomicUsize,
     /// Whether the kernel's buffer had no room for the last datagram.
     is_full: AtomicBool,
     /// Only the thread of the endpoint takes the lock, and not for single datagrams.
@@ -46,6 +49,7 @@ impl QuicSocket {
         let jumbo_state = UdpSocketState::new((&socket).into())?;
         Ok(Self {
             io: UdpSocket::from_std(socket)?,
+            segments_max: AtomicUsize::new(state.max_gso_segments()),
             state,
             jumbo_state,
             is_full: AtomicBool::new(false),
@@ -57,11 +61,13 @@ impl QuicSocket {
 
     /// Fails only if the kernel has no room.
     fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        // Anyone can send from this port. The kernel refuses the response with an error that ends the library's use of ECN.
+        if transmit.destination.port() == 0 {
+            return Ok(());
+        }
         let send = || match transmit.segment_size {
-            Some(segment_bytes) if segment_bytes > ETHERNET_PAYLOAD_BYTES_MAX => {
-                self.send_jumbo(transmit, segment_bytes)
-            }
-            _ => self.state.send((&self.io).into(), transmit),
+            Some(segment_bytes) => self.send_batch(transmit, segment_bytes),
+            None => self.state.send((&self.io).into(), transmit),
         };
         self.io.try_io(Interest::WRITABLE, send).inspect_err(|error| {
             if error.kind() == ErrorKind::WouldBlock {
@@ -70,17 +76,22 @@ impl QuicSocket {
         })
     }
 
-    fn send_jumbo(&self, transmit: &Transmit<'_>, segment_bytes: usize) -> io::Result<()> {
-        match self.jumbo_state.try_send((&self.io).into(), transmit) {
-            // The device takes no batches, or its MTU has shrunk. Then the last datagram may still fit.
-            Err(error) if error.kind() != ErrorKind::WouldBlock => {
-                transmit.contents.chunks(segment_bytes).try_for_each(|contents| {
-                    self.state
-                        .send((&self.io).into(), &Transmit { contents, segment_size: None, ..*transmit })
-                })
-            }
-            sent => sent,
+    fn send_batch(&self, transmit: &Transmit<'_>, segment_bytes: usize) -> io::Result<()> {
+        let state = if segment_bytes > ETHERNET_PAYLOAD_BYTES_MAX { &self.jumbo_state } else { &self.state };
+        let error = match state.try_send((&self.io).into(), transmit) {
+            Err(error) if error.kind() != ErrorKind::WouldBlock => error,
+            sent => return sent,
+        };
+        // If the first datagram passes alone, the device takes no batches. Otherwise, the address is unusable, or the MTU
+        // has shrunk, and the last datagram may still fit.
+        let single = |contents| Transmit { contents, segment_size: None, ..*transmit };
+        let mut datagrams = transmit.contents.chunks(segment_bytes).map(single);
+        if datagrams.next().is_some_and(|first| self.state.try_send((&self.io).into(), &first).is_ok())
+            && matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::INVAL))
+        {
+            self.segments_max.store(1, Ordering::Relaxed);
         }
+        datagrams.try_for_each(|datagram| self.state.send((&self.io).into(), &datagram))
     }
 
     /// Empties the outbox as soon as all other tasks have had a turn without adding to it.
@@ -154,7 +165,7 @@ impl AsyncUdpSocket for QuicSocket {
     }
 
     fn max_transmit_segments(&self) -> usize {
-        self.state.max_gso_segments()
+        self.segments_max.load(Ordering::Relaxed)
     }
 
     fn max_receive_segments(&self) -> usize {
@@ -242,5 +253,31 @@ mod tests {
         }
         let mut nothing = std::pin::pin!(received(&receiver, 1));
         assert!(poll_fn(|cx| Poll::Ready(nothing.as_mut().poll(cx))).await.is_pending());
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn batches_end_only_if_the_kernel_takes_their_datagrams_singly() {
+        let (sender, receiver) = (socket(), socket());
+        sender.io.writable().await.unwrap();
+        let segments_max = sender.max_transmit_segments();
+        let destination = receiver.local_addr().unwrap();
+        let batch =
+            Transmit { destination, ecn: None, contents: &[0; 2], segment_size: Some(1), src_ip: None };
+        for segment_size in [None, Some(1)] {
+            let to_port_zero = (Ipv4Addr::LOCALHOST, 0).into();
+            sender.send(&Transmit { destination: to_port_zero, segment_size, ..batch }).unwrap();
+            // The response to a broadcast. The error is the same as for a route of the type `blackhole`.
+            sender
+                .send(&Transmit { src_ip: Some(Ipv4Addr::BROADCAST.into()), segment_size, ..batch })
+                .unwrap();
+        }
+        assert_eq!(sender.max_transmit_segments(), segments_max);
+
+        // No kernel takes so many at once.
+        let contents: Vec<u8> = (0..150).collect();
+        sender.send(&Transmit { contents: &contents, ..batch }).unwrap();
+        assert_eq!(received(&receiver, contents.len()).await, contents);
+        assert_eq!(sender.max_transmit_segments(), 1);
     }
 }
