@@ -24,7 +24,7 @@ RELAY = "127.0.0.50"
 
 
 class Clients(Http3Case):
-    tenants: ClassVar = {"sealed": RESTRICTED, "moving": "", "neighbour": ""}
+    tenants: ClassVar = {"sealed": RESTRICTED, "moving": "", "neighbour": "", "small": "limits.body_bytes_max = 1000"}
 
     @on_both_paths
     def test_aioquic(self, node: Node) -> None:
@@ -88,6 +88,14 @@ class Clients(Http3Case):
             self.assertTrue(echoed == "0123456789" * 50_000)
             self.assertEqual(self.origin.calls_to("/echo?browser")[-1].values("cookie"), ["a=1; b=2"])
             self.assertEqual(tab.protocols(), {"h3"})
+
+    def test_chromium_gets_the_refusal_of_a_large_upload(self) -> None:
+        with (
+            Chromium(self.roots, {"*.test": self.inside.address}, [f"{host('small')}:443"]) as browser,
+            browser.tab(page("small")) as tab,
+        ):
+            status = tab.run("return (await fetch('/', {method: 'POST', body: new Uint8Array(3e6)})).status")
+            self.assertEqual((status, tab.protocols()), (413, {"h3"}))
 
     def test_chromium_loses_no_request_when_it_coalesces_two_tenants(self) -> None:
         # Both have the same address and certificate, so Chromium tries to use one connection.

@@ -27,6 +27,13 @@ class Limits(Http3Case):
         self.call(last).release.set()
         last.served()
 
+    def test_refused_upload_is_stopped_after_the_body_timeout(self) -> None:
+        client = self.connect(self.inside)
+        stream = client.start("/%zz", "POST", content_length=MIB).send(b"a", end=False)
+        self.assertEqual(stream.refusal(), (400, "bad-request"))
+        client.until("the node stops the stream", lambda: stream.stopped is not None)
+        self.assertEqual(stream.stopped, Code.NO_ERROR)
+
     def test_idle_connection_gets_goaway_and_is_closed(self) -> None:
         client = self.connect(self.inside)
         stream = client.get().served()

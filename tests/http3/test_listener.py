@@ -42,6 +42,17 @@ class Listener(Http3Case):
         self.assertFalse(self.connect(self.inside).connects())
         self.connect(self.inside, protocol=Http2).get().served()
 
+    def test_last_place_beside_long_requests_is_used_again_and_again(self) -> None:
+        self.restart(INGRESS__HTTP2__STREAMS_MAX="16")
+        client = self.connect(self.inside)
+        for stream in [client.start("/hold") for _ in range(15)]:
+            self.call(stream)
+        for _ in range(4):
+            client.get().served()
+        self.call(client.start("/hold"))
+        waiting = client.start("/hold")
+        self.assertEqual(client.until_steady(lambda: len(self.origin.calls_of(waiting.request_id))), 0)
+
     def test_wildcard_listener_responds_from_the_address_that_was_asked(self) -> None:
         self.restart(INGRESS__HTTPS="0.0.0.0:444")
         client = self.connect(self.inside, port=444)

@@ -5,9 +5,11 @@ import hashlib
 import uuid
 from typing import ClassVar
 
-from case import MIB, ONLY_EU, Http3Case, log_lines, over_both_protocols
+from case import MIB, ONLY_EU, Http3Case, log_lines, on_both_paths, over_both_protocols
 from clients import CLIENT
 from connections import Client
+from fleet import Node
+from frames import Code
 from harness import eventually
 from origin import content
 
@@ -173,6 +175,22 @@ class Messages(Http3Case):
         self.assertEqual(client.get("/" + "x" * 17_000).status, 414)
         self.assertEqual(client.get("/%zz").refusal(), (400, "bad-request"))
         client.get(large="x" * 30_000).served()
+
+    @on_both_paths
+    def test_refused_upload_may_be_finished(self, node: Node) -> None:
+        client = self.connect(node, "ruled")
+        stream = client.start("/private", "POST", content_length=3 * MIB)
+        self.assertEqual(stream.refusal(), (401, "consumer-unknown"))
+        stream.send(bytes(3 * MIB), end=False)
+        client.until("more than a window is sent", lambda: stream.stopped or client.sent_bytes(stream) > 3 * MIB)
+        self.assertIsNone(stream.stopped)
+
+    def test_refusal_of_a_large_head_does_not_stop_its_stream_with_an_error(self) -> None:
+        # Firefox would discard the response.
+        client = self.connect(self.inside)
+        stream = client.start("/", "POST", large="x" * 33_000).finish()
+        client.until("the node stops the stream", lambda: stream.stopped is not None)
+        self.assertEqual((stream.status, stream.stopped), (431, Code.NO_ERROR))
 
     @over_both_protocols("ruled")
     def test_body_and_time_have_limits(self, client: Client) -> None:

@@ -7,6 +7,7 @@ mod connection;
 mod driver;
 mod group;
 mod input;
+mod leftovers;
 mod path;
 mod port;
 mod stream;

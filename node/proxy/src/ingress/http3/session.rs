@@ -133,6 +133,7 @@ impl<'a, H: Handler> Session<'a, H> {
             Err(ending) => return Poll::Ready(ending),
         };
         self.control.flush(&mut self.driver.quic.state());
+        self.driver.quic.return_stream_credit(self.shared.server.limits.http2.streams_max);
         let sent_bytes = self.driver.transmit(now, deadline, cx);
         if self.driver.quic.is_sending() {
             self.monitor.has_written(sent_bytes);
@@ -176,7 +177,8 @@ impl<'a, H: Handler> Session<'a, H> {
         if self.windows.should_close(quic) {
             self.monitor.shutdown().begin();
         }
-        Ok(next_head.into_iter().chain(self.advance_shutdown(now)).min())
+        let next_leftover = quic.discard_leftovers(now, self.shared.server.limits.client.body_timeout);
+        Ok(next_head.into_iter().chain(next_leftover).chain(self.advance_shutdown(now)).min())
     }
 
     fn handle_stream_event(&mut self, event: &StreamEvent) -> Result<(), Ending> {
@@ -254,6 +256,10 @@ impl<'a, H: Handler> Session<'a, H> {
         let server = &self.shared.server;
         let RequestHead { method, target, protocol, headers, content_length } = head;
         let is_head = method == Method::HEAD;
+        // Streams of unknown length may never end, and a client that expects 100 Continue reads while it waits.
+        if content_length.is_some() && !headers.contains("expect") {
+            input.let_finish();
+        }
         if !headers::has_at_most_headers(&headers, server.limits.client.headers_max as usize) {
             return self.refuse_too_large(&input);
         }
@@ -285,7 +291,6 @@ impl<'a, H: Handler> Session<'a, H> {
     fn handle_failed_head(&mut self, error: &HeadError, input: &RequestInput) -> Result<(), Flood> {
         match *error {
             HeadError::Input(InputError::Invalid(error)) if error.is_too_large() => {
-                input.stop(error.code);
                 self.refuse_too_large(input);
             }
             HeadError::Input(InputError::Invalid(error)) => input.stream().reject(error),

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::rc::Rc;
 use std::task::Waker;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use graticule_node_http::http3::Code;
 use quinn_proto::{Connection, ConnectionEvent, Dir, Event, StreamId, VarInt};
 
+use super::leftovers::Leftovers;
 use super::port::now;
 
 pub(in crate::ingress) struct QuicConnection {
@@ -22,6 +24,7 @@ pub(in crate::ingress) struct QuicConnection {
     pub(super) is_woken: Cell<bool>,
     /// The request streams that are in use.
     pub(super) streams: RefCell<BTreeMap<StreamId, Rc<StreamSignals>>>,
+    pub(super) leftovers: RefCell<Leftovers>,
     /// The number of writes so far that the library has taken anything of.
     pub(super) writes: Cell<u64>,
     /// The writers that have room again, each with the number of its last write.
@@ -65,6 +68,7 @@ impl QuicConnection {
             driver: RefCell::default(),
             is_woken: Cell::new(true),
             streams: RefCell::default(),
+            leftovers: RefCell::default(),
             writes: Cell::default(),
             writable: RefCell::default(),
             uploads: Cell::default(),
@@ -89,6 +93,18 @@ impl QuicConnection {
     #[inline]
     pub(in crate::ingress) fn accept(&self, direction: Dir) -> Option<StreamId> {
         self.state().streams().accept(direction)
+    }
+
+    /// Lets a client that is near `streams_max` replace every request that has ended. The library returns credit only for
+    /// more than an eighth of the limit at once, which never comes together beside many long requests.
+    #[inline]
+    pub(in crate::ingress) fn return_stream_credit(&self, streams_max: u32) {
+        let mut state = self.state();
+        if state.streams().remote_open_streams(Dir::Bi) >= u64::from(streams_max - streams_max / 8) {
+            // A lower limit revokes nothing, and makes the library announce what it has withheld.
+            state.set_max_concurrent_streams(Dir::Bi, VarInt::from_u32(0));
+            state.set_max_concurrent_streams(Dir::Bi, VarInt::from_u32(streams_max));
+        }
     }
 
     /// Lets the connection's task send what has been written. It runs after all tasks that are ready now, so their
@@ -121,7 +137,14 @@ impl QuicConnection {
 
     /// Returns whether every request has ended, and the client has acknowledged its response.
     pub(in crate::ingress) fn is_idle(&self) -> bool {
-        self.streams.borrow().is_empty() && !self.is_sending()
+        self.streams.borrow().is_empty() && self.leftovers.borrow().is_empty() && !self.is_sending()
+    }
+
+    /// Discards the input that no request needs, of each stream for `time_max`. Returns when it must be called again.
+    #[inline]
+    pub(in crate::ingress) fn discard_leftovers(&self, now: Instant, time_max: Duration) -> Option<Instant> {
+        let mut leftovers = self.leftovers.borrow_mut();
+        if leftovers.is_empty() { None } else { leftovers.discard(&mut self.state(), now, time_max) }
     }
 
     /// Returns whether any stream but the control stream has yet to be finished and acknowledged.
@@ -131,6 +154,10 @@ impl QuicConnection {
 
     /// Handles the arrival of input on a request stream. Returns whether the client has cancelled an open request.
     pub(in crate::ingress) fn handle_readable(&self, id: StreamId) -> bool {
+        // A client may give up such an upload, and still read the response.
+        if self.leftovers.borrow().contains(id) {
+            return false;
+        }
         if let Ok(Some(_)) = self.state().recv_stream(id).received_reset() {
             return self.streams.borrow().get(&id).is_some_and(|signals| signals.cancel());
         }

@@ -12,9 +12,12 @@ use http_body::Frame;
 use quinn_proto::{ReadError, VarInt};
 
 use super::connection::register;
+use super::leftovers;
+use super::port::now;
 use super::stream::RequestStream;
 
-/// The receiving side of a request stream. If it is dropped before its end, the client is asked to stop sending.
+/// The receiving side of a request stream. If it is dropped before its end, the rest is discarded, or the client
+/// is asked to stop sending.
 pub(in crate::ingress) struct RequestInput {
     stream: Rc<RequestStream>,
     reader: RequestReader,
@@ -28,6 +31,8 @@ pub(in crate::ingress) struct RequestInput {
     has_ended: bool,
     /// Whether it counts among the uploads of its connection.
     is_upload: bool,
+    /// Whether the client may read no response before it has sent everything.
+    is_sent_whole: bool,
 }
 
 enum BodyPart {
@@ -61,6 +66,7 @@ impl RequestInput {
             has_bytes: false,
             has_ended: false,
             is_upload: false,
+            is_sent_whole: false,
         }
     }
 
@@ -113,6 +119,11 @@ impl RequestInput {
         }
     }
 
+    /// Lets the client finish its body, even if this is dropped.
+    pub(in crate::ingress) fn let_finish(&mut self) {
+        self.is_sent_whole = true;
+    }
+
     /// Returns the next part of the body. The errors are those of HTTP/2, whose reasons reach its backends.
     pub(in crate::ingress) fn poll_frame(
         &mut self,
@@ -129,13 +140,6 @@ impl RequestInput {
             h2::Error::from(reason).into()
         });
         Poll::Ready(frame.transpose())
-    }
-
-    /// Asks the client to send no more.
-    pub(in crate::ingress) fn stop(&self, code: Code) {
-        // This fails if the stream has ended.
-        let _ = self.stream.quic.state().recv_stream(self.stream.id).stop(VarInt::from_u32(code.0));
-        self.stream.quic.wake();
     }
 
     fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, InputError>> {
@@ -220,10 +224,16 @@ impl Drop for RequestInput {
         if self.is_upload {
             self.stream.quic.uploads.set(self.stream.quic.uploads.get() - 1);
         }
-        if !self.has_ended {
-            // The response may be complete nevertheless (RFC 9114, section 4.1).
-            self.stop(Code::NO_ERROR);
+        if self.has_ended {
+            return;
         }
+        let RequestStream { quic, id, signals, .. } = &*self.stream;
+        if self.is_sent_whole && !signals.has_failed.get() {
+            quic.leftovers.borrow_mut().add(*id, now());
+        } else {
+            leftovers::stop(&mut quic.state().recv_stream(*id));
+        }
+        quic.wake();
     }
 }
 
