@@ -106,7 +106,8 @@ impl Daemon {
         let name = &self.config.name;
         let addresses = node.addresses();
         let https = addresses.https.map(tracing::field::display);
-        tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, https, "started");
+        let has_quic = self.config.ingress.http3.then_some(true);
+        tracing::info!(node = %name, http = %addresses.http, mesh = %addresses.mesh, admin = %addresses.admin, https, http3 = has_quic, "started");
         let shutdown_reason = tokio::select! {
             shutdown_reason = node.left() => shutdown_reason,
             () = self.signals.handle(&node, &self.supervisor, &mut self.settings) => ShutdownReason::Stopped,

@@ -1,29 +1,64 @@
 """The UDP listener: whom it admits, its address, and what clients notice when the node stops."""
 
+import json
 import signal
 import socket
+from typing import ClassVar
 
-from case import Http3Case
+from case import Http3Case, host
 from connections import Http2
+from fleet import RESTRICTED
 from frames import Code
 from harness import TIMEOUT_S, eventually
 
 BALANCER = "127.0.0.99"
 REJECTED = "graticule_client_connections_rejected_total"
+HANDSHAKES = "graticule_client_handshakes_total"
 
 
 class Listener(Http3Case):
+    tenants: ClassVar = {"sealed": RESTRICTED}
     settings = f"""
         ingress.proxy_protocol = ["{BALANCER}/32"]
         ingress.http2.resets_per_second_max = 5
         drain.deadline = "1s"
     """
 
+    @classmethod
+    def prepare(cls) -> None:
+        cls.fleet.add_tenant("keyless", RESTRICTED, 'host = "keyless.test"')
+
     def test_load_balancer_with_proxy_protocol_is_refused(self) -> None:
         client = self.connect(self.inside)
         client.rebind(BALANCER)
         self.assertFalse(client.connects())
         eventually("it is counted", lambda: self.inside.metric(REJECTED + '{reason="proxy-header-missing"}'))
+
+    def test_operator_sees_the_listener_and_its_use(self) -> None:
+        def handshakes() -> list[float]:
+            return [self.outside.metric(f'{HANDSHAKES}{{transport="{transport}"}}') for transport in ("quic", "tcp")]
+
+        [this] = (node for node in json.loads(self.outside.get("/v1/nodes")) if node["this"])
+        self.assertEqual(this["http3"], f"{self.outside.address}:443")
+        self.assertRegex(self.outside.log.read_text(), r"started.*http3")
+        for _ in range(2):
+            self.connect(self.outside).get().served()
+        self.connect(self.outside, protocol=Http2).get().served()
+        eventually("they are counted", lambda: handshakes() == [2, 1])
+
+    def test_outside_node_counts_that_a_host_needs_tcp_with_or_without_its_key(self) -> None:
+        def count(reason: str) -> float:
+            return float(self.outside.metric(f'{REJECTED}{{reason="{reason}"}}'))
+
+        def reject(name: str, reason: str) -> None:
+            before = count(reason)
+            self.assertFalse(self.connect(self.outside, server_name=name).connects())
+            eventually(f"{name} is counted", lambda: count(reason) > before)
+
+        reject("keyless.test", "needs-tcp")
+        reject(host("sealed"), "needs-tcp")
+        self.assertEqual(count("unknown-server-name"), 0)
+        reject("unknown.test", "unknown-server-name")
 
     def test_flood_of_cancellations_closes_the_connection(self) -> None:
         client = self.connect(self.inside)

@@ -119,6 +119,8 @@ pub struct AdminState {
     pub http: SocketAddr,
     /// The address of the HTTPS listener, if there is one.
     pub https: Option<SocketAddr>,
+    /// The address of the HTTP/3 listener, if there is one.
+    pub http3: Option<SocketAddr>,
     pub certificates: OwnCertificates,
     pub documents: DocumentDirectory,
     /// Renders the metrics for Prometheus.

@@ -53,6 +53,7 @@ fn node(state: &AdminState, member: &graticule_gossip_core::Member) -> api::Node
         generation: announcement.generation.0,
         http: this.then_some(state.http),
         https: if this { state.https } else { None },
+        http3: if this { state.http3 } else { None },
         mesh: announcement.mesh.base,
         workers: announcement.mesh.workers,
         software: announcement.software.clone(),

@@ -114,6 +114,7 @@ pub(super) fn state() -> (AdminState, mpsc::Receiver<RemoteCall>) {
         clock: World::system().clock,
         http: "127.0.0.1:8080".parse().unwrap(),
         https: Some("127.0.0.1:8443".parse().unwrap()),
+        http3: None,
         documents: DocumentDirectory { path: "documents".into(), disk: World::system().disk },
         certificates: OwnCertificates::default(),
         metrics: MetricsPage::new(|| "graticule_ready 1\n".to_owned()),

@@ -68,6 +68,10 @@ pub struct Node {
     /// The address for clients over TLS. Only set for the called node, and only if it has one.
     #[schemars(with = "Option<String>")]
     pub https: Option<SocketAddr>,
+    /// The UDP address for clients over HTTP/3. Only set for the called node, and only if it has one.
+    #[serde(default)]
+    #[schemars(with = "Option<String>")]
+    pub http3: Option<SocketAddr>,
     /// The address and UDP port of the control endpoint.
     #[schemars(with = "String")]
     pub mesh: SocketAddr,

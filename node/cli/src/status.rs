@@ -161,7 +161,8 @@ fn refused(reload: &Reload) -> Option<String> {
 fn clients(node: &Node) -> String {
     let http = node.http.map(|address| format!("http {address}"));
     let https = node.https.map(|address| format!("https {address}"));
-    let shown: Vec<_> = http.into_iter().chain(https).collect();
+    let quic = node.http3.map(|address| format!("http3 {address}"));
+    let shown: Vec<_> = http.into_iter().chain(https).chain(quic).collect();
     if shown.is_empty() { "-".to_owned() } else { shown.join(", ") }
 }
 
@@ -239,6 +240,14 @@ mod tests {
             "{rows:?}"
         );
         assert!(rows[1].starts_with("eu-1|eu|draining|"), "{rows:?}");
+    }
+
+    #[test]
+    fn listener_for_http3_is_shown() {
+        let address = "127.0.0.1:443".parse().ok();
+        let this = Node { this: true, https: address, http3: address, ..node("eu-1") };
+        let rows = rows(vec![this], Vec::new());
+        assert!(rows[0].contains("https 127.0.0.1:443, http3 127.0.0.1:443|"), "{rows:?}");
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub use client_certificate::ClientCertificate;
 pub use http3::{Http3Config, Http3Listener};
 pub use informational::InformationalWriter;
 pub use limits::IngressLimits;
-pub use passthrough::{ConnectionHandler, ConnectionSlot, Intake, OpaqueConnection};
+pub use passthrough::{ConnectionHandler, ConnectionSlot, Intake, OpaqueConnection, Transport};
 pub use quic::GroupMember;
 use server::Server;
 pub use upload::Upload;

@@ -131,7 +131,7 @@ pub struct Readiness {
     pub left_to_peers: ArcSwap<Vec<TenantId>>,
 }
 
-/// Rare events, which only metrics report.
+/// Events that are rarer than requests, and that only metrics report.
 #[derive(Debug, Default)]
 pub struct EventCounters {
     /// Events of backends, such as ejections.
@@ -140,6 +140,10 @@ pub struct EventCounters {
     pub floods: FloodCounts,
     /// Client connections that were closed before their first request.
     pub rejections: RejectionCounts,
+    /// TLS handshakes that clients have completed over TCP.
+    pub tcp_handshakes: AtomicU64,
+    /// The same over QUIC.
+    pub quic_handshakes: AtomicU64,
     /// TLS connections that this node has forwarded, because it must not decrypt them.
     pub connections_forwarded: AtomicU64,
     /// TLS connections that other nodes have forwarded to this one.

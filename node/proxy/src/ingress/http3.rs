@@ -18,6 +18,7 @@ use rand::RngExt;
 use super::limits::IngressLimits;
 use super::quic::GroupMember;
 
+mod certificates;
 mod connection;
 mod control;
 mod duplex;
@@ -28,6 +29,7 @@ mod response;
 mod session;
 mod windows;
 
+use certificates::Certificates;
 pub(super) use endpoint::serve;
 
 /// What a worker needs to listen for HTTP/3.
@@ -45,6 +47,7 @@ pub struct Http3Listener {
     socket: Arc<dyn AsyncUdpSocket>,
     endpoint: Endpoint,
     member: GroupMember,
+    certificates: Arc<Certificates>,
     proxy_protocol_networks: Arc<[IpNet]>,
 }
 
@@ -65,6 +68,9 @@ impl Http3Config {
             .cid_generator(member.connection_ids(random.random()))
             .supported_versions(vec![QUIC_VERSION])
             .min_reset_interval(RESET_INTERVAL);
+        let mut tls = Arc::unwrap_or_clone(tls);
+        let certificates = Arc::new(Certificates::new(tls.cert_resolver));
+        tls.cert_resolver = Arc::<Certificates>::clone(&certificates);
         let tls = QuicServerConfig::try_from(tls).map_err(io::Error::other)?;
         let mut server = ServerConfig::with_crypto(Arc::new(tls));
         // A token for later connections would be valid at one worker only.
@@ -76,7 +82,7 @@ impl Http3Config {
         let may_probe_mtu = !socket.may_fragment();
         let endpoint =
             Endpoint::new(Arc::new(config), Some(Arc::new(server)), may_probe_mtu, Some(random.random()));
-        Ok(Http3Listener { socket, endpoint, member, proxy_protocol_networks })
+        Ok(Http3Listener { socket, endpoint, member, certificates, proxy_protocol_networks })
     }
 }
 

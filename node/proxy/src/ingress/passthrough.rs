@@ -29,6 +29,9 @@ pub trait ConnectionHandler: 'static {
         true
     }
 
+    /// Called when a client has completed its TLS handshake with this node.
+    fn secured(&self, _transport: Transport) {}
+
     /// Returns whether a connection should end after the request that has just arrived, so that its client moves to
     /// another node. The connection keeps `cordoned_since` between calls.
     fn sheds_connection(&self, _cordoned_since: &mut Option<Moment>) -> bool {
@@ -47,6 +50,13 @@ pub trait ConnectionHandler: 'static {
 
     /// Called when the ingress begins to accept clients. `intake` lives until it stops.
     fn listening(&self, _intake: Weak<dyn Intake>) {}
+}
+
+/// The protocol that carries a client's connection.
+#[derive(Debug, Clone, Copy)]
+pub enum Transport {
+    Tcp,
+    Quic,
 }
 
 /// A client's connection that this node does not read.

@@ -10,6 +10,7 @@
 use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use graticule_node_base::Reason;
@@ -19,7 +20,7 @@ use graticule_node_routing::termination::{self, Termination};
 use graticule_node_shared::Moment;
 
 use crate::gateway::Gateway;
-use crate::ingress::{ConnectionHandler, Intake, OpaqueConnection};
+use crate::ingress::{ConnectionHandler, Intake, OpaqueConnection, Transport};
 use crate::relay::{ConnectionOffer, ConnectionReceiver};
 
 mod head;
@@ -38,6 +39,14 @@ impl ConnectionHandler for Gateway {
 
     fn serves_http3(&self, server_name: &str, client: IpAddr) -> bool {
         termination::serves_http3(&self.snapshot(), server_name, passthrough::unless_proxy(self, client))
+    }
+
+    fn secured(&self, transport: Transport) {
+        let handshakes = match transport {
+            Transport::Tcp => &self.shared.counters.tcp_handshakes,
+            Transport::Quic => &self.shared.counters.quic_handshakes,
+        };
+        handshakes.fetch_add(1, Ordering::Relaxed);
     }
 
     #[inline]

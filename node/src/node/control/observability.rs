@@ -86,6 +86,7 @@ pub(super) fn admin_state(
         clock: Arc::clone(&world.clock),
         http: setup.addresses.http,
         https: setup.addresses.https,
+        http3: if config.ingress.http3 { setup.addresses.https } else { None },
         documents: admin::DocumentDirectory { path: config.documents.clone(), disk: Arc::clone(&world.disk) },
         certificates: OwnCertificates {
             mesh: Some(identity.clone()),

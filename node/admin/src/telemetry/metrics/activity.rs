@@ -19,6 +19,13 @@ pub(super) fn write_events(shared: &NodeState, page: &mut Exposition) {
     let help = "Client connections that were closed before their first request, by reason.";
     page.family("graticule_client_connections_rejected_total", Kind::Counter, help);
     page.samples("reason", shared.counters.rejections.counts());
+    let help = "TLS handshakes that clients have completed, by transport. HTTP/3 uses QUIC.";
+    page.family("graticule_client_handshakes_total", Kind::Counter, help);
+    for (transport, count) in
+        [("tcp", &shared.counters.tcp_handshakes), ("quic", &shared.counters.quic_handshakes)]
+    {
+        page.sample(&[("transport", transport)], count.load(Ordering::Relaxed) as f64);
+    }
     let help = "TLS connections that crossed a tunnel to be decrypted in a receiving region, by the role of this node.";
     page.family("graticule_passthrough_connections_total", Kind::Counter, help);
     for (role, count) in [

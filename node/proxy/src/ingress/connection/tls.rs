@@ -14,7 +14,7 @@ use crate::ingress::handshake::{self, TlsConnection};
 use crate::ingress::server::Server;
 use crate::ingress::stage::Stage;
 use crate::ingress::stream::Opening;
-use crate::ingress::{Client, Handler, OpaqueConnection, Origin};
+use crate::ingress::{Client, Handler, OpaqueConnection, Origin, Transport};
 use crate::shutdown_notice::ShutdownSignal;
 
 impl<H: Handler> Server<H> {
@@ -75,6 +75,7 @@ impl<H: Handler> Server<H> {
         let authorities = self.handler.client_authorities(server_name);
         let making = Box::pin(handshake::make(hello, connection.stream, configs, authorities));
         let mut connection = self.handshake_step(&monitor, making).await?;
+        self.handler.secured(Transport::Tcp);
         connection.secured.is_forwarded = matches!(origin, Origin::Tunnel(_));
         Some(connection)
     }

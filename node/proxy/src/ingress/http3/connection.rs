@@ -1,6 +1,7 @@
 //! Serves a client's QUIC connection from its handshake to its end.
 
 use std::future::poll_fn;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
@@ -14,8 +15,8 @@ use tokio::time::timeout;
 use super::session::{Ending, Session, Shared};
 use crate::ingress::connection_monitor::ConnectionMonitor;
 use crate::ingress::quic::{Driver, now};
-use crate::ingress::server::{LAST_REQUEST_GRACE, Server};
-use crate::ingress::{Handler, TlsInfo, handshake};
+use crate::ingress::server::LAST_REQUEST_GRACE;
+use crate::ingress::{Handler, TlsInfo, Transport, handshake};
 use crate::shutdown_notice::ShutdownSignal;
 
 /// The limits that a connection counts for.
@@ -29,7 +30,7 @@ pub(super) struct Admission {
 pub(super) async fn serve<H: Handler>(shared: Rc<Shared<H>>, mut driver: Driver, admission: Admission) {
     let Admission { slot, open, mut unvalidated } = admission;
     let mut ending = Ending::new(Code::VERSION_FALLBACK, "use TCP");
-    if let Some(secured) = secure(&shared.server, &mut driver).await {
+    if let Some(secured) = secure(&shared, &mut driver).await {
         unvalidated = None;
         ending = serve_requests(&shared, &mut driver, secured).await;
     }
@@ -48,10 +49,11 @@ pub(super) async fn serve<H: Handler>(shared: Rc<Shared<H>>, mut driver: Driver,
 }
 
 /// Performs the handshake. Returns `None` if the connection is rejected.
-async fn secure<H: Handler>(server: &Server<H>, driver: &mut Driver) -> Option<TlsInfo> {
+async fn secure<H: Handler>(shared: &Shared<H>, driver: &mut Driver) -> Option<TlsInfo> {
+    let server = &shared.server;
     let monitor = ConnectionMonitor::new(&server.ticker, server.deadlines, server.shutdown.clone());
     monitor.await_handshake();
-    let handshake = poll_fn(|cx| poll_handshake(server, driver, cx));
+    let handshake = poll_fn(|cx| poll_handshake(shared, driver, cx));
     let secured = server.in_time(&monitor, handshake).await;
     if secured.is_none() {
         server.reject_late(Rejection::TlsTimeout);
@@ -61,10 +63,11 @@ async fn secure<H: Handler>(server: &Server<H>, driver: &mut Driver) -> Option<T
 
 /// The server name is checked before anything is sent, so a node that must not decrypt never presents a certificate.
 fn poll_handshake<H: Handler>(
-    server: &Server<H>,
+    shared: &Shared<H>,
     driver: &mut Driver,
     cx: &mut Context<'_>,
 ) -> Poll<Option<TlsInfo>> {
+    let server = &shared.server;
     let now = now();
     driver.receive(now, cx);
     while let Some(event) = driver.quic.next_event() {
@@ -77,11 +80,12 @@ fn poll_handshake<H: Handler>(
                 }
             }
             Event::Connected => {
+                server.handler.secured(Transport::Quic);
                 let server_name = server_name(driver);
                 return Poll::Ready(Some(TlsInfo { server_name, certificate: None, is_forwarded: false }));
             }
             Event::ConnectionLost { reason } => {
-                report_failed_handshake(server, &reason);
+                report_failed_handshake(shared, driver.address(), &reason);
                 return Poll::Ready(None);
             }
             _ => {}
@@ -96,11 +100,20 @@ fn server_name(driver: &Driver) -> Option<String> {
     data.downcast_ref::<HandshakeData>()?.server_name.as_deref().map(handshake::normalized)
 }
 
-pub(super) fn report_failed_handshake<H: Handler>(server: &Server<H>, error: &ConnectionError) {
+pub(super) fn report_failed_handshake<H: Handler>(
+    shared: &Shared<H>,
+    client: IpAddr,
+    error: &ConnectionError,
+) {
     tracing::debug!(%error, "QUIC handshake with a client failed");
-    server.handler.rejected(match error {
+    let handler = &shared.server.handler;
+    handler.rejected(match error {
         ConnectionError::TransportError(error) if error.reason.ends_with(handshake::NO_CERTIFICATE) => {
-            Rejection::UnknownServerName
+            // A node outside a host's receiving regions is not meant to have its key.
+            match shared.certificates.take_missing_name() {
+                Some(name) if !handler.serves_http3(&name, client) => Rejection::NeedsTcp,
+                _ => Rejection::UnknownServerName,
+            }
         }
         ConnectionError::TimedOut => Rejection::TlsTimeout,
         // Browsers cancel the handshake if TCP was faster.

@@ -40,10 +40,10 @@ pub(in crate::ingress) async fn serve<H: Handler>(
     slots: Arc<Semaphore>,
     open: InFlight,
 ) {
-    let Http3Listener { socket, endpoint, member, proxy_protocol_networks } = listener;
+    let Http3Listener { socket, endpoint, member, certificates, proxy_protocol_networks } = listener;
     member.all_bound().await;
     let mut receiver = Receiver {
-        shared: Rc::new(Shared::new(server, proxy_protocol_networks)),
+        shared: Rc::new(Shared::new(server, certificates, proxy_protocol_networks)),
         port: Rc::new(Port { socket, endpoint: RefCell::new(endpoint), output: RefCell::default() }),
         member,
         connections: Vec::new(),
@@ -120,7 +120,8 @@ impl<H: Handler> Receiver<H> {
     fn admit(&mut self, incoming: Incoming, now: Instant, output: &mut Vec<u8>) -> Option<Transmit> {
         let server = &self.shared.server;
         let mut endpoint = self.port.endpoint.borrow_mut();
-        if self.shared.is_load_balancer(incoming.remote_address().ip().to_canonical()) {
+        let client = incoming.remote_address().ip().to_canonical();
+        if self.shared.is_load_balancer(client) {
             server.handler.rejected(Rejection::ProxyMissing);
             return Some(endpoint.refuse(incoming, output));
         }
@@ -142,7 +143,7 @@ impl<H: Handler> Receiver<H> {
             Err(error) => {
                 // Without a response, it was no ClientHello.
                 let response = error.response?;
-                connection::report_failed_handshake(server, &error.cause);
+                connection::report_failed_handshake(&self.shared, client, &error.cause);
                 return Some(response);
             }
         };

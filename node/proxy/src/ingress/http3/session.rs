@@ -17,6 +17,7 @@ use http::{Method, Version};
 use ipnet::IpNet;
 use quinn_proto::{Dir, Event, StreamEvent};
 
+use super::certificates::Certificates;
 use super::control::ControlStreams;
 use super::floods::FloodMeter;
 use super::heads::{HeadError, PendingHead};
@@ -36,6 +37,7 @@ use crate::response_body::ResponseBody;
 /// What the HTTP/3 connections of one worker share.
 pub(super) struct Shared<H> {
     pub(super) server: Rc<Server<H>>,
+    pub(super) certificates: Arc<Certificates>,
     proxy_protocol_networks: Arc<[IpNet]>,
     budgets: Budgets,
 }
@@ -80,8 +82,12 @@ pub(super) struct Ending {
 }
 
 impl<H> Shared<H> {
-    pub(super) fn new(server: Rc<Server<H>>, proxy_protocol_networks: Arc<[IpNet]>) -> Self {
-        Self { server, proxy_protocol_networks, budgets: Budgets::default() }
+    pub(super) fn new(
+        server: Rc<Server<H>>,
+        certificates: Arc<Certificates>,
+        proxy_protocol_networks: Arc<[IpNet]>,
+    ) -> Self {
+        Self { server, certificates, proxy_protocol_networks, budgets: Budgets::default() }
     }
 
     pub(super) fn is_load_balancer(&self, address: IpAddr) -> bool {
