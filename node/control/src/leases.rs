@@ -36,6 +36,11 @@ pub async fn run(mesh: Rc<Mesh>, clock: Arc<dyn Clock>, generation: Generation) 
         exchange: Box::pin(pending()),
         next_sample: Instant::now(),
     };
+    let first = Arc::clone(&mesh.shared().snapshot().budgets);
+    while !driver.holder.prepare(&first, clock.now()) {
+        tokio::task::yield_now().await;
+    }
+    drop(first);
     loop {
         driver.step(clock.now());
         tokio::select! {

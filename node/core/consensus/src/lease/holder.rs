@@ -83,6 +83,12 @@ impl Holder {
         }
     }
 
+    /// Does a part of the work of the first [`follow`](Self::follow), which takes long with many budgets. Returns
+    /// whether all of it is done. Must be called only before that, and always with the same budgets.
+    pub fn prepare(&mut self, budgets: &Budgets, now: Moment) -> bool {
+        self.accounts.open_next(budgets, now)
+    }
+
     /// Continues with the budgets of another policy, from the next sample on. Leases of removed budgets are
     /// dropped, and expire at the steward.
     pub fn follow(&mut self, budgets: &Budgets, now: Moment) {

@@ -26,9 +26,32 @@ struct Slot {
     is_fleet_wide: bool,
 }
 
+impl Slot {
+    /// Unless it `may_wait`, the next sample looks at the account even if it is idle.
+    fn new(limiter: &Arc<Limiter>, account: Account, may_wait: bool) -> Self {
+        Self {
+            limiter: Arc::clone(limiter),
+            is_idle: may_wait && account.is_idle(),
+            is_fleet_wide: account.is_fleet_wide(),
+            account: Box::new(account),
+        }
+    }
+}
+
 impl Accounts {
     /// The number of idle accounts that one sample looks at.
     pub(super) const IDLE_SAMPLED_MAX: usize = 5_000;
+
+    /// Opens the next few accounts of the first budgets, and returns whether all are open.
+    pub(super) fn open_next(&mut self, budgets: &Budgets, now: Moment) -> bool {
+        let missing = budgets.all().get(self.slots.len()..).unwrap_or_default();
+        let may_wait = !self.slots.is_empty();
+        self.slots.reserve_exact(missing.len());
+        for limiter in missing.iter().take(Self::IDLE_SAMPLED_MAX) {
+            self.slots.push(Slot::new(limiter, Account::new(Arc::clone(limiter), now), may_wait));
+        }
+        missing.len() <= Self::IDLE_SAMPLED_MAX
+    }
 
     pub(super) fn follow(&mut self, budgets: &Budgets, now: Moment) {
         let mut before = std::mem::take(&mut self.slots).into_iter().peekable();
@@ -43,12 +66,7 @@ impl Accounts {
             self.slots.push(before.next_if(is_same).unwrap_or_else(|| {
                 let account = continued.unwrap_or_else(|| Account::new(Arc::clone(limiter), now));
                 changed += 1;
-                Slot {
-                    limiter: Arc::clone(limiter),
-                    is_idle: changed > Self::IDLE_SAMPLED_MAX && account.is_idle(),
-                    is_fleet_wide: account.is_fleet_wide(),
-                    account: Box::new(account),
-                }
+                Slot::new(limiter, account, changed > Self::IDLE_SAMPLED_MAX)
             }));
         }
         before.for_each(|slot| slot.account.close(now));
@@ -97,5 +115,31 @@ impl Accounts {
     pub(super) fn get_mut(&mut self, key: &BudgetKey) -> Option<&mut Account> {
         let at = self.slots.binary_search_by(|slot| slot.limiter.key.cmp(key)).ok()?;
         Some(self.at_mut(at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use graticule_node_policy::document::testing::policy_with_budgets;
+    use graticule_node_policy::policy::Tenant;
+
+    use super::*;
+
+    #[test]
+    fn accounts_that_are_opened_in_parts_equal_those_that_are_opened_at_once() {
+        let mut policy = policy_with_budgets("all = { rate = '5/s' }");
+        let like = Tenant::clone(&policy.tenants[0]);
+        let tenant = |number| Tenant { id: format!("t{number:05}").parse().unwrap(), ..like.clone() }.into();
+        policy.tenants = (0..=2 * Accounts::IDLE_SAMPLED_MAX).map(tenant).collect();
+        let budgets = Budgets::new(&policy, 1);
+        let now = Moment::default();
+        let mut in_parts = Accounts::default();
+        assert_eq!([(); 3].map(|()| in_parts.open_next(&budgets, now)), [false, false, true]);
+        let [in_parts, at_once] = [in_parts, Accounts::default()].map(|mut accounts| {
+            accounts.follow(&budgets, now);
+            assert!(accounts.has_fleet_wide());
+            accounts.slots.iter().map(|slot| (slot.limiter.key.clone(), slot.is_idle)).collect::<Vec<_>>()
+        });
+        assert_eq!(in_parts, at_once);
     }
 }
