@@ -8,7 +8,7 @@ from case import MIB, Http3Case, host
 from connections import Http2
 from fleet import Node
 from frames import Code
-from harness import TIMEOUT_S, eventually
+from harness import TIMEOUT_S
 from origin import content
 
 
@@ -42,13 +42,6 @@ class Limits(Http3Case):
         self.assertEqual(body.refusal(), (408, "request-timeout"))
         self.assertEqual(download.finish().reset, Code.REQUEST_CANCELLED)
         client.until("both are cancelled", lambda: self.call(body).is_cancelled and self.call(download).is_cancelled)
-
-    def test_flood_of_malformed_requests_closes_the_connection(self) -> None:
-        client = self.connect(self.inside)
-        for _ in range(200):
-            client.write(client.new_stream(), frames.headers([]), end=True)
-        self.assertEqual(client.until_closed(), Code.EXCESSIVE_LOAD)
-        eventually("the flood is counted", lambda: self.inside.metric("graticule_client_floods_total") == 1)
 
 
 class Restarts(Http3Case):

@@ -25,6 +25,7 @@ from frames import (
     numbers,
     prefixed,
 )
+from harness import eventually
 from origin import content
 
 METHOD, SCHEME, AUTHORITY, PATH = GET = [(":method", "GET"), (":scheme", "https"), (":authority", host("shop")), (":path", "/bad")]
@@ -221,6 +222,13 @@ class Frames(Http3Case):
         client = self.connect(self.inside)
         client.write(client.new_stream(), headers(client.head("/", "POST")) + frame(DATA) * 100_000)
         self.assertEqual(client.until_closed(), Code.EXCESSIVE_LOAD)
+
+    def test_flood_of_malformed_requests_closes_the_connection(self) -> None:
+        client, before = self.connect(self.inside), self.inside.metric("graticule_client_floods_total")
+        for _ in range(200):
+            client.write(client.new_stream(), headers([]), end=True)
+        self.assertEqual(client.until_closed(), Code.EXCESSIVE_LOAD)
+        eventually("the flood is counted", lambda: self.inside.metric("graticule_client_floods_total") > before)
 
     @on_both_paths
     def test_slow_backend_slows_the_upload(self, node: Node) -> None:
