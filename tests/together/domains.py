@@ -37,6 +37,7 @@ async def upload_certificate(run, life, regions: frozenset) -> None:
     certificate, key = (file.read_text() for file in await asyncio.to_thread(self_signed, *files))
     for context in run.tls.values():
         context.load_verify_locations(cadata=certificate)
+    run.roots[life.tenant] += certificate
     life.key_traces = key_traces(key)
     nodes = [run.fleet.nodes[region] for region in sorted(regions)]
     await repeat(nodes, "PUT", f"{life.tenant}/certificate", {"certificate": certificate, "key": key})

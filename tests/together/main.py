@@ -36,7 +36,8 @@ class Run:
         self.fleet = Fleet(directory, plans)
         # The settings of clients, by application protocol.
         self.tls = {}
-        self.roots = ""
+        # What clients of HTTP/3 trust, by the id of their tenant.
+        self.roots = {}
         self.journal = Journal()
         self.is_over = False
         self.tasks = None
@@ -53,9 +54,9 @@ class Run:
         for region in REGIONS:
             await Servers(region, journal, self.tasks).start()
         await asyncio.to_thread(self.fleet.start)
-        self.roots = self.fleet.roots()
+        self.roots = dict.fromkeys(SERVICE_PORTS, self.fleet.roots())
         for protocol in "http/1.1", "h2":
-            self.tls[protocol] = ssl.create_default_context(cadata=self.roots)
+            self.tls[protocol] = ssl.create_default_context(cadata=self.fleet.roots())
             self.tls[protocol].set_alpn_protocols([protocol])
         for node in nodes:
             await until_ready(node)

@@ -91,7 +91,7 @@ class Clients:
         return reader, writer
 
     async def connect_by_quic(self, exchange: Exchange, stack: contextlib.ExitStack) -> http3.Connection | None:
-        connection = http3.Connection(REGIONS[exchange.entry].node, exchange.host, self.run.roots)
+        connection = http3.Connection(REGIONS[exchange.entry].node, exchange.host, self.run.roots[self.life.tenant])
         stack.callback(connection.close)
         if not await connection.connect(client_address(exchange.marker)):
             connection.close()
