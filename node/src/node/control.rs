@@ -258,8 +258,8 @@ fn dns_responder(Resources { world, config, shared, name_server, .. }: &Resource
         has_https: config.ingress.https.is_some(),
         tcp: config.ingress.tcp.iter().map(std::net::SocketAddr::port).collect(),
     };
-    let https_port = config.ingress.https.as_ref().map(|(address, _)| address.port());
-    let http3_port = if config.ingress.http3 { config.ingress.redirect_port.or(https_port) } else { None };
+    let tls_port = config.ingress.https.as_ref().map(|(address, _)| address.port());
+    let http3_port = if config.ingress.http3 { config.ingress.redirect_port.or(tls_port) } else { None };
     Rc::new(dns::Responder::new(
         Arc::clone(shared),
         Arc::clone(name_server),
