@@ -18,6 +18,7 @@ use super::stream::RequestStream;
 
 /// The receiving side of a request stream. If it is dropped before its end, the rest is discarded, or the client
 /// is asked to stop sending.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(in crate::ingress) struct RequestInput {
     stream: Rc<RequestStream>,
     reader: RequestReader,
