@@ -22,7 +22,7 @@ from processes import Processes
 
 PROXIES = ["nginx", "HAProxy", "Graticule"]
 # The node's memory grows in huge pages of 2 MiB, which only many small connections average out.
-NODE_CONNECTIONS, PEER_CONNECTIONS = 16_000, 4_000
+NODE_CONNECTIONS, PEER_CONNECTIONS = 12_000, 4_000
 # Connections with TLS are at least this many times as large, so fewer suffice.
 TLS_FACTOR = 8
 WARM_UP_CONNECTIONS = 50

@@ -131,6 +131,9 @@ impl Listener for SystemListener {
         self.socket.poll_accept(cx).map_ok(|(stream, peer)| {
             // Without this option, the connection still works, but more slowly.
             let _ = stream.set_nodelay(true);
+            // The library assumes that a new connection is readable, so a silent one would not stay parked. The
+            // kernel's next events include data that has already arrived.
+            let _ = stream.try_io(Interest::READABLE, || Err::<(), _>(ErrorKind::WouldBlock.into()));
             let local = stream.local_addr().unwrap_or(self.address);
             let stream = SystemStream::new(stream);
             let reset = Arc::clone(&stream.writer).reset();

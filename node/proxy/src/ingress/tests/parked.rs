@@ -65,12 +65,13 @@ impl Connection {
         assert!(waited >= TIMEOUT && waited <= TIMEOUT + Duration::from_millis(200), "{waited:?}");
     }
 
-    /// The socket and the task take another 0.7 KiB of the kibibyte that an idle connection may have.
     fn is_small(&self) -> bool {
-        self.stages.stage_bytes() <= 192
+        self.stages.stage_bytes() <= PARKED_BYTES_MAX
     }
 }
 
+/// The socket and the task take another 0.7 KiB of the kibibyte that an idle connection may have.
+const PARKED_BYTES_MAX: usize = 192;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -159,6 +160,21 @@ async fn parked_connection_takes_a_last_request_during_a_shutdown() {
         assert_eq!(connection.receive().await, "");
         assert!(since.elapsed() < SECOND / 2);
     }
+}
+
+#[test]
+fn silent_socket_stays_parked() {
+    run(async {
+        let listener = World::system().net.listen(LOOPBACK, false).unwrap();
+        let _client = TcpStream::connect(listener.local_address().unwrap()).await.unwrap();
+        let arrival = poll_fn(|cx| listener.poll_accept(cx)).await.unwrap();
+        let limits = limits_with(|limits| limits.sniff_timeout = Duration::from_hours(1));
+        let server = Rc::new(Server::new(limits, Rc::new(Sizes::default()), ShutdownSignal::default()));
+        let mut stages =
+            server.serve(Accepted { arrival, origin: Origin::Client, protocol: ListenerProtocol::Http });
+        assert!(timeout(SECOND / 10, &mut stages).await.is_err());
+        assert!(stages.stage_bytes() <= PARKED_BYTES_MAX, "{}", stages.stage_bytes());
+    });
 }
 
 #[test]
