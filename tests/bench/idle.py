@@ -76,7 +76,7 @@ KINDS = {
 class PatientFleet(Fleet):
     def settings(self, node: str) -> dict[str, object]:
         limits = {"connections_max": NODE_CONNECTIONS + 1_000, "sniff_timeout": "1h", "idle_timeout": "1h"}
-        return super().settings(node) | {f"ingress.limits.{key}": value for key, value in limits.items()}
+        return super().settings(node) | {"ingress.http2.ping_interval": "1h"} | {f"ingress.limits.{key}": value for key, value in limits.items()}
 
 
 def table(binary: Path, proxies: list[str]) -> str:
