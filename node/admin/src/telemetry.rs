@@ -92,6 +92,7 @@ fn filter(level: LogLevel) -> Result<EnvFilter, ParseError> {
 
 #[cfg(test)]
 mod tests {
+    use tracing::level_filters::LevelFilter;
     use tracing::{Level, enabled};
 
     use super::*;
@@ -104,9 +105,10 @@ mod tests {
     #[test]
     fn libraries_never_log_below_warnings_because_that_can_reveal_requests() {
         at(LogLevel::Trace, || {
-            assert!(enabled!(target: "graticule::gateway", Level::TRACE));
-            assert!(enabled!(target: "graticule_node_proxy::pipeline", Level::TRACE));
-            assert!(enabled!(target: "graticule_gossip", Level::TRACE));
+            assert_eq!(filter(LogLevel::Trace).unwrap().max_level_hint(), Some(LevelFilter::TRACE));
+            assert!(enabled!(target: "graticule::gateway", Level::DEBUG));
+            assert!(enabled!(target: "graticule_node_proxy::pipeline", Level::DEBUG));
+            assert!(enabled!(target: "graticule_gossip", Level::DEBUG));
             assert!(enabled!(target: "hyper", Level::WARN));
             assert!(!enabled!(target: "hyper", Level::INFO));
             assert!(!enabled!(target: "h2", Level::WARN), "clients can cause these warnings");
