@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use graticule_tests::{
-    AP_SOUTHEAST, CommandOutput, EU_CENTRAL, Fleet, FleetWithHistory, Node, Plan, Region, TestRequest,
-    TestResponse, US_EAST, ask, eventually, run, run_test, run_timing_test,
+    AP_SOUTHEAST, EU_CENTRAL, Fleet, Node, Plan, TestRequest, US_EAST, ask, eventually, run, run_test,
+    run_timing_test,
 };
 use serde_json::{Value, json};
 
@@ -19,156 +19,10 @@ mod files;
 mod limits;
 mod repetitions;
 mod rollouts;
+mod saas;
 mod values;
 
-const LIMIT: Duration = Duration::from_mins(4);
-const LEADER: &str = "eu-central-1";
-const OTHER: &str = "us-east-1";
-
-/// A fleet with the plans `free`, `pro` and `trial`, the tenant `filed` from a file, and a signer that is limited to plans.
-struct Saas {
-    published: FleetWithHistory,
-    operator: String,
-    signup: String,
-    /// Limited to the tenant `acme`.
-    portal: String,
-}
-
-#[derive(Debug)]
-struct Reply {
-    status: u16,
-    body: Value,
-    response: TestResponse,
-}
-
-impl Saas {
-    async fn start(regions: impl IntoIterator<Item = Region>) -> Self {
-        Self::start_with(Plan::new(regions), async |_| {}).await
-    }
-
-    /// `prepare` can change the files of the fleet before its nodes start.
-    async fn start_with(plan: Plan, prepare: impl AsyncFnOnce(&Fleet)) -> Self {
-        Self::start_with_stages(plan, "2s", prepare).await
-    }
-
-    async fn start_with_stages(plan: Plan, stage_time: &str, prepare: impl AsyncFnOnce(&Fleet)) -> Self {
-        let rules = "[[match]]\nhost = \"filed.test\"\n[residency]\nallow = [\"any\"]\n";
-        let mut published = FleetWithHistory::prepare(Fleet::prepare(plan.tenant("filed", rules)).await)
-            .await
-            .with_stage_time(stage_time);
-        let key = published.fleet.scratch("signup.key").display().to_string();
-        write_plans(&published.fleet, run(["signer", "new", &key]).await.succeeded().stdout.trim());
-        prepare(&published.fleet).await;
-        for node in &mut published.fleet.nodes {
-            node.configure_also(&published.table);
-            node.reconfigure("[admin]\n", &format!("[admin]\nsigning_key = \"{key}\"\n"));
-            node.start();
-        }
-        published.fleet.until_connected().await;
-        published.found().await;
-        published.add_voters().await;
-        Self { published, operator: String::new(), signup: String::new(), portal: String::new() }
-    }
-
-    /// Restarts the second node with tokens. The others keep none, so that the test can observe them.
-    async fn with_tokens(mut self) -> Self {
-        let node = self.published.fleet.node_mut(OTHER);
-        let mut tokens = Vec::new();
-        for options in [
-            "--name olga --role operator",
-            "--name signup --role tenants",
-            "--name portal --role tenants --tenant acme",
-        ] {
-            let created = run(["token"].into_iter().chain(options.split(' '))).await.succeeded();
-            node.configure_also(&created.stdout);
-            tokens.push(created.stderr.trim().rsplit(' ').next().unwrap().to_owned());
-        }
-        node.restart().await;
-        [self.operator, self.signup, self.portal] = <[String; 3]>::try_from(tokens).unwrap();
-        self
-    }
-
-    /// Calls the second node, which does not lead, with the token for all tenants.
-    async fn call(&self, line: &str, body: Value) -> Reply {
-        self.call_with(&[("authorization", &format!("Bearer {}", self.signup))], line, body).await
-    }
-
-    async fn call_with(&self, headers: &[(&str, &str)], line: &str, body: Value) -> Reply {
-        call(self.published.fleet.node(OTHER), headers, line, body).await
-    }
-
-    async fn command(&self, line: &str) -> CommandOutput {
-        self.published.run(OTHER, &line.split(' ').collect::<Vec<_>>()).await
-    }
-
-    /// Waits until the fleet has counted this much for the only quota of a tenant, and returns that count.
-    async fn until_used(&self, tenant: &str, used: u64) -> Value {
-        eventually("the count is known", Duration::from_secs(30), async || {
-            let usage = self.call(&format!("GET tenants/{tenant}/quotas"), NONE).await.body[0].clone();
-            if usage["complete"] == true && usage["used"] == used { Ok(usage) } else { Err(usage) }
-        })
-        .await
-    }
-
-    /// Checks without any delay that every running node responds to a tenant's client with this status.
-    async fn assert_everywhere(&self, tenant: &str, key: Option<&str>, status: u16) {
-        let mut request = TestRequest::get(&format!("{tenant}.app.test"), "/");
-        if let Some(key) = key {
-            request = request.header("x-api-key", key);
-        }
-        for node in self.published.fleet.nodes.iter().filter(|node| node.is_running()) {
-            let response = ask(node.http, &request).await;
-            assert_eq!(response.status, status, "{tenant} at {}: {:?}", node.name, response.refusal());
-        }
-    }
-}
-
-fn write_plans(fleet: &Fleet, signer: &str) {
-    let documents = fleet.documents();
-    let mut text = fs::read_to_string(documents.join("fleet.toml")).unwrap();
-    for backend in &fleet.backends {
-        write!(text, "\n[pools.app.{}]\nbackends = [\"{}\"]\n", backend.region, backend.address).unwrap();
-    }
-    write!(text, "[signers.signup]\nkey = \"{signer}\"\nplans = [\"free\", \"pro\", \"trial\"]\n").unwrap();
-    fs::write(documents.join("fleet.toml"), text).unwrap();
-    fs::create_dir(documents.join("plans")).unwrap();
-    for (plan, more) in [
-        ("free", ""),
-        ("pro", "access = \"consumers\"\n"),
-        ("trial", "budgets.monthly.quota = \"100/month\"\n"),
-    ] {
-        let text = format!("version = 1\npools = \"app\"\n{more}[[match]]\nhost = \"{{id}}.app.test\"\n");
-        fs::write(documents.join(format!("plans/{plan}.toml")), text).unwrap();
-    }
-}
-
-/// Sends `line`, a method and a path below `/v1/`.
-async fn call(node: &Node, headers: &[(&str, &str)], line: &str, body: Value) -> Reply {
-    let (method, path) = line.split_once(' ').unwrap();
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let request = TestRequest::with(method.parse().unwrap(), "localhost", &format!("/v1/{path}"), body);
-    let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
-    let response = ask(node.admin, &request).await;
-    Reply {
-        status: response.status.as_u16(),
-        body: serde_json::from_slice(&response.body).unwrap(),
-        response,
-    }
-}
-
-impl Reply {
-    #[track_caller]
-    fn has(self, status: u16) -> Value {
-        assert_eq!(self.status, status, "{}", self.body);
-        self.body
-    }
-}
-
-fn on(plan: &str) -> Value {
-    json!({ "plan": plan, "residency": { "allow": ["any"] } })
-}
-
-const NONE: Value = Value::Null;
+use saas::{LEADER, LIMIT, NONE, OTHER, Reply, Saas, call, on};
 
 #[test]
 fn tenant_is_served_by_all_nodes_when_each_call_returns() {
