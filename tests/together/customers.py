@@ -67,7 +67,9 @@ class Customers:
     async def sign_up(self, is_alike):
         predecessor, lives = self.life, self.run.journal.lives
         if is_alike:
-            plan, own_features, regions = predecessor.plan, predecessor.own_features, self.rules.regions
+            plan, regions = predecessor.plan, self.rules.regions
+            # The predecessor may have changed to a plan that refuses some of them in a sign-up.
+            own_features = tuple(feature for feature in predecessor.own_features if plan.supports(feature))
         else:
             plan = self.run.plans.draw()
             own_features = draw_own_features(self.random, plan)

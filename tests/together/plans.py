@@ -18,6 +18,9 @@ class Plan:
     def is_alone(self):
         return any(feature.is_alone for feature in self.features)
 
+    def supports(self, own_feature):
+        return own_feature.needs is None or any(feature.name == own_feature.needs for feature in self.features)
+
     def document(self):
         keys = {}
         for feature in self.features:
