@@ -28,7 +28,7 @@ class Call:
     # Whether the node has closed the connection before the end of the exchange.
     is_cancelled: bool = False
     sent_bytes: int = 0
-    # A request to /hold, /stall or /pause goes on when this is set.
+    # A request to /hold, /stall, /decline or /pause goes on when this is set.
     release: threading.Event = field(default_factory=threading.Event)
 
     def values(self, name: str) -> list[str]:
@@ -77,6 +77,10 @@ class Handler(socketserver.StreamRequestHandler):
     def serve(self, action: str, *arguments: str) -> None:
         if action == "stall":
             self.call.release.wait()
+        if action == "decline":
+            self.begin("403 Forbidden", "content-length: 2")
+            self.call.release.wait()
+            self.write(b"no")
         self.read_body()
         match action:
             case "bytes":

@@ -94,8 +94,13 @@ class Clients(Http3Case):
             Chromium(self.roots, {"*.test": self.inside.address}, [f"{host('small')}:443"]) as browser,
             browser.tab(page("small")) as tab,
         ):
-            status = tab.run("return (await fetch('/', {method: 'POST', body: new Uint8Array(3e6)})).status")
-            self.assertEqual((status, tab.protocols()), (413, {"h3"}))
+            for options, status in (
+                ("body: new Uint8Array(3e6)", 413),
+                ("body: new Blob([new Uint8Array(3e6)]).stream(), duplex: 'half'", 413),
+                ("body: new Uint8Array(3e6), headers: {large: 'x'.repeat(1e5)}", 431),
+            ):
+                self.assertEqual(tab.run(f"return (await fetch('/', {{method: 'POST', {options}}})).status"), status)
+            self.assertEqual(tab.protocols(), {"h3"})
 
     def test_chromium_loses_no_request_when_it_coalesces_two_tenants(self) -> None:
         # Both have the same address and certificate, so Chromium tries to use one connection.

@@ -34,6 +34,13 @@ class Limits(Http3Case):
         client.until("the node stops the stream", lambda: stream.stopped is not None)
         self.assertEqual(stream.stopped, Code.NO_ERROR)
 
+    def test_oversized_head_is_stopped_after_the_body_timeout_without_an_error(self) -> None:
+        # After an error, Firefox would discard the response.
+        client = self.connect(self.inside)
+        stream = client.write(client.new_stream(), frames.numbers(frames.HEADERS, 1 << 40)).finish()
+        client.until("the node stops the stream", lambda: stream.stopped is not None)
+        self.assertEqual((stream.status, stream.stopped), (431, Code.NO_ERROR))
+
     def test_idle_connection_gets_goaway_and_is_closed(self) -> None:
         client = self.connect(self.inside)
         stream = client.get().served()

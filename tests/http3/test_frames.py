@@ -198,7 +198,6 @@ class Frames(Http3Case):
         for start in b"", headers(client.head("/", "POST")) + BODY:
             stream = client.write(client.new_stream(), start + numbers(HEADERS, HUGE) + STATIC_BLOCK).finish()
             self.assertTrue(stream.status == 431 or stream.reset == Code.EXCESSIVE_LOAD, stream)
-            client.until("the node stops the stream", lambda stream=stream: stream.stopped is not None)
         client.get().served()
 
     def test_small_block_may_not_expand_beyond_the_limit(self) -> None:

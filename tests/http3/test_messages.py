@@ -179,18 +179,27 @@ class Messages(Http3Case):
     @on_both_paths
     def test_refused_upload_may_be_finished(self, node: Node) -> None:
         client = self.connect(node, "ruled")
-        stream = client.start("/private", "POST", content_length=3 * MIB)
-        self.assertEqual(stream.refusal(), (401, "consumer-unknown"))
-        stream.send(bytes(3 * MIB), end=False)
-        client.until("more than a window is sent", lambda: stream.stopped or client.sent_bytes(stream) > 3 * MIB)
-        self.assertIsNone(stream.stopped)
+        for headers, status in ({"content_length": 3 * MIB}, 401), ({}, 401), ({"large": "x" * 33_000}, 431):
+            stream = client.start("/private", "POST", **headers).finish()
+            self.assertEqual(stream.status, status)
+            stream.send(bytes(3 * MIB), end=False)
+            client.until("more than a window is sent", lambda stream=stream: stream.stopped or client.sent_bytes(stream) > 3 * MIB)
+            self.assertIsNone(stream.stopped)
 
-    def test_refusal_of_a_large_head_does_not_stop_its_stream_with_an_error(self) -> None:
-        # Firefox would discard the response.
-        client = self.connect(self.inside)
-        stream = client.start("/", "POST", large="x" * 33_000).finish()
-        client.until("the node stops the stream", lambda: stream.stopped is not None)
-        self.assertEqual((stream.status, stream.stopped), (431, Code.NO_ERROR))
+    def test_refused_call_is_stopped(self) -> None:
+        client = self.connect(self.inside, "ruled")
+        stream = client.start("/private", "POST", content_type="application/grpc").finish()
+        client.get().served()
+        self.assertEqual(stream.stopped, Code.NO_ERROR)
+
+    @on_both_paths
+    def test_upload_may_end_short_after_the_head_of_an_error(self, node: Node) -> None:
+        client = self.connect(node)
+        stream = client.start("/decline", "POST", content_length=MIB).send(b"a", end=False).until_head().send()
+        client.get().served()
+        self.call(stream).release.set()
+        self.assertEqual((stream.finish().status, stream.body, stream.is_complete), (403, b"no", True))
+        self.assertFalse(self.call(stream).is_complete)
 
     @over_both_protocols("ruled")
     def test_body_and_time_have_limits(self, client: Client) -> None:

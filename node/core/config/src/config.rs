@@ -158,7 +158,9 @@ impl NodeConfig {
         let config = tree.and_then(|mut tree| {
             overrides::apply(&mut tree, overrides, &diagnostics);
             let otlp = tree.get("otlp").and_then(|table| otlp::read(&diagnostics, table, overrides));
-            Some(Self { otlp, ..Self::read(&diagnostics, &tree)? })
+            let config = Self { otlp, ..Self::read(&diagnostics, &tree)? };
+            config.check_http3_port(&diagnostics, &tree);
+            Some(config)
         });
         let config = if diagnostics.has_errors() { None } else { config };
         // A setting of `[otlp]` is read once for each signal.
@@ -169,6 +171,26 @@ impl NodeConfig {
             }
         }
         (config, distinct)
+    }
+
+    /// Reports HTTP/3 at a UDP port of the mesh. Without `workers`, only the first worker is certain to exist.
+    fn check_http3_port(&self, diagnostics: &Diagnostics, tree: &Node) {
+        let Some((https, _)) = self.ingress.https.as_ref().filter(|_| self.ingress.http3) else { return };
+        let mesh = self.mesh.listen;
+        let last_port = mesh.port().saturating_add(self.workers.unwrap_or(1));
+        if (mesh.port()..=last_port).contains(&https.port())
+            && ingress::overlap(mesh.ip(), https.ip())
+            && let Some(http3) = tree.get("ingress").and_then(|ingress| ingress.get("http3"))
+        {
+            diagnostics.error_with(
+                http3.location,
+                format!(
+                    "HTTP/3 needs the UDP port of `{https}`, but the mesh has {} to {last_port}",
+                    mesh.port()
+                ),
+                "choose another port for `mesh.listen`, or set `http3 = false`",
+            );
+        }
     }
 
     /// Resolves all relative paths against `directory`, which contains node.toml.

@@ -210,7 +210,7 @@ fn failure(error: h2::Error) -> BodyError {
 
 /// Returns whether a request is a call of gRPC or Connect. Their servers may send the head of the response only
 /// with their first message.
-fn is_call(headers: &Headers) -> bool {
+pub(super) fn is_call(headers: &Headers) -> bool {
     let media_type = headers.get("content-type").unwrap_or_default();
     let begins_with =
         |start: &[u8]| media_type.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start));

@@ -147,14 +147,8 @@ fn distinct_listeners(
     let ignored = Diagnostics::new("");
     let other = |key| address(&ignored, &table.entry(key)?.node);
     taken.extend(other("https").into_iter().chain([other("http").unwrap_or(HTTP_DEFAULT)]));
-    let includes = |outer: IpAddr, inner: IpAddr| {
-        outer == inner || outer.is_unspecified() && (outer.is_ipv6() || inner.to_canonical().is_ipv4())
-    };
     for Located { value, location } in &written {
-        let overlaps = |other: &&SocketAddr| {
-            other.port() == value.port()
-                && (includes(other.ip(), value.ip()) || includes(value.ip(), other.ip()))
-        };
+        let overlaps = |other: &&SocketAddr| other.port() == value.port() && overlap(other.ip(), value.ip());
         if value.port() != 0
             && let Some(other) = taken.iter().find(overlaps)
         {
@@ -167,6 +161,14 @@ fn distinct_listeners(
         taken.push(*value);
     }
     written.into_iter().map(|at| at.value).collect()
+}
+
+/// Returns whether listeners at these addresses and one port would get the same packets.
+pub(super) fn overlap(one: IpAddr, other: IpAddr) -> bool {
+    let includes = |outer: IpAddr, inner: IpAddr| {
+        outer == inner || outer.is_unspecified() && (outer.is_ipv6() || inner.to_canonical().is_ipv4())
+    };
+    includes(one, other) || includes(other, one)
 }
 
 fn ready_path(diagnostics: &Diagnostics, node: &Node) -> Option<String> {

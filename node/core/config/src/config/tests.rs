@@ -471,6 +471,20 @@ fn http3_is_off_by_default_and_needs_https() {
 }
 
 #[test]
+fn http3_cannot_have_a_port_of_the_mesh() {
+    let with = |https: &str| format!("workers = 2\n{MINIMAL}[ingress]\nhttps = '{https}'\nhttp3 = true\n");
+    for taken in ["127.0.0.1:7400", "[::]:7402"] {
+        let found = errors(&with(taken), &[]);
+        assert!(found.starts_with("node.toml:12:9: error: HTTP/3 needs the UDP port"), "{found}");
+        assert!(found.contains("the mesh has 7400 to 7402"), "{found}");
+        assert!(parse_with(&with(taken), &[("ingress.http3", "false")]).0.is_some());
+    }
+    for free in ["127.0.0.2:7400", "0.0.0.0:7403"] {
+        assert!(read(&with(free)).ingress.http3);
+    }
+}
+
+#[test]
 fn redirect_port_must_be_a_valid_port() {
     let with = |port: &str| format!("{MINIMAL}[ingress]\nredirect_port = {port}\n");
     assert_eq!(read(MINIMAL).ingress.redirect_port, None);

@@ -29,7 +29,7 @@ use crate::ingress::informational::InformationalWriter;
 use crate::ingress::pending_response::{PendingResponse, RequestInfo};
 use crate::ingress::quic::{Driver, InputError, RequestInput, RequestStream, now};
 use crate::ingress::server::{LAST_REQUEST_GRACE, Server};
-use crate::ingress::upload::Upload;
+use crate::ingress::upload::{Upload, is_call};
 use crate::ingress::{Client, Handler, TlsInfo};
 use crate::message::{ClientRequest, Response};
 use crate::response_body::ResponseBody;
@@ -247,7 +247,7 @@ impl<'a, H: Handler> Session<'a, H> {
         for mut pending in heads.drain(..) {
             match pending.poll(now, timeout) {
                 Poll::Ready(Ok(head)) => self.handle_request(head, pending.input),
-                Poll::Ready(Err(error)) => self.handle_failed_head(&error, &pending.input)?,
+                Poll::Ready(Err(error)) => self.handle_failed_head(&error, pending.input)?,
                 Poll::Pending => waiting.push(pending),
             }
         }
@@ -262,12 +262,16 @@ impl<'a, H: Handler> Session<'a, H> {
         let server = &self.shared.server;
         let RequestHead { method, target, protocol, headers, content_length } = head;
         let is_head = method == Method::HEAD;
-        // Streams of unknown length may never end, and a client that expects 100 Continue reads while it waits.
-        if content_length.is_some() && !headers.contains("expect") {
-            input.let_finish();
-        }
         if !headers::has_at_most_headers(&headers, server.limits.client.headers_max as usize) {
-            return self.refuse_too_large(&input);
+            return self.refuse_too_large(input);
+        }
+        let reads_while_sending = || {
+            method == Method::CONNECT
+                || headers.contains("expect")
+                || content_length.is_none() && is_call(&headers)
+        };
+        if !input.is_end_stream() && !reads_while_sending() {
+            input.let_finish();
         }
         let output = Output(Rc::clone(input.stream()));
         let informational = InformationalWriter::Http3(Rc::clone(input.stream()));
@@ -294,7 +298,7 @@ impl<'a, H: Handler> Session<'a, H> {
     }
 
     #[cold]
-    fn handle_failed_head(&mut self, error: &HeadError, input: &RequestInput) -> Result<(), Flood> {
+    fn handle_failed_head(&mut self, error: &HeadError, input: RequestInput) -> Result<(), Flood> {
         match *error {
             HeadError::Input(InputError::Invalid(error)) if error.is_too_large() => {
                 self.refuse_too_large(input);
@@ -311,7 +315,8 @@ impl<'a, H: Handler> Session<'a, H> {
     }
 
     #[cold]
-    fn refuse_too_large(&self, input: &RequestInput) {
+    fn refuse_too_large(&self, mut input: RequestInput) {
+        input.let_finish();
         self.shared.server.handler.refused(VERSION, Reason::HeadersTooLarge);
         let info = RequestInfo { version: VERSION, is_head: false, remainder: None };
         let no_response = None::<std::future::Pending<Response<ResponseBody>>>;

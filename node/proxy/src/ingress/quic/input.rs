@@ -131,12 +131,20 @@ impl RequestInput {
         cx: &Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let frame = ready!(self.poll_next(cx)).map_err(|error| {
-            let reason = if let InputError::Invalid(error) = error {
-                self.stream.reject(error);
-                Reason::PROTOCOL_ERROR
-            } else {
-                self.stream.abandon(Code::REQUEST_CANCELLED);
-                Reason::CANCEL
+            let reason = match error {
+                InputError::Invalid(error)
+                    if error.code == Code::MESSAGE_ERROR && self.stream.is_declined() =>
+                {
+                    Reason::CANCEL
+                }
+                InputError::Invalid(error) => {
+                    self.stream.reject(error);
+                    Reason::PROTOCOL_ERROR
+                }
+                InputError::Reset | InputError::Failed => {
+                    self.stream.abandon(Code::REQUEST_CANCELLED);
+                    Reason::CANCEL
+                }
             };
             h2::Error::from(reason).into()
         });

@@ -19,8 +19,8 @@ pub struct RequestStream {
     pub(super) id: StreamId,
     pub(super) signals: Rc<StreamSignals>,
     unsent: RefCell<Unsent>,
-    /// Whether the final response has begun.
-    has_response: Cell<bool>,
+    /// The status of the final response, once that has begun.
+    status: Cell<Option<StatusCode>>,
 }
 
 /// Output that the library has not taken yet.
@@ -40,7 +40,7 @@ impl RequestStream {
             id,
             signals,
             unsent: RefCell::default(),
-            has_response: Cell::default(),
+            status: Cell::default(),
         })
     }
 
@@ -56,7 +56,7 @@ impl RequestStream {
 
     /// Sends an informational response, unless the final one has begun, or the client does not read.
     pub(in crate::ingress) fn send_informational(&self, status: StatusCode, headers: &Headers) {
-        if !self.has_response.get() && self.unsent.borrow().frames.len() <= INFORMATIONAL_BYTES_MAX {
+        if self.status.get().is_none() && self.unsent.borrow().frames.len() <= INFORMATIONAL_BYTES_MAX {
             http3::write_response_head(&mut self.unsent.borrow_mut().frames, status, headers, None);
             self.flush();
         }
@@ -64,10 +64,16 @@ impl RequestStream {
 
     /// Queues the head of the final response, which declares `length` if it is known.
     pub(in crate::ingress) fn queue_head(&self, status: StatusCode, headers: &Headers, length: Option<u64>) {
-        self.has_response.set(true);
+        self.status.set(Some(status));
         let frames = &mut self.unsent.borrow_mut().frames;
         frames.reserve(FIRST_FRAMES_BYTES);
         http3::write_response_head(frames, status, headers, length);
+    }
+
+    /// Returns whether the response has told the client that its request has no success. curl then ends its upload
+    /// short of the declared length, and still wants the rest of the response.
+    pub(super) fn is_declined(&self) -> bool {
+        self.status.get().is_some_and(|status| !status.is_success())
     }
 
     /// Returns whether more may be queued before the next complete [`flush`](Self::flush).
