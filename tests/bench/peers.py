@@ -119,25 +119,33 @@ def two_haproxies(processes, core, backend_port, logs=False):
     return Chain("HAProxy, HAProxy", port, hops)
 
 
-def two_haproxies_with(processes, name, core, backend_port, front, logs):
+def two_haproxies_for_downloads(processes, core, backend_port):
+    """Starts two HAProxies with HTTP/1.1 between them and large buffers, which more than doubles their throughput."""
+    port = tcp_port()
+    front = f"bind 127.0.0.1:{port} backlog 1024"
+    hops = two_haproxies_with(processes, "haproxy-bulk", core, backend_port, front, False, "http/1.1", "tune.bufsize 131072")
+    return Chain("HAProxy, HAProxy, tuned", port, hops)
+
+
+def two_haproxies_with(processes, name, core, backend_port, front, logs, protocol="h2", tuning=""):
     """Starts the processes NAME-edge and NAME-serving of `two_haproxies`. `front` has the listener and the rules of the first."""
     inner = tcp_port()
     edge = start_haproxy(processes, f"{name}-edge", core, f"""
     listen edge
         {front}
         http-reuse always
-        server serving 127.0.0.1:{inner} check inter 2s ssl verify required ca-file tls.pem crt tls.pem verifyhost serving.bench.test alpn h2
-    """, logs)
+        server serving 127.0.0.1:{inner} check inter 2s ssl verify required ca-file tls.pem crt tls.pem verifyhost serving.bench.test alpn {protocol}
+    """, logs, tuning)
     serving = start_haproxy(processes, f"{name}-serving", core, f"""
     listen serving
-        bind 127.0.0.1:{inner} backlog 1024 ssl crt tls.pem ca-file tls.pem verify required alpn h2
+        bind 127.0.0.1:{inner} backlog 1024 ssl crt tls.pem ca-file tls.pem verify required alpn {protocol}
         http-reuse always
         server backend 127.0.0.1:{backend_port} check inter 2s
-    """, logs)
+    """, logs, tuning)
     return [edge, serving]
 
 
-def start_haproxy(processes, name, core, proxies, logs=False):
+def start_haproxy(processes, name, core, proxies, logs=False, tuning=""):
     """Starts a HAProxy with one thread and the given proxies; `logs` enables its access log."""
     path = processes.directory / f"{name}.cfg"
     log = f"log stdout format raw local0\n        log-format '{LINE_OF_HAPROXY}'" if logs else ""
@@ -147,6 +155,7 @@ def start_haproxy(processes, name, core, proxies, logs=False):
     global
         nbthread 1
         maxconn 4096
+        {tuning}
         stats socket {processes.directory}/{name}.socket mode 600 level operator
         ssl-default-bind-options ssl-min-ver TLSv1.3
         ssl-default-server-options ssl-min-ver TLSv1.3
