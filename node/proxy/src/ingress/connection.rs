@@ -40,6 +40,17 @@ struct NewConnection {
     accepted_at: Tick,
 }
 
+impl NewConnection {
+    /// Returns why it is rejected if its first byte does not arrive in time.
+    fn silence(&self) -> Rejection {
+        match (&self.origin, &self.protocol) {
+            (Origin::LoadBalancer, _) => Rejection::ProxyTimeout,
+            (_, ListenerProtocol::Tls(_)) => Rejection::TlsTimeout,
+            (_, ListenerProtocol::Http | ListenerProtocol::Tcp) => Rejection::FirstBytesTimeout,
+        }
+    }
+}
+
 impl<H: Handler> Server<H> {
     /// Returns the future that serves one connection to its end.
     pub(super) fn serve(self: Rc<Self>, accepted: Accepted) -> Stages {
@@ -57,10 +68,10 @@ impl<H: Handler> Server<H> {
 
     /// Parks a connection until its client sends something, unless a backend may speak first.
     fn await_first_bytes(self: Rc<Self>, stream: Stream, new: NewConnection) -> Stage {
-        let (deadline, rejection) = match (&new.origin, &new.protocol) {
-            (Origin::LoadBalancer, _) => (self.deadlines.proxy, Rejection::ProxyTimeout),
-            (_, ListenerProtocol::Http) => (self.deadlines.sniff, Rejection::FirstBytesTimeout),
-            (_, ListenerProtocol::Tls(_)) => (self.deadlines.handshake, Rejection::TlsTimeout),
+        let deadline = match (&new.origin, &new.protocol) {
+            (Origin::LoadBalancer, _) => self.deadlines.proxy,
+            (_, ListenerProtocol::Http) => self.deadlines.sniff,
+            (_, ListenerProtocol::Tls(_)) => self.deadlines.handshake,
             (_, ListenerProtocol::Tcp) => return Stage::active(|| self.open(stream, new)),
         };
         let alarm = self.ticker.alarm();
@@ -69,7 +80,7 @@ impl<H: Handler> Server<H> {
         Stage::parked(stream, alarm, &shutdown, move |stream, wakeup| {
             match wakeup {
                 Wakeup::Ready => return Some(Stage::active(|| self.open(stream, new))),
-                Wakeup::Timeout => self.reject_late(rejection),
+                Wakeup::Timeout => self.reject_late(new.silence()),
                 Wakeup::Failure(error) => {
                     tracing::debug!(%error, "client connection ended before its first byte");
                 }

@@ -1,6 +1,6 @@
 //! Tests of connections that wait for their client with little memory.
 
-use tokio::io::DuplexStream;
+use tokio::io::{BufReader, DuplexStream};
 use tokio::time::{Instant, timeout};
 
 use super::windows::WithoutReset;
@@ -24,7 +24,8 @@ impl Connection {
         let server = Rc::new(Server::new(limits, Rc::default(), ShutdownSignal::default()));
         let (client, stream) = tokio::io::duplex(4_096);
         let arrival = IncomingConnection {
-            stream: Box::new(stream),
+            // Like a socket, and unlike a bare pipe, this waits for data even if the reader has no room.
+            stream: Box::new(BufReader::new(stream)),
             peer: LOOPBACK,
             local: LOOPBACK,
             reset: Box::pin(std::future::pending()),
