@@ -176,7 +176,10 @@ class Quic(Client):
     def work(self) -> None:
         self.flush()
         timer = self.quic.get_timer()
-        select.select([self.socket], [], [], 0.02 if timer is None else min(max(timer - time.monotonic(), 0), 0.02))
+        # `select` fails with more than 1,024 open files.
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        poll.poll(20 if timer is None else min(max(1000 * (timer - time.monotonic()), 0), 20))
         with contextlib.suppress(BlockingIOError):
             for _ in range(64):
                 datagram = self.socket.recv(65536, socket.MSG_DONTWAIT)

@@ -118,9 +118,10 @@ class Connections(Http3Case):
         self.assertFalse(first.has_got_retry)
         # These clients never answer, as if their addresses were forged.
         with contextlib.ExitStack() as silent_clients:
-            for _ in range(100):
-                for _ in range(32):
-                    silent_clients.enter_context(Quic(self.inside.address, host("shop"), self.roots)).flush()
+            for _ in range(10):
+                # On a busy machine, the first handshakes would time out before the last are prepared.
+                for silent in [silent_clients.enter_context(Quic(self.inside.address, host("shop"), self.roots)) for _ in range(400)]:
+                    silent.flush()
                 client = self.connect(self.inside)
                 client.get().served()
                 if client.has_got_retry:
