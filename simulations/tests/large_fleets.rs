@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use graticule_geo::Coordinates;
-use graticule_node_api::{NewPurge, UseQuery, client};
+use graticule_node_api::history::UseQuery;
+use graticule_node_api::{NewPurge, client};
 use graticule_node_mesh::mesh::{Condition, PeerState};
 use graticule_sim::Simulation;
 use graticule_sim::fleet::{Fleet, FleetPlan, Machine, RegionPlan, TenantPlan};
