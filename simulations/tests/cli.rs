@@ -170,7 +170,7 @@ fn own(path: &str) -> String {
 #[test]
 fn check_takes_files_directories_and_names() {
     let output = sim(&["check", "region-lost", &own("fleets"), &own("scenarios/geo-broken.toml")]);
-    assert_eq!((output.status.code(), &*text(&output.stdout)), (Some(0), "6 scenarios: no errors\n"));
+    assert_eq!((output.status.code(), &*text(&output.stdout)), (Some(0), "7 scenarios: no errors\n"));
     assert_eq!(text(&sim(&["check", "region-lost"]).stdout), "1 scenario: no errors\n");
     // The only *.toml file in this directory is Cargo.toml, and subdirectories are not searched.
     let output = sim(&["check", &own("")]);
