@@ -17,6 +17,57 @@ impl ModelApi {
     }
 }
 
+/// A format in which a model is asked for an answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ModelFormat {
+    Chat,
+    Responses,
+    Messages,
+}
+
+impl ModelFormat {
+    /// In the order in which a translation prefers them.
+    pub const ALL: [Self; 3] = [Self::Chat, Self::Responses, Self::Messages];
+
+    /// Returns the name in documents.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Chat => "chat",
+            Self::Responses => "responses",
+            Self::Messages => "messages",
+        }
+    }
+}
+
+/// The formats that a provider speaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ModelFormats(u8);
+
+impl ModelFormats {
+    /// Returns those of the maker of `api`.
+    pub fn of(api: ModelApi) -> Self {
+        match api {
+            ModelApi::OpenAi => Self::from_iter([ModelFormat::Chat, ModelFormat::Responses]),
+            ModelApi::Anthropic => Self::from_iter([ModelFormat::Messages]),
+        }
+    }
+
+    pub const fn contains(self, format: ModelFormat) -> bool {
+        self.0 & (1 << format as u8) != 0
+    }
+
+    /// Returns them in the order of [`ModelFormat::ALL`].
+    pub fn members(self) -> impl Iterator<Item = ModelFormat> {
+        ModelFormat::ALL.into_iter().filter(move |format| self.contains(*format))
+    }
+}
+
+impl FromIterator<ModelFormat> for ModelFormats {
+    fn from_iter<I: IntoIterator<Item = ModelFormat>>(formats: I) -> Self {
+        Self(formats.into_iter().fold(0, |bits, format| bits | (1 << format as u8)))
+    }
+}
+
 /// The tokens of one request. Providers report them, so sums must saturate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tokens {

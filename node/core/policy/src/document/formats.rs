@@ -293,6 +293,7 @@ const KEYS: &[FormatRow] = &[
     ),
     (6, "content", "access:access ask:ask cors:cors headers:headers respond:respond"),
     (6, "fail", "weight status"),
+    (6, "provider", "formats"),
     (6, "url_rewrite", "prefix path host"),
     (6, "budget", "rule"),
     (6, "tenant", "idempotency_keys"),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use graticule_geo::{Country, Label};
 use graticule_node_base::cost::Prices;
-use graticule_node_base::model::ModelApi;
+use graticule_node_base::model::{ModelApi, ModelFormats};
 use http::uri::Authority;
 
 use crate::names::{PoolName, TenantId};
@@ -18,6 +18,8 @@ pub type ProviderName = PoolName;
 pub struct Provider {
     pub name: ProviderName,
     pub api: ModelApi,
+    /// Requests in any other format are translated.
+    pub formats: ModelFormats,
     /// Its URL as written.
     pub url: Box<str>,
     pub authority: Authority,

@@ -85,6 +85,7 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
     };
     Part::default()
         .with("api", value(api.name()))
+        .with_all(provider.formats.members().map(|one| (format!("format {}", one.name()), Part::default())))
         .with("url", value(url).permission())
         .with("key", key.as_ref().map(value))
         .with("legacy_chat", provider.legacy_chat.as_ref().map(value))

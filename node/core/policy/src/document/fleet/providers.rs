@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use graticule_geo::{Country, CountrySets, Label, Place};
 use graticule_node_base::cost::{Cost, Prices};
-use graticule_node_base::model::ModelApi;
+use graticule_node_base::model::{ModelApi, ModelFormat, ModelFormats};
 use graticule_node_http::url::BaseUrl;
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys, name};
@@ -45,6 +45,7 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let name = name::<ProviderName>(diagnostics, entry);
     let table = Table::open(diagnostics, &entry.node, KEYS)?;
     let api = table.required("api", one_of(APIS));
+    let formats = table.optional("formats", non_empty(values(FORMATS.len(), one_of(FORMATS))));
     let url = table.required("url", Url::read);
     let is_anywhere =
         |node: &Node| matches!(node.as_list().as_deref(), Some([only]) if only.as_text() == Some(ANYWHERE));
@@ -78,6 +79,7 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
         location_tag: location.prefix(),
         name,
         api,
+        formats: formats.map_or_else(|| ModelFormats::of(api), |at| at.value.into_iter().collect()),
         url: url.written,
         authority: url.authority,
         base_path: url.path,
@@ -255,12 +257,18 @@ fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, P
 
 const KEYS: &[Key] = &[
     key("api", "\"openai\""),
+    keys("formats"),
     key("url", "\"https://models.example/v1\""),
     key("countries", "[\"set:EU\"]"),
     keys("key key_header legacy_chat labels tenants prices ca response_timeout"),
 ];
 const PRICE_KEYS: &[Key] = &[key("input", "\"2.50\""), keys("cached_input cache_write output")];
 const APIS: &[(&str, ModelApi)] = &[("openai", ModelApi::OpenAi), ("anthropic", ModelApi::Anthropic)];
+const FORMATS: &[(&str, ModelFormat)] = &[
+    ("chat", ModelFormat::Chat),
+    ("responses", ModelFormat::Responses),
+    ("messages", ModelFormat::Messages),
+];
 const ENDPOINTS: &[&str] = &["/chat/completions", "/embeddings", "/responses", "/messages"];
 /// A provider may be on another continent.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
