@@ -1,5 +1,7 @@
 //! Which providers may get the prompt of a request, and in which order they are tried.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use graticule_geo::Country;
 use graticule_node_policy::policy::{
     ClientCountry, Fleet, ModelAlias, ModelTarget, Permission, Provider, Tenant, UnknownLocation,
@@ -79,6 +81,29 @@ impl<'a> ProviderRules<'a> {
             |home| provider.countries.as_ref().is_some_and(|countries| countries.iter().eq([&home]));
         let permission = self.permission.filter(|_| self.home.is_none_or(is_only_in));
         permission.and_then(|permission| permission.provider_tier(&provider.name)).ok_or(Exclusion::Forbidden)
+    }
+}
+
+/// Lets the targets with a weight exchange their places within each tier, by weighted rendezvous hashing. So all nodes give
+/// a conversation the same order, and it stays where it is when another target is added or removed.
+pub fn order_by_weight(permitted: &mut [PermittedTarget<'_>], alias: &ModelAlias, conversation: u64) {
+    let distance = |permitted: &PermittedTarget<'_>| {
+        let weight = alias.weight(permitted.target)?;
+        let mut hasher = DefaultHasher::new();
+        (conversation, permitted.target.provider.as_str(), &permitted.target.model).hash(&mut hasher);
+        let uniform = ((hasher.finish() >> 12) as f64 + 0.5) / (1u64 << 52) as f64;
+        Some(-uniform.ln() / f64::from(weight))
+    };
+    for tier in permitted.chunk_by_mut(|one, next| one.tier == next.tier) {
+        let (places, mut ranked): (Vec<usize>, Vec<_>) = tier
+            .iter()
+            .enumerate()
+            .filter_map(|(place, target)| Some((place, (distance(target)?, *target))))
+            .unzip();
+        ranked.sort_by(|one, other| one.0.total_cmp(&other.0));
+        for (place, (_, target)) in places.into_iter().zip(ranked) {
+            tier[place] = target;
+        }
     }
 }
 

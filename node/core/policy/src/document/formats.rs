@@ -280,7 +280,9 @@ const KEYS: &[FormatRow] = &[
     (5, "price", "input cached_input cache_write output"),
     (5, "tenant", "models:models"),
     (5, "models", "*:model"),
-    (5, "model", "targets output_tokens_max"),
+    (5, "model", "targets:model_target output_tokens_max"),
+    (6, "model", "first_token_timeout context_failover"),
+    (6, "model_target", "target weight"),
     (5, "dns", "zone name_servers"),
     (5, "tenant", "mode acme"),
     (5, "claim", "port"),
@@ -363,6 +365,8 @@ mod tests {
             (5, "mode = 'tls'\nforward_http = 'web'", "forward_http"),
             (5, "mesh = 'atlas'\nsigners.a.may_claim = []", "signers.a.may_claim"),
             (5, "mesh = 'atlas'\nsigners.a.files = []", "signers.a.files"),
+            (5, "models.a.targets = [{ target = 'p/m' }]", "models.a.targets.target"),
+            (5, "models.a.context_failover = true", "models.a.context_failover"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),
         ] {
             assert_eq!(unknown(format, text).as_deref(), Some(key));

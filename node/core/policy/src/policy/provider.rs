@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_geo::{Country, Label};
 use graticule_node_base::cost::Prices;
@@ -53,7 +54,12 @@ pub type Models = BTreeMap<Box<str>, ModelAlias>;
 pub struct ModelAlias {
     /// In order of preference.
     pub targets: Vec<ModelTarget>,
+    /// One for each target, or empty if none has a weight.
+    pub weights: Vec<Option<u16>>,
     pub output_tokens_max: Option<u32>,
+    pub first_token_timeout: Option<Duration>,
+    /// Whether a prompt that is too long for one target goes to the next.
+    pub context_failover: bool,
 }
 
 /// One model of one provider.
@@ -66,6 +72,12 @@ pub struct ModelTarget {
 impl Provider {
     pub fn is_offered_to(&self, tenant: &TenantId) -> bool {
         self.tenants.as_ref().is_none_or(|tenants| tenants.contains(tenant))
+    }
+}
+
+impl ModelAlias {
+    pub fn weight(&self, target: &ModelTarget) -> Option<u16> {
+        *self.targets.iter().zip(&self.weights).find(|(listed, _)| *listed == target)?.1
     }
 }
 

@@ -50,3 +50,33 @@ fn rules_of_the_clients_country_apply() {
     assert_eq!(tried(residency, ClientCountry::Unknown), "de");
     assert_eq!(tried(residency, ClientCountry::NotAsked), "");
 }
+
+/// Returns the providers of each of many conversations, in their order.
+fn weighted(targets: &str) -> Vec<String> {
+    let keys = format!(
+        "residency = {{ allow = ['set:EU'], fallback = [['any']] }}\naccess = 'anyone'
+        route = [{{ path_prefix = '/v1', model_api = true }}]\nmodels.chat.targets = [{targets}]"
+    );
+    let policy = load_models(PROVIDERS, &keys).unwrap().policy;
+    let tenant = &policy.tenants[0];
+    let alias = &tenant.models.as_ref().unwrap()["chat"];
+    let order = |conversation| {
+        let mut targets =
+            ProviderRules::of(&policy.fleet, tenant, "/v1", ClientCountry::NotAsked).targets(alias);
+        order_by_weight(&mut targets, alias, conversation);
+        targets.iter().map(|permitted| permitted.provider.name.as_str()).collect::<Vec<_>>().join(" ")
+    };
+    (0..2_000).map(order).collect()
+}
+
+#[test]
+fn weights_share_conversations_within_a_tier() {
+    let orders = weighted(
+        "{ target = 'us/m', weight = 9 }, { target = 'eu/m', weight = 3 }, { target = 'de/m', weight = 1 }, 'eu/spare'",
+    );
+    let count = |order: &str| orders.iter().filter(|found| *found == order).count();
+    assert!((1_400..1_600).contains(&count("eu de eu us")));
+    assert_eq!(count("eu de eu us") + count("de eu eu us"), orders.len());
+    let drained = weighted("{ target = 'eu/m', weight = 0 }, { target = 'de/m', weight = 1 }");
+    assert!(drained.iter().all(|order| order == "de eu"));
+}

@@ -9,7 +9,7 @@ use super::part::{Part, duration, value};
 use super::{Effect, RegionVersions, TenantVersion, budgets, gate, pool, requests, residency, rule_policies};
 use crate::document::TenantDocument;
 use crate::document::tenant::ADDRESSES;
-use crate::policy::{AddressMask, RequestLimits};
+use crate::policy::{AddressMask, ModelTarget, RequestLimits};
 
 /// Returns the differences between two versions of a tenant.
 pub(super) fn differences(
@@ -107,7 +107,13 @@ fn description(document: &TenantDocument) -> Part {
     });
     let models = document.models.iter().flat_map(|models| models.aliases.iter()).map(|(name, alias)| {
         let targets: Vec<_> = alias.targets.iter().map(ToString::to_string).collect();
-        let part = Part::default().with("targets", value(&targets.join(", ")));
+        let weight =
+            |target: &ModelTarget| Some((format!("weight of {target}"), value(&alias.weight(target)?)));
+        let part = Part::default()
+            .with("targets", value(&targets.join(", ")))
+            .with_all(alias.targets.iter().filter_map(weight))
+            .with("first_token_timeout", alias.first_token_timeout.map(duration))
+            .with("context_failover", value(&alias.context_failover));
         (format!("model {name}"), part.with("output_tokens_max", alias.output_tokens_max.as_ref().map(value)))
     });
     Part::default()

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use graticule_node_reader::diagnostics::{Diagnostics, Located, Location, shortened};
 use graticule_node_reader::table_reader::{Key, Table, at_most, entries, key, keys};
 use graticule_node_reader::toml_tree::{Entry, Node};
-use graticule_node_reader::value_readers::{count, list, non_empty, text};
+use graticule_node_reader::value_readers::{boolean, count, duration, list, non_empty, text};
 
 use super::gate::RouteTable;
 use crate::digest::Canonical;
@@ -41,15 +42,34 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
         let Some(table) = alias_table(diagnostics, entry) else { continue };
         let output_tokens_max = table.optional("output_tokens_max", count(1..=u32::MAX)).map(|at| at.value);
         let mut targets = Vec::new();
-        let listed = table.required("targets", non_empty(list(TARGETS_MAX, target)));
-        for Located { value, location } in listed.into_iter().flat_map(|at| at.value) {
+        let mut weights = Vec::new();
+        let listed = table.required("targets", non_empty(list(TARGETS_MAX, weighted_target)));
+        for Located { value: (value, weight), location } in listed.into_iter().flat_map(|at| at.value) {
             if targets.contains(&value) {
                 diagnostics.error(location, format!("`{value}` is written twice"));
             }
             providers.entry(value.provider.clone()).or_insert(location);
             targets.push(value);
+            weights.push(weight);
         }
-        aliases.insert(entry.key.as_str().into(), ModelAlias { targets, output_tokens_max });
+        match weights.iter().flatten().count() {
+            0 => weights = Vec::new(),
+            1 => diagnostics.warn(
+                entry.location,
+                "a single `weight` has no effect",
+                "give one to each target that shares the requests",
+            ),
+            _ => {}
+        }
+        let timeouts = Duration::from_millis(1)..=Duration::from_hours(1);
+        let alias = ModelAlias {
+            targets,
+            weights,
+            output_tokens_max,
+            first_token_timeout: table.optional("first_token_timeout", duration(timeouts)).map(|at| at.value),
+            context_failover: table.or("context_failover", false, boolean),
+        };
+        aliases.insert(entry.key.as_str().into(), alias);
         locations.push(entry.location);
     }
     Some(ModelsDocument { aliases: Arc::new(aliases), locations, providers })
@@ -68,6 +88,15 @@ fn alias_table<'d>(diagnostics: &'d Diagnostics, entry: &'d Entry) -> Option<Tab
         return None;
     }
     Table::open(diagnostics, &entry.node, KEYS)
+}
+
+fn weighted_target(diagnostics: &Diagnostics, node: &Node) -> Option<(ModelTarget, Option<u16>)> {
+    if node.as_table().is_none() {
+        return Some((target(diagnostics, node)?, None));
+    }
+    let table = Table::open(diagnostics, node, TARGET_KEYS)?;
+    let weight = table.optional("weight", count(0..=WEIGHT_MAX)).map(|at| at.value);
+    Some((table.required("target", target)?.value, weight))
 }
 
 fn target(diagnostics: &Diagnostics, node: &Node) -> Option<ModelTarget> {
@@ -133,17 +162,30 @@ pub(super) fn check_routes(tenant: &Table<'_>, routes: &[RouteTable<'_>], models
 
 impl ModelsDocument {
     pub(super) fn canonical(&self) -> impl Iterator<Item = Canonical> {
-        self.aliases.iter().map(|(name, ModelAlias { targets, output_tokens_max })| {
+        self.aliases.iter().map(|(name, alias)| {
+            let ModelAlias { targets, weights, output_tokens_max, first_token_timeout, context_failover } =
+                alias;
             let targets = targets.iter().map(|target| Canonical::of(&target.to_string()));
-            Canonical::of(name).list(targets).number(output_tokens_max.unwrap_or_default().into())
+            let mut canonical =
+                Canonical::of(name).list(targets).number(output_tokens_max.unwrap_or_default().into());
+            for weight in weights {
+                canonical = canonical.text("weight").number(weight.map_or(u64::MAX, u64::from));
+            }
+            if let Some(timeout) = first_token_timeout {
+                canonical = canonical.text("first_token_timeout").number(timeout.as_millis() as u64);
+            }
+            if *context_failover { canonical.text("context_failover") } else { canonical }
         })
     }
 }
 
-const KEYS: &[Key] = &[key("targets", "[\"provider/model\"]"), keys("output_tokens_max")];
+const KEYS: &[Key] =
+    &[key("targets", "[\"provider/model\"]"), keys("output_tokens_max first_token_timeout context_failover")];
+const TARGET_KEYS: &[Key] = &[key("target", "\"provider/model\""), keys("weight")];
 const ALIAS_HELP: &str = "add `[models.<alias>]` with `targets`";
 const ALIASES_MAX: usize = 256;
 const TARGETS_MAX: usize = 8;
+const WEIGHT_MAX: u16 = 1_000;
 const NAME_BYTES_MAX: usize = 256;
 
 #[cfg(test)]

@@ -33,6 +33,8 @@ fn mistakes_are_named() {
         ("'eu/large'", "'ue/large'", "unknown provider `ue`"),
         ("'eu/large'", "'large'", "expected `PROVIDER/MODEL`"),
         ("'eu/large'", "'private/large'", "no target of `chat` is permitted"),
+        ("'eu/large'", "{ target = 'eu/large', weight = 2 }", "a single `weight`"),
+        ("'eu/large'", "{ weight = 2 }", "`target`"),
         ("model = 'chat'", "model = 'chats'", "unknown model `chats`"),
         ("{{text}}", "{text}", "single braces"),
         ("key = 'eu'", "prices.large.input = '1'", "responses cost nothing"),
@@ -74,6 +76,9 @@ fn change_widens_if_prompts_can_go_elsewhere() {
         ("countries = ['set:EU']", "countries = ['any']", false),
         ("'eu/large', 'us/org/large'", "'us/org/large', 'eu/large'", false),
         ("key = 'eu'", "key = 'eu', prices.large.input = '1'", false),
+        ("'eu/large'", "{ target = 'eu/large', weight = 2 }", false),
+        ("access =", "models.chat.first_token_timeout = '5s'\naccess =", false),
+        ("access =", "models.chat.context_failover = true\naccess =", false),
         ("{{text}}", "Say {{text}}", false),
     ] {
         let after = load_models(&PROVIDERS.replace(old, new), &TENANT.replace(old, new)).unwrap();
