@@ -39,9 +39,9 @@ pub(super) fn findings(meters: &ModelMeters, policy: &Policy, region: &str, now:
     let mut by_provider = BTreeMap::new();
     meters.for_each(|id, target, meter| {
         let tenant = find(policy, id);
-        let rest = meter
-            .resting(now)
-            .map(|(cause, left)| format!("{cause}; it rests for {} s more", left.as_secs() + 1));
+        let rest = meter.resting(now).map(|(cause, left)| {
+            format!("{cause}; it rests until it answers a probe, at most {} s more", left.as_secs() + 1)
+        });
         let lasting = || lasting_failure(meter, policy, tenant?, target, now);
         let is_in_use = match tenant {
             Some(tenant) => aliases(tenant).any(|alias| alias.targets.contains(target)),

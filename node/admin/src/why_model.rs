@@ -2,7 +2,7 @@
 
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_base::Reason;
-use graticule_node_models::{ModelState, RestCause, RestId};
+use graticule_node_models::{ModelState, Rest, RestCause, RestId};
 use graticule_node_policy::policy::{ClientCountry, GateRoute, ModelTarget, Provider, Tenant};
 use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::Snapshot;
@@ -75,7 +75,10 @@ impl ModelQuestion<'_> {
                 detail: format!("{target}: {detail}"),
             });
         };
-        let permitted = rules.targets(alias);
+        let mut permitted = rules.targets(alias);
+        permitted.sort_by_key(|permitted| {
+            self.rest(*permitted).map(|rest| (rest.cause.is_hang(), rest.failed_at))
+        });
         let mut choices = 0;
         for permitted in &permitted {
             if let Some(obstacle) = self.obstacle(*permitted) {
@@ -92,10 +95,14 @@ impl ModelQuestion<'_> {
                     .map(|cause| format!("; its last attempts have failed: {cause}"))
                     .unwrap_or_default(),
             };
+            let weight =
+                alias.weight(permitted.target).map(|weight| format!(", weight {weight}")).unwrap_or_default();
+            let rest =
+                self.rest(*permitted).map(|rest| format!("; {}", self.describe(rest))).unwrap_or_default();
             add(
                 permitted.target,
                 "permitted",
-                &format!("choice {choices}, {}{caveat}", place(permitted.provider)),
+                &format!("choice {choices}{weight}, {}{rest}{caveat}", place(permitted.provider)),
             );
         }
         for target in &alias.targets {
@@ -119,12 +126,12 @@ impl ModelQuestion<'_> {
     fn obstacle(&self, permitted: PermittedTarget<'_>) -> Option<String> {
         let state = self.state?;
         let provider = permitted.provider;
-        let Ok(key) = state.keys.get(&self.tenant.id, provider) else {
+        if state.keys.get(&self.tenant.id, provider).is_err() {
             return Some(format!(
                 "this node has no usable key `providers/{}` in `backends.secrets`",
                 provider.key.as_ref()?
             ));
-        };
+        }
         let (_, pool) = self.snapshot.pools.of_provider(&self.snapshot.policy.fleet, provider)?;
         if !pool.has_usable_backend() {
             let refusal = pool.members().iter().find_map(Member::refusal);
@@ -133,14 +140,30 @@ impl ModelQuestion<'_> {
                 |refusal| refusal.to_string(),
             ));
         }
-        let rest = state
-            .rests
-            .get(RestId::of(permitted, key.as_ref()), &self.tenant.id, self.now)
-            .filter(|rest| rest.cause != RestCause::Silent)?;
-        Some(format!(
-            "it rests for another {} s, as its Retry-After asks",
-            rest.until.since(self.now).as_secs() + 1
-        ))
+        let rest = self.rest(permitted).filter(|rest| rest.is_requested && rest.probe_at > self.now)?;
+        Some(self.describe(rest))
+    }
+
+    fn rest(&self, permitted: PermittedTarget<'_>) -> Option<Rest> {
+        let state = self.state?;
+        let key = state.keys.get(&self.tenant.id, permitted.provider).ok()?;
+        state.rests.get(RestId::of(permitted, key.as_ref(), self.tenant), self.now)
+    }
+
+    fn describe(&self, rest: Rest) -> String {
+        let cause = match rest.cause {
+            _ if rest.is_requested => "as its Retry-After asks",
+            RestCause::RateLimited => "after a rate limit",
+            RestCause::Unavailable => "because it is unavailable",
+            RestCause::Failing => "after errors",
+            RestCause::BrokenStreams => "after broken streams",
+            RestCause::Silent => "after a timeout",
+            RestCause::GivenUp => "because clients have given up waiting",
+        };
+        match rest.wait(self.now).as_millis().div_ceil(1_000) {
+            0 => format!("it rests {cause}, and the next request probes it"),
+            seconds => format!("it rests {cause}, and is probed in {seconds} s"),
+        }
     }
 }
 

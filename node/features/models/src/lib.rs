@@ -10,11 +10,13 @@ use graticule_node_runtime::FairThreads;
 mod keys;
 mod meters;
 pub mod metrics;
+mod rest;
 mod rests;
 
 pub use keys::{KeyTable, MissingKey, ProviderKeys};
 pub use meters::{ModelMeter, ModelMeters};
-pub use rests::{Rest, RestCause, RestId, Rests};
+pub use rest::{Rest, RestCause, Setback};
+pub use rests::{Probe, RestId, Rests};
 
 #[derive(Debug, Default)]
 pub struct ModelState {

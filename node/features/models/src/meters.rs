@@ -22,6 +22,8 @@ pub struct ModelMeter {
     /// All attempts, including `failures`.
     pub requests: AtomicU64,
     pub failures: AtomicU64,
+    /// The requests that have tried other targets first, or none, because this one rests.
+    pub avoided: AtomicU64,
     pub input_tokens: AtomicU64,
     pub cached_input_tokens: AtomicU64,
     pub output_tokens: AtomicU64,
@@ -92,6 +94,10 @@ impl ModelMeter {
     pub fn count_request(&self) {
         add(&self.requests, 1);
         self.rest_end_us.store(0, Ordering::Relaxed);
+    }
+
+    pub fn count_avoided(&self) {
+        add(&self.avoided, 1);
     }
 
     pub fn count_rest(&self, until: Moment) {

@@ -59,9 +59,15 @@ fn configured(policy: &Policy) -> BTreeSet<(String, ModelTarget)> {
 /// The name of a counter, its help text, the function that selects it, and the count that is shown as 1.
 type Row = (&'static str, &'static str, fn(&ModelMeter) -> &AtomicU64, f64);
 
-const COUNTERS: [Row; 6] = [
+const COUNTERS: [Row; 7] = [
     ("graticule_model_requests_total", "Attempts at a model.", |meter| &meter.requests, 1.0),
     ("graticule_model_failures_total", "Attempts at a model that failed.", |meter| &meter.failures, 1.0),
+    (
+        "graticule_model_avoided_total",
+        "Requests that passed over a model because it rests.",
+        |meter| &meter.avoided,
+        1.0,
+    ),
     ("graticule_model_input_tokens_total", "Tokens of prompts.", |meter| &meter.input_tokens, 1.0),
     (
         "graticule_model_cached_input_tokens_total",

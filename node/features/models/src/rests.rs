@@ -1,88 +1,218 @@
-//! The targets that requests avoid for a while.
+//! The targets that requests avoid, and which request probes one of them.
+//!
+//! A prompt can provoke almost any error, so a rest applies to the tenant that has met the failure. Only one that would cost
+//! every tenant time is shared, and that changes the order of targets but never refuses a request.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use graticule_node_policy::policy::TenantId;
+use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::providers::PermittedTarget;
 use graticule_node_shared::Moment;
 use http::HeaderValue;
 
+use crate::rest::{Rest, RestCause, Setback};
+
 #[derive(Debug, Default)]
-pub struct Rests(ArcSwap<BTreeMap<RestId, Rest>>);
+pub struct Rests {
+    table: ArcSwap<Table>,
+    answers: LastAnswers,
+}
 
-/// One model of one provider with one key, which is what providers limit.
+type Table = BTreeMap<RestKey, Rest>;
+
+/// One model of one provider with one key, which is what providers limit, as one tenant uses it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RestId {
+    tenant: u64,
+    target: u64,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RestId(u64);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rest {
-    pub until: Moment,
-    pub cause: RestCause,
+struct RestKey {
+    /// `None` for all tenants.
+    tenant: Option<u64>,
+    target: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RestCause {
-    /// It has responded with 429 and `Retry-After`, and gets no requests of that tenant. Providers also respond so to a
-    /// single request that exceeds their limit, with which one tenant could switch a model off for all.
-    RateLimited,
-    /// It has responded with another status and `Retry-After`, and gets no requests.
-    Unavailable,
-    /// A connection has timed out, so it is tried last.
-    Silent,
+/// The right of one request to try a target that rests.
+#[derive(Debug, Clone, Copy)]
+pub struct Probe {
+    key: RestKey,
+    /// How long to wait for a target that has hung, if another one can serve the request.
+    pub patience: Option<Duration>,
 }
+
+/// When targets have last answered. Each slot has the upper bits of a key, and a time in milliseconds.
+#[derive(Debug)]
+struct LastAnswers(Box<[AtomicU64]>);
 
 impl RestId {
-    pub fn of(permitted: PermittedTarget<'_>, key: Option<&HeaderValue>) -> Self {
-        let mut hasher = DefaultHasher::new();
-        (permitted.provider.tag, &permitted.target.model, key).hash(&mut hasher);
-        Self(hasher.finish())
+    pub fn of(permitted: PermittedTarget<'_>, key: Option<&HeaderValue>, tenant: &Tenant) -> Self {
+        Self {
+            tenant: hash((&tenant.id, &tenant.life)),
+            target: hash((permitted.provider.tag, &permitted.target.model, key)),
+        }
     }
 
-    /// Returns the id for the requests of one tenant.
-    fn of_tenant(self, tenant: &TenantId) -> Self {
-        let mut hasher = DefaultHasher::new();
-        (self.0, tenant).hash(&mut hasher);
-        Self(hasher.finish())
+    fn own(self) -> RestKey {
+        RestKey { tenant: Some(self.tenant), target: self.target }
+    }
+
+    fn shared(self) -> RestKey {
+        RestKey { tenant: None, target: self.target }
     }
 }
 
 impl Rests {
-    /// Returns the rest that applies to a request of `tenant`.
-    pub fn get(&self, id: RestId, tenant: &TenantId, now: Moment) -> Option<Rest> {
-        let rests = self.0.load();
-        let current = |id| rests.get(&id).copied().filter(|rest| rest.until > now);
-        if rests.is_empty() { None } else { current(id.of_tenant(tenant)).or_else(|| current(id)) }
+    /// Returns the rest that applies to a request.
+    pub fn get(&self, id: RestId, now: Moment) -> Option<Rest> {
+        find(&self.table.load(), id, now).map(|(_, rest)| rest)
     }
 
-    /// Begins a rest that a request of `tenant` has caused.
-    pub fn begin(&self, id: RestId, tenant: &TenantId, rest: Rest, now: Moment) {
-        let id = if rest.cause == RestCause::RateLimited { id.of_tenant(tenant) } else { id };
-        self.0.rcu(|rests| {
-            let current = rests.iter().filter(|(_, other)| other.until > now).take(RESTS_MAX - 1);
-            current.map(|(id, other)| (*id, *other)).chain([(id, rest)]).collect::<BTreeMap<_, _>>()
+    /// Makes a request the probe of a resting target, unless that is not due or another request was faster.
+    pub fn claim_probe(&self, id: RestId, request_bytes: usize, now: Moment) -> Option<Probe> {
+        self.update(|table| {
+            let (key, mut rest) = find(table, id, now).filter(|(_, rest)| rest.is_due(request_bytes, now))?;
+            let patience = rest.begin_probe(request_bytes, now);
+            table.insert(key, rest);
+            Some(Probe { key, patience })
+        })
+    }
+
+    /// Notes that a probe has run out of patience.
+    pub fn end_probe(&self, probe: Probe, now: Moment) {
+        self.update(|table| {
+            if let Some(rest) = table.get_mut(&probe.key) {
+                rest.end_probe(probe.patience.unwrap_or_default(), now);
+            }
         });
     }
+
+    /// Notes a failed attempt, and returns the rest that now applies.
+    pub fn fail(&self, id: RestId, setback: &Setback, probe: Option<Probe>, now: Moment) -> Option<Rest> {
+        // A target that has answered others meanwhile is slow with this prompt, and does not hang.
+        let counts = |key| !setback.cause.is_hang() || !self.answers.is_after(key, setback.began);
+        let counts_for_all = setback.is_shared && counts(id.shared());
+        let counts_for_tenant = counts(id.own());
+        self.update(|table| {
+            table.retain(|_, rest| rest.until > now);
+            // A tenant cannot prolong a shared rest with prompts that fail only for itself.
+            let is_known = find(table, id, now).is_some();
+            let is_shared_probe = probe.is_some_and(|probe| probe.key == id.shared());
+            if counts_for_all && (is_shared_probe || !is_known) {
+                add(table, id.shared(), setback, now);
+            }
+            if counts_for_tenant && !(counts_for_all && is_shared_probe) {
+                add(table, id.own(), setback, now);
+            }
+            find(table, id, now).map(|(_, rest)| rest)
+        })
+    }
+
+    /// Notes the first output of an attempt that `began` then, or with `is_complete` its last.
+    pub fn answer(&self, id: RestId, began: Moment, is_complete: bool, now: Moment) {
+        let keys = [id.own(), id.shared()];
+        for key in keys {
+            self.answers.note(key, now);
+        }
+        let is_disproved = |table: &Table, key: &RestKey| {
+            table.get(key).is_some_and(|rest| match rest.cause {
+                RestCause::Silent | RestCause::GivenUp => true,
+                RestCause::BrokenStreams => is_complete,
+                // A long answer may have been admitted before the target began to refuse.
+                RestCause::RateLimited | RestCause::Unavailable => began >= rest.failed_at,
+                RestCause::Failing => began >= rest.failed_at || !rest.is_in_force(now),
+            })
+        };
+        if keys.iter().any(|key| is_disproved(&self.table.load(), key)) {
+            self.update(|table| {
+                for key in &keys {
+                    if is_disproved(table, key) {
+                        table.remove(key);
+                    }
+                }
+            });
+        }
+    }
+
+    fn update<T: Default>(&self, change: impl Fn(&mut Table) -> T) -> T {
+        let mut result = T::default();
+        self.table.rcu(|table| {
+            let mut table = Table::clone(table);
+            result = change(&mut table);
+            table
+        });
+        result
+    }
+}
+
+/// The tenant's own rest comes first, so that the probes of a shared one are left to the others.
+fn find(table: &Table, id: RestId, now: Moment) -> Option<(RestKey, Rest)> {
+    let in_force = |key| Some((key, *table.get(&key).filter(|rest| rest.is_in_force(now))?));
+    in_force(id.own()).or_else(|| in_force(id.shared()))
+}
+
+/// Makes room at the expense of the tenant that has too many rests, or else of the rest that ends first.
+fn add(table: &mut Table, key: RestKey, setback: &Setback, now: Moment) {
+    let earlier = table.remove(&key);
+    let same_tenant = table.range(RestKey { target: 0, ..key }..=RestKey { target: u64::MAX, ..key });
+    let evicted = if same_tenant.clone().count() >= TENANT_RESTS_MAX {
+        same_tenant.min_by_key(|(_, rest)| rest.until)
+    } else if table.len() >= RESTS_MAX {
+        table.iter().min_by_key(|(_, rest)| rest.until)
+    } else {
+        None
+    };
+    if let Some(evicted) = evicted.map(|(key, _)| *key) {
+        table.remove(&evicted);
+    }
+    let rest = Rest::after(earlier, setback, now);
+    table.insert(key, Rest { is_requested: rest.is_requested && key.tenant.is_some(), ..rest });
+}
+
+impl LastAnswers {
+    fn note(&self, key: RestKey, now: Moment) {
+        let (slot, tag) = self.slot(key);
+        slot.store(tag | Self::time(now), Ordering::Relaxed);
+    }
+
+    /// Is also false if another key has taken the slot since.
+    fn is_after(&self, key: RestKey, moment: Moment) -> bool {
+        let (slot, tag) = self.slot(key);
+        let value = slot.load(Ordering::Relaxed);
+        value & !TIME_MASK == tag && value & TIME_MASK > Self::time(moment)
+    }
+
+    fn slot(&self, key: RestKey) -> (&AtomicU64, u64) {
+        let hash = key.target ^ key.tenant.unwrap_or_default();
+        (&self.0[hash as usize % ANSWER_SLOTS], hash & !TIME_MASK)
+    }
+
+    fn time(moment: Moment) -> u64 {
+        (moment.as_micros() / 1_000) & TIME_MASK
+    }
+}
+
+impl Default for LastAnswers {
+    fn default() -> Self {
+        Self(std::iter::repeat_with(AtomicU64::default).take(ANSWER_SLOTS).collect())
+    }
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 const RESTS_MAX: usize = 1_024;
+const TENANT_RESTS_MAX: usize = 128;
+const ANSWER_SLOTS: usize = 512;
+const TIME_MASK: u64 = (1 << 44) - 1;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rate_limit_rests_a_target_for_one_tenant_and_an_outage_for_all() {
-        let [causing, other] = ["a", "b"].map(|id| id.parse::<TenantId>().unwrap());
-        let [now, until] = [1_000, 2_000].map(Moment::from_millis);
-        for (cause, is_shared) in [(RestCause::RateLimited, false), (RestCause::Unavailable, true)] {
-            let rests = Rests::default();
-            let rest = Rest { until, cause };
-            rests.begin(RestId(7), &causing, rest, now);
-            assert_eq!(rests.get(RestId(7), &causing, now), Some(rest));
-            assert_eq!(rests.get(RestId(7), &other, now).is_some(), is_shared);
-            assert_eq!(rests.get(RestId(7), &causing, until), None);
-        }
-    }
-}
+mod tests;

@@ -18,7 +18,7 @@ use graticule_node_policy::policy::{
 };
 use graticule_node_routing::budget::BudgetRequest;
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
+use graticule_node_routing::providers::{PermittedTarget, ProviderRules, order_by_weight};
 use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
 
@@ -31,8 +31,11 @@ use crate::response_body::ResponseBody;
 
 mod bill;
 mod call;
+mod health;
 mod json_work;
+mod misses;
 pub(super) mod own_responses;
+mod patience;
 mod stop;
 mod stream;
 mod targets;
@@ -128,7 +131,13 @@ impl ModelStage<'_> {
 
         let alias = find(request.alias())?;
         let client = self.record.client_country();
-        let permitted = self.select(tenant, alias, endpoint, &path.path, client)?;
+        let mut permitted = self.select(tenant, alias, endpoint, &path.path, client)?;
+        if !alias.weights.is_empty() {
+            let request = Arc::clone(&request);
+            let conversation = work.run(request.body_bytes(), move || request.conversation()).await?;
+            let conversation = conversation.unwrap_or_else(|| self.gateway.random.next_u32().into());
+            order_by_weight(&mut permitted, alias, conversation);
+        }
         let output_tokens_max = alias.output_tokens_max.map(u64::from);
         let estimate = request.estimate(output_tokens_max);
         let prices =
@@ -154,6 +163,7 @@ impl ModelStage<'_> {
             head,
             path: &path.path,
             request: &request,
+            alias,
             output_tokens_max,
             work,
         };

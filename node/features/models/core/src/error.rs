@@ -5,6 +5,7 @@ use graticule_node_base::model::ModelApi;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use crate::fault::{Fault, Substitute, Wording};
 use crate::json::{Json, Object};
 use crate::redaction::redact;
 
@@ -16,11 +17,18 @@ pub struct ApiError {
     pub message: String,
     /// The parameter of the request that is at fault.
     pub param: Option<String>,
+    pub fault: Fault,
 }
 
 impl ApiError {
     pub fn new(status: StatusCode, code: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { status, code: code.into(), message: message.into(), param: None }
+        Self {
+            status,
+            code: code.into(),
+            message: message.into(),
+            param: None,
+            fault: Fault::of_status(status),
+        }
     }
 
     /// Returns a refusal of the gateway, whose label is the code.
@@ -56,9 +64,18 @@ impl ApiError {
         let nested = body.get("error").as_object();
         let error = nested.as_ref().unwrap_or(body);
         let status = status.unwrap_or_else(|| implied_status(error));
-        if matches!(status.as_u16(), 401 | 403 | 407) {
-            return Self::bad_gateway("The provider did not accept the gateway's credentials.");
+        let wording = Wording::of(error);
+        let fault = Fault::of(status, &wording);
+        if let Some(Substitute { status, message }) = fault.substitute(&wording) {
+            let code = if fault == Fault::RateLimited { "rate_limit_exceeded" } else { PROVIDER_ERROR };
+            return Self { fault, ..Self::new(status, code, message) };
         }
+        // The SDKs would repeat a request after a status of 5xx.
+        let status = if status.is_server_error() && !fault.is_of_provider() {
+            StatusCode::BAD_REQUEST
+        } else {
+            status
+        };
         let summary = format!("The provider failed with status {}.", status.as_u16());
         if !status.is_client_error() && !status.is_server_error() {
             return Self::bad_gateway(&summary);
@@ -73,6 +90,7 @@ impl ApiError {
                 .or_else(|| Some(redact(&validation_failure(error)?, key)))
                 .unwrap_or(summary),
             param: first_of(&["param"]),
+            fault,
         }
     }
 
@@ -127,7 +145,7 @@ fn implied_status(error: &Object<'_>) -> StatusCode {
     let kind = error.kind();
     let status = match (&*code.text(), code.as_u64()) {
         ("invalid_api_key", _) => 401,
-        ("rate_limit_exceeded" | "insufficient_quota", _) => 429,
+        ("rate_limit_exceeded" | "too_many_requests", _) => 429,
         (_, Some(status @ 400..600)) => status as u16,
         _ => KINDS.iter().find(|(_, name)| *name == kind).map_or(502, |(status, _)| *status),
     };

@@ -1,13 +1,6 @@
-//! Which responses of a provider lead to the next target, and how long the provider asks to rest.
+//! How long a provider asks to rest.
 
 use std::time::{Duration, UNIX_EPOCH};
-
-use http::StatusCode;
-
-/// Returns whether another target may serve a request that a provider answered with `status`.
-pub fn fails_over(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 300..=399 | 401 | 403 | 407 | 408 | 429 | 500..)
-}
 
 /// Reads the values of `retry-after-ms` and `Retry-After`. `now` is the time since the Unix epoch.
 /// The result is at most an hour.

@@ -1,5 +1,6 @@
 //! A client's request, and what each target gets of it.
 
+mod conversation;
 mod fields;
 mod inspection;
 

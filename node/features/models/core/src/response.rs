@@ -9,6 +9,7 @@ use graticule_node_base::model::Tokens;
 use self::stream::Stream;
 use crate::error::ApiError;
 use crate::meter::Meter;
+use crate::onset::Onset;
 use crate::sse::Decoder;
 
 use crate::exchange::{self, Exchange};
@@ -111,6 +112,11 @@ impl ResponseReader {
     /// Returns whether text, reasoning or a tool call was written, or the whole response.
     pub fn has_first_token(&self) -> bool {
         self.meter.has_output() || self.is_complete()
+    }
+
+    /// Before [`Onset::Output`], a caller that has held back what was written can discard it, and try the next target.
+    pub fn onset(&self) -> Onset {
+        if self.is_complete() { Onset::Output } else { self.stream.onset }
     }
 
     /// Returns whether all of a successful response was written. Further input is ignored.

@@ -1,6 +1,7 @@
 //! Tests through the public interface. The longer examples are the seeds of the fuzz targets.
 
 mod errors;
+mod failover;
 mod requests;
 mod responses;
 

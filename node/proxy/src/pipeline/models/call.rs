@@ -1,6 +1,7 @@
 //! Sends a request to one provider, and reads its response until there is something for the client.
 
 use std::fmt;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,16 +9,17 @@ use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::Headers;
 use graticule_node_models_core::{
-    ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, ResponseReader, fails_over, permitted_betas,
+    ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, Fault, Onset, ResponseReader, permitted_betas,
     retry_after,
 };
 use graticule_node_policy::policy::{PoolIndex, Provider};
 use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Collected, Limited};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::json_work::JsonWork;
+use super::patience::{Lapse, Patience};
 use super::stop::Stop;
 use crate::body::{RequestBody, Share};
 use crate::message::{Response, UpstreamRequest};
@@ -59,6 +61,8 @@ pub(super) enum CallError {
     InBody(ApiError),
     /// The response exceeds the tenant's share of the worker's buffers.
     NoMemory,
+    /// There was no output in time.
+    Late(Lapse),
 }
 
 impl Call<'_> {
@@ -68,6 +72,7 @@ impl Call<'_> {
         body: &RequestBody,
         reader: &mut ResponseReader,
         memory: Share,
+        patience: &mut Patience<'_>,
     ) -> Result<Answer, CallError> {
         let gateway = self.scope.gateway;
         let prepared = self.pool().zip(self.head(path));
@@ -75,25 +80,24 @@ impl Call<'_> {
             prepared.ok_or(CallError::NoResponse(Failure::not_sent(Reason::BackendUnreachable)))?;
         let requested_at = Instant::now();
         let outgoing = OutgoingRequest::new(&head, body, None);
-        let response = gateway
-            .backends
-            .send(&pool, gateway.random.next_u32(), outgoing)
-            .await
-            .map_err(CallError::NoResponse)?;
+        let response = tokio::select! {
+            biased;
+            response = gateway.backends.send(&pool, gateway.random.next_u32(), outgoing) => {
+                response.map_err(CallError::NoResponse)?
+            }
+            lapse = patience.lapse() => return Err(CallError::Late(lapse)),
+        };
         if !response.status().is_success() {
             return Err(self.read_error(response).await);
         }
         let pause_max = pool.pool.response_timeout();
         let mut output = Vec::new();
-        let read =
-            timeout(pause_max, read_beginning(response.into_body(), self.work, reader, &mut output, &memory))
-                .await;
-        let remainder = match read
-            .unwrap_or_else(|_| Err(CallError::InBody(ApiError::from_reason(Reason::BackendTimeout))))
-        {
+        let beginning =
+            Beginning { work: self.work, reader: &mut *reader, output: &mut output, memory: &memory };
+        let remainder = match beginning.read(response.into_body(), pause_max, patience).await {
             Ok(remainder) => remainder,
             // The output ends with the error.
-            Err(_) if reader.has_begun() => None,
+            Err(_) if reader.has_begun() && reader.onset() == Onset::Output => None,
             Err(error) => return Err(error),
         };
         Ok(Answer { content_type: reader.content_type(), output, remainder, memory, requested_at, pause_max })
@@ -154,41 +158,88 @@ impl Call<'_> {
     }
 }
 
-/// Reads until there is output, and returns the body unless it has ended.
-async fn read_beginning(
-    mut body: PooledBody,
-    work: &JsonWork,
-    reader: &mut ResponseReader,
-    output: &mut Vec<u8>,
-    memory: &Share,
-) -> Result<Option<PooledBody>, CallError> {
-    while !reader.has_begun() {
-        let Some(frame) = body.frame().await else {
-            return work.advance(reader, None, output).await.map(|()| None).map_err(CallError::InBody);
-        };
-        let frame = frame.map_err(|_| CallError::InBody(ApiError::from_reason(Reason::BackendFailed)))?;
-        work.advance(reader, Some(frame.into_data().unwrap_or_default()), output)
-            .await
-            .map_err(CallError::InBody)?;
-        if !reader.has_begun() && !memory.try_grow_to(reader.buffered_bytes()) {
-            return Err(CallError::NoMemory);
+/// The part of a response before its first output. Its events are held back, so that another target can still take over.
+struct Beginning<'a> {
+    work: &'a JsonWork,
+    reader: &'a mut ResponseReader,
+    output: &'a mut Vec<u8>,
+    memory: &'a Share,
+}
+
+impl Beginning<'_> {
+    /// Reads until the client is to get something, and returns the body unless it has ended.
+    async fn read(
+        mut self,
+        mut body: PooledBody,
+        pause_max: Duration,
+        patience: &mut Patience<'_>,
+    ) -> Result<Option<PooledBody>, CallError> {
+        let began = Instant::now();
+        let mut timer = pin!(sleep_until(began + pause_max));
+        while !self.is_over() {
+            let is_opened = self.reader.has_begun();
+            let is_reasoning = is_opened && self.reader.onset() == Onset::Reasoning;
+            // Clients and their proxies must not take a long wait for a dead connection.
+            let may_release = is_reasoning || is_opened && patience.is_last_resort;
+            if may_release {
+                timer.as_mut().reset(began + pause_max.min(HOLD_MAX));
+            }
+            // The limits come first, so that a flood of pings cannot hide them.
+            let frame = tokio::select! {
+                biased;
+                lapse = patience.lapse() => {
+                    return if is_reasoning { Ok(Some(body)) } else { Err(CallError::Late(lapse)) };
+                }
+                () = &mut timer => {
+                    return if may_release { Ok(Some(body)) } else { Err(CallError::Late(Lapse::Response)) };
+                }
+                frame = body.frame() => frame,
+            };
+            let Some(frame) = frame else { return self.advance(None).await.map(|()| None) };
+            let frame = frame.map_err(|_| CallError::InBody(ApiError::from_reason(Reason::BackendFailed)))?;
+            self.advance(Some(frame.into_data().unwrap_or_default())).await?;
+            if !self.reader.has_begun() && !self.memory.try_grow_to(self.reader.buffered_bytes()) {
+                return Err(CallError::NoMemory);
+            }
         }
+        Ok(Some(body))
     }
-    Ok(Some(body))
+
+    /// Returns whether there is output, or more events than can be held back.
+    fn is_over(&self) -> bool {
+        self.reader.has_begun()
+            && (self.reader.onset() == Onset::Output
+                || self.output.len() > HELD_BYTES_MAX
+                || !self.memory.try_grow_to(self.output.len() + self.reader.buffered_bytes()))
+    }
+
+    async fn advance(&mut self, next: Option<Bytes>) -> Result<(), CallError> {
+        let mut written = Vec::new();
+        let result = self.work.advance(self.reader, next, &mut written).await;
+        if self.output.is_empty() {
+            *self.output = written;
+        } else {
+            self.output.append(&mut written);
+        }
+        result.map_err(CallError::InBody)
+    }
+}
+
+/// Returns whether the provider has reported tokens that it has generated. Without them, an attempt that fails before
+/// its first output is free.
+pub(super) fn has_reported_output(reader: &ResponseReader) -> bool {
+    let tokens = reader.tokens();
+    tokens.output > 0 && !tokens.is_estimated
 }
 
 impl CallError {
-    pub(super) fn fails_over(&self) -> bool {
+    /// Returns `None` if it is this node's own.
+    pub(super) fn fault(&self) -> Option<Fault> {
         match self {
-            Self::Status { status, .. } => fails_over(*status),
-            Self::NoResponse(_) | Self::InBody(_) => true,
-            Self::NoMemory => false,
+            Self::Status { error, .. } | Self::InBody(error) => Some(error.fault),
+            Self::NoResponse(_) | Self::Late(_) => Some(Fault::Outage),
+            Self::NoMemory => None,
         }
-    }
-
-    /// An account without credit (402) and an unknown model (404) are for the operator to correct.
-    pub(super) fn is_fault_of_client(&self) -> bool {
-        matches!(self, Self::Status { status, .. } if !fails_over(*status) && !matches!(status.as_u16(), 402 | 404))
     }
 }
 
@@ -197,6 +248,7 @@ impl From<CallError> for Stop {
         match error {
             CallError::NoResponse(failure) => Self::Failed(failure),
             CallError::Status { error, retry_after, .. } => Self::Error(error, retry_after),
+            CallError::Late(_) => ApiError::from_reason(Reason::BackendTimeout).into(),
             CallError::InBody(error) => error.into(),
             // As a refusal, it would count as unprocessed.
             CallError::NoMemory => ApiError::from_reason(Reason::Overloaded).into(),
@@ -209,8 +261,17 @@ impl fmt::Display for CallError {
         match self {
             Self::NoResponse(failure) => f.write_str(failure.reason.row().label),
             Self::Status { status, .. } => write!(f, "status {}", status.as_u16()),
+            Self::Late(Lapse::Response) => f.write_str("no output within `response_timeout`"),
+            Self::Late(Lapse::Probe) => f.write_str("no output in time for a probe"),
+            Self::Late(Lapse::Default | Lapse::Configured) => f.write_str("no first token in time"),
             Self::NoMemory => f.write_str("no memory for the response"),
             Self::InBody(_) => f.write_str("an error or an invalid body instead of an answer"),
+        }?;
+        match self.fault() {
+            Some(Fault::NoCredit) => f.write_str(", no credit"),
+            Some(Fault::KeyRejected) => f.write_str(", key rejected"),
+            Some(Fault::ModelGone) => f.write_str(", unknown or retired model"),
+            _ => Ok(()),
         }
     }
 }
@@ -222,5 +283,9 @@ const FIXED_HEADERS: [(&str, &str); 4] = [
     ("user-agent", "graticule"),
 ];
 const ANTHROPIC_BETA: &str = "anthropic-beta";
+/// How long opening events are held back if the model is reasoning, or no other target is left.
+const HOLD_MAX: Duration = Duration::from_secs(5);
+/// The Responses API repeats the instructions and tools of a request in two opening events.
+const HELD_BYTES_MAX: usize = 4 << 20;
 /// The next target waits meanwhile.
 const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(2);

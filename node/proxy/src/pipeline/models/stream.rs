@@ -1,18 +1,19 @@
 //! Passes a provider's events on to the client. A stream that fails ends with an error event.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
-use graticule_node_runtime::world::Clock;
+use graticule_node_models::RestCause;
+use graticule_node_models_core::Onset;
 use http_body::{Body, Frame};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::bill::{Attempt, Bill};
-use super::call::Answer;
+use super::call::{Answer, has_reported_output};
+use super::health::HealthReport;
 use super::json_work::{Advanced, JsonWork, advance_here, is_short, poll_turn};
 use super::whole::FRAME_BYTES_MAX;
 use crate::response_body::DynBody;
@@ -21,7 +22,7 @@ use crate::response_body::DynBody;
 pub(super) struct EventStream {
     answer: Answer,
     bill: Bill,
-    clock: Arc<dyn Clock>,
+    health: HealthReport,
     has_first_token: bool,
     pause: Pin<Box<Sleep>>,
     /// Whether `pause` runs. Time in which the client does not read is no pause of the provider.
@@ -46,12 +47,12 @@ enum Step {
 }
 
 impl EventStream {
-    pub(super) fn new(answer: Answer, bill: Bill, work: JsonWork, clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(answer: Answer, bill: Bill, work: JsonWork, health: HealthReport) -> Self {
         let pause = Box::pin(sleep(answer.pause_max));
         let mut stream = Self {
             answer,
             bill,
-            clock,
+            health,
             has_first_token: false,
             pause,
             is_waiting: false,
@@ -128,11 +129,34 @@ impl EventStream {
             attempt.meter.count_first_token(self.answer.requested_at.elapsed());
         }
         if attempt.reader.is_complete() {
+            self.health.answer(true);
             self.answer.pause_max = END_TIMEOUT;
             self.bill.settle();
         } else if self.answer.remainder.is_none() {
-            attempt.meter.count_failure("a stream has broken off", self.clock.now());
-            self.bill.settle();
+            self.health.count_failure("a stream has broken off");
+            self.health.fail(RestCause::BrokenStreams, None, false);
+            if attempt.reader.onset() == Onset::Output {
+                self.bill.settle();
+            } else {
+                let is_charged = has_reported_output(&attempt.reader);
+                self.bill.abandon(is_charged);
+            }
+        } else if self.health.is_awaited() && attempt.reader.onset() != Onset::Opening {
+            self.health.answer(false);
+        }
+    }
+}
+
+impl Drop for EventStream {
+    /// A client may give up on a stream that stalls long before `response_timeout` ends it.
+    fn drop(&mut self) {
+        let has_output =
+            self.bill.attempt.as_ref().is_some_and(|attempt| attempt.reader.onset() == Onset::Output);
+        if has_output
+            && self.is_waiting
+            && self.pause.deadline() + STALL_MIN <= Instant::now() + self.answer.pause_max
+        {
+            self.health.fail(RestCause::BrokenStreams, None, false);
         }
     }
 }
@@ -165,5 +189,7 @@ impl DynBody for EventStream {}
 
 /// Events that have arrived together leave together, up to about this size.
 const BATCH_BYTES: usize = 16 << 10;
+/// A shorter pause before a disconnect is no stall.
+const STALL_MIN: Duration = Duration::from_secs(1);
 /// How long the end of the body is awaited after the last event, so that the connection can be reused.
 const END_TIMEOUT: Duration = Duration::from_millis(250);

@@ -1,20 +1,24 @@
 //! Tries the permitted targets of a request in turn, until one begins to answer.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_models::{Rest, RestCause, RestId};
-use graticule_node_models_core::{ApiError, ModelRequest, ProviderRequest, Target};
-use graticule_node_policy::policy::{Provider, Tenant};
+use graticule_node_models::{ModelMeter, Probe, Rest, RestId};
+use graticule_node_models_core::{ApiError, Fault, ModelRequest, ProviderRequest, Target};
+use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
+use graticule_node_shared::Moment;
 use http::{HeaderValue, StatusCode};
-use tokio::time::Instant;
 
 use super::bill::{Attempt, Bill};
-use super::call::{Answer, Call, CallError};
+use super::call::{Answer, Call, CallError, has_reported_output};
+use super::health::HealthReport;
 use super::json_work::JsonWork;
+use super::misses::Misses;
+use super::patience::{Lapse, Limits, Patience};
 use super::stop::Stop;
 use super::stream::EventStream;
 use super::whole::WholeAnswer;
@@ -33,35 +37,63 @@ pub(super) struct Targets<'a> {
     /// The normalized path.
     pub(super) path: &'a str,
     pub(super) request: &'a Arc<ModelRequest<'static>>,
+    pub(super) alias: &'a ModelAlias,
     pub(super) output_tokens_max: Option<u64>,
     pub(super) work: JsonWork,
 }
 
-/// Why the targets so far have not answered. The client gets the first of these that applies.
-#[derive(Default)]
-struct Misses {
-    /// The last failure of a provider that has received the prompt.
-    failure: Option<Stop>,
-    /// The rest that ends first.
-    rest: Option<Rest>,
-    /// Whether this node lacks a key or a connection, which another one may have.
-    is_unreachable: bool,
-    /// What the format of a target cannot express.
-    unsupported: Option<ApiError>,
+/// A target that a request has yet to try.
+#[derive(Clone, Copy)]
+struct Turn<'t> {
+    permitted: PermittedTarget<'t>,
+    /// Whether it would not get the request if all targets were healthy.
+    is_stand_in: bool,
+    round: Round,
+}
+
+/// Turns are taken in the order of these values.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Round {
+    First,
+    /// It was passed over because it rests. The one whose failure is oldest is most likely to have recovered.
+    Resting {
+        is_hanging: bool,
+        failed_at: Moment,
+    },
+    /// It was left for another target, which has failed, and may only have been slow.
+    Again,
+}
+
+/// What becomes of a turn.
+enum Outcome {
+    Answered(Box<(Answer, HealthReport)>),
+    /// The target gets another turn in a later round.
+    Deferred(Round),
+    Missed,
 }
 
 impl Targets<'_> {
     pub(super) async fn try_in_turn(
         &self,
-        mut permitted: Vec<PermittedTarget<'_>>,
+        permitted: Vec<PermittedTarget<'_>>,
         mut bill: Bill,
     ) -> Result<Response<ResponseBody>, Stop> {
         let mut misses = Misses::default();
-        permitted.sort_by_key(|permitted| self.is_silent(*permitted));
-        for permitted in permitted {
-            match self.try_one(permitted, &mut bill, &mut misses).await {
-                Ok(Some(answer)) => return Ok(self.response(permitted, answer, bill)),
-                Ok(None) => {}
+        let first_round = permitted.into_iter().enumerate();
+        let mut turns: Vec<_> = first_round
+            .map(|(place, permitted)| Turn { permitted, is_stand_in: place > 0, round: Round::First })
+            .collect();
+        while !turns.is_empty() {
+            let turn = turns.remove(0);
+            match self.take(turn, &turns, &mut bill, &mut misses).await {
+                Ok(Outcome::Answered(answered)) => {
+                    let (answer, health) = *answered;
+                    return Ok(self.response(turn.permitted, answer, bill, health));
+                }
+                Ok(Outcome::Deferred(round)) => {
+                    turns.insert(turns.partition_point(|other| other.round <= round), Turn { round, ..turn });
+                }
+                Ok(Outcome::Missed) => {}
                 // An earlier target may have had the prompt, which this failure would deny.
                 Err(Stop::Failed(failure)) if failure.is_unprocessed() => {
                     return Err(misses.failure.unwrap_or(Stop::Failed(failure)));
@@ -69,64 +101,59 @@ impl Targets<'_> {
                 Err(stop) => return Err(stop),
             }
         }
-        let resting = misses.rest.map(|Rest { until, cause }| {
-            let error = if cause == RestCause::RateLimited {
-                ApiError::new(
-                    StatusCode::TOO_MANY_REQUESTS,
-                    "rate_limit_exceeded",
-                    "The providers of this model are at their rate limits.",
-                )
-            } else {
-                ApiError::from_reason(Reason::ProviderUnavailable)
-            };
-            Stop::Resting(error, until.since(self.scope.gateway.world.clock.now()))
-        });
-        let unreachable = misses.is_unreachable.then(|| Reason::ProviderUnavailable.into());
-        let stop = misses.failure.or(resting).or(unreachable).or(misses.unsupported.map(Stop::from));
-        Err(stop.unwrap_or_else(|| Reason::PolicySkew.into()))
+        Err(misses.into_stop(self.now()))
     }
 
-    /// Returns `None` if the next target is to be tried.
-    async fn try_one(
+    /// Sends the request to the target of `turn`, unless that rests or cannot take it.
+    async fn take(
         &self,
-        permitted: PermittedTarget<'_>,
+        turn: Turn<'_>,
+        later: &[Turn<'_>],
         bill: &mut Bill,
         misses: &mut Misses,
-    ) -> Result<Option<Answer>, Stop> {
+    ) -> Result<Outcome, Stop> {
+        let Turn { permitted, round, .. } = turn;
         let PermittedTarget { target, provider, .. } = permitted;
-        let clock = &self.scope.gateway.world.clock;
-        let state = &self.scope.gateway.shared.models;
+        let gateway = self.scope.gateway;
+        let state = &gateway.shared.models;
         let found = state.keys.get(&self.tenant.id, provider);
         let key = found.as_ref().ok().and_then(Option::as_ref);
         let key_text = key.map(HeaderValue::to_str).and_then(Result::ok).unwrap_or_default();
+        let rest_id = RestId::of(permitted, key, self.tenant);
+        let request_bytes = self.request.body_bytes();
+        if round == Round::First
+            && let Some(rest) = state.rests.get(rest_id, self.now())
+            && !rest.is_due(request_bytes, self.now())
+        {
+            return Ok(self.pass_over(target, rest));
+        }
 
-        let unix_time = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let unix_time = gateway.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let translated = self.translate(permitted, key_text, unix_time).await?;
         if !self.is_still_permitted(permitted) {
-            return Ok(None);
+            return Ok(Outcome::Missed);
         }
         let ProviderRequest { path, body, reader } = match translated {
             Ok(translated) => translated,
             Err(error) => {
                 misses.unsupported.get_or_insert(error);
-                return Ok(None);
+                return Ok(Outcome::Missed);
             }
         };
-        let rest_id = RestId::of(permitted, key);
-        if let Some(rest) = state
-            .rests
-            .get(rest_id, &self.tenant.id, clock.now())
-            .filter(|rest| rest.cause != RestCause::Silent)
-        {
-            misses.rest = misses.rest.into_iter().chain([rest]).min_by_key(|rest| rest.until);
-            return Ok(None);
-        }
+        let probe = match self.admit(rest_id, round) {
+            Ok(probe) => probe,
+            Err(rest) if round == Round::First => return Ok(self.pass_over(target, rest)),
+            Err(rest) => {
+                misses.add_rest(rest, self.now());
+                return Ok(Outcome::Missed);
+            }
+        };
         let meter = state.meters.get(&self.tenant.id, target);
         meter.count_request();
         if found.is_err() {
-            meter.count_failure("this node has no key", clock.now());
+            meter.count_failure("this node has no key", self.now());
             misses.is_unreachable = true;
-            return Ok(None);
+            return Ok(Outcome::Missed);
         }
 
         self.record.slot().add_terms(|terms| terms.providers = vec![provider.name.clone()]);
@@ -148,35 +175,83 @@ impl Targets<'_> {
             unix_time,
             work: &self.work,
         };
-        let started = Instant::now();
-        let error = match call
-            .send(path, &body, &mut attempt.reader, self.scope.gateway.buffers.share(&self.tenant.id))
-            .await
-        {
-            Ok(answer) => {
-                meter.count_answer();
-                return Ok(Some(answer));
-            }
+        let limits = Limits {
+            configured: self.alias.first_token_timeout,
+            probe: probe.and_then(|probe| probe.patience),
+            is_stream: self.request.is_stream(),
+            is_last: later.is_empty() || round == Round::Again,
+        };
+        let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(later))));
+        let mut patience = Patience::new(limits, lapse);
+        let mut health = HealthReport::begin(gateway, rest_id, &meter, probe, request_bytes);
+        let memory = gateway.buffers.share(&self.tenant.id);
+        let error = match call.send(path, &body, &mut attempt.reader, memory, &mut patience).await {
+            Ok(answer) => return Ok(Outcome::Answered(Box::new((answer, health)))),
             Err(error) => error,
         };
-        bill.abandon(matches!(error, CallError::InBody(_) | CallError::NoMemory));
-        let cause = error.to_string();
-        if !error.is_fault_of_client() && meter.count_failure(&cause, clock.now()) {
-            tracing::warn!(tenant = %self.tenant.id, %target, cause, "requests to a model fail");
+        let is_charged = matches!(error, CallError::NoMemory) || has_reported_output(&attempt.reader);
+        bill.abandon(is_charged);
+        self.report(&error, target, &meter, &mut health);
+        let is_worth_waiting = matches!(error, CallError::Late(Lapse::Default | Lapse::Probe));
+        // A stand-in with a short context must not keep the prompt from a first choice that was only passed over.
+        let may_fit_later = self.alias.context_failover || later.iter().any(|turn| !turn.is_stand_in);
+        misses.add(error, turn.is_stand_in, may_fit_later)?;
+        Ok(if is_worth_waiting { Outcome::Deferred(Round::Again) } else { Outcome::Missed })
+    }
+
+    /// Returns the probe that the request is, if any, or the rest that keeps it from the target in this round.
+    fn admit(&self, id: RestId, round: Round) -> Result<Option<Probe>, Rest> {
+        let rests = &self.scope.gateway.shared.models.rests;
+        let now = self.now();
+        let Some(rest) = rests.get(id, now) else { return Ok(None) };
+        let request_bytes = self.request.body_bytes();
+        if rest.is_due(request_bytes, now)
+            && let Some(probe) = rests.claim_probe(id, request_bytes, now)
+        {
+            return Ok(Some(probe));
         }
-        if !error.fails_over() {
-            return Err(error.into());
+        if round == Round::First || rest.is_requested { Err(rest) } else { Ok(None) }
+    }
+
+    fn pass_over(&self, target: &ModelTarget, rest: Rest) -> Outcome {
+        self.scope.gateway.shared.models.meters.get(&self.tenant.id, target).count_avoided();
+        Outcome::Deferred(Round::Resting { is_hanging: rest.cause.is_hang(), failed_at: rest.failed_at })
+    }
+
+    /// Returns whether it is worth leaving a slow target for one of `later`.
+    async fn has_spare(&self, later: &[Turn<'_>]) -> bool {
+        let state = &self.scope.gateway.shared.models;
+        for &Turn { permitted, round, .. } in later {
+            let Ok(key) = state.keys.get(&self.tenant.id, permitted.provider) else { continue };
+            let rest = state.rests.get(RestId::of(permitted, key.as_ref(), self.tenant), self.now());
+            let is_ready = rest.is_none_or(|rest| {
+                !rest.cause.is_hang()
+                    && (!rest.is_requested || rest.is_due(self.request.body_bytes(), self.now()))
+            });
+            if is_ready
+                && round != Round::Again
+                && self.is_still_permitted(permitted)
+                && matches!(self.translate(permitted, "", Duration::ZERO).await, Ok(Ok(_)))
+            {
+                return true;
+            }
         }
-        if let Some((cause, duration)) = rest_after(&error, started.elapsed()) {
-            let until = clock.now() + duration;
-            state.rests.begin(rest_id, &self.tenant.id, Rest { until, cause }, clock.now());
-            meter.count_rest(until);
+        false
+    }
+
+    /// Counts a failed attempt against its target, unless the request is at fault.
+    fn report(&self, error: &CallError, target: &ModelTarget, meter: &ModelMeter, health: &mut HealthReport) {
+        if error.fault().is_none_or(Fault::is_of_provider) {
+            let cause = error.to_string();
+            if meter.count_failure(&cause, self.now()) {
+                tracing::warn!(tenant = %self.tenant.id, %target, cause, "requests to a model fail");
+            }
         }
-        match error {
-            CallError::NoResponse(failure) if failure.is_unprocessed() => misses.is_unreachable = true,
-            error => misses.failure = Some(error.into()),
-        }
-        Ok(None)
+        health.end_with(error);
+    }
+
+    fn now(&self) -> Moment {
+        self.scope.gateway.world.clock.now()
     }
 
     /// Returns the request in the format of a target, or what that cannot express.
@@ -200,17 +275,6 @@ impl Targets<'_> {
         self.work.run(self.request.body_bytes(), job).await
     }
 
-    fn is_silent(&self, permitted: PermittedTarget<'_>) -> bool {
-        let gateway = self.scope.gateway;
-        let key = gateway.shared.models.keys.get(&self.tenant.id, permitted.provider).ok().flatten();
-        let rest = gateway.shared.models.rests.get(
-            RestId::of(permitted, key.as_ref()),
-            &self.tenant.id,
-            gateway.world.clock.now(),
-        );
-        rest.is_some_and(|rest| rest.cause == RestCause::Silent)
-    }
-
     /// The upload, earlier attempts and the translation can take minutes, in which the rules may have become stricter.
     fn is_still_permitted(&self, permitted: PermittedTarget<'_>) -> bool {
         let newest = self.scope.gateway.snapshot();
@@ -227,7 +291,13 @@ impl Targets<'_> {
     }
 
     /// Has no header of the provider, because those describe the platform's account.
-    fn response(&self, permitted: PermittedTarget<'_>, answer: Answer, bill: Bill) -> Response<ResponseBody> {
+    fn response(
+        &self,
+        permitted: PermittedTarget<'_>,
+        answer: Answer,
+        bill: Bill,
+        mut health: HealthReport,
+    ) -> Response<ResponseBody> {
         let mut headers: Headers =
             [("content-type", answer.content_type), ("cache-control", "no-store")].into_iter().collect();
         if self.tenant.expose_region {
@@ -236,33 +306,11 @@ impl Targets<'_> {
         responses::mark_provider(&mut headers, &permitted.provider.name);
         bill.add_budget_headers(&mut headers);
         let body = if self.request.is_stream() {
-            ResponseBody::boxed(EventStream::new(
-                answer,
-                bill,
-                self.work.clone(),
-                Arc::clone(&self.scope.gateway.world.clock),
-            ))
+            ResponseBody::boxed(EventStream::new(answer, bill, self.work.clone(), health))
         } else {
+            health.answer(true);
             ResponseBody::boxed(WholeAnswer::new(answer))
         };
         Response::from_parts(StatusCode::OK, headers, body)
     }
 }
-
-/// Returns why and how long a target is avoided after an attempt that has taken `elapsed`.
-fn rest_after(error: &CallError, elapsed: Duration) -> Option<(RestCause, Duration)> {
-    match error {
-        CallError::Status { status: StatusCode::TOO_MANY_REQUESTS, retry_after, .. } => {
-            Some((RestCause::RateLimited, (*retry_after)?))
-        }
-        CallError::Status { retry_after, .. } => Some((RestCause::Unavailable, (*retry_after)?)),
-        CallError::NoResponse(failure) if failure.is_unprocessed() && elapsed >= SILENCE_MIN => {
-            Some((RestCause::Silent, SILENT_REST))
-        }
-        CallError::NoResponse(_) | CallError::InBody(_) | CallError::NoMemory => None,
-    }
-}
-
-/// A connection that fails sooner costs the next request little.
-const SILENCE_MIN: Duration = Duration::from_secs(2);
-const SILENT_REST: Duration = Duration::from_secs(30);

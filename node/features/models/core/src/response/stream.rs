@@ -8,6 +8,7 @@ use crate::exchange::{Exchange, incomplete, malformed};
 use crate::formats::anthropic::response::ChunkWriter;
 use crate::json::Object;
 use crate::meter::Meter;
+use crate::onset::Onset;
 use crate::sse::{DONE, Item, write_event};
 
 #[derive(Default)]
@@ -16,6 +17,7 @@ pub(super) struct Stream {
     events: u64,
     has_finish_reason: bool,
     is_complete: bool,
+    pub(super) onset: Onset,
     chunks: ChunkWriter,
 }
 
@@ -84,6 +86,7 @@ impl Stream {
                 }
             }
         }
+        self.onset.observe(kind, &event, meter);
         self.events += u64::from(out.len() > written);
         Ok(())
     }

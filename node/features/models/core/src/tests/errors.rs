@@ -68,9 +68,9 @@ fn quotes_of_the_key_are_redacted() {
 
 #[test]
 fn only_faults_of_the_provider_fail_over() {
-    let fails_over = |status| fails_over(StatusCode::from_u16(status).unwrap());
-    assert!([401, 403, 408, 429, 500, 529].into_iter().all(fails_over));
-    assert!(![200, 400, 404, 413, 422].into_iter().any(fails_over));
+    let fails_over = |status| from_provider(status, &json!({})).fault.is_of_provider();
+    assert!([302, 401, 402, 403, 404, 408, 410, 429, 500, 529].into_iter().all(fails_over));
+    assert!(![400, 413, 422].into_iter().any(fails_over));
 }
 
 #[test]

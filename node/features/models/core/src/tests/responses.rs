@@ -129,7 +129,7 @@ fn error_before_any_output_can_fail_over() {
             for members in [STREAM, ""] {
                 let outcome = Outcome::of(reader(endpoint, api, members), &[input]);
                 assert_eq!(outcome.output, "");
-                assert!(fails_over(outcome.result.unwrap_err().status), "{input}");
+                assert!(outcome.result.unwrap_err().fault.is_of_provider(), "{input}");
             }
         }
     }

@@ -1,0 +1,131 @@
+//! The rest of one target: which failures begin it, when it is probed, and when it ends by itself.
+
+use std::time::Duration;
+
+use graticule_node_shared::Moment;
+
+/// A target that rests is tried last, except by its probes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rest {
+    pub cause: RestCause,
+    pub failed_at: Moment,
+    pub probe_at: Moment,
+    /// When it ends unless the target answers or fails before.
+    pub until: Moment,
+    /// Whether the provider has asked for it with `Retry-After`. Then only probes try the target.
+    pub is_requested: bool,
+    /// It is in force from [`STRIKES_MIN`] on.
+    pub(crate) strikes: u32,
+    pub(crate) probes: u32,
+    pub(crate) patience_max: Duration,
+    /// The length of the last request that has failed or probes.
+    pub(crate) request_bytes: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestCause {
+    RateLimited,
+    /// It has no credit, or has failed with `Retry-After`.
+    Unavailable,
+    /// Other errors, of which a single one means little.
+    Failing,
+    /// Streams have broken off or stalled after their first output.
+    BrokenStreams,
+    /// A connection or an answer has timed out.
+    Silent,
+    /// Clients have disconnected while they waited for it.
+    GivenUp,
+}
+
+/// An attempt that has failed.
+#[derive(Debug, Clone, Copy)]
+pub struct Setback {
+    pub cause: RestCause,
+    pub began: Moment,
+    pub retry_after: Option<Duration>,
+    /// Whether other tenants should avoid the target too.
+    pub is_shared: bool,
+    pub request_bytes: usize,
+}
+
+impl RestCause {
+    /// Returns whether an attempt is likely to cost much time.
+    pub fn is_hang(self) -> bool {
+        matches!(self, Self::Silent | Self::GivenUp)
+    }
+}
+
+impl Setback {
+    /// A client that disconnects sooner says nothing about the target.
+    pub const WAIT_MIN: Duration = Duration::from_millis(600);
+}
+
+impl Rest {
+    pub(crate) fn after(earlier: Option<Self>, setback: &Setback, now: Moment) -> Self {
+        let Setback { cause, retry_after, request_bytes, .. } = *setback;
+        let waited = now.since(setback.began);
+        let strikes = match cause {
+            RestCause::RateLimited | RestCause::Unavailable | RestCause::Silent => STRIKES_MIN,
+            RestCause::Failing | RestCause::BrokenStreams => 1,
+            RestCause::GivenUp => (waited.as_millis() / Setback::WAIT_MIN.as_millis()) as u32,
+        };
+        let usual = if cause.is_hang() { (30 * waited).clamp(REST_MIN, REST_MAX) } else { REST_MIN };
+        let patience_max = match cause {
+            // The next target gets the other half of the time that clients wait.
+            RestCause::GivenUp => waited / 2,
+            _ => earlier.map_or(Duration::MAX, |earlier| earlier.patience_max),
+        };
+        Self {
+            cause,
+            failed_at: now,
+            probe_at: now + PROBE_INTERVAL,
+            until: now + retry_after.unwrap_or(usual),
+            is_requested: retry_after.is_some(),
+            strikes: earlier.map_or(0, |earlier| earlier.strikes).saturating_add(strikes),
+            probes: earlier.map_or(0, |earlier| earlier.probes),
+            patience_max,
+            request_bytes,
+        }
+    }
+
+    /// Returns whether a request may probe the target. A rate limit may have concerned only a much longer one.
+    pub fn is_due(&self, request_bytes: usize, now: Moment) -> bool {
+        now >= self.probe_at || self.cause == RestCause::RateLimited && request_bytes < self.request_bytes / 4
+    }
+
+    /// Returns how long it is until any request may try the target again.
+    pub fn wait(&self, now: Moment) -> Duration {
+        self.probe_at.min(self.until).since(now)
+    }
+
+    pub(crate) fn is_in_force(&self, now: Moment) -> bool {
+        self.strikes >= STRIKES_MIN && self.until > now
+    }
+
+    /// Returns the patience of the probe. It follows the sequence 1, 2, 1, 4, 1, 2, 1, 8, so that most probes delay their
+    /// client little, and a target with long answers can still pass one.
+    pub(crate) fn begin_probe(&mut self, request_bytes: usize, now: Moment) -> Option<Duration> {
+        self.probes = self.probes.wrapping_add(1);
+        self.probe_at = now + PROBE_INTERVAL;
+        self.request_bytes = request_bytes;
+        let patience = PATIENCE_MIN * (1u32 << self.probes.trailing_zeros().min(PATIENCE_DOUBLINGS_MAX));
+        self.cause.is_hang().then_some(patience.min(self.patience_max))
+    }
+
+    /// Handles a probe that has run out of `patience`.
+    pub(crate) fn end_probe(&mut self, patience: Duration, now: Moment) {
+        self.probe_at = now + patience.clamp(PROBE_INTERVAL, PROBE_INTERVAL_MAX);
+        // With limited patience, a healthy target may never pass a probe, so that rest has to run out.
+        if self.patience_max == Duration::MAX {
+            self.until = self.until.max(now + REST_MIN);
+        }
+    }
+}
+
+const STRIKES_MIN: u32 = 3;
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
+const PATIENCE_MIN: Duration = Duration::from_secs(2);
+const PATIENCE_DOUBLINGS_MAX: u32 = 10;
+const REST_MIN: Duration = Duration::from_mins(1);
+const REST_MAX: Duration = Duration::from_mins(10);

@@ -1,0 +1,75 @@
+//! How long an attempt waits for its first output.
+
+use std::future::pending;
+use std::pin::Pin;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+/// What the wait of one attempt depends on.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// The alias's `first_token_timeout`.
+    pub(super) configured: Option<Duration>,
+    /// The patience of a probe.
+    pub(super) probe: Option<Duration>,
+    pub(super) is_stream: bool,
+    /// Whether it is certain that no other target is worth leaving this one for.
+    pub(super) is_last: bool,
+}
+
+/// The limit that has run out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lapse {
+    Probe,
+    /// That of streams without `first_token_timeout`.
+    Default,
+    Configured,
+    /// The provider's `response_timeout`.
+    Response,
+}
+
+/// The running limits of one attempt.
+pub(super) struct Patience<'a> {
+    lapse: Pin<&'a mut (dyn Future<Output = Lapse> + 'a)>,
+    /// Whether neither another target nor a limit is left, for which events would have to be held back.
+    pub(super) is_last_resort: bool,
+}
+
+impl Limits {
+    /// Waits until a limit runs out. `has_spare` is asked only then, because it has to translate the request.
+    pub(super) async fn run_out<F: Future<Output = bool>>(self, has_spare: impl Fn() -> F) -> Lapse {
+        let began = Instant::now();
+        let usual = match self.configured {
+            Some(timeout) => Some((timeout, Lapse::Configured)),
+            None => self.is_stream.then_some((FIRST_TOKEN_TIMEOUT, Lapse::Default)),
+        };
+        let probe = self.probe.filter(|patience| usual.is_none_or(|(timeout, _)| *patience < timeout));
+        for (timeout, lapse) in probe.map(|patience| (patience, Lapse::Probe)).into_iter().chain(usual) {
+            // The first token of an answer that is not streamed comes with its last.
+            let needs_spare = lapse != Lapse::Configured || !self.is_stream;
+            if needs_spare && self.is_last {
+                continue;
+            }
+            sleep_until(began + timeout).await;
+            if !needs_spare || has_spare().await {
+                return lapse;
+            }
+        }
+        pending().await
+    }
+}
+
+impl<'a> Patience<'a> {
+    /// `lapse` is the result of [`Limits::run_out`].
+    pub(super) fn new(limits: Limits, lapse: Pin<&'a mut (dyn Future<Output = Lapse> + 'a)>) -> Self {
+        Self { lapse, is_last_resort: limits.is_last && limits.configured.is_none() }
+    }
+
+    /// Can be cancelled and called again until it has returned.
+    pub(super) async fn lapse(&mut self) -> Lapse {
+        self.lapse.as_mut().await
+    }
+}
+
+const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(30);
