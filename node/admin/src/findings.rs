@@ -74,6 +74,11 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
         responses::reloads(state).iter().filter_map(|reload| local::refused_files(reload, &directory)),
     );
     findings.extend(local::withheld_files(&state.shared.withheld_files.load()));
+    findings.extend(state.shared.feeds.load().iter().filter_map(|(name, status)| {
+        let age =
+            status.fetched_s.map(|fetched_s| std::time::Duration::from_secs(now_s.saturating_sub(fetched_s)));
+        Some(local::feed(name.as_str(), status.error.as_ref()?, age))
+    }));
     findings.extend(current_rules::finding(state));
     findings.extend(local::budgets(budgets));
     let meters = &state.shared.models.meters;

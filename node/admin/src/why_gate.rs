@@ -8,7 +8,7 @@ use graticule_node_base::waf_outcome::WafResult;
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_policy::gate::{Hypothesis, Stage, explain_access, explain_stages};
-use graticule_node_policy::policy::{ClaimName, Consumer, Content, Gate, TokenKeys, Waf};
+use graticule_node_policy::policy::{ClaimName, Consumer, Content, FeedLists, Gate, TokenKeys, Waf};
 use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::{Decision, ExplainedDecision, Verdict, explained_headers};
 use graticule_node_state::IssuerKeys;
@@ -145,6 +145,7 @@ impl GateExplanation {
 pub(super) fn explain(
     gate: Option<&Gate>,
     issuers: &IssuerKeys,
+    feeds: &FeedLists,
     request: &Request<'_>,
 ) -> Result<GateExplanation, String> {
     let Credentials { consumer, scopes, claims } = Credentials::read(gate, request.query)?;
@@ -155,7 +156,8 @@ pub(super) fn explain(
     let claims: Vec<_> = gate.rule_claims.iter().filter_map(found).collect();
     let method = &request.method;
     let client = request.query.ip;
-    let request = Hypothesis { method, target: &target, client, consumer, scopes: &scopes, claims: &claims };
+    let request =
+        Hypothesis { method, target: &target, client, feeds, consumer, scopes: &scopes, claims: &claims };
     let stages = explain_stages(gate, &routes, &request).into_iter().map(describe);
     let unavailable = consumer.and_then(|consumer| lack_of_keys(consumer, issuers));
     let needs_keys = unavailable.is_some()

@@ -27,6 +27,12 @@ fn settings(pool: &Pool) -> Vec<(&'static str, String)> {
     if let Some(cookie) = &pool.affinity_cookie {
         found.push(("affinity_cookie", format!("a client without the cookie {} gets one", cookie.name)));
     }
+    if let Some(header) = &pool.session_header {
+        found.push((
+            "session_header",
+            format!("a request with {} goes to the backend that has set it", header.name),
+        ));
+    }
     if pool.headers.as_ref().is_some_and(|headers| headers.is_forwarded) {
         found.push((
             "forwarded_headers",

@@ -1,7 +1,8 @@
-//! What the control runtime of a node runs: peers, the history, leases, quotas, issuers and usage records.
+//! What the control runtime of a node runs: peers, the history, leases, quotas, issuers, feeds and usage records.
 
 pub mod cordons;
 pub mod documents;
+pub mod feeds;
 pub mod history;
 pub mod issuers;
 pub mod leases;

@@ -172,6 +172,10 @@ impl LocalTasks {
         }));
         tasks
             .push(task::spawn("firewall", run_firewall(Arc::clone(&shared), world.clone(), self.background)));
+        if let Some(feeds) = resources.feeds {
+            let dialer = issuers::Dialer::new(world.clone(), net.unguarded(), net.clone());
+            tasks.push(task::spawn("feeds", Box::pin(feeds.run(dialer))));
+        }
         let dialer = issuers::Dialer::new(world, net.unguarded(), net);
         tasks.push(task::spawn("issuers", issuers::run(Arc::clone(&shared), dialer)));
         tasks.extend(

@@ -8,6 +8,7 @@ use graticule_node_acme::{Acme, AcmeSetup, Uploads, UploadsSetup};
 use graticule_node_admin::OwnCertificates;
 use graticule_node_config::config::NodeConfig;
 use graticule_node_control::cordons::CordonStore;
+use graticule_node_control::feeds::Feeds;
 use graticule_node_control::members::MemberStore;
 use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_dns::NameServer;
@@ -56,6 +57,8 @@ pub(super) struct Resources {
     /// The automatic certificates, if they are enabled.
     pub(super) acme: Option<Arc<Acme>>,
     pub(super) uploads: Arc<Uploads>,
+    /// The feeds, until their task starts.
+    pub(super) feeds: Option<Box<Feeds>>,
     pub(super) name_server: Arc<NameServer>,
     pub(super) admin_certificates: Option<Certificates>,
     pub(super) sockets: ControlSockets,
@@ -89,6 +92,9 @@ impl Resources {
         let files = loader.clone().complete_in_background(parsed).await?;
         let mut resources = Self::bind(loader, files, history)?;
         Box::pin(resources.uploads.load()).await;
+        let Self { world, config, shared, .. } = &resources;
+        let feeds = Box::pin(Feeds::open(world, shared, &config.data, &config.documents, threads)).await;
+        resources.feeds = Some(Box::new(feeds));
         let Self { world, config, shared, identity, certificates, uploads, .. } = &resources;
         if let Some((acme, certificates)) = config.acme.as_ref().zip(certificates.clone()) {
             let setup = AcmeSetup {
@@ -164,6 +170,7 @@ impl Resources {
             files,
             certificates,
             acme: None,
+            feeds: None,
             name_server: Arc::default(),
             admin_certificates,
             sockets,

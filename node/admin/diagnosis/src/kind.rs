@@ -119,6 +119,8 @@ kinds! {
         "Repair the backends that the tenant still permits, or ask its owner to permit more again.";
     WebhookFailing: "webhook-failing", "webhooks-fail",
         "Restore the receiver or correct the destination, then run `graticule webhooks test`.";
+    FeedFailing: "feed-failing", "feed-fails",
+        "Restore the server of the feed or the access to it, or correct its URL in fleet.toml.";
     TrafficDropped: "traffic-dropped", "unusual-traffic",
         "Check the tenant's DNS records and certificate, and the load balancers.";
     TrafficSurged: "traffic-surged", "unusual-traffic",

@@ -260,6 +260,16 @@ pub fn withheld_files(withheld: &[(String, String)]) -> Option<Finding> {
     })
 }
 
+/// Returns the problem of a feed whose last refresh has failed. `age` is that of the list in use, if there is one.
+pub fn feed(name: &str, error: &str, age: Option<Duration>) -> Finding {
+    let consequence = match age {
+        Some(age) => format!("the list in use is {} old", format_duration(age)),
+        None => "there is no list, so the feed matches no client".to_owned(),
+    };
+    let summary = format!("the feed {name} is not refreshed");
+    Kind::FeedFailing.finding(Severity::Warning, name, summary, format!("{error}; {consequence}"))
+}
+
 /// Returns the problem of a destination whose events have failed for more than a moment.
 pub fn webhook(status: &WebhookStatus, now_s: u64) -> Option<Finding> {
     let is_lasting = status.failing_since_s?.abs_diff(now_s) >= 5;

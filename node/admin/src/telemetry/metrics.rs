@@ -28,6 +28,7 @@ mod accounting;
 mod activity;
 mod budgets;
 mod certificates;
+mod feeds;
 mod history;
 mod issuers;
 mod plans;
@@ -178,6 +179,7 @@ impl Metrics {
         graticule_node_dns::metrics::write(&self.sources.name_server, page);
         self.webhooks.write(page);
         reloads::write(&shared.reloads, page);
+        feeds::write(&shared.feeds.load(), clock.wall_s(), page);
         issuers::write(&shared.issuers, clock.now(), page);
         let has_successor = |id: &TenantId, life: &Life| {
             let tenant = snapshot.policy.tenant_by_id(id).and_then(|index| snapshot.policy.tenant(index));

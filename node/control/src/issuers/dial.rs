@@ -35,7 +35,7 @@ impl Dialer {
         Self { world, unguarded, destinations, proxy }
     }
 
-    pub(super) fn world(&self) -> &World {
+    pub(crate) fn world(&self) -> &World {
         &self.world
     }
 

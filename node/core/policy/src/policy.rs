@@ -42,7 +42,7 @@ pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
 pub use fleet::{Fleet, Region};
 pub use mode::Mode;
-pub use pool::{AffinityCookie, BackendAuthorities};
+pub use pool::{AffinityCookie, BackendAuthorities, SessionHeader};
 pub use pool::{
     Backend, BackendHost, BackendTls, Balance, CheckKind, EjectionRule, HashKey, HeaderCase, HealthCheck,
     Pool, PoolHeaders, PoolIndex, PoolLimits, PoolName, PoolNameError, Protocol, Registry, RetryRule,
@@ -72,6 +72,7 @@ pub use crate::rules::{
     MediaTypePatternError, NetworkDenial, NetworkList, Networks, OriginPattern, Page, PlaceKind,
     RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };
+pub use crate::rules::{Feed, FeedError, FeedLists, FeedName, parse_feed};
 pub use crate::rules::{FieldKind, Waf, WafField};
 pub use crate::rules::{GateRule, Relocation, RuleIndex};
 pub use crate::rules::{ModelRoute, Prompt};

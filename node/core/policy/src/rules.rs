@@ -62,7 +62,7 @@ pub use model_route::{ModelRoute, Prompt};
 pub use networks::{NetworkDenial, Networks};
 pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
-pub use shared::{NetworkList, Page};
+pub use shared::{Feed, FeedError, FeedLists, FeedName, NetworkList, Page, parse_feed};
 pub use url_rewrite::Relocation;
 pub use waf::{FieldKind, Waf, WafField};
 

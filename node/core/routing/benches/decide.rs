@@ -97,6 +97,7 @@ fn snapshot(exceptions: u32, tiers: &[Range<usize>]) -> Snapshot {
         request_counters: Arc::default(),
         budgets: Arc::default(),
         cordons: Arc::default(),
+        feeds: Arc::default(),
         here: LocalNode { node: "here".parse().unwrap(), region: region(0) },
     }
 }
@@ -144,6 +145,7 @@ fn fleet() -> Fleet {
         providers: Vec::new(),
         dns: None,
         detours: graticule_node_policy::policy::DetourRules::DEFAULT,
+        feeds: Vec::new(),
         version: DocumentVersion(1),
         mesh: "bench".parse().unwrap(),
         regions: (0..REGIONS).map(region).collect(),

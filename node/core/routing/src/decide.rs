@@ -15,14 +15,14 @@ use graticule_node_mesh::framing::ConnectionHead;
 use graticule_node_mesh::mesh::{Condition, MeshState, PeerState, TenantLookup};
 use graticule_node_policy::gate::{self, Answer, ScreenedRequest};
 use graticule_node_policy::policy::{
-    AddressMask, ClientCountry, Content, Mode, Permission, Policy, PoolIndex, Residency, Tenant, TenantId,
-    TenantIndex, TrafficSplit,
+    AddressMask, ClientCountry, Content, FeedLists, Mode, Permission, Policy, PoolIndex, Residency, Tenant,
+    TenantId, TenantIndex, TrafficSplit,
 };
 use graticule_node_shared::{Moment, PeerId};
 use http::Method;
 
 use crate::budget::Budgets;
-use crate::pool::{Availability, PoolStates};
+use crate::pool::{Availability, PoolStates, SessionPlace};
 use crate::request_counters::RequestCounters;
 
 mod decision;
@@ -128,7 +128,7 @@ impl Stages<'_> {
     #[inline]
     fn screen(&self) -> Result<Option<Answer>, Reason> {
         let Some(gate) = &self.document.gate else { return Ok(None) };
-        gate::screen(gate, &self.request.screened())
+        gate::screen(gate, &self.request.screened(), &self.snapshot.feeds)
     }
 
     /// Selects the nearest region that is able to serve the request, and a pool if it is this node's region.
@@ -143,8 +143,17 @@ impl Stages<'_> {
         if let Some(status) = split.draw_failure(request.random) {
             return Ok(Decision::Respond { tenant, answer: Answer::Failure(status) });
         }
-        let input =
-            routing::RoutingInput { snapshot, tenant, document, tenant_lookup, split, permission, request };
+        let session = SessionPlace::of(document, split, request.headers);
+        let input = routing::RoutingInput {
+            snapshot,
+            tenant,
+            document,
+            tenant_lookup,
+            split,
+            permission,
+            request,
+            session_region: session.map(|session| session.region),
+        };
         let region = routing::choose(&input);
         if self.is_explained {
             rationale.candidates = routing::candidates(&input, region);
@@ -159,7 +168,7 @@ impl Stages<'_> {
         if region != snapshot.here.region {
             return Ok(Decision::Relay { tenant, region });
         }
-        let pool = snapshot.pools.draw(tenant, split, request.random);
+        let pool = select_pool(snapshot, tenant, split, session, request.random);
         Ok(Decision::Local { tenant, pool: pool.ok_or(Reason::NoCompliantRegion)? })
     }
 }
@@ -238,8 +247,27 @@ pub fn serve(snapshot: &Snapshot, relayed: &RelayedRequest<'_>) -> Result<(Tenan
     });
     let (tenant, document) = consistent.ok_or(Reason::PolicySkew)?;
     let split = document.forward_http.as_ref().unwrap_or_else(|| document.split_for(&relayed.content));
-    let pool = snapshot.pools.draw(tenant, split, relayed.random);
+    let session = SessionPlace::of(document, split, relayed.content.headers);
+    let pool = select_pool(snapshot, tenant, split, session, relayed.random);
     Ok((tenant, pool.ok_or(Reason::NoCompliantRegion)?))
+}
+
+/// Selects a pool of this region: that of the request's session if it takes requests, or else one by the shares.
+#[inline]
+fn select_pool(
+    snapshot: &Snapshot,
+    tenant: TenantIndex,
+    split: &TrafficSplit,
+    session: Option<SessionPlace>,
+    random: u32,
+) -> Option<PoolIndex> {
+    if let Some(SessionPlace { region, pool }) = session
+        && region == snapshot.here.region
+        && snapshot.pools.pool(tenant, pool).is_some_and(|state| state.takes_requests())
+    {
+        return Some(pool);
+    }
+    snapshot.pools.draw(tenant, split, random)
 }
 
 /// Returns the regions in which a request for `path` may be served.
@@ -251,7 +279,8 @@ pub fn permitted_regions(tenant: &Tenant, path: &str, client: ClientCountry) -> 
 /// Returns the tenant of a connection that is passed to a backend of this region, if this node's documents permit that.
 pub fn serves_connection(snapshot: &Snapshot, head: &ConnectionHead) -> Option<TenantIndex> {
     let (tenant, document) = permitted_here(snapshot, &head.tenant, "/", head.client)?;
-    let is_permitted = admits_connection(document, &head.server_name, Some(head.addresses.source.ip()));
+    let is_permitted =
+        admits_connection(snapshot, document, &head.server_name, Some(head.addresses.source.ip()));
     let is_same = document.mode == head.mode && !document.follows_version(head.tenant_version);
     (is_permitted && is_same && !document.suspended).then_some(tenant)
 }
@@ -265,7 +294,12 @@ pub fn connection_pool(snapshot: &Snapshot, tenant: TenantIndex, random: u32) ->
 }
 
 /// Returns whether the networks of a TCP or TLS service admit a client.
-pub(crate) fn admits_connection(document: &Tenant, host: &str, client: Option<IpAddr>) -> bool {
+pub(crate) fn admits_connection(
+    snapshot: &Snapshot,
+    document: &Tenant,
+    host: &str,
+    client: Option<IpAddr>,
+) -> bool {
     let headers = Headers::new();
     let request = ScreenedRequest {
         host,
@@ -274,7 +308,7 @@ pub(crate) fn admits_connection(document: &Tenant, host: &str, client: Option<Ip
         client,
         is_acme_challenge: false,
     };
-    document.gate.as_ref().is_none_or(|gate| gate::screen(gate, &request).is_ok())
+    document.gate.as_ref().is_none_or(|gate| gate::screen(gate, &request, &snapshot.feeds).is_ok())
 }
 
 /// Returns how much of a client's address this node may record of a request that was decided with
@@ -314,6 +348,8 @@ pub struct Snapshot {
     pub mesh: Arc<MeshState>,
     /// What operators have cordoned; see [`Snapshot::is_cordoned`].
     pub cordons: Arc<Cordons>,
+    /// The lists of networks that this node has fetched.
+    pub feeds: Arc<FeedLists>,
     /// The state of this region's backends.
     pub pools: Arc<PoolStates>,
     /// Counters of every tenant's requests, in the order of the policy's tenants.

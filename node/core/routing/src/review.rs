@@ -135,7 +135,7 @@ impl OpenRequest<'_> {
             Edge::Here { host, .. } => claims.owner_of_host(host) == Some(index),
             Edge::Peer(_) => true,
         };
-        is_claimed && tenant.mode == self.tenant.mode && admits_connection(tenant, "", self.address)
+        is_claimed && tenant.mode == self.tenant.mode && admits_connection(snapshot, tenant, "", self.address)
     }
 }
 

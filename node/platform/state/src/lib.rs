@@ -24,6 +24,7 @@ mod drain_control;
 mod erasure_control;
 mod export_queue;
 pub mod fair_queue;
+mod feed_status;
 mod fleet_time;
 mod issuer_keys;
 mod key_uses;
@@ -48,6 +49,7 @@ pub use documents_in_use::DocumentsInUse;
 pub use drain_control::DrainControl;
 pub use erasure_control::{ErasedLives, ErasureControl, ErasureOrder, ErasureOrders, ErasureProgress};
 pub use export_queue::{ExportCounts, ExportQueue};
+pub use feed_status::{FeedStatus, FeedStatuses};
 pub use fleet_time::FleetTime;
 pub use issuer_keys::{Issuer, IssuerKeys, IssuerTable};
 pub use key_uses::{KeyHours, KeyUse, KeyUseTable, KeyUses};
@@ -99,6 +101,7 @@ pub struct NodeState {
     pub quotas: QuotaControl,
     pub time: FleetTime,
     pub issuers: IssuerKeys,
+    pub feeds: ArcSwap<FeedStatuses>,
     pub key_uses: KeyUses,
     pub passwords: PasswordChecks,
     pub cache: ResponseCache,
@@ -193,6 +196,7 @@ impl NodeState {
             quotas: QuotaControl::default(),
             time: FleetTime::default(),
             issuers: IssuerKeys::default(),
+            feeds: ArcSwap::default(),
             key_uses: KeyUses::default(),
             passwords: PasswordChecks::default(),
             cache: ResponseCache::default(),

@@ -50,6 +50,7 @@ mod response_body;
 mod response_timeout;
 mod retries;
 mod send;
+mod session;
 mod sweeper;
 mod upgraded;
 mod upload;
@@ -239,6 +240,10 @@ impl Connections {
                 return Box::pin(self.send_without_upgrade(target, random, outgoing)).await;
             }
             Box::pin(find_length(&outgoing, target.pool)).await.map_err(Failure::not_sent)?;
+        }
+        if let Some(header) = &target.pool.session_header {
+            // Boxed, because it would enlarge the future of every request.
+            return Box::pin(self.send_in_session(header, target, random, outgoing, auth)).await;
         }
         let handle = self.handles.get(target, &self.backends);
         let key = request_key(target.pool, &outgoing.request.headers, target.client);

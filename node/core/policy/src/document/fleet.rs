@@ -18,11 +18,12 @@ use super::tenant::{AuthorityFile, ByRegion, pool};
 use crate::digest::Canonical;
 use crate::document::spellings::parse;
 use crate::policy::{
-    DetourRules, Digest, DocumentVersion, Fleet, NamedPools, Pool, PoolName, ProviderName, Region,
+    DetourRules, Digest, DocumentVersion, FeedName, Fleet, NamedPools, Pool, PoolName, ProviderName, Region,
 };
 
 mod detours;
 mod dns;
+mod feeds;
 mod providers;
 mod region;
 mod signers;
@@ -64,6 +65,7 @@ pub(super) struct FleetNames {
     pub(super) labels: BTreeSet<Label>,
     pub(super) pools: BTreeSet<PoolName>,
     pub(super) providers: BTreeSet<ProviderName>,
+    pub(super) feeds: BTreeSet<FeedName>,
 }
 
 pub(super) fn read(source: &Source, diagnostics: &Diagnostics) -> FleetParseResult {
@@ -89,6 +91,7 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let pools = pool::read_shared(table);
     let providers = providers::read(table, &sets);
     let dns = table.optional("dns", dns::read).map(|zone| zone.value);
+    let feeds = feeds::read(table);
     let region_names: Vec<_> = regions.iter().map(|region| &region.name).collect();
     let detours = table.or("detours", DetourRules::DEFAULT, |diagnostics, node| {
         detours::read(diagnostics, node, &region_names)
@@ -98,9 +101,11 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
     let mut names = (!diagnostics.has_syntax_errors())
         .then(|| FleetNames::of(written, sets.iter().map(|(name, _)| name), &pools, &providers));
     if let Some(names) = &mut names {
-        // An invalid provider must not cause an error in each of its tenants.
-        let written = table.entry("providers").and_then(|entry| entry.node.as_table()).unwrap_or_default();
-        names.providers.extend(written.iter().filter_map(|entry| entry.key.parse().ok()));
+        // An invalid provider or feed must not cause an error in each of its tenants.
+        for (key, known) in [("providers", &mut names.providers), ("feeds", &mut names.feeds)] {
+            let written = table.entry(key).and_then(|entry| entry.node.as_table()).unwrap_or_default();
+            known.extend(written.iter().filter_map(|entry| entry.key.parse::<PoolName>().ok()));
+        }
     }
     if let Some(FleetNames { regions, .. }) = &names {
         let used = pools.values().flat_map(|pools| &pools.value);
@@ -127,6 +132,7 @@ fn read_table(table: &Table<'_>) -> FleetParseResult {
             pools: Vec::new(),
             dns,
             detours,
+            feeds,
         };
         fleet.pools = pool::resolved_by_name(&pools, &fleet);
         add_providers(&mut fleet, &providers);
@@ -198,6 +204,9 @@ impl FleetDocument {
         if fleet.detours != DetourRules::DEFAULT {
             canonical = detours::canonical(canonical, &fleet.detours);
         }
+        if !fleet.feeds.is_empty() {
+            canonical = canonical.text("feeds").set(fleet.feeds.iter().map(feeds::canonical));
+        }
         if !providers.is_empty() {
             canonical = canonical
                 .text("providers")
@@ -228,11 +237,12 @@ impl FleetDocument {
         self.digest
     }
 
-    /// Returns the files of certificate authorities that shared pools and providers name.
+    /// Returns the files of certificate authorities that shared pools, providers and feeds name.
     pub fn authority_files(&self) -> Vec<AuthorityFile> {
         let pools = self.pools.values().flat_map(|pools| pools.value.values());
         let pools = pools.chain(self.providers.iter().map(|written| &written.pool));
-        pools.filter_map(|pool| AuthorityFile::of(pool, &self.file)).collect()
+        let of_feeds = self.fleet.feeds.iter().filter_map(|feed| AuthorityFile::of_feed(feed, &self.file));
+        pools.filter_map(|pool| AuthorityFile::of(pool, &self.file)).chain(of_feeds).collect()
     }
 
     pub(super) fn sets(&self) -> &CountrySets {
@@ -242,7 +252,10 @@ impl FleetDocument {
     /// Returns the names that tenants' documents can refer to.
     pub(super) fn names(&self) -> FleetNames {
         let regions = self.fleet.regions.iter().map(|region| (&region.name, &region.labels));
-        FleetNames::of(regions, self.sets.iter().map(|(name, _)| name), &self.pools, &self.providers)
+        FleetNames {
+            feeds: self.fleet.feeds.iter().map(|feed| feed.name.clone()).collect(),
+            ..FleetNames::of(regions, self.sets.iter().map(|(name, _)| name), &self.pools, &self.providers)
+        }
     }
 
     /// Returns the regions in `place`; `None` if the set is not defined or nothing has the label.
@@ -297,6 +310,7 @@ impl FleetNames {
                 .cloned()
                 .collect(),
             pools: pools.keys().cloned().collect(),
+            feeds: BTreeSet::new(),
             providers: providers.iter().map(|written| written.provider.name.clone()).collect(),
         }
     }
@@ -324,7 +338,7 @@ const KEYS: &[Key] = &[
     key("version", "1"),
     key("mesh", "\"example\""),
     key("regions", "{ eu-central = { country = \"DE\", latitude = 50.1, longitude = 8.7 } }"),
-    keys("sets revoked signers removals_max pools dns providers detours"),
+    keys("sets revoked signers removals_max pools dns providers detours feeds"),
 ];
 
 /// Number of possible codes.

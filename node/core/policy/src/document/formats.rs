@@ -9,6 +9,7 @@ use graticule_node_reader::toml_tree::{Node, Value, parse};
 use crate::policy::{BackendAuthorities, Registry};
 use crate::rules::POLICIES;
 use crate::rules::route_policy::{Declaration, FormatRow, Scope};
+use crate::rules::shared::is_feed;
 
 /// The keys that a release can read. Each format includes the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -178,6 +179,9 @@ fn later_rule_value(table: &str, node: &Node) -> Option<&'static str> {
             let mut rules = node.get(key).and_then(Node::as_table).into_iter().flatten();
             exceeds(key, 32) || rules.any(|rule| rule.node.as_table().is_some())
         }),
+        "networks" => ["allow", "deny"]
+            .into_iter()
+            .find(|key| node.get(key).and_then(Node::as_list).is_some_and(|items| items.iter().any(is_feed))),
         "cors" => {
             let origins = node.get("origins")?.as_list()?;
             origins.iter().filter_map(Node::as_text).any(|origin| origin.contains("**")).then_some("origins")
@@ -299,9 +303,12 @@ const KEYS: &[FormatRow] = &[
     (6, "consumer", "users realm"),
     (6, "pool", "affinity_cookie:affinity_cookie upgrade_timeout forwarded_headers"),
     (6, "affinity_cookie", "path domain max_age same_site secure"),
+    (6, "pool", "session_header"),
     (6, "tls", "verify"),
     (6, "tenant", "forward_http"),
-    (6, "fleet", "detours:detours"),
+    (6, "fleet", "detours:detours feeds:feeds"),
+    (6, "feeds", "*:feed"),
+    (6, "feed", "url refresh ca except"),
     (6, "detours", "enabled exclude_regions mbit_max"),
     (6, "signer", "files may_claim may_route"),
     (

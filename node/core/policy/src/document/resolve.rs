@@ -89,7 +89,12 @@ impl Resolver<'_> {
             .signed_by
             .as_ref()
             .and_then(|signer| crate::policy::Signer::backend_networks_of(signer, signers));
+        let has_sessions = pools
+            .iter()
+            .chain(named.iter().flat_map(|named| named.pools.iter()))
+            .any(|(_, pool)| pool.session_header.is_some());
         TenantSettings {
+            has_sessions,
             plan: document.plan().cloned(),
             suspended: document.suspended,
             unconfirmed_max: document.unconfirmed_max,

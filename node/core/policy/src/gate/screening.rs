@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use graticule_node_base::Reason;
 use http::{Method, StatusCode};
 
-use crate::policy::{Content, Gate, GateRoute, GateRouteIndex, MatchedRoutes, RuleIndex};
+use crate::policy::{Content, FeedLists, Gate, GateRoute, GateRouteIndex, MatchedRoutes, RuleIndex};
 use crate::rules::respond;
 
 /// The properties of a request that [`screen`] depends on.
@@ -41,11 +41,15 @@ pub enum Answer {
 }
 
 /// Refuses a request, or returns the response that the edge gives itself, or `None` if a backend is needed.
-pub fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answer>, Reason> {
+pub fn screen(
+    gate: &Gate,
+    request: &ScreenedRequest<'_>,
+    feeds: &FeedLists,
+) -> Result<Option<Answer>, Reason> {
     let Content { method, headers, .. } = request.content;
     let routes =
         gate.unambiguous_request(&request.content, request.alternatives).ok_or(Reason::BadRequest)?;
-    let permits = |route: &GateRoute| admits(route, request.client);
+    let permits = |route: &GateRoute| admits(route, request.client, feeds);
     let has_rules = !gate.rules.is_empty();
     // No route replaces the networks of another, so all have the same depth.
     if !gate.all_pass(&routes, |_| 0, permits)
@@ -79,9 +83,10 @@ pub fn screen_unattested(
     gate: &Gate,
     routes: &MatchedRoutes,
     client: Option<IpAddr>,
+    feeds: &FeedLists,
 ) -> Result<bool, Reason> {
     let mut rules = gate.restricting_rules(routes).map(|rule| &rule.tables);
-    if !rules.clone().all(|tables| admits(tables, client))
+    if !rules.clone().all(|tables| admits(tables, client, feeds))
         || respond::responding_rule(gate, routes, client).is_some()
     {
         return Err(Reason::PolicySkew);
@@ -90,8 +95,8 @@ pub fn screen_unattested(
 }
 
 #[inline]
-fn admits(tables: &GateRoute, client: Option<IpAddr>) -> bool {
-    tables.networks.iter().all(|networks| networks.table.check(client).is_ok())
+fn admits(tables: &GateRoute, client: Option<IpAddr>, feeds: &FeedLists) -> bool {
+    tables.networks.iter().all(|networks| networks.table.check(client, feeds).is_ok())
 }
 
 #[cfg(test)]
@@ -100,6 +105,10 @@ mod tests {
 
     use super::*;
     use crate::document::testing::{AUTHORIZER, gate, lines};
+
+    fn screen(gate: &Gate, request: &ScreenedRequest<'_>) -> Result<Option<Answer>, Reason> {
+        super::screen(gate, request, FeedLists::NONE)
+    }
 
     /// Returns a `GET` request for `a.example` from 192.0.2.1.
     fn get<'a>(path: &'a str, headers: &'a Headers) -> ScreenedRequest<'a> {

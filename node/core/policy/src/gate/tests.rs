@@ -155,7 +155,8 @@ fn pass(gate: &Gate, line: &str, headers: &[(&str, &str)]) -> Passage {
     let host = "a.example";
     let client = "192.0.2.1".parse().ok();
     let alternatives = &path.alternatives[..];
-    match screen(gate, &ScreenedRequest { host, content, alternatives, client, is_acme_challenge: false }) {
+    let screened = ScreenedRequest { host, content, alternatives, client, is_acme_challenge: false };
+    match screen(gate, &screened, crate::policy::FeedLists::NONE) {
         Err(reason) => return Passage::Refused(reason, None),
         Ok(Some(answer)) => {
             let url = RequestUrl { is_secure: true, authority: &host.parse().unwrap(), target: &target };

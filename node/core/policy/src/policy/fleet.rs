@@ -7,6 +7,7 @@ use graticule_gossip_core::{MeshName, NodeName, RegionName};
 use graticule_node_base::RegionIndex;
 
 use super::{DetourRules, DnsZone, DocumentVersion, NamedPools, PoolName, Provider, ProviderName, Signer};
+use crate::rules::Feed;
 
 /// The validated fleet document.
 #[derive(Debug, Clone)]
@@ -26,6 +27,8 @@ pub struct Fleet {
     pub providers: Vec<Provider>,
     pub dns: Option<DnsZone>,
     pub detours: DetourRules,
+    /// Ordered by name.
+    pub feeds: Vec<Feed>,
 }
 
 /// One region of the fleet.

@@ -13,12 +13,14 @@ mod affinity_cookie;
 mod function;
 mod health_check;
 mod service;
+mod session_header;
 
 pub use crate::names::{PoolIndex, PoolName, PoolNameError};
 pub use affinity_cookie::AffinityCookie;
 pub use function::{PoolHeaders, SecretId};
 pub use health_check::{CheckKind, HealthCheck};
 pub use service::{Registry, Service};
+pub use session_header::SessionHeader;
 
 /// The backends of a tenant in one region, under one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub struct Pool {
     pub headers: Option<Arc<PoolHeaders>>,
     /// The cookie that clients get if they have none.
     pub affinity_cookie: Option<Arc<AffinityCookie>>,
+    /// The header whose value keeps a request with the backend that has sent it.
+    pub session_header: Option<Arc<SessionHeader>>,
     /// Idle timeout of upgraded connections; `None` for that of the edge.
     pub upgrade_timeout: Option<Duration>,
 }
@@ -94,6 +98,7 @@ impl Pool {
             wait_for_backends: None,
             headers: None,
             affinity_cookie: None,
+            session_header: None,
             upgrade_timeout: None,
         }
     }

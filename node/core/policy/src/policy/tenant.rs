@@ -63,6 +63,8 @@ pub struct TenantSettings {
     pub pool_regions: RegionSet,
     /// Its named pools, ordered by name, at most [`Tenant::NAMED_POOLS_MAX`] names: for content rules.
     pub named: Vec<NamedPools>,
+    /// Whether any of its pools has a `session_header`.
+    pub has_sessions: bool,
     /// The rules that select pools; the first match applies.
     pub content: Arc<[ContentRule]>,
     /// Whether responses may have the header `x-graticule-region`.
@@ -125,6 +127,7 @@ impl Tenant {
     /// of documents.
     pub fn of(id: TenantId, permission: Permission) -> Self {
         let settings = TenantSettings {
+            has_sessions: false,
             plan: None,
             suspended: false,
             unconfirmed_max: None,

@@ -67,6 +67,7 @@ pub fn fleet(regions: usize) -> Fleet {
         providers: Vec::new(),
         dns: None,
         detours: super::DetourRules::DEFAULT,
+        feeds: Vec::new(),
         version: DocumentVersion(1),
         mesh: "test".parse().unwrap(),
         regions: (0..regions).map(region).collect(),

@@ -8,6 +8,7 @@ use http::uri::PathAndQuery;
 use serde_json::Value;
 
 use super::consumers::{ClaimName, Consumer};
+use super::shared::FeedLists;
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 
 /// A request that is not sent. It has no credentials; they are assumed to be valid.
@@ -17,6 +18,8 @@ pub struct Hypothesis<'a> {
     pub target: &'a PathAndQuery,
     /// The client's address, if it is known.
     pub client: Option<IpAddr>,
+    /// The lists of the node that would get it.
+    pub feeds: &'a FeedLists,
     /// The consumer; `None` for an anonymous client.
     pub consumer: Option<&'a Consumer>,
     /// The scopes of its token.

@@ -9,9 +9,9 @@ use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{list, text};
 use ipnet::{IpNet, Ipv4Net};
 
-use super::explanation::{Explanation, Phase, verdict};
+use super::explanation::{Explanation, Hypothesis, Phase, verdict};
 use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
-use super::shared::{GateReader, NetworkList, is_file};
+use super::shared::{FeedLists, FeedName, GateReader, NetworkList, is_feed, is_file};
 use super::{GateRoute, Inherited};
 use crate::effect::Effect;
 
@@ -22,6 +22,10 @@ pub struct Networks {
     pub allow: Option<Vec<Arc<NetworkList>>>,
     /// The lists of which none may contain the client.
     pub deny: Vec<Arc<NetworkList>>,
+    /// The feeds that count as lists of `allow`.
+    pub allow_feeds: Vec<FeedName>,
+    /// The feeds that count as lists of `deny`.
+    pub deny_feeds: Vec<FeedName>,
 }
 
 /// Why a client's network is not permitted.
@@ -33,6 +37,8 @@ pub enum NetworkDenial<'n> {
         file: Option<&'n str>,
         line: u32,
     },
+    /// A feed of `deny` contains it.
+    InFeed { feed: &'n FeedName, line: u32 },
     /// No entry of `allow` contains it.
     NotAllowed,
 }
@@ -66,9 +72,9 @@ impl RoutePolicy for Networks {
     }
 
     fn explain(explanation: &mut Explanation<'_>) {
-        let client = explanation.request.client;
+        let Hypothesis { client, feeds, .. } = *explanation.request;
         for networks in explanation.gate.restricting(explanation.routes).flat_map(|route| &route.networks) {
-            let checked = networks.table.check(client);
+            let checked = networks.table.check(client, feeds);
             explanation.add(
                 Phase::Screen,
                 "network",
@@ -82,13 +88,20 @@ impl RoutePolicy for Networks {
 
 impl Networks {
     /// Checks a client. One whose address is unknown is in no list.
-    pub fn check(&self, client: Option<IpAddr>) -> Result<(), NetworkDenial<'_>> {
+    pub fn check(&self, client: Option<IpAddr>, feeds: &FeedLists) -> Result<(), NetworkDenial<'_>> {
         let line_in = |list: &NetworkList| list.line_of(client?.to_canonical());
         if let Some((list, line)) = self.deny.iter().find_map(|list| Some((list, line_in(list)?))) {
             return Err(NetworkDenial::Denied { file: list.file.as_deref(), line });
         }
-        let is_allowed =
-            self.allow.as_ref().is_none_or(|lists| lists.iter().any(|list| line_in(list).is_some()));
+        let line_in_feed = |feed: &FeedName| feeds.line_of(feed, client?);
+        if let Some((feed, line)) = self.deny_feeds.iter().find_map(|feed| Some((feed, line_in_feed(feed)?)))
+        {
+            return Err(NetworkDenial::InFeed { feed, line });
+        }
+        let is_allowed = self.allow.as_ref().is_none_or(|lists| {
+            lists.iter().any(|list| line_in(list).is_some())
+                || self.allow_feeds.iter().any(|feed| line_in_feed(feed).is_some())
+        });
         is_allowed.then_some(()).ok_or(NetworkDenial::NotAllowed)
     }
 
@@ -96,12 +109,10 @@ impl Networks {
     fn denies_everything(&self) -> bool {
         let is_denied = |network: &IpNet| self.deny.iter().any(|list| list.containing(network).is_some());
         match &self.allow {
-            Some(lists) => {
+            Some(lists) if self.allow_feeds.is_empty() => {
                 lists.iter().flat_map(|list| &list.networks).all(|(network, _)| is_denied(network))
             }
-            None => {
-                [IpNet::V4(Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())].iter().all(is_denied)
-            }
+            _ => [IpNet::V4(Ipv4Net::default()), IpNet::V6(ipnet::Ipv6Net::default())].iter().all(is_denied),
         }
     }
 
@@ -111,8 +122,14 @@ impl Networks {
             let mut networks = inner.iter().flat_map(|list| &list.networks);
             networks.all(|(network, _)| outer.iter().any(|list| list.containing(network).is_some()))
         };
-        let allows_less = |wider: &Vec<_>| self.allow.as_ref().is_some_and(|allow| covers(wider, allow));
-        covers(&self.deny, &other.deny) && other.allow.as_ref().is_none_or(allows_less)
+        let includes = |outer: &[FeedName], inner: &[FeedName]| inner.iter().all(|feed| outer.contains(feed));
+        let allows_less = |wider: &Vec<_>| {
+            self.allow.as_ref().is_some_and(|allow| covers(wider, allow))
+                && includes(&other.allow_feeds, &self.allow_feeds)
+        };
+        covers(&self.deny, &other.deny)
+            && includes(&self.deny_feeds, &other.deny_feeds)
+            && other.allow.as_ref().is_none_or(allows_less)
     }
 }
 
@@ -123,6 +140,9 @@ fn describe(checked: Result<(), NetworkDenial<'_>>, client: Option<IpAddr>) -> S
         (Err(NetworkDenial::Denied { file: None, line }), _) => {
             format!("denied by line {line} of the document")
         }
+        (Err(NetworkDenial::InFeed { feed, line }), _) => {
+            format!("denied by line {line} of the feed `{feed}`")
+        }
         (Err(NetworkDenial::NotAllowed), Some(_)) => "the client is not in `allow`".to_owned(),
         (Err(NetworkDenial::NotAllowed), None) => {
             "there is an `allow`, and the client's address is unknown".to_owned()
@@ -132,8 +152,10 @@ fn describe(checked: Result<(), NetworkDenial<'_>>, client: Option<IpAddr>) -> S
 
 fn read(reader: &GateReader<'_>, node: &Node) -> Option<Networks> {
     let table = Table::open(reader.diagnostics, node, KEYS)?;
-    let read = |key| table.optional(key, |_, node| lists(reader, node)).map(|lists| lists.value);
-    let networks = Networks { allow: read("allow"), deny: read("deny").unwrap_or_default() };
+    let read = |key| table.optional(key, |_, node| sources(reader, node)).map(|sources| sources.value);
+    let (allow, allow_feeds) = read("allow").map(|Sources { lists, feeds }| (lists, feeds)).unzip();
+    let Sources { lists: deny, feeds: deny_feeds } = read("deny").unwrap_or_default();
+    let networks = Networks { allow, deny, allow_feeds: allow_feeds.unwrap_or_default(), deny_feeds };
     let allows_by_file = table
         .entry("allow")
         .and_then(|allow| allow.node.as_list())
@@ -155,12 +177,30 @@ fn read(reader: &GateReader<'_>, node: &Node) -> Option<Networks> {
 enum Item {
     Network(IpNet),
     File(Arc<NetworkList>),
+    Feed(FeedName),
+}
+
+/// What a list of networks consists of.
+#[derive(Default)]
+struct Sources {
+    /// One for each file, and one for the networks in the document.
+    lists: Vec<Arc<NetworkList>>,
+    feeds: Vec<FeedName>,
 }
 
 /// Reads a list of networks and files. Returns one list for each file, and one for the other items.
 pub(super) fn lists(reader: &GateReader<'_>, node: &Node) -> Option<Vec<Arc<NetworkList>>> {
+    let Sources { lists, feeds } = sources(reader, node)?;
+    if !feeds.is_empty() {
+        reader.diagnostics.error_with(node.location, "only `networks` can name feeds", "list the networks");
+    }
+    Some(lists)
+}
+
+fn sources(reader: &GateReader<'_>, node: &Node) -> Option<Sources> {
     let mut inline = Vec::new();
     let mut lists = Vec::new();
+    let mut feeds = Vec::new();
     for item in list(ITEMS_MAX, |_, node| item(reader, node))(reader.diagnostics, node)? {
         match (item.value, item.location) {
             (Item::Network(network), Location::Text { line, .. } | Location::Inherited { line, .. }) => {
@@ -168,16 +208,21 @@ pub(super) fn lists(reader: &GateReader<'_>, node: &Node) -> Option<Vec<Arc<Netw
             }
             (Item::Network(network), _) => inline.push((network, 0)),
             (Item::File(list), _) => lists.push(list),
+            (Item::Feed(feed), _) => feeds.push(feed),
         }
     }
-    if lists.len() > FILES_MAX {
-        reader.diagnostics.error(node.location, format!("more than {FILES_MAX} files in one list"));
+    if lists.len() + feeds.len() > FILES_MAX {
+        let what = if feeds.is_empty() { "files" } else { "files and feeds" };
+        reader.diagnostics.error(node.location, format!("more than {FILES_MAX} {what} in one list"));
     }
     lists.extend((!inline.is_empty()).then(|| Arc::new(NetworkList::new(None, inline))));
-    Some(lists)
+    Some(Sources { lists, feeds })
 }
 
 fn item(reader: &GateReader<'_>, node: &Node) -> Option<Item> {
+    if is_feed(node) {
+        return reader.feed(node).map(Item::Feed);
+    }
     if !is_file(node) {
         return inline_network(reader.diagnostics, node).map(Item::Network);
     }
@@ -188,9 +233,13 @@ fn item(reader: &GateReader<'_>, node: &Node) -> Option<Item> {
 
 /// Reads a network in the document, and warns if it has bits beyond its prefix length.
 fn inline_network(diagnostics: &Diagnostics, node: &Node) -> Option<IpNet> {
-    let report =
-        |message: String| diagnostics.error_with(node.location, message, "for a file, write `file:PATH`");
     let written = text(diagnostics, node)?;
+    let help = if written.contains("://") {
+        "declare the URL as `[feeds.NAME]` in fleet.toml, and write `feed:NAME`"
+    } else {
+        "for a file, write `file:PATH`"
+    };
+    let report = |message: String| diagnostics.error_with(node.location, message, help);
     let network = network(&written).map_err(report).ok()?;
     if written.parse::<IpNet>().is_ok_and(|exact| exact != exact.trunc()) {
         let help = format!("write `{network}`, or the address alone for one client");
@@ -207,7 +256,7 @@ fn network(written: &str) -> Result<IpNet, String> {
 
 const KEYS: &[Key] = &[keys("allow deny")];
 const ITEMS_MAX: usize = 4_096;
-/// Each file costs one search for every request.
+/// Each file or feed costs one search for every request.
 const FILES_MAX: usize = 16;
 
 #[cfg(test)]
@@ -227,9 +276,12 @@ mod tests {
 
     #[test]
     fn deny_takes_precedence_and_names_its_line() {
-        let networks =
-            Networks { allow: Some(list(&["10.0.0.0/8"])), deny: list(&["2001:db8::/32", "10.1.0.0/16"]) };
-        let check = |address: &str| networks.check(address.parse().ok());
+        let networks = Networks {
+            allow: Some(list(&["10.0.0.0/8"])),
+            deny: list(&["2001:db8::/32", "10.1.0.0/16"]),
+            ..Networks::default()
+        };
+        let check = |address: &str| networks.check(address.parse().ok(), FeedLists::NONE);
         assert_eq!(check("10.2.0.1"), Ok(()));
         assert_eq!(check("10.1.0.1"), Err(NetworkDenial::Denied { file: Some("list.txt"), line: 2 }));
         assert_eq!(check("::ffff:10.1.0.1"), check("10.1.0.1"));
@@ -257,7 +309,7 @@ mod tests {
         let gate = Example::new("networks.allow = ['file:a.txt', '192.0.2.1']")
             .file("a.txt", "2001:db8::/32")
             .gate();
-        let check = |client: &str| gate.general.networks[0].table.check(client.parse().ok());
+        let check = |client: &str| gate.general.networks[0].table.check(client.parse().ok(), FeedLists::NONE);
         assert_eq!([check("192.0.2.1"), check("2001:db8::7")], [Ok(()), Ok(())]);
         assert_eq!(check("192.0.2.2"), Err(NetworkDenial::NotAllowed));
     }
@@ -265,7 +317,7 @@ mod tests {
     #[test]
     fn inline_denial_names_the_line_of_its_item() {
         let gate = gate("networks.deny = [\n'192.0.2.0/24',\n'198.51.100.0/24',\n]");
-        let checked = gate.general.networks[0].table.check("198.51.100.9".parse().ok());
+        let checked = gate.general.networks[0].table.check("198.51.100.9".parse().ok(), FeedLists::NONE);
         assert_eq!(checked, Err(NetworkDenial::Denied { file: None, line: 3 }));
     }
 

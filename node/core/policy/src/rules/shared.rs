@@ -1,5 +1,7 @@
 //! What several policies use: the reader with its files, lists of networks, pages and redirects.
 
+mod feed;
+mod feed_text;
 pub(crate) mod files;
 mod header_names;
 mod list_file;
@@ -8,9 +10,11 @@ mod own_response;
 mod prefix;
 mod reader;
 
+pub use feed::{Feed, FeedLists, FeedName};
+pub use feed_text::{FeedError, parse_feed};
 pub(crate) use header_names::has_name;
 pub use network_list::NetworkList;
 pub use own_response::{OwnResponse, Page, RequestUrl};
 pub(crate) use own_response::{PLAIN_TEXT, accepts_html, read_page, read_redirect, remove_body_headers};
 pub(crate) use prefix::replace_prefix;
-pub(crate) use reader::{GateReader, TenantParts, canonical_text, is_file};
+pub(crate) use reader::{GateReader, TenantParts, canonical_text, is_feed, is_file};

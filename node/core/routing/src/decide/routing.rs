@@ -16,11 +16,30 @@ pub(super) struct RoutingInput<'a> {
     pub(super) split: &'a TrafficSplit,
     pub(super) permission: &'a Permission,
     pub(super) request: &'a Request<'a>,
+    /// The region that has the request's session.
+    pub(super) session_region: Option<RegionIndex>,
 }
 
 /// Returns the preferred region of the first tier that has one that is able to serve. Cordoned regions come after
-/// all tiers.
+/// all tiers. Within a tier, the region of the request's session comes first.
 pub(super) fn choose(input: &RoutingInput<'_>) -> Option<RegionIndex> {
+    let preferred = choose_preferred(input)?;
+    Some(match input.session_region {
+        Some(region) if can_replace(input, region, preferred) => region,
+        _ => preferred,
+    })
+}
+
+/// Returns whether `region` is as good as the preferred one, apart from its distance and load.
+#[cold]
+fn can_replace(input: &RoutingInput<'_>, region: RegionIndex, preferred: RegionIndex) -> bool {
+    tier_of(input.permission, region) == tier_of(input.permission, preferred)
+        && obstacle(input, region).is_none()
+        && (!is_cordoned(input, region) || is_cordoned(input, preferred))
+}
+
+#[inline]
+fn choose_preferred(input: &RoutingInput<'_>) -> Option<RegionIndex> {
     if input.snapshot.cordons.cordoned_count() > 0
         && let Some(region) = choose_among(input, |region| !is_cordoned(input, region))
     {

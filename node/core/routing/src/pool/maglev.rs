@@ -103,7 +103,7 @@ pub(super) fn key_hash(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, fnv)
 }
 
-fn address_hash(address: SocketAddr) -> u64 {
+pub(super) fn address_hash(address: SocketAddr) -> u64 {
     let port = u64::from(address.port());
     match address {
         SocketAddr::V4(v4) => key_hash(&v4.ip().octets()) ^ port,
@@ -112,7 +112,7 @@ fn address_hash(address: SocketAddr) -> u64 {
 }
 
 /// Distributes similar keys evenly, with the finalizer of `SplitMix64`.
-fn mixed(key: u64) -> u64 {
+pub(super) fn mixed(key: u64) -> u64 {
     let key = (key ^ key >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let key = (key ^ key >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
     key ^ key >> 31

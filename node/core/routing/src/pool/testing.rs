@@ -45,6 +45,7 @@ pub fn policy(pools: Vec<Option<Pool>>) -> Policy {
             providers: Vec::new(),
             dns: None,
             detours: graticule_node_policy::policy::DetourRules::DEFAULT,
+            feeds: Vec::new(),
             version: DocumentVersion(1),
             mesh: "test".parse().unwrap(),
             regions: regions.into(),

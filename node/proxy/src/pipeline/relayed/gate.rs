@@ -73,7 +73,7 @@ impl RelayedGate {
         if let Some((gate, routes)) = own
             && gate.has_other_rules_than_edge(&head.headers)
         {
-            must_authorize |= gate::screen_unattested(gate, routes, client)?;
+            must_authorize |= gate::screen_unattested(gate, routes, client, &snapshot.feeds)?;
         }
         let is_guarded = own.is_some_and(|(gate, routes)| gate.is_guarded(routes));
         let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());

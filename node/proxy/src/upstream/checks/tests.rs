@@ -51,6 +51,7 @@ fn policy(regions: &[&str], tenants: &[&[SocketAddr]]) -> Arc<Policy> {
             providers: Vec::new(),
             dns: None,
             detours: graticule_node_policy::policy::DetourRules::DEFAULT,
+            feeds: Vec::new(),
             version: DocumentVersion(1),
             mesh: "test".parse().unwrap(),
             regions: regions.iter().map(region).collect(),

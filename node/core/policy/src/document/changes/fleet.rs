@@ -9,7 +9,7 @@ use super::part::{Part, duration, value};
 use super::{Effect, pool};
 use crate::document::FleetDocument;
 use crate::document::fleet::ProviderDocument;
-use crate::policy::{DetourRules, DnsZone, Fleet, Provider, Region, Signer};
+use crate::policy::{DetourRules, Digest, DnsZone, Feed, Fleet, Provider, Region, Signer};
 
 /// Returns the differences between two fleet documents.
 ///
@@ -46,7 +46,7 @@ fn backend_networks(before: &Signer, after: &Signer) -> Option<Difference> {
 }
 
 fn description(document: &FleetDocument) -> Part {
-    let Fleet { version: _, mesh, regions, revoked: _, signers, providers: _, pools: _, dns, detours } =
+    let Fleet { version: _, mesh, regions, revoked: _, signers, providers: _, pools: _, dns, detours, feeds } =
         document.fleet();
     let pools = document.pools.iter().flat_map(|(name, at)| {
         at.value
@@ -61,6 +61,7 @@ fn description(document: &FleetDocument) -> Part {
         .with("mesh", value(mesh).permission())
         .with("dns", dns.as_ref().map(zone))
         .with("detours", detour_rules(detours))
+        .with_all(feeds.iter().map(|at| (format!("feed {}", at.name), feed(at))))
         .with_all(
             document.removals_max().map(|removals_max| ("removals_max".to_owned(), value(&removals_max))),
         )
@@ -129,6 +130,17 @@ fn signer(signer: &Signer) -> Part {
         .with("limit to plans", plans.as_ref().map(|_| Part::default()))
         .with_all(plans.iter().flatten().map(|plan| (format!("plan {plan}"), Part::default())))
         .with_all(tenants.into_iter().map(|tenant| (tenant, Part::default())))
+}
+
+/// The query of its URL can contain a key, so only a digest of it is shown.
+fn feed(Feed { name: _, url, refresh, ca, except }: &Feed) -> Part {
+    let query = url.target.query().map(|query| format!("{:08x}", Digest::of(query).prefix() as u32));
+    Part::default()
+        .with("url", value(url))
+        .with("digest of the query", query.as_ref().map(value))
+        .with("refresh", duration(*refresh))
+        .with("ca", ca.as_ref().map(value))
+        .with("except", value(except))
 }
 
 fn zone(DnsZone { name, name_servers }: &DnsZone) -> Part {

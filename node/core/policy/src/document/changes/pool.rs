@@ -28,6 +28,7 @@ pub(super) fn description(pool: &Pool) -> Part {
         wait_for_backends,
         headers,
         affinity_cookie,
+        session_header,
         upgrade_timeout,
     } = pool;
     let secrets = headers.iter().flat_map(|headers| &headers.secrets);
@@ -53,6 +54,7 @@ pub(super) fn description(pool: &Pool) -> Part {
             "affinity_cookie",
             affinity_cookie.as_ref().map(|cookie| value(&cookie.line(&cookie.name, false))),
         )
+        .with("session_header", session_header.as_ref().map(|header| value(&header.name)))
         .with("upgrade_timeout", upgrade_timeout.map(duration))
         .with("idle_timeout", duration(*idle_timeout))
         .with("check", check.as_ref().map(|check| self::check(check, tls.as_ref())))

@@ -72,7 +72,7 @@ NONE = "DE"
     fleet.toml:1:11: error: expected an integer from 1 to 9223372036854775807, found 0
     fleet.toml:2:8: error: `Test` is no name: expected 1 to 63 of a-z, 0-9 and `-`, beginning and ending with a letter or digit
     fleet.toml:3:1: error: unknown key `colour`
-      help: there is `version`, `mesh`, `regions`, `sets`, `revoked`, `signers`, `removals_max`, `pools`, `dns`, `providers`, `detours`
+      help: there is `version`, `mesh`, `regions`, `sets`, `revoked`, `signers`, `removals_max`, `pools`, `dns`, `providers`, `detours`, `feeds`
     fleet.toml:4:10: error: `EU` is no name: expected 1 to 63 of a-z, 0-9 and `-`, beginning and ending with a letter or digit
     fleet.toml:5:11: error: `de` is no country code of ISO 3166-1
       help: did you mean `DE`?

@@ -1,4 +1,4 @@
-//! Checks that the fleet defines the regions, sets, labels, shared pools and providers that a tenant's document names.
+//! Checks that the fleet defines the regions, sets, labels, shared pools, providers and feeds that a tenant's document names.
 
 use graticule_geo::{Label, Place, SetName};
 use graticule_gossip_core::RegionName;
@@ -30,6 +30,12 @@ pub(in crate::document) fn check_names(
                 provider.as_str(),
                 names.providers.iter().map(PoolName::as_str),
             );
+        }
+    }
+    for feed in document.gate.iter().flat_map(|gate| &gate.feeds) {
+        if !names.feeds.contains(&feed.value) {
+            let known = names.feeds.iter().map(PoolName::as_str);
+            diagnostics.unknown(feed.location, "feed", feed.value.as_str(), known);
         }
     }
     if let Some(pool) = document.shared_pool.as_ref().filter(|pool| !names.pools.contains(&pool.value)) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use graticule_node_reader::diagnostics::{Diagnostic, Diagnostics, Located, Location};
 
-use crate::policy::Pool;
+use crate::policy::{Feed, Pool};
 
 /// A file of certificate authorities that a pool names, with the pool's location.
 #[derive(Debug, Clone)]
@@ -20,6 +20,11 @@ impl AuthorityFile {
     pub(in crate::document) fn of(pool: &Located<Box<Pool>>, file: &Arc<str>) -> Option<Self> {
         let path = pool.value.tls.as_ref()?.authorities.file()?.into();
         Some(Self { path, file: Arc::clone(file), location: pool.location.inherited() })
+    }
+
+    /// Returns the file that a feed of the fleet document `file` names, if it does.
+    pub(in crate::document) fn of_feed(feed: &Feed, file: &Arc<str>) -> Option<Self> {
+        Some(Self { path: feed.ca.clone()?, file: Arc::clone(file), location: Location::Document })
     }
 
     /// Returns whether the pool is written in the document `file`.

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use graticule_node_http::path_prefix::PathPrefix;
+use graticule_node_reader::diagnostics::Located;
 use graticule_node_reader::table_reader::Table;
 use graticule_node_reader::toml_tree::Node;
 
 use super::content::RuleTable;
 use super::plan::PlanHeaders;
 use crate::digest::Canonical;
-use crate::policy::{Consumers, Digest, Gate};
+use crate::policy::{Consumers, Digest, FeedName, Gate};
 use crate::rules::route_policy::PolicyKey;
 use crate::rules::shared::{GateReader, canonical_text};
 use crate::rules::{POLICIES, access, consumers, redirect_host, reserved_headers, tenant_policies};
@@ -33,6 +34,8 @@ pub(in crate::document) struct GateDocument {
     pub(in crate::document) tables: Box<[(TableName, Digest)]>,
     /// The digest of all tables without their files.
     pub(in crate::document) text_digest: Digest,
+    /// The feeds that its networks name.
+    pub(in crate::document) feeds: Box<[Located<FeedName>]>,
 }
 
 /// Identifies a table of the gate.
@@ -91,7 +94,8 @@ pub(super) fn read(
     };
     route_checks::check(&gate, tenant, routes, &reader.tenant.hosts);
     let text_digest = written.digest(canonical_text);
-    Some(GateDocument { gate: Arc::new(gate), text_digest, tables: written.into_digests(reader) })
+    let feeds = reader.take_feeds();
+    Some(GateDocument { gate: Arc::new(gate), text_digest, feeds, tables: written.into_digests(reader) })
 }
 
 /// Reports a tenant that has consumers, but no `access`.

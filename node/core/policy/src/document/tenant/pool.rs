@@ -25,6 +25,7 @@ mod client_certificate;
 mod function;
 mod health_check;
 mod resilience;
+mod session_header;
 mod tls;
 mod url;
 
@@ -81,7 +82,7 @@ pub(super) fn read(document: &Table<'_>) -> ByRegion {
         let help = "add `[pools.<region>]` with `backends`";
         document.diagnostics().error_with(location, "no pool to serve the tenant's requests", help);
     }
-    PoolReader::of(document).by_region(value)
+    PoolReader::of(document).by_region(UNNAMED, value)
 }
 
 pub(super) fn read_named(document: &Table<'_>) -> BTreeMap<PoolName, Located<ByRegion>> {
@@ -124,17 +125,19 @@ impl<'d> PoolReader<'d> {
             let help = format!("add `[{parent}.<name>.<region>]`");
             self.diagnostics.error_with(entry.location, "no pool of this name", help);
         }
-        Some((name, Located { value: self.by_region(pools), location: entry.location }))
+        Some((name, Located { value: self.by_region(&entry.key, pools), location: entry.location }))
     }
 
-    fn by_region(&self, written: &[Entry]) -> ByRegion {
+    fn by_region(&self, pool_name: &str, written: &[Entry]) -> ByRegion {
         let written = at_most(self.diagnostics, written, RegionSet::REGIONS_MAX, "pools");
-        written.iter().filter_map(|entry| self.in_region(entry)).collect()
+        written.iter().filter_map(|entry| self.in_region(pool_name, entry)).collect()
     }
 
-    fn in_region(&self, entry: &Entry) -> Option<(RegionName, Located<Box<Pool>>)> {
+    fn in_region(&self, pool_name: &str, entry: &Entry) -> Option<(RegionName, Located<Box<Pool>>)> {
         let region = name(self.diagnostics, entry);
-        let pool = self.pool(&Table::open(self.diagnostics, &entry.node, KEYS)?);
+        let table = Table::open(self.diagnostics, &entry.node, KEYS)?;
+        let pool =
+            Pool { session_header: session_header::read(&table, pool_name, &entry.key), ..self.pool(&table) };
         let has_backends = !pool.backends.is_empty();
         has_backends.then_some((region?, Located { value: Box::new(pool), location: entry.location }))
     }
@@ -163,6 +166,7 @@ impl<'d> PoolReader<'d> {
             ejection: resilience::ejection(table),
             slow_start: slow_start(table, &balance),
             affinity_cookie: affinity_cookie::read(table, &balance),
+            session_header: None,
             upgrade_timeout: table
                 .optional("upgrade_timeout", duration(SECOND..=Pool::UPGRADE_TIMEOUT_MAX))
                 .map(|at| at.value),
@@ -263,7 +267,7 @@ const KEYS: &[Key] = &[
     keys(
         "idle_timeout header_case buffer_body_bytes_max proxy_protocol wait_for_backends host secret_headers",
     ),
-    keys("affinity_cookie upgrade_timeout forwarded_headers"),
+    keys("affinity_cookie upgrade_timeout forwarded_headers session_header"),
 ];
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("http1", Protocol::Http1), ("http2", Protocol::Http2)];

@@ -18,7 +18,7 @@ use super::plan::{PlanText, add_networks, set, table_of};
 use crate::digest::Canonical;
 use crate::policy::{Budget, BudgetLimit, ConsumerName, Digest, QuotaTerms, TopUp};
 use crate::rules::OriginPattern;
-use crate::rules::shared::{canonical_text, is_file};
+use crate::rules::shared::{canonical_text, is_feed, is_file};
 
 /// One value or top-up of a tenant.
 #[derive(Debug)]
@@ -346,8 +346,9 @@ fn origin(diagnostics: &Diagnostics, node: &Node) -> Option<()> {
 
 /// The reader of `networks` checks the rest.
 fn network(diagnostics: &Diagnostics, node: &Node) -> Option<()> {
-    if is_file(node) {
-        diagnostics.error_with(node.location, "`values` cannot name files", "list the networks");
+    if is_file(node) || is_feed(node) {
+        let message = format!("`values` cannot name {}", if is_file(node) { "files" } else { "feeds" });
+        diagnostics.error_with(node.location, message, "list the networks");
         return None;
     }
     Some(())

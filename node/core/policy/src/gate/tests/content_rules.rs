@@ -177,8 +177,9 @@ fn serving_node_follows_the_edge_only_if_it_has_the_same_rules() {
     let other = with_rules("", &rules[1..]);
     assert!(other.has_other_rules_than_edge(&relayed));
     let routes = other.match_request(&request("/", &relayed));
-    let screened =
-        ["10.0.0.1", "192.0.2.1"].map(|client| screen_unattested(&other, &routes, client.parse().ok()));
+    let screened = ["10.0.0.1", "192.0.2.1"].map(|client| {
+        screen_unattested(&other, &routes, client.parse().ok(), crate::policy::FeedLists::NONE)
+    });
     assert_eq!(screened, [Ok(false), Err(Reason::PolicySkew)]);
 }
 

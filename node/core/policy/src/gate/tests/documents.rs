@@ -99,7 +99,8 @@ fn list_is_read_as_people_save_it() {
             "networks.deny = ['file:lists/threats.txt']",
             &[("lists/threats.txt", &contents)],
         );
-        let checked = gate.general.networks[0].table.check("192.0.2.1".parse().ok());
+        let checked =
+            gate.general.networks[0].table.check("192.0.2.1".parse().ok(), crate::policy::FeedLists::NONE);
         assert_eq!(checked, Err(NetworkDenial::Denied { file: Some("lists/threats.txt"), line: 4 }));
     }
 }

@@ -10,7 +10,15 @@ use crate::gate::{explain_access, explain_stages};
 
 /// Returns an anonymous `GET` request from an unknown address.
 fn anonymous(target: &PathAndQuery) -> Hypothesis<'_> {
-    Hypothesis { method: &Method::GET, target, client: None, consumer: None, scopes: &[], claims: &[] }
+    Hypothesis {
+        method: &Method::GET,
+        target,
+        client: None,
+        feeds: crate::rules::FeedLists::NONE,
+        consumer: None,
+        scopes: &[],
+        claims: &[],
+    }
 }
 
 fn stages(gate: &Gate, target: &str, client: &str) -> Vec<Stage> {

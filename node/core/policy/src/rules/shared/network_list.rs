@@ -33,6 +33,11 @@ impl NetworkList {
         }
     }
 
+    /// Returns the number of its networks, without those within another one.
+    pub fn count(&self) -> usize {
+        self.networks.len()
+    }
+
     /// Returns whether the list contains an address.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.line_of(address.to_canonical()).is_some()

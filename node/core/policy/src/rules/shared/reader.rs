@@ -4,12 +4,13 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use graticule_gossip_core::RegionName;
-use graticule_node_reader::diagnostics::{Diagnostics, Location};
+use graticule_node_reader::diagnostics::{Diagnostics, Located, Location};
 use graticule_node_reader::encoding::decode;
 use graticule_node_reader::source_text::Text;
 use graticule_node_reader::toml_tree::{Node, Value};
 use graticule_node_reader::value_readers::{file_path, text};
 
+use super::feed::FeedName;
 use super::files::{File, Files, UsedFiles};
 use super::list_file;
 use crate::digest::Canonical;
@@ -21,6 +22,7 @@ pub(crate) struct GateReader<'r> {
     pub(crate) files: &'r Files,
     pub(crate) tenant: TenantParts<'r>,
     used: RefCell<UsedFiles>,
+    feeds: RefCell<Vec<Located<FeedName>>>,
 }
 
 /// The other parts of a tenant's document that the gate refers to.
@@ -43,12 +45,29 @@ pub(crate) struct NamedFile {
 
 impl<'r> GateReader<'r> {
     pub(crate) fn new(diagnostics: &'r Diagnostics, files: &'r Files, tenant: TenantParts<'r>) -> Self {
-        Self { diagnostics, files, tenant, used: RefCell::default() }
+        Self { diagnostics, files, tenant, used: RefCell::default(), feeds: RefCell::default() }
     }
 
     /// Returns the files that the tables have named.
     pub(crate) fn into_used_files(self) -> UsedFiles {
         self.used.into_inner()
+    }
+
+    /// Reads `feed:NAME`. Whether the fleet declares it is checked later.
+    pub(crate) fn feed(&self, node: &Node) -> Option<FeedName> {
+        let written = node.as_text()?.strip_prefix(FEED_PREFIX)?;
+        let Ok(name) = written.parse::<FeedName>() else {
+            let help = "declare the URL as `[feeds.NAME]` in fleet.toml, and write `feed:NAME`";
+            self.diagnostics.error_with(node.location, "expected the name of a feed", help);
+            return None;
+        };
+        self.feeds.borrow_mut().push(Located { value: name.clone(), location: node.location });
+        Some(name)
+    }
+
+    /// Returns the feeds that the tables have named.
+    pub(crate) fn take_feeds(&self) -> Box<[Located<FeedName>]> {
+        self.feeds.take().into()
     }
 
     /// Reads the file that `node` names, with or without `file:`. Returns `None` after an error, and if documents
@@ -126,6 +145,11 @@ pub(crate) fn is_file(node: &Node) -> bool {
     node.as_text().is_some_and(|written| written.starts_with(FILE_PREFIX))
 }
 
+/// Returns whether a value refers to a feed.
+pub(crate) fn is_feed(node: &Node) -> bool {
+    node.as_text().is_some_and(|written| written.starts_with(FEED_PREFIX))
+}
+
 /// Returns the path in a reference to a file.
 fn path_in(written: &str) -> &str {
     written.strip_prefix(FILE_PREFIX).unwrap_or(written)
@@ -153,3 +177,4 @@ fn encode(node: &Node, text: &dyn Fn(&str) -> Canonical) -> Canonical {
 }
 
 const FILE_PREFIX: &str = "file:";
+const FEED_PREFIX: &str = "feed:";

@@ -74,6 +74,9 @@ fn canonical(pool: &Pool) -> Canonical {
     if let Some(cookie) = &pool.affinity_cookie {
         canonical = canonical.text("affinity_cookie").text(&cookie.line("", false));
     }
+    if let Some(header) = &pool.session_header {
+        canonical = canonical.text("session_header").text(&header.name);
+    }
     if let Some(timeout) = pool.upgrade_timeout {
         canonical = canonical.text("upgrade_timeout").number(micros(timeout));
     }

@@ -88,8 +88,12 @@ fn origins_and_networks_add_to_those_of_the_plan() {
     let origins: Vec<_> =
         route.cors.as_ref().unwrap().table.origins.iter().map(ToString::to_string).collect();
     assert_eq!(origins, ["https://app.example", "https://a.test"]);
-    let passes =
-        |client: &str| route.networks.iter().all(|lists| lists.table.check(client.parse().ok()).is_ok());
+    let passes = |client: &str| {
+        route
+            .networks
+            .iter()
+            .all(|lists| lists.table.check(client.parse().ok(), crate::policy::FeedLists::NONE).is_ok())
+    };
     assert_eq!(["10.0.0.1", "11.0.0.1", "::1"].map(passes), [true, false, false]);
     for wrong in ["cors_origins = ['*']", "networks = []", "networks = ['file:a/x']", "networks = ['x']"] {
         assert!(read(PRO, &format!("values.{wrong}")).is_err(), "{wrong}");
@@ -146,8 +150,12 @@ fn tenant_within_its_plan_keeps_its_networks_and_limits() {
         route = [{ path_prefix = '/a', networks.deny = ['10.3.0.0/16'], limits.body_bytes_max = '1MiB' }]";
     let document = read(plan, keys).unwrap();
     let route = &document.gate.as_ref().unwrap().gate.routes[0];
-    let passes =
-        |client: &str| route.networks.iter().all(|lists| lists.table.check(client.parse().ok()).is_ok());
+    let passes = |client: &str| {
+        route
+            .networks
+            .iter()
+            .all(|lists| lists.table.check(client.parse().ok(), crate::policy::FeedLists::NONE).is_ok())
+    };
     let clients = ["10.0.0.1", "10.1.0.1", "10.2.0.1", "10.3.0.1", "11.0.0.1"];
     assert_eq!(clients.map(passes), [true, false, false, false, false]);
     let limits = [document.limits, route.limits.as_ref().unwrap().table];

@@ -1,0 +1,227 @@
+//! Keeps the list of each feed of the fleet document up to date: in the snapshot for requests, and in a file for the
+//! next start.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use graticule_node_policy::policy::{Feed, FeedError, FeedName, NetworkList, parse_feed};
+use graticule_node_runtime::task::{self, Background, Task, Threads};
+use graticule_node_runtime::world::World;
+use graticule_node_state::{FeedStatus, FeedStatuses, NodeState};
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+use crate::issuers::Dialer;
+
+mod fetch;
+mod saved;
+
+use fetch::{Download, FetchError};
+use saved::{Origin, SavedFeeds};
+
+/// The feeds of one node.
+pub struct Feeds {
+    shared: Arc<NodeState>,
+    world: World,
+    saved: SavedFeeds,
+    /// The directory of the documents, which has the files of authorities.
+    documents: PathBuf,
+    threads: Threads,
+    /// Parses and writes lists. Started by the first feed.
+    thread: OnceLock<Background>,
+    /// The origins of the lists in use.
+    origins: Mutex<BTreeMap<FeedName, Origin>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum RefreshError {
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error("the list is refused: {0}")]
+    Refused(#[from] FeedError),
+    #[error("its `ca` cannot be read: {0}")]
+    Authorities(io::Error),
+    #[error("the list is in use, but cannot be saved for the next start: {0}")]
+    Save(io::Error),
+    #[error("the thread for feeds has failed: {0}")]
+    Thread(#[from] io::Error),
+}
+
+impl Feeds {
+    /// Puts the saved lists of the active fleet document in force, so that they apply from the first request on.
+    pub async fn open(
+        world: &World,
+        shared: &Arc<NodeState>,
+        data: &Path,
+        documents: &Path,
+        threads: Threads,
+    ) -> Self {
+        let feeds = Self {
+            shared: Arc::clone(shared),
+            world: world.clone(),
+            saved: SavedFeeds::new(Arc::clone(&world.disk), data),
+            documents: documents.to_owned(),
+            threads,
+            thread: OnceLock::new(),
+            origins: Mutex::default(),
+        };
+        let declared = shared.snapshot().policy.fleet.feeds.clone();
+        for feed in &declared {
+            feeds.restore(feed).await;
+        }
+        feeds
+    }
+
+    /// Runs one task for each feed of the active fleet document.
+    pub async fn run(self, dialer: Dialer) {
+        let (feeds, dialer) = (Rc::new(self), Rc::new(dialer));
+        let mut published = feeds.shared.published();
+        let mut tasks = BTreeMap::<FeedName, (Feed, Task)>::new();
+        loop {
+            let policy = Arc::clone(&feeds.shared.snapshot().policy);
+            let declared = &policy.fleet.feeds;
+            let is_declared = |name: &FeedName| declared.iter().any(|feed| feed.name == *name);
+            let removed: Vec<_> = tasks.keys().filter(|name| !is_declared(name)).cloned().collect();
+            tasks.retain(|_, (feed, _)| declared.contains(feed));
+            for name in removed {
+                feeds.forget(name).await;
+            }
+            for feed in declared {
+                tasks.entry(feed.name.clone()).or_insert_with(|| {
+                    let following = Rc::clone(&feeds).follow(feed.clone(), Rc::clone(&dialer));
+                    (feed.clone(), task::spawn("feed", Box::pin(following)))
+                });
+            }
+            feeds.shared.another_policy(&policy, &mut published).await;
+        }
+    }
+
+    /// Fetches one feed whenever that is due.
+    async fn follow(self: Rc<Self>, feed: Feed, dialer: Rc<Dialer>) {
+        // Its `except` may be new. The list of an earlier URL stays until this one has sent a good one.
+        let known = self.shared.snapshot().feeds.get(&feed.name).cloned();
+        match known {
+            Some(list) => self.publish(&feed, list),
+            None => self.restore(&feed).await,
+        }
+        let origin = self.origins.lock().await.get(&feed.name).copied();
+        // Providers ban addresses that fetch too often, so a restart causes no early fetch.
+        let mut pause =
+            origin.map_or(Duration::ZERO, |origin| origin.time_left(&feed, self.world.clock.wall_s()));
+        let mut retry_pause = RETRY_PAUSE_MIN;
+        let mut entity_tag = None;
+        loop {
+            sleep(pause).await;
+            let error =
+                self.refresh(&feed, &dialer, &mut entity_tag).await.err().map(|error| error.to_string());
+            if let Some(error) = &error {
+                tracing::warn!(feed = %feed.name, url = %feed.url, %error, "cannot refresh a feed");
+                pause = retry_pause.min(feed.refresh);
+                retry_pause = pause.saturating_mul(2);
+            } else {
+                pause = feed.refresh;
+                retry_pause = RETRY_PAUSE_MIN;
+            }
+            self.change_status(&feed.name, |status| status.error = error);
+        }
+    }
+
+    async fn refresh(
+        &self,
+        feed: &Feed,
+        dialer: &Dialer,
+        entity_tag: &mut Option<http::HeaderValue>,
+    ) -> Result<(), RefreshError> {
+        let authorities = self.authorities(feed).await?;
+        let download = fetch::get(dialer, &feed.url, &authorities, entity_tag.as_ref()).await?;
+        let origin = Origin::new(feed, self.world.clock.wall_s());
+        let Some(Download { chunks, entity_tag: new_tag }) = download else {
+            self.record(feed, origin).await;
+            return Ok(());
+        };
+        let saved = self.saved.clone();
+        let name = feed.name.clone();
+        let parsing = self.in_background(move || {
+            let text = chunks.concat();
+            parse_feed(&text).map(|list| (list, saved.save(&name, origin, &text)))
+        });
+        let (list, saving) = parsing.await??;
+        tracing::info!(feed = %feed.name, networks = list.count(), "feed refreshed");
+        self.publish(feed, Arc::new(list));
+        self.record(feed, origin).await;
+        saving.map_err(RefreshError::Save)?;
+        *entity_tag = new_tag;
+        Ok(())
+    }
+
+    /// Returns the contents of the feed's `ca`, which are empty without one.
+    async fn authorities(&self, feed: &Feed) -> Result<Vec<Vec<u8>>, RefreshError> {
+        let Some(file) = &feed.ca else { return Ok(Vec::new()) };
+        let path = self.documents.join(&**file);
+        let disk = Arc::clone(&self.world.disk);
+        let reading = self.in_background(move || fetch::read_authorities(&*disk, &path));
+        reading.await?.map_err(RefreshError::Authorities)
+    }
+
+    async fn restore(&self, feed: &Feed) {
+        let saved = self.saved.clone();
+        let name = feed.name.clone();
+        match self.in_background(move || saved.load(&name)).await.and_then(|loaded| loaded) {
+            Ok((origin, list)) => {
+                self.publish(feed, Arc::new(list));
+                self.record(feed, origin).await;
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!(feed = %feed.name, %error, "ignoring the saved list of a feed"),
+        }
+    }
+
+    async fn forget(&self, name: FeedName) {
+        self.shared.update(|snapshot| Arc::make_mut(&mut snapshot.feeds).remove(&name));
+        self.origins.lock().await.remove(&name);
+        let mut statuses = FeedStatuses::clone(&self.shared.feeds.load());
+        statuses.remove(&name);
+        self.shared.feeds.store(Arc::new(statuses));
+        let saved = self.saved.clone();
+        if let Err(error) = self.in_background(move || saved.remove(&name)).await.and_then(|removed| removed)
+        {
+            tracing::warn!(%error, "cannot delete the saved list of a removed feed");
+        }
+    }
+
+    fn publish(&self, feed: &Feed, list: Arc<NetworkList>) {
+        self.change_status(&feed.name, |status| status.networks = list.count());
+        self.shared.update(|snapshot| Arc::make_mut(&mut snapshot.feeds).insert(feed, list));
+    }
+
+    async fn record(&self, feed: &Feed, origin: Origin) {
+        self.origins.lock().await.insert(feed.name.clone(), origin);
+        self.change_status(&feed.name, |status| status.fetched_s = Some(origin.fetched_s));
+    }
+
+    fn change_status(&self, name: &FeedName, change: impl FnOnce(&mut FeedStatus)) {
+        let mut statuses = FeedStatuses::clone(&self.shared.feeds.load());
+        change(statuses.entry(name.clone()).or_default());
+        self.shared.feeds.store(Arc::new(statuses));
+    }
+
+    async fn in_background<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let thread = if let Some(thread) = self.thread.get() {
+            thread
+        } else {
+            let started = Background::start("feeds", self.threads)?;
+            self.thread.get_or_init(|| started)
+        };
+        thread.run(job).await.ok_or_else(|| io::Error::other("it panicked"))
+    }
+}
+
+/// The pause after a first failure. It doubles with each further one, up to the feed's `refresh`.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);

@@ -1,0 +1,144 @@
+//! The sessions of pools with a `session_header`. Clients get each session's id behind a tag that names its pool and its
+//! backend, so that any node can find both.
+//!
+//! Clients can forge a tag. It only chooses among the regions, pools and backends that their request may use anyway.
+
+use std::net::SocketAddr;
+
+use graticule_node_base::RegionIndex;
+use graticule_node_http::headers::Headers;
+use graticule_node_policy::policy::{PoolIndex, SessionHeader, Tenant, TrafficSplit};
+
+use super::maglev::{address_hash, mixed};
+use super::state::{Condition, PoolState};
+
+/// The value of a session header, as clients have it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Session<'h> {
+    pool_tag: u32,
+    backend_tag: u32,
+    /// The value that the backend has sent.
+    pub id: &'h [u8],
+}
+
+/// The pool that has a request's session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SessionPlace {
+    pub region: RegionIndex,
+    pub pool: PoolIndex,
+}
+
+impl<'h> Session<'h> {
+    /// Describes the session `id` of a backend.
+    pub fn new(header: &SessionHeader, backend: SocketAddr, id: &'h [u8]) -> Self {
+        Self { pool_tag: header.pool_tag, backend_tag: backend_tag(backend), id }
+    }
+
+    /// Returns `None` for a value without a tag, such as one from before the pool had a `session_header`.
+    pub fn parse(value: &'h [u8]) -> Option<Self> {
+        let (tag, id) = value.strip_prefix(TAG_PREFIX.as_bytes())?.split_at_checked(TAG_DIGITS)?;
+        let tag = u64::from_str_radix(std::str::from_utf8(tag).ok()?, 16).ok()?;
+        Some(Self { pool_tag: (tag >> 32) as u32, backend_tag: tag as u32, id: id.strip_prefix(b".")? })
+    }
+
+    /// Returns the session of a request, if it is one of the pool with this `header`.
+    pub fn of_request(header: &SessionHeader, headers: &'h Headers) -> Option<Self> {
+        Self::parse(headers.get(&header.name)?).filter(|session| session.pool_tag == header.pool_tag)
+    }
+
+    /// Returns the value for clients.
+    pub fn tagged(&self) -> Vec<u8> {
+        [format!("{TAG_PREFIX}{:08x}{:08x}.", self.pool_tag, self.backend_tag).as_bytes(), self.id].concat()
+    }
+
+    /// Returns the position of its backend, unless that is gone. No other can serve the session, so it stays while its
+    /// backend is ejected, on standby or unchecked.
+    pub fn member(&self, state: &PoolState) -> Option<usize> {
+        state.members().iter().position(|member| {
+            backend_tag(member.address) == self.backend_tag
+                && !matches!(member.condition, Condition::Failed | Condition::Refused(_))
+        })
+    }
+}
+
+impl SessionPlace {
+    /// Returns where a request's session is, if it has one in a pool of its split.
+    #[inline]
+    pub fn of(tenant: &Tenant, split: &TrafficSplit, headers: &Headers) -> Option<Self> {
+        if tenant.has_sessions { Self::search(tenant, split, headers) } else { None }
+    }
+
+    fn search(tenant: &Tenant, split: &TrafficSplit, headers: &Headers) -> Option<Self> {
+        let mut places = split.shares().iter().flat_map(|share| {
+            let pool = share.pool;
+            tenant.regions_of(pool).iter().map(move |region| Self { region, pool })
+        });
+        places.find(|place| {
+            let pool = tenant.pool_at(place.region, place.pool);
+            let header = pool.and_then(|pool| pool.session_header.as_deref());
+            header.is_some_and(|header| Session::of_request(header, headers).is_some())
+        })
+    }
+}
+
+/// Open sessions depend on this function, so all releases must agree on it.
+fn backend_tag(address: SocketAddr) -> u32 {
+    mixed(address_hash(address)) as u32
+}
+
+const TAG_PREFIX: &str = "g1.";
+const TAG_DIGITS: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use graticule_node_policy::policy::Pool;
+    use graticule_node_shared::Moment;
+
+    use super::*;
+    use crate::pool::Member;
+    use crate::pool::testing::{address, member};
+
+    fn header(pool_tag: u32) -> SessionHeader {
+        SessionHeader { name: "x-session".into(), pool_tag }
+    }
+
+    #[test]
+    fn id_survives_whatever_it_contains() {
+        for id in [&b""[..], b"a", b"g1.0000000000000000.nested", b"\xff. x"] {
+            let session = Session::new(&header(7), address(1), id);
+            assert_eq!(Session::parse(&session.tagged()), Some(session));
+        }
+    }
+
+    #[test]
+    fn value_without_a_whole_tag_is_no_session() {
+        for value in
+            ["", "4f2a", "g1.", "g1.0000000000000000", "g1.000000000000000x.a", "g1.000000000000000\u{e9}.a"]
+        {
+            assert_eq!(Session::parse(value.as_bytes()), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn session_belongs_only_to_the_pool_that_has_tagged_it() {
+        let mut headers = Headers::new();
+        headers.insert("x-session", Session::new(&header(7), address(1), b"a").tagged());
+        assert!(Session::of_request(&header(7), &headers).is_some());
+        assert_eq!(Session::of_request(&header(8), &headers), None);
+    }
+
+    #[test]
+    fn session_stays_with_its_backend_until_that_fails_its_check() {
+        let found = |condition| {
+            let members = vec![member(0, address(1)), Member { condition, ..member(1, address(2)) }];
+            let state = PoolState::new(&Pool::of([]), members, false, Arc::default(), Moment::default());
+            [2, 3].map(|last| Session::new(&header(7), address(last), b"a").member(&state))
+        };
+        for condition in [Condition::Usable, Condition::Standby, Condition::Ejected(Moment::default())] {
+            assert_eq!(found(condition), [Some(1), None]);
+        }
+        assert_eq!(found(Condition::Failed), [None, None]);
+    }
+}
