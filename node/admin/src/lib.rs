@@ -71,6 +71,7 @@ pub mod telemetry;
 mod tenant_text;
 mod tenants;
 mod usage;
+mod waf_blocks;
 mod webhooks;
 mod why;
 mod why_gate;
@@ -228,6 +229,7 @@ fn handler(route: Route) -> MethodRouter<Arc<AdminState>> {
         Route::Tunnels => get(handlers::tunnels),
         Route::Reloads => get(handlers::reloads),
         Route::Why => get(handlers::why),
+        Route::WafBlocks => get(waf_blocks::get),
         Route::Events => get(handlers::events),
         Route::Watch => get(handlers::watch),
         Route::Forecast => get(handlers::forecast),

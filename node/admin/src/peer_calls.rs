@@ -12,7 +12,7 @@ use super::purge::Order;
 use super::remote::send;
 use super::{
     AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
-    history_use, key_uses, lists, missing_endpoints, problem, survey, tenants, webhooks, why,
+    history_use, key_uses, lists, missing_endpoints, problem, survey, tenants, waf_blocks, webhooks, why,
 };
 
 /// Responds to a call from another node. A call for a third node is forwarded, but never a second time.
@@ -101,6 +101,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     }
     if let Some(demand) = demand::answer_remote(state, &call.path) {
         return demand.map_or_else(|problem| for_peer(&problem), |demand| success(&demand));
+    }
+    if let Some(blocks) = waf_blocks::answer_remote(state, &call.path) {
+        return success(&blocks);
     }
     if call.path == survey::POOLS_PATH {
         return success(&backend_probes::survey(state).await);

@@ -77,6 +77,7 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     let mut gate = why_gate::explain(gate, &state.shared.issuers, &snapshot.feeds, &request)
         .map_err(problems::bad_query)?;
     gate.check_engines(&decided, state.shared.firewall.outage());
+    gate.check_skipped_rules(&state.shared.firewall);
     let question = ModelQuestion {
         snapshot: &snapshot,
         tenant: document,

@@ -121,6 +121,18 @@ impl GateExplanation {
         }
     }
 
+    /// Adds to the stage `waf` the skipped rules that the engines of this node do not have.
+    pub(super) fn check_skipped_rules(&mut self, firewall: &graticule_node_waf::Firewall) {
+        let stage = self.stages.iter_mut().find(|stage| stage.stage == "waf");
+        let Some((stage, waf)) = stage.zip(self.waf.as_ref()) else { return };
+        let unknown = firewall.known_rules().map(|known| waf.unknown_rules(&known)).unwrap_or_default();
+        if !unknown.is_empty() {
+            let rules: Vec<_> = unknown.iter().map(ToString::to_string).collect();
+            stage.detail =
+                format!("{}; warning: unknown to this node's engines: {}", stage.detail, rules.join(" "));
+        }
+    }
+
     /// Adds to the stage `cache` which node caches. `may_store_here` is the verdict of the residency rules.
     pub(super) fn locate_cache(&mut self, may_store_here: bool) {
         let has_stage = |name: &str| self.stages.iter().any(|stage| stage.stage == name);

@@ -28,6 +28,7 @@ use crate::types::{Health, Node, Pool, Problem, Ready, Region, Reload, Tenant, T
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
+use crate::waf::{WafBlockQuery, WafBlocks};
 use crate::webhooks::{WebhookStatus, WebhookTest, WebhookTestQuery};
 use crate::why::{Why, WhyQuery};
 
@@ -168,6 +169,11 @@ pub fn why(query: &WhyQuery) -> Call<Why> {
 /// Gets the name and role of the caller's token.
 pub fn session() -> Call<Session> {
     Call::new("/v1/session")
+}
+
+/// Asks all nodes why their firewall has refused the request with an id.
+pub fn waf_blocks(query: &WafBlockQuery) -> Call<WafBlocks> {
+    Call::new(format!("/v1/waf/blocks?{}", encode(query)))
 }
 
 /// Returns the budgets of tenants at every node.

@@ -33,6 +33,7 @@ pub mod tenants;
 mod tls;
 mod types;
 mod usage;
+mod waf;
 mod webhooks;
 mod why;
 
@@ -71,6 +72,7 @@ pub use usage::{
     ModelTotal, ModelUsage, Usage, UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery,
     UsageQuery, UsageRecord, UsageTotals,
 };
+pub use waf::{WafBlock, WafBlockQuery, WafBlocks, WafMatch};
 pub use webhooks::{
     ChangeEvent, DomainEvent, KeyEvent, QuotaEvent, TestEvent, WebhookStatus, WebhookTest, WebhookTestQuery,
 };

@@ -27,6 +27,7 @@ use crate::types::{Change, Health, Node, Pool, Ready, ReadyQuery, Region, Reload
 use crate::usage::{
     UsageAcknowledgeQuery, UsageAcknowledged, UsagePage, UsagePageQuery, UsageQuery, UsageTotals,
 };
+use crate::waf::{WafBlockQuery, WafBlocks};
 use crate::webhooks::{WebhookStatus, WebhookTest, WebhookTestQuery};
 use crate::why::{Why, WhyQuery};
 
@@ -102,6 +103,8 @@ routes! {
         response: Json<Vec<Reload>>;
     Why: "/v1/why", "The routing decision for a request, with all candidate regions",
         query: WhyQuery, response: Json<Why>;
+    WafBlocks: "/v1/waf/blocks", "Why the firewall of any node has refused the request with an id",
+        query: WafBlockQuery, response: Json<WafBlocks>;
     Events: "/v1/events", "Changes at this node from now on, as server-sent events",
         response: Events<Change>;
     Watch: "/v1/watch", "Lists of the whole fleet, followed by their changes, as server-sent events",

@@ -13,10 +13,12 @@ mod pieces;
 mod replay;
 mod source;
 mod traffic;
+mod unsent;
 mod upgrade;
 
-pub(crate) use buffered::Share;
 pub use buffered::{BodyBuffers, BufferedBody};
+pub(crate) use buffered::{BodyStart, Share};
+pub(crate) use client::Refused;
 pub use client::{ClientUpload, fault, strip_unsafe_trailers};
 pub use pieces::AdaptiveBuffer;
 #[cfg(test)]

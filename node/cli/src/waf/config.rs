@@ -4,6 +4,7 @@ mod engine;
 mod rule_set;
 #[cfg(test)]
 mod tests;
+mod unicode;
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
@@ -21,9 +22,9 @@ use crate::{Failure, display_path};
 /// Write the configuration of the firewall's engine, an nginx that scores requests.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConfigOptions {
-    /// Directory of the OWASP Core Rule Set, version 3 or 4
-    #[arg(long, value_name = "DIR", default_value = "/usr/share/modsecurity-crs")]
-    rules: PathBuf,
+    /// Directory of the OWASP Core Rule Set, version 3 or 4; by default that of `graticule waf install`, or else Debian's
+    #[arg(long, value_name = "DIR")]
+    rules: Option<PathBuf>,
     /// Directory with your own rules, in files named *.conf
     #[arg(long, value_name = "DIR")]
     own_rules: Option<PathBuf>,
@@ -49,8 +50,11 @@ pub(crate) struct ConfigOptions {
 }
 
 pub(super) fn run(options: &ConfigOptions) -> Result<(), Failure> {
-    let rule_set = RuleSet::read(&options.rules, options.own_rules.as_deref())
-        .map_err(|error| Failure::Failed(error.to_string()))?;
+    let rule_set = RuleSet::read(
+        options.rules.as_deref().unwrap_or_else(|| default_rules()),
+        options.own_rules.as_deref(),
+    )
+    .map_err(|error| Failure::Failed(error.to_string()))?;
     fs::metadata(&options.module).map_err(|error| not_installed(&options.module, "--module", &error))?;
     let unicode_map = fs::read(&options.unicode_map)
         .map_err(|error| not_installed(&options.unicode_map, "--unicode-map", &error))?;
@@ -69,17 +73,29 @@ pub(super) fn run(options: &ConfigOptions) -> Result<(), Failure> {
     for (name, contents) in &rule_set.data_files {
         write(name, contents)?;
     }
-    write("unicode.mapping", &unicode_map)?;
+    write("unicode.mapping", unicode::mapping(&String::from_utf8_lossy(&unicode_map)).as_bytes())?;
     write("rules.conf", &engine::rules_conf(&rule_set))?;
     write("nginx.conf", engine.nginx_conf().as_bytes())?;
     print(display_path(&options.out.join("nginx.conf")));
     print_error(format_args!(
         "Core Rule Set {}, {} rules with a score\nnext, start the engine: nginx -c {}/nginx.conf",
         rule_set.version,
-        rule_set.scoring_ids.len(),
+        rule_set.scoring.len(),
         engine.directory
     ));
     Ok(())
+}
+
+/// Returns the version of the rules in a directory, if an engine can use them.
+pub(super) fn version_of(directory: &Path) -> Result<String, String> {
+    RuleSet::read(directory, None).map(|rule_set| rule_set.version).map_err(|error| error.to_string())
+}
+
+/// Installed rules that cannot be read cause an error, and are not replaced by older ones.
+fn default_rules() -> &'static Path {
+    let link = Path::new(INSTALLED_RULES).join("rules").symlink_metadata();
+    let is_missing = link.is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    Path::new(if is_missing { DEBIAN_RULES } else { INSTALLED_RULES })
 }
 
 fn not_installed(path: &Path, option: &str, error: &io::Error) -> Failure {
@@ -111,3 +127,6 @@ fn replace_file(directory: &Path, name: &str, contents: &[u8]) -> io::Result<()>
     file.persist(directory.join(name))?;
     Ok(())
 }
+
+pub(super) const INSTALLED_RULES: &str = "/usr/local/share/graticule/crs";
+const DEBIAN_RULES: &str = "/usr/share/modsecurity-crs";

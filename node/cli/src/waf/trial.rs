@@ -1,20 +1,23 @@
 //! `graticule waf test`: has an engine inspect a request from a file, as a node would.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use graticule_node_base::waf_outcome::{Verdict, WafOutcome, WafResult};
+use graticule_node_api::WafMatch;
+use graticule_node_base::waf_outcome::{RuleMatch, Verdict, WafOutcome, WafResult};
 use graticule_node_control::documents::Documents;
 use graticule_node_http::headers::{self, Headers};
 use graticule_node_http::http1::{Framing, read_request};
 use graticule_node_http::path;
 use graticule_node_policy::gate;
-use graticule_node_policy::policy::{TenantId, Waf};
+use graticule_node_policy::policy::{TenantId, Waf, WafField};
 use graticule_node_runtime::world::World;
-use graticule_node_waf::{exchange, probe};
-use graticule_node_waf_core::{RequestCopy, check_body, judge, protocol};
+use graticule_node_waf::{Inspection, Scorer, exchange, probe};
+use graticule_node_waf_core::protocol::Reply;
+use graticule_node_waf_core::{BodyType, RequestCopy, Upload};
 use http::Method;
 use http::uri::PathAndQuery;
 use serde::Serialize;
@@ -51,12 +54,19 @@ struct Request {
     body: Bytes,
 }
 
+#[derive(Clone, Copy)]
+struct Engine<'w> {
+    world: &'w World,
+    address: SocketAddr,
+}
+
 #[derive(Serialize)]
 struct Report {
     result: &'static str,
     score: Option<u32>,
     threshold: u32,
     rules: Vec<u32>,
+    matches: Vec<WafMatch>,
     fields: Vec<FieldScore>,
 }
 
@@ -79,15 +89,17 @@ pub(super) fn run(options: &TestOptions) -> Result<(), Failure> {
         }
         None => Waf::DEFAULT,
     };
-    let (outcome, fields) = match check_body(&waf, &request.headers, &request.body) {
-        Ok(()) => block_on(inspect(&world, options.engine, &waf, request))??,
-        Err(result) => (result.into(), Vec::new()),
-    };
+    let (outcome, fields) =
+        block_on(inspect(Engine { world: &world, address: options.engine }, &waf, &request))??;
+    let score = outcome.verdict.as_ref().map(|verdict| verdict.score);
+    let Verdict { rules, matches, .. } = outcome.verdict.unwrap_or_default();
+    let shown = |RuleMatch { rule, message, field }| WafMatch { rule, message: Some(message), field };
     let report = Report {
         result: outcome.result.label(),
-        score: outcome.verdict.as_ref().map(|verdict| verdict.score),
+        score,
         threshold: waf.threshold,
-        rules: outcome.verdict.unwrap_or_default().rules,
+        rules,
+        matches: matches.into_iter().map(shown).collect(),
         fields,
     };
     if options.json {
@@ -157,47 +169,40 @@ fn apply_gate(documents: &Documents, id: &TenantId, request: &mut Request) -> Re
     Ok(gate.waf(&routes).ok_or_else(absent)?.into_owned())
 }
 
-/// Inspects the request, and again without each field, because engines do not say where a rule has matched.
+/// Inspects the request, and again without each field, to find out how much that contributes to the score.
 async fn inspect(
-    world: &World,
-    engine: SocketAddr,
+    engine: Engine<'_>,
     waf: &Waf,
-    request: Request,
+    request: &Request,
 ) -> Result<(WafOutcome, Vec<FieldScore>), Failure> {
-    let failed = |cause: &str| {
-        Failure::Failed(format!(
-            "the engine at {engine} is unusable: {cause}; start it with the files of `graticule waf config`, or use --engine"
-        ))
-    };
-    if let Some(fault) = probe(&*world.net, engine).await.fault() {
-        return Err(failed(fault));
+    let (health, known) = probe(&*engine.world.net, engine.address).await;
+    if let Some(fault) = health.fault() {
+        return Err(engine.failure(fault));
     }
-    let send = async |copy| match timeout(
-        Waf::TIMEOUT_MAX,
-        exchange(&*world.net, engine, &protocol::encode(copy, waf)),
-    )
-    .await
-    {
-        Ok(Ok(reply)) => Ok(judge(waf, reply)),
-        Ok(Err(error)) => Err(failed(&error.to_string())),
-        Err(_) => Err(failed("it does not respond in time")),
-    };
-    let copy =
-        RequestCopy::new(&request.method, request.target.as_str(), &request.headers, request.body, waf);
-    if copy.is_too_complex() {
-        return Ok((WafResult::Unreadable.into(), Vec::new()));
+    if !known.is_empty() {
+        for rule in waf.unknown_rules(&known) {
+            print_error(format!(
+                "warning: unknown rule {rule} in `skip_rules`: the engine has no such rule with a score"
+            ));
+        }
     }
-    let outcome = send(copy.clone()).await?;
+    // Detection goes on to the last field.
+    let mut outcome = engine.inspect(Waf { blocks: false, ..waf.clone() }, request).await?;
+    if waf.blocks && outcome.result == WafResult::Detected {
+        outcome.result = WafResult::Blocked;
+    }
     let mut scores = Vec::new();
     if let Some(Verdict { score: total @ 1.., .. }) = outcome.verdict {
-        let fields = copy.fields();
+        let fields = fields(request);
         if fields.len() > FIELDS_MAX {
             print_error(format!("only {FIELDS_MAX} of {} fields are scored one by one", fields.len()));
         }
         for field in fields.into_iter().take(FIELDS_MAX) {
-            let mut without = copy.clone();
-            without.skip(&[field.clone()].into());
-            if let Some(rest) = send(without).await?.verdict.filter(|rest| rest.score < total) {
+            let mut without = Waf { blocks: false, ..waf.clone() };
+            without.skip_fields.insert(field.clone());
+            if let Some(rest) =
+                engine.inspect(without, request).await?.verdict.filter(|rest| rest.score < total)
+            {
                 scores.push(FieldScore { field: field.to_string(), score: total - rest.score });
             }
         }
@@ -205,15 +210,61 @@ async fn inspect(
     Ok((outcome, scores))
 }
 
+/// Returns the fields that could be skipped.
+fn fields(Request { method, target, headers, body }: &Request) -> BTreeSet<WafField> {
+    let mut fields = RequestCopy::of_head(method, target.as_str(), headers, &Waf::DEFAULT)
+        .with_body(body.clone())
+        .fields();
+    if let Ok(mut upload) = Upload::new(headers, &Waf::DEFAULT)
+        && upload.push(body).is_ok()
+    {
+        while let Ok(Some(batch)) = upload.take_batch() {
+            fields.extend(batch.fields().iter().cloned());
+        }
+    }
+    fields
+}
+
+impl Engine<'_> {
+    /// Takes a body with the type and the frames of gRPC for one to a pool that speaks HTTP/2.
+    async fn inspect(self, waf: Waf, request: &Request) -> Result<WafOutcome, Failure> {
+        let Request { method, target, headers, body } = request;
+        let head = RequestCopy::of_head(method, target.as_str(), headers, &waf);
+        let mut inspection = Inspection::new(self, waf, head);
+        match inspection.whole(BodyType::of(method, headers, true), headers, body.clone()).await {
+            Err(WafResult::Unavailable) => Err(self.failure("it gives no verdict on this request")),
+            result => Ok(inspection.outcome(result)),
+        }
+    }
+
+    fn failure(self, cause: &str) -> Failure {
+        Failure::Failed(format!(
+            "the engine at {} is unusable: {cause}; start it with the files of `graticule waf config`, or use --engine",
+            self.address
+        ))
+    }
+}
+
+impl Scorer for Engine<'_> {
+    async fn score(&self, message: Bytes) -> Result<Reply, WafResult> {
+        let reply = timeout(Waf::TIMEOUT_MAX, exchange(&*self.world.net, self.address, &message)).await;
+        reply.ok().and_then(Result::ok).ok_or(WafResult::Unavailable)
+    }
+}
+
 impl Report {
     fn print(&self) {
-        let Self { result, score, threshold, rules, fields } = self;
+        let Self { result, score, threshold, rules, matches, fields } = self;
         print(match score {
             Some(score) => format!("{result}: score {score}, threshold {threshold}"),
             None => format!("{result}: the request cannot be inspected, so blocking refuses it"),
         });
         if !rules.is_empty() {
             print(format!("rules: {}", rules.iter().map(u32::to_string).collect::<Vec<_>>().join(" ")));
+        }
+        for WafMatch { rule, message, field } in matches {
+            let place = field.as_ref().map(|field| format!(" in {field}")).unwrap_or_default();
+            print(format!("  {rule}{place}: {}", message.as_deref().unwrap_or_default()));
         }
         if !fields.is_empty() {
             let rows: Vec<_> =

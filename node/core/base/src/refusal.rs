@@ -227,6 +227,12 @@ reasons! {
         proxy_error: "destination_unavailable", title: "The firewall cannot inspect this request now.",
         cause: Cause::Node, retry_after: SOON, unprocessed: true,
     }
+    /// No engine of the firewall gave a verdict on a later field of an upload, of which a backend may have the beginning.
+    WafInterrupted {
+        label: "waf-interrupted", status: 503, grpc_status: UNAVAILABLE,
+        proxy_error: "connection_terminated", title: "The firewall cannot inspect the rest of this upload.",
+        cause: Cause::Request,
+    }
     /// The path and query of the request exceed their limit.
     TargetTooLong {
         label: "target-too-long", status: 414, grpc_status: RESOURCE_EXHAUSTED,
@@ -352,7 +358,7 @@ impl Reason {
             | Self::ProviderUnavailable
             | Self::RulesUnconfirmed
             | Self::WafUnavailable => Self::PolicySkew,
-            Self::RulesChanged | Self::Disconnected => Self::TunnelLost,
+            Self::RulesChanged | Self::Disconnected | Self::WafInterrupted => Self::TunnelLost,
             known => known,
         }
     }

@@ -1,6 +1,6 @@
 //! What the web application firewall has found for a request, as logs and metrics name it.
 
-/// The result of the firewall for one request. It contains no data of the request.
+/// The result of the firewall for one request. Of the request, it contains only the names of fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WafOutcome {
     pub result: WafResult,
@@ -14,6 +14,17 @@ pub struct Verdict {
     pub score: u32,
     /// In ascending order.
     pub rules: Vec<u32>,
+    /// Empty if the engine does not explain its verdicts.
+    pub matches: Vec<RuleMatch>,
+}
+
+/// What a rule looks for, and where it has found that.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RuleMatch {
+    pub rule: u32,
+    pub message: String,
+    /// A field as `skip_fields` names it, or a part of the request such as `path`. It never contains a value.
+    pub field: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

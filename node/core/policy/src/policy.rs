@@ -73,7 +73,7 @@ pub use crate::rules::{
     RequestLimits, Respond, SignatureFault, SkippedKey, TokenIssuer, TokenKeys, TokenKind, Written,
 };
 pub use crate::rules::{Feed, FeedError, FeedLists, FeedName, parse_feed};
-pub use crate::rules::{FieldKind, Waf, WafField};
+pub use crate::rules::{FieldKind, RuleRange, Waf, WafField};
 pub use crate::rules::{GateRule, Relocation, RuleIndex};
 pub use crate::rules::{ModelRoute, Prompt};
 pub use crate::rules::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};

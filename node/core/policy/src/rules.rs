@@ -64,7 +64,7 @@ pub use respond::{FixedResponse, Respond};
 use route_policy::{Declaration, Scope};
 pub use shared::{Feed, FeedError, FeedLists, FeedName, NetworkList, Page, parse_feed};
 pub use url_rewrite::Relocation;
-pub use waf::{FieldKind, Waf, WafField};
+pub use waf::{FieldKind, RuleRange, Waf, WafField};
 
 /// Declares [`GateRoute`] and [`POLICIES`] from one list, so that no field lacks its policy.
 macro_rules! route_policies {

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use graticule_node_base::outcome::{Outcome, Protocol};
-use graticule_node_base::waf_outcome::WafOutcome;
+use graticule_node_base::waf_outcome::{RuleMatch, WafOutcome};
 use graticule_node_http::headers::TraceId;
 use graticule_node_policy::policy::AddressMask;
 
@@ -117,6 +117,10 @@ impl Entry<'_> {
             if let Some(verdict) = &waf.verdict {
                 object.number(key!("waf_score"), verdict.score.into());
                 object.numbers(key!("waf_rules"), &verdict.rules);
+                // Clients choose the names of fields.
+                if self.personal.is_some() && !verdict.matches.is_empty() {
+                    write_matches(object, &verdict.matches);
+                }
             }
         }
         if let Some(LastBackend { pool, address, attempts }) = self.backend {
@@ -136,6 +140,20 @@ impl Entry<'_> {
         object.milliseconds(key!("accepted_ms"), self.accepted);
         object.milliseconds(key!("first_byte_ms"), self.first_byte);
     }
+}
+
+#[cold]
+fn write_matches(object: &mut Object<'_>, matches: &[RuleMatch]) {
+    object.raw(",\"waf_matches\":[");
+    for (position, found) in matches.iter().enumerate() {
+        object.raw(format!("{}{{\"rule\":{}", if position == 0 { "" } else { "," }, found.rule));
+        object.text(key!("message"), &found.message);
+        if let Some(field) = &found.field {
+            object.text(key!("field"), field);
+        }
+        object.raw("}");
+    }
+    object.raw("]");
 }
 
 impl PersonalData<'_> {

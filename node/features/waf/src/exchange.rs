@@ -1,5 +1,6 @@
 //! Sends one message to a firewall engine, and reads its reply.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub async fn exchange(net: &dyn Net, engine: SocketAddr, message: &[u8]) -> Resu
     let mut received = Vec::with_capacity(1_024);
     while stream.read_buf(&mut received).await.is_ok_and(|bytes| bytes > 0) {
         match protocol::decode(&received)? {
-            Some(Reply::Scored(_)) if !is_sent => break,
+            Some(Reply::Scored(..)) if !is_sent => break,
             Some(reply) => return Ok(reply),
             None => {}
         }
@@ -39,8 +40,8 @@ pub async fn exchange(net: &dyn Net, engine: SocketAddr, message: &[u8]) -> Resu
     Err(EngineError::Closed)
 }
 
-/// Finds out whether an engine runs and has rules.
-pub async fn probe(net: &dyn Net, engine: SocketAddr) -> Health {
+/// Finds out whether an engine runs and has rules. Returns the ids of those that can be skipped, if it names them.
+pub async fn probe(net: &dyn Net, engine: SocketAddr) -> (Health, BTreeSet<u32>) {
     let probing = async {
         for _ in 0..PROBE_ATTEMPTS_MAX {
             match exchange(net, engine, protocol::PROBE).await {
@@ -52,14 +53,19 @@ pub async fn probe(net: &dyn Net, engine: SocketAddr) -> Health {
         Err(EngineError::Closed)
     };
     let Ok(reply) = timeout(PROBE_TIMEOUT, probing).await else {
-        return Health::Stalled;
+        return (Health::Stalled, BTreeSet::new());
     };
-    match reply.and_then(|reply| Ok(protocol::check_probe(&reply)?)) {
+    let rules = match &reply {
+        Ok(Reply::Scored(_, details)) => details.known_rules.clone(),
+        _ => BTreeSet::new(),
+    };
+    let health = match reply.and_then(|reply| Ok(protocol::check_probe(&reply)?)) {
         Ok(()) => Health::Up,
         // A flood can use up the ports or descriptors of this node.
         Err(EngineError::Connect(error)) if !UNREACHABLE.contains(&error.kind()) => Health::Stalled,
         Err(error) => Health::Down(error.to_string()),
-    }
+    };
+    (health, rules)
 }
 
 const UNREACHABLE: [ErrorKind; 6] = [

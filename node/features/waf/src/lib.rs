@@ -3,9 +3,11 @@
 //! `graticule_node_waf_core` has the rules.
 
 mod exchange;
+mod inspection;
 pub mod metrics;
 mod state;
 pub mod task;
 
 pub use exchange::{EngineError, exchange, probe};
-pub use state::{AffectedTenants, Firewall};
+pub use inspection::{Inspection, Scorer};
+pub use state::{AffectedTenants, Firewall, TenantScorer};

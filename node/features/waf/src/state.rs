@@ -2,6 +2,7 @@
 //!
 //! An inspection takes milliseconds, and its few turns at the one lock take microseconds.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -14,11 +15,12 @@ use graticule_node_runtime::task;
 use graticule_node_runtime::world::{Net, World};
 use graticule_node_shared::Moment;
 use graticule_node_waf_core::protocol::Reply;
-use graticule_node_waf_core::{Engine, EngineQueue, Health, Tally, Ticket};
+use graticule_node_waf_core::{Block, Engine, EngineQueue, Health, RecentBlocks, Tally, Ticket};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::exchange::{exchange, probe};
+use crate::inspection::Scorer;
 
 #[derive(Debug, Default)]
 pub struct Firewall {
@@ -43,6 +45,18 @@ pub struct AffectedTenants {
 struct State {
     queue: EngineQueue<oneshot::Sender<SocketAddr>>,
     tally: Tally,
+    blocks: RecentBlocks,
+    /// The rules that each engine has named last.
+    rules: BTreeMap<SocketAddr, BTreeSet<u32>>,
+}
+
+/// The engines of a node, as one tenant uses them.
+pub struct TenantScorer {
+    pub firewall: Arc<Firewall>,
+    pub world: World,
+    pub tenant: TenantId,
+    /// How long a message waits for its turn, and again for its verdict.
+    pub time_max: Duration,
 }
 
 /// A place in the queue, and later at an engine, which is given up when this is dropped.
@@ -61,11 +75,11 @@ impl Firewall {
         tally: Tally,
     ) {
         self.net.get_or_init(|| net);
-        *self.state() = State { queue, tally };
+        *self.state() = State { queue, tally, ..State::default() };
     }
 
     /// Waits for the tenant's turn, and has an engine inspect `message`. If that engine is down, another one does.
-    pub async fn inspect(
+    async fn inspect(
         self: &Arc<Self>,
         world: &World,
         tenant: &TenantId,
@@ -106,7 +120,10 @@ impl Firewall {
     }
 
     async fn check(&self, world: &World, engine: SocketAddr) -> Health {
-        let health = probe(self.net(world), engine).await;
+        let (health, rules) = probe(self.net(world), engine).await;
+        if health == Health::Up && self.state().rules.insert(engine, rules.clone()) != Some(rules) {
+            self.health_changed.notify_one();
+        }
         if self.change(world.clock.now(), |state| state.queue.set_health(engine, &health)) {
             if let Some(fault) = health.fault() {
                 tracing::warn!(%engine, fault, "firewall engine is unusable");
@@ -127,6 +144,21 @@ impl Firewall {
         self.state().queue.engines().to_vec()
     }
 
+    /// Returns the rules that any engine has and tenants can skip; `None` unless an engine has named its rules.
+    pub fn known_rules(&self) -> Option<BTreeSet<u32>> {
+        let rules: BTreeSet<u32> = self.state().rules.values().flatten().copied().collect();
+        (!rules.is_empty()).then_some(rules)
+    }
+
+    pub fn remember(&self, block: Block) {
+        self.state().blocks.add(block);
+    }
+
+    /// Returns the remembered requests with this id, whatever has become of their tenants.
+    pub fn blocks(&self, request_id: &[u8]) -> Vec<Arc<Block>> {
+        self.state().blocks.find(request_id)
+    }
+
     pub fn waiting(&self) -> usize {
         self.state().queue.waiting()
     }
@@ -135,8 +167,9 @@ impl Firewall {
         self.state().tally.count(tenant, outcome);
     }
 
-    /// Drops the counters of erased tenants without showing them again.
+    /// Drops the counters and blocks of erased tenants without showing them again.
     pub fn forget(&self, is_erased: impl Fn(&TenantId) -> bool) {
+        self.state().blocks.forget(&is_erased);
         let erased: Vec<_> =
             self.state().tally.tenants.keys().filter(|tenant| is_erased(tenant)).cloned().collect();
         for tenant in &erased {
@@ -170,6 +203,12 @@ impl Firewall {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Scorer for TenantScorer {
+    async fn score(&self, message: Bytes) -> Result<Reply, WafResult> {
+        self.firewall.inspect(&self.world, &self.tenant, self.time_max, message).await
     }
 }
 

@@ -1,8 +1,10 @@
-//! Probes the firewall engines of a node, and finds the tenants that it cannot serve without one.
+//! Probes the firewall engines of a node, and finds the tenants that lack one, or skip rules that none has.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use graticule_node_config::config::NodeConfig;
+use graticule_node_policy::policy::{RuleRange, TenantId};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::task::{self, Background};
 use graticule_node_runtime::world::{Net, World};
@@ -31,7 +33,22 @@ pub async fn run(
     let _probes: Vec<_> = firewall.engines().iter().map(|engine| watch(engine.address)).collect();
     // The digest of the documents for which there is no engine.
     let mut known = None;
+    // The documents and the engines' rules that were compared last, and what was found.
+    let mut compared = None;
+    let mut warned = BTreeSet::new();
     loop {
+        let pair = firewall.known_rules().map(|rules| (newest().policy.digest, rules));
+        if pair != compared
+            && let Some((_, rules)) = pair.clone()
+        {
+            compared = pair;
+            let newest = newest.clone();
+            let unknown = background.run(move || unknown_rules(&newest(), &rules)).await.unwrap_or_default();
+            for (tenant, rule) in unknown.difference(&warned) {
+                tracing::warn!(%tenant, %rule, "skip_rules names an unknown rule, which no firewall engine has");
+            }
+            warned = unknown;
+        }
         let current = firewall.outage().map(|_| newest().policy.digest);
         if current != known {
             known = current;
@@ -53,6 +70,22 @@ pub async fn run(
     }
 }
 
+fn unknown_rules(snapshot: &Snapshot, known: &BTreeSet<u32>) -> BTreeSet<(TenantId, RuleRange)> {
+    let mut unknown = BTreeSet::new();
+    for tenant in &snapshot.policy.tenants {
+        if let Some(gate) = &tenant.gate
+            && gate.has_waf()
+            && tenant.served_in().contains(snapshot.here.region)
+        {
+            let tables = gate.all_routes().filter_map(|route| route.waf.as_ref());
+            let rules = tables.flat_map(|waf| waf.table.unknown_rules(known));
+            let room = WARNINGS_MAX - unknown.len();
+            unknown.extend(rules.take(room).map(|rule| (tenant.id.clone(), rule)));
+        }
+    }
+    unknown
+}
+
 fn affected(snapshot: &Snapshot) -> AffectedTenants {
     let mut affected = AffectedTenants::default();
     for tenant in &snapshot.policy.tenants {
@@ -68,3 +101,6 @@ fn affected(snapshot: &Snapshot) -> AffectedTenants {
     }
     affected
 }
+
+/// A plan can give the same unknown rule to all tenants.
+const WARNINGS_MAX: usize = 100;

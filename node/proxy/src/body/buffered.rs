@@ -23,6 +23,13 @@ pub struct BufferedBody {
     _share: Option<Rc<Share>>,
 }
 
+/// The beginning of a request body, or all of it.
+#[derive(Debug, Clone)]
+pub(crate) struct BodyStart {
+    pub(crate) bytes: Bytes,
+    pub(crate) is_whole: bool,
+}
+
 #[derive(Debug)]
 struct Ledger {
     free_bytes: Cell<usize>,
@@ -83,6 +90,24 @@ impl BodyBuffers {
         let bytes = poll_fn(|cx| body.poll_whole(&share, bytes_max, cx)).await?;
         Ok(BufferedBody { bytes, _share: Some(share) })
     }
+
+    /// Like [`read`](Self::read), but of a longer body it returns a beginning of more than `bytes_max`.
+    pub(crate) async fn read_start(
+        &self,
+        body: &RequestBody,
+        bytes_max: usize,
+        tenant: &TenantId,
+    ) -> Result<BodyStart, Reason> {
+        let Some(share) = body.share(|| self.share(tenant)) else {
+            return Ok(BodyStart { bytes: Bytes::new(), is_whole: true });
+        };
+        match poll_fn(|cx| body.poll_whole(&share, bytes_max, cx)).await {
+            Err(Reason::BodyTooLarge) if body.fault().is_none() => {
+                Ok(BodyStart { bytes: body.start(), is_whole: false })
+            }
+            result => result.map(|bytes| BodyStart { bytes, is_whole: true }),
+        }
+    }
 }
 
 impl BufferedBody {
@@ -107,6 +132,26 @@ impl Share {
         fits
     }
 
+    /// Like [`try_grow_to`](Self::try_grow_to), but also gives back what is beyond `bytes`.
+    pub(crate) fn resize(&self, bytes: usize) -> bool {
+        if bytes < self.bytes.get() {
+            self.give_back(self.bytes.get() - bytes);
+        }
+        self.try_grow_to(bytes)
+    }
+
+    fn give_back(&self, bytes: usize) {
+        self.bytes.update(|own| own - bytes);
+        self.ledger.free_bytes.update(|free| free + bytes);
+        let mut tenants = self.ledger.held_bytes.borrow_mut();
+        if let Some(held) = tenants.get_mut(&self.tenant) {
+            *held -= bytes;
+            if *held == 0 {
+                tenants.remove(&self.tenant);
+            }
+        }
+    }
+
     /// Grows to `bytes`, or as far as it can.
     pub(super) fn grow_to(&self, bytes: usize) {
         let added = bytes.min(self.bytes_max()).saturating_sub(self.bytes.get());
@@ -120,14 +165,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.ledger.free_bytes.update(|free| free + self.bytes.get());
-        let mut tenants = self.ledger.held_bytes.borrow_mut();
-        if let Some(held) = tenants.get_mut(&self.tenant) {
-            *held -= self.bytes.get();
-            if *held == 0 {
-                tenants.remove(&self.tenant);
-            }
-        }
+        self.give_back(self.bytes.get());
     }
 }
 

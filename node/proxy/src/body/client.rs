@@ -64,6 +64,11 @@ impl fmt::Display for TooLong {
 
 impl Error for TooLong {}
 
+/// A policy has refused a request while its body was being sent.
+#[derive(Debug, thiserror::Error)]
+#[error("the request is refused as {0}")]
+pub(crate) struct Refused(pub(crate) Reason);
+
 /// Returns the reason for refusing a request whose body has failed with `error`, or with one of its
 /// sources.
 pub fn fault(error: &(dyn Error + 'static)) -> Reason {
@@ -71,6 +76,9 @@ pub fn fault(error: &(dyn Error + 'static)) -> Reason {
     while let Some(error) = cause {
         if error.is::<TooSlow>() {
             return Reason::RequestTimeout;
+        }
+        if let Some(Refused(reason)) = error.downcast_ref() {
+            return *reason;
         }
         if error.is::<TooLong>() {
             return Reason::BodyTooLarge;

@@ -106,6 +106,18 @@ impl RequestBody {
         }
     }
 
+    /// Replaces the body by one that is made from it, for this attempt and later ones. It must be [whole](Self::is_whole).
+    pub(crate) fn filter(&self, filter: impl FnOnce(BoxedBody) -> BoxedBody) {
+        if let Some(body) = &self.0 {
+            body.filter(filter);
+        }
+    }
+
+    /// Returns what has been read so far, and keeps it for the next reader.
+    pub(super) fn start(&self) -> Bytes {
+        self.0.as_ref().map(|body| body.start()).unwrap_or_default()
+    }
+
     /// Limits the number of bytes that are taken from a client from now on.
     pub fn limit(&self, bytes_max: u64) {
         if let Some(body) = &self.0

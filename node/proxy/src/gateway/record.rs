@@ -1,6 +1,6 @@
 //! Records the outcome of a request in counters, logs and traces, once the response has ended.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::fmt::Debug;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -52,7 +52,8 @@ pub(crate) struct RequestRecord {
     pub(crate) consumer: Option<ConsumerName>,
     /// The label of what is wrong with the request's credentials, if they are rejected.
     consumer_fault: Option<&'static str>,
-    pub(crate) waf: OnceCell<Box<WafOutcome>>,
+    /// The outcome can change while an upload is sent.
+    pub(crate) waf: OnceCell<Rc<RefCell<WafOutcome>>>,
     protocol: Protocol,
     started_at: Moment,
     accepted: Option<Moment>,
@@ -444,6 +445,7 @@ impl RequestRecord {
         if recorded.is_none() && summary.tenant.is_some() {
             return;
         }
+        let waf = self.waf.get().map(|outcome| outcome.borrow());
         let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
         entry.regions[1] = self.region().map(|region| region.name.as_str());
         entry.decision = summary.label;
@@ -453,7 +455,7 @@ impl RequestRecord {
         let Some((tenant, mask)) = recorded else { return self.recorder.write_anonymous(&entry, now) };
         entry.tenant = Some(tenant.id.as_str());
         entry.backend = self.last_backend(tenant);
-        entry.waf = self.waf.get().map(Box::as_ref);
+        entry.waf = waf.as_deref();
         entry.personal = self.personal_data(mask);
         self.recorder.write(&entry, now);
         if let Some(logs) = self.recorder.logs() {

@@ -66,7 +66,8 @@ impl ModelStage<'_> {
         let RegionalHead::Gated(head, stages) = head else {
             return Err(Failure::not_sent(Reason::PolicySkew));
         };
-        let guarded = GuardedRequest { gateway, snapshot, tenant, record, body, eviction: None };
+        let guarded =
+            GuardedRequest { gateway, snapshot, tenant, record, body, is_http2_pool: false, eviction: None };
         if let Some(routes) = stages.guarded
             && let Some(rejection) =
                 Box::pin(guards::check(guarded, routes, stages, head)).await.map_err(Failure::not_sent)?

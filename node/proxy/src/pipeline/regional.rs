@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use graticule_node_policy::gate::ask::ApprovalCookies;
-use graticule_node_policy::policy::{GateRoute, GateRule, MatchedRoutes, TenantIndex};
+use graticule_node_policy::policy::{GateRoute, GateRule, MatchedRoutes, Protocol, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 
 use crate::body::RequestBody;
@@ -44,6 +44,8 @@ pub(super) struct GuardedRequest<'a> {
     pub(super) tenant: TenantIndex,
     pub(super) record: &'a RequestRecord,
     pub(super) body: &'a RequestBody,
+    /// Whether the request goes to a pool that speaks HTTP/2, as gRPC does.
+    pub(super) is_http2_pool: bool,
     /// `None` if the caller watches for an eviction itself.
     pub(super) eviction: Option<&'a Eviction>,
 }
@@ -93,7 +95,16 @@ pub(super) struct AuthorizerOutcome {
 impl<'a> RegionalRequest<'a> {
     pub(super) fn guarded(&self) -> GuardedRequest<'a> {
         let Self { gateway, snapshot, record, body, eviction, .. } = *self;
-        GuardedRequest { gateway, snapshot, tenant: self.target.tenant, record, body, eviction }
+        let is_http2_pool = self.target.pool.protocol == Protocol::Http2;
+        GuardedRequest {
+            gateway,
+            snapshot,
+            tenant: self.target.tenant,
+            record,
+            body,
+            is_http2_pool,
+            eviction,
+        }
     }
 
     /// Creates a request whose attempts are noted in `record`.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::rule_set::{MajorVersion, RuleSet};
+use super::rule_set::{Description, MajorVersion, RuleSet};
 
 /// How nginx runs. Paths are absolute and need no escaping.
 pub(super) struct Engine {
@@ -31,14 +31,17 @@ pub(super) fn rules_conf(rule_set: &RuleSet) -> Vec<u8> {
     };
     let mut skips = Vec::new();
     let mut reports = Vec::new();
-    for (id, skip_id) in rule_set.scoring_ids.iter().zip(SKIP_ID_MIN..) {
+    for ((id, Description { message, variable }), skip_id) in rule_set.scoring.iter().zip(SKIP_ID_MIN..) {
+        let patterns = patterns(*id);
         skips.push(format!(
-            "SecRule REQUEST_HEADERS:x-graticule-waf-skip \"@rx \\b{id}\\b\" \
+            "SecRule REQUEST_HEADERS:x-graticule-waf-skip \"@rx \\b(?:{patterns})\\b\" \
              \"id:{skip_id},phase:1,pass,nolog,ctl:ruleRemoveById={id}\""
         ));
+        let variable = variable.as_deref().unwrap_or("%{MATCHED_VAR_NAME}");
         // Without its quotes, the value of `setvar` would extend into the next line.
         reports.push(format!(
-            "SecRuleUpdateActionById {id} \"setvar:'tx.graticule_ids=%{{tx.graticule_ids}}_{id}'\""
+            "SecRuleUpdateActionById {id} \"setvar:'tx.graticule_ids=%{{tx.graticule_ids}}_{id}',\
+             setvar:'tx.graticule_match_{id}={id}|{message}|{variable}'\""
         ));
     }
     let setup_version: String = rule_set.version.chars().filter(char::is_ascii_digit).collect();
@@ -52,13 +55,32 @@ pub(super) fn rules_conf(rule_set: &RuleSet) -> Vec<u8> {
     for file in &rule_set.files {
         contents.extend(format!("\n\n# From {}\n", file.name.escape_debug()).as_bytes());
         let lines = file.contents.split_inclusive(|byte| *byte == b'\n');
-        contents.extend(lines.filter(|line| !exempts_xml_attributes(line)).flatten());
+        contents.extend(lines.filter(|line| !exempts_xml_attributes(line)).flat_map(without_quote_bytes));
     }
-    let verdict =
-        include_str!("verdict.conf").replace("{{reports}}", &reports.join("\n")).replace("{{score}}", score);
+    let known: Vec<_> = rule_set.scoring.keys().map(u32::to_string).collect();
+    let verdict = include_str!("verdict.conf")
+        .replace("{{reports}}", &reports.join("\n"))
+        .replace("{{score}}", score)
+        .replace("{{known}}", &known.join("_"));
     contents.extend(b"\n\n");
     contents.extend(verdict.as_bytes());
     contents
+}
+
+/// Returns the words of `x-graticule-waf-skip` that cover a rule: its id, with `x` for any of its last digits.
+fn patterns(id: u32) -> String {
+    let digits = id.to_string();
+    let pattern = |kept: usize| format!("{}{}", &digits[..kept], "x".repeat(digits.len() - kept));
+    (1..=digits.len()).rev().map(pattern).collect::<Vec<_>>().join("|")
+}
+
+/// CRS 3 counts special characters with a class that has these quotes. The engine reads it as bytes, which many letters
+/// of other scripts contain too.
+fn without_quote_bytes(line: &[u8]) -> Vec<u8> {
+    match str::from_utf8(line) {
+        Ok(text) if text.starts_with("SecRule ") => text.replace("´’‘", "").into_bytes(),
+        _ => line.to_vec(),
+    }
 }
 
 /// CRS 4.25.1 has such actions, which Debian's engine cannot parse. Without them, attributes are inspected.

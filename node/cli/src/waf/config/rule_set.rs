@@ -1,6 +1,6 @@
 //! The files of the OWASP Core Rule Set (CRS) and of the operator, read and checked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -15,7 +15,7 @@ pub(super) struct RuleSet {
     /// The lists of phrases that rules refer to, by file name.
     pub data_files: BTreeMap<String, Vec<u8>>,
     /// The rules that add to the score of a request. Verdicts name these, and tenants can skip them.
-    pub scoring_ids: BTreeSet<u32>,
+    pub scoring: BTreeMap<u32, Description>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +39,16 @@ struct Rule {
     /// The version to whose score it adds.
     scores_in: Option<MajorVersion>,
     ends_inspection: bool,
+    description: Description,
+}
+
+/// What a verdict says about a rule.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Description {
+    /// Without macros, which can quote the request, and without characters that would need escapes.
+    pub message: String,
+    /// The only variable that it reads first. Later links of a chain match others.
+    pub variable: Option<String>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +96,7 @@ impl RuleSet {
             _ => return Err(RuleSetError::Version { directory: directory.to_owned(), version }),
         };
         for group in REQUIRED_GROUPS {
-            files[position(group)?].scoring_ids().next().ok_or_else(|| incomplete(group))?;
+            files[position(group)?].scoring_rules().next().ok_or_else(|| incomplete(group))?;
         }
         let evaluation = position(EVALUATION)?;
 
@@ -107,8 +117,12 @@ impl RuleSet {
                 }
             }
         }
-        let scoring_ids = files.iter().flat_map(RuleFile::scoring_ids).collect();
-        Ok(Self { version, major, files, data_files, scoring_ids })
+        let scoring = files
+            .iter()
+            .flat_map(RuleFile::scoring_rules)
+            .map(|rule| (rule.id, rule.description.clone()))
+            .collect();
+        Ok(Self { version, major, files, data_files, scoring })
     }
 }
 
@@ -133,8 +147,8 @@ impl RuleFile {
             && !OMITTED_GROUPS.into_iter().any(|group| self.is_in(group))
     }
 
-    fn scoring_ids(&self) -> impl Iterator<Item = u32> {
-        self.rules.iter().filter(|rule| rule.scores_in.is_some()).map(|rule| rule.id)
+    fn scoring_rules(&self) -> impl Iterator<Item = &Rule> {
+        self.rules.iter().filter(|rule| rule.scores_in.is_some())
     }
 
     fn declared_version(&self) -> String {
@@ -145,7 +159,7 @@ impl RuleFile {
     }
 
     fn check_own(&self, major: MajorVersion) -> Result<(), RuleSetError> {
-        for &Rule { id, scores_in, ends_inspection } in &self.rules {
+        for &Rule { id, scores_in, ends_inspection, .. } in &self.rules {
             // Nodes would take the response of such a rule for a failure of the engine.
             if ends_inspection {
                 return Err(RuleSetError::EndsInspection { file: self.name.clone(), id });
@@ -184,14 +198,15 @@ fn read_files(directory: &Path, suffix: &str) -> Result<BTreeMap<String, Vec<u8>
 /// Finds the rules of a file. Checking their syntax is left to the engine.
 fn parse_rules(text: &str) -> Vec<Rule> {
     let lines: Vec<_> = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#')).collect();
-    let directives = lines.join("\n").replace("\\\n", "").to_ascii_lowercase();
+    let directives = lines.join("\n").replace("\\\n", "");
     let mut rules = Vec::new();
     for directive in directives.lines() {
-        let (["secrule", _, _, actions] | ["secaction", actions]) =
-            split_unquoted(directive, &[' ', '\t'], '"')[..]
-        else {
-            continue;
+        let (variables, written) = match split_unquoted(directive, &[' ', '\t'], '"')[..] {
+            [name, variables, _, actions] if name.eq_ignore_ascii_case("SecRule") => (variables, actions),
+            [name, actions] if name.eq_ignore_ascii_case("SecAction") => ("", actions),
+            _ => continue,
         };
+        let actions = written.to_ascii_lowercase();
         let actions: Vec<_> = split_unquoted(actions.trim_matches('"'), &[','], '\'')
             .into_iter()
             .map(|action| action.split_once(':').unwrap_or((action, "")))
@@ -199,7 +214,12 @@ fn parse_rules(text: &str) -> Vec<Rule> {
             .collect();
         // A rule without an id continues a chain.
         if let Some(id) = actions.iter().find(|(name, _)| *name == "id").and_then(|(_, id)| id.parse().ok()) {
-            rules.push(Rule { id, scores_in: None, ends_inspection: false });
+            rules.push(Rule {
+                id,
+                scores_in: None,
+                ends_inspection: false,
+                description: describe(variables, written),
+            });
         }
         let Some(rule) = rules.last_mut() else { continue };
         for (name, value) in actions {
@@ -220,6 +240,23 @@ fn parse_rules(text: &str) -> Vec<Rule> {
     rules
 }
 
+fn describe(variables: &str, actions: &str) -> Description {
+    let actions = split_unquoted(actions.trim_matches('"'), &[','], '\'');
+    let message = actions.iter().find_map(|action| action.strip_prefix("msg:")).unwrap_or_default();
+    let without_macros = message.split("%{").enumerate().map(|(position, text)| match text.split_once('}') {
+        Some((_, rest)) if position > 0 => rest,
+        _ => text,
+    });
+    let is_plain = |character: &char| character.is_ascii_alphanumeric() || " .:()/_-".contains(*character);
+    let message: String =
+        without_macros.flat_map(str::chars).filter(is_plain).take(MESSAGE_BYTES_MAX).collect();
+    let is_single = (variables == "REQUEST_METHOD"
+        || variables == "REQUEST_HEADERS_NAMES"
+        || variables.starts_with("REQUEST_HEADERS:"))
+        && variables.chars().all(|character| character.is_ascii_alphanumeric() || "_-:".contains(character));
+    Description { message: message.trim().to_owned(), variable: is_single.then(|| variables.to_owned()) }
+}
+
 /// Splits at separators outside of quotes, and returns the parts that are not blank.
 fn split_unquoted<'t>(text: &'t str, separators: &[char], quote: char) -> Vec<&'t str> {
     let mut is_quoted = false;
@@ -232,6 +269,7 @@ fn split_unquoted<'t>(text: &'t str, separators: &[char], quote: char) -> Vec<&'
     parts.map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
+const MESSAGE_BYTES_MAX: usize = 160;
 const INITIALIZATION: u32 = 901;
 const EVALUATION: u32 = 949;
 /// The groups of attacks that every release of versions 3 and 4 has.

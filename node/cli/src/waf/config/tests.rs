@@ -101,8 +101,15 @@ SecAction "id:5, setvar:'tx.anomaly_score_pl1=+1'"
 "#;
     for text in [text, &text.replace('\n', "\r\n")] {
         let rule_set = with_own_files(&[("own.conf", text)]).unwrap();
-        assert_eq!(rule_set.scoring_ids.range(..900_000).collect::<Vec<_>>(), [&1, &5]);
+        assert_eq!(rule_set.scoring.range(..900_000).map(|(id, _)| id).collect::<Vec<_>>(), [&1, &5]);
     }
+}
+
+#[test]
+fn message_quotes_nothing_of_the_request() {
+    let text =
+        r#"SecRule ARGS a "id:1,msg:'Found %{MATCHED_VAR}|Here, now',setvar:'tx.anomaly_score_pl1=+1'""#;
+    assert_eq!(with_own_files(&[("own.conf", text)]).unwrap().scoring[&1].message, "Found Here now");
 }
 
 #[test]

@@ -103,6 +103,13 @@ impl DocumentFormat {
             {
                 Some("quota".to_owned())
             }
+            Value::Table(_)
+                if self.0 < 6
+                    && table == "waf"
+                    && let Some(key) = later_waf_value(node) =>
+            {
+                Some(key.to_owned())
+            }
             // Format 6 has permitted this key for TLS services.
             Value::Table(_) if self.0 < 6 && table == "tenant" && is_redirecting_service(node) => {
                 Some("redirect_http".to_owned())
@@ -188,6 +195,16 @@ fn later_rule_value(table: &str, node: &Node) -> Option<&'static str> {
         }
         _ => None,
     }
+}
+
+/// Returns the key of a firewall whose value format 6 has added: a range of rules, or the name of a file.
+fn later_waf_value(waf: &Node) -> Option<&'static str> {
+    let has = |key, is_later: fn(&str) -> bool| {
+        let items = waf.get(key).and_then(Node::as_list);
+        items.is_some_and(|items| items.iter().filter_map(Node::as_text).any(is_later)).then_some(key)
+    };
+    has("skip_rules", |rules| rules.contains('-'))
+        .or_else(|| has("skip_fields", |field| field.starts_with("file:")))
 }
 
 /// Returns the key of a budget whose value format 4 has added: a period other than these, or `subject`.

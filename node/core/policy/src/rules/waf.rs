@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use graticule_node_reader::diagnostics::Diagnostics;
-use graticule_node_reader::settings::{default, settings};
+use graticule_node_reader::settings::{default, optional, settings};
 use graticule_node_reader::toml_tree::Node;
 use graticule_node_reader::value_readers::{
     boolean, count, duration, mismatch, one_of, parsed, size, values,
@@ -18,8 +18,10 @@ use crate::digest::{Canonical, Digest};
 use crate::effect::Effect;
 
 mod field;
+mod rule_range;
 
 pub use field::{FieldKind, WafField};
+pub use rule_range::RuleRange;
 
 settings! {
     /// The firewall of a route.
@@ -30,10 +32,11 @@ settings! {
         paranoia: u8 = default(Self::DEFAULT.paranoia, count(1..=4));
         /// The lowest score that is refused.
         threshold: u32 = default(Self::DEFAULT.threshold, count(1..=10_000));
-        skip_rules: BTreeSet<u32> = default(BTreeSet::new(), rules);
+        skip_rules: BTreeSet<RuleRange> = default(BTreeSet::new(), rule_range::read);
         skip_fields: BTreeSet<WafField> = default(BTreeSet::new(), fields);
         inspects_body: bool = default(Self::DEFAULT.inspects_body, boolean) => "body";
-        body_bytes_max: u32 = default(Self::DEFAULT.body_bytes_max, size(1..=1 << 20));
+        /// Limits whole bodies. Without it, only what is inspected has a limit, and files have none.
+        body_bytes_max: Option<u32> = optional(size(1..=1 << 20));
         /// How long a request waits for its turn, and again for its verdict.
         timeout: Duration = default(Self::DEFAULT.timeout, duration(Duration::from_millis(10)..=Self::TIMEOUT_MAX));
         /// Whether requests pass while all engines are down.
@@ -71,7 +74,11 @@ impl RoutePolicy for Waf {
             [None, None] => Effect::Neutral,
             [None, Some(_)] => Effect::Narrows,
             [Some(_), None] => Effect::Widens,
-            [Some(old), Some(new)] if old.digest() == new.digest() => Effect::Neutral,
+            [Some(old), Some(new)]
+                if old.digest() == new.digest() && old.limits_files() == new.limits_files() =>
+            {
+                Effect::Neutral
+            }
             [Some(old), Some(new)] => Effect::narrows_if(new.strictest(old) == *new),
         }
     }
@@ -99,26 +106,41 @@ impl Waf {
         skip_rules: BTreeSet::new(),
         skip_fields: BTreeSet::new(),
         inspects_body: true,
-        body_bytes_max: 128 << 10,
+        body_bytes_max: None,
         timeout: Duration::from_secs(2),
         fails_open: false,
     };
     pub const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+    const INSPECTED_BYTES_DEFAULT: u32 = 128 << 10;
 
-    /// Returns the digest of the settings that decide which requests are blocked.
+    /// Returns the limit for a body without its files.
+    pub fn inspected_bytes_max(&self) -> u32 {
+        self.body_bytes_max.unwrap_or(Self::INSPECTED_BYTES_DEFAULT)
+    }
+
+    /// Returns the skipped rules that are not among those of an engine.
+    pub fn unknown_rules(&self, known: &BTreeSet<u32>) -> Vec<RuleRange> {
+        self.skip_rules.iter().copied().filter(|range| known.range(range.ids()).next().is_none()).collect()
+    }
+
+    /// Returns the digest of the settings that decide which requests are blocked. Earlier releases compute the same.
     pub(crate) fn digest(&self) -> Digest {
+        let rules = self.skip_rules.iter().map(|range| {
+            let first = Canonical::default().number((*range.ids().start()).into());
+            if range.is_single() { first } else { first.number((*range.ids().end()).into()) }
+        });
         Canonical::of("waf 1")
             .number(self.paranoia.into())
             .number(self.threshold.into())
-            .list(self.skip_rules.iter().map(|rule| Canonical::default().number((*rule).into())))
+            .list(rules)
             .set(self.skip_fields.iter().map(|field| Canonical::of(field.kind.label()).text(&field.name)))
-            .number(self.inspected_bytes_max().unwrap_or(0).into())
+            .number(if self.inspects_body { self.inspected_bytes_max().into() } else { 0 })
             .number(self.fails_open.into())
             .digest()
     }
 
-    fn inspected_bytes_max(&self) -> Option<u32> {
-        self.inspects_body.then_some(self.body_bytes_max)
+    fn limits_files(&self) -> bool {
+        self.inspects_body && self.body_bytes_max.is_some()
     }
 
     /// Returns a firewall that refuses whatever one of the two does.
@@ -126,15 +148,22 @@ impl Waf {
         if self.blocks != other.blocks {
             return if self.blocks { self } else { other }.clone();
         }
-        let body_bytes_max = self.inspected_bytes_max().into_iter().chain(other.inspected_bytes_max()).min();
+        let body_bytes_max = match (self.inspects_body, other.inspects_body) {
+            (true, true) => (self.limits_files() || other.limits_files())
+                .then(|| self.inspected_bytes_max().min(other.inspected_bytes_max())),
+            (false, true) => other.body_bytes_max,
+            (_, false) => self.body_bytes_max,
+        };
+        let skipped_by_both =
+            |own: RuleRange| other.skip_rules.iter().filter_map(move |others| own.intersection(*others));
         Self {
             blocks: self.blocks,
             paranoia: self.paranoia.max(other.paranoia),
             threshold: self.threshold.min(other.threshold),
-            skip_rules: &self.skip_rules & &other.skip_rules,
+            skip_rules: self.skip_rules.iter().copied().flat_map(skipped_by_both).collect(),
             skip_fields: &self.skip_fields & &other.skip_fields,
-            inspects_body: body_bytes_max.is_some(),
-            body_bytes_max: body_bytes_max.unwrap_or(self.body_bytes_max),
+            inspects_body: self.inspects_body || other.inspects_body,
+            body_bytes_max,
             timeout: self.timeout,
             fails_open: self.fails_open && other.fails_open,
         }
@@ -144,11 +173,12 @@ impl Waf {
         let action = if self.blocks { "blocks" } else { "only detects" };
         let mut parts =
             vec![format!("{action} from a score of {} at paranoia level {}", self.threshold, self.paranoia)];
-        parts.push(match self.inspected_bytes_max() {
+        parts.push(match self.body_bytes_max {
+            _ if !self.inspects_body => "without bodies".to_owned(),
             Some(bytes) => format!("bodies up to {bytes} bytes"),
-            None => "without bodies".to_owned(),
+            None => format!("bodies up to {} bytes and files of any size", self.inspected_bytes_max()),
         });
-        let rules = self.skip_rules.iter().map(u32::to_string);
+        let rules = self.skip_rules.iter().map(RuleRange::to_string);
         let skipped: Vec<_> = rules.chain(self.skip_fields.iter().map(WafField::to_string)).collect();
         if !skipped.is_empty() {
             parts.push(format!("skips {}", skipped.join(" ")));
@@ -201,15 +231,10 @@ fn blocking(route: &GateRoute) -> Option<&Waf> {
     route.waf.as_ref().map(|written| &written.table).filter(|waf| waf.blocks)
 }
 
-fn rules(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<u32>> {
-    values(SKIPPED_RULES_MAX, count(1..=9_999_999_u32))(diagnostics, node).map(BTreeSet::from_iter)
-}
-
 fn fields(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeSet<WafField>> {
     values(SKIPPED_FIELDS_MAX, parsed::<WafField>)(diagnostics, node).map(BTreeSet::from_iter)
 }
 
-const SKIPPED_RULES_MAX: usize = 256;
 const SKIPPED_FIELDS_MAX: usize = 64;
 
 #[cfg(test)]
@@ -262,7 +287,8 @@ mod tests {
             "{ skip_rules = [942100] }",
             "{ skip_fields = ['query:q'] }",
             "{ body = false }",
-            "{ body_bytes_max = 200000 }",
+            "{ skip_rules = ['942000-942999'] }",
+            "{ skip_fields = ['file:scan'] }",
             "{ on_failure = 'allow' }",
         ] {
             assert_eq!(
@@ -272,6 +298,15 @@ mod tests {
             );
         }
         assert_eq!(effect("{ paranoia = 2 }", "true"), Effect::Widens);
+        // A limit for whole bodies admits longer fields, and no long files.
+        assert_eq!(effect("true", "{ body_bytes_max = 200000 }"), Effect::Widens);
+        assert_eq!(effect("{ body_bytes_max = 200000 }", "true"), Effect::Widens);
+        assert_eq!(effect("true", "{ body_bytes_max = 131072 }"), Effect::Narrows);
+        assert_eq!(effect("{ body_bytes_max = 131072 }", "true"), Effect::Widens);
+        assert_eq!(
+            effect("{ skip_rules = ['942000-942999'] }", "{ skip_rules = [942100] }"),
+            Effect::Narrows
+        );
         assert_eq!(effect("true", "{ timeout = '5s' }"), Effect::Neutral);
     }
 
@@ -302,6 +337,7 @@ mod tests {
     fn invalid_settings_are_errors() {
         assert_rejected("waf = 'on'", "true, false or a table");
         assert_rejected("waf.paranoia = 5", "1 to 4");
+        assert_rejected("waf.skip_rules = ['942999-942000']", "ascending range");
         assert_rejected("waf.skip_fields = ['text']", "`query:NAME`");
         assert_rejected("waf.skip_fields = ['json:text']", "JSON pointer");
         assert_rejected("waf.skip_fields = ['header:Content-Type']", "needs this header");

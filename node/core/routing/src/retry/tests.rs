@@ -69,6 +69,7 @@ const STEPS: &str = "
     waf-unreadable        -      -     -        -       -       -         -       region  -
     waf-body-encoded      -      -     -        -       -       -         -       region  -
     waf-unavailable       -      -     -        region  region  region+   node    node    node
+    waf-interrupted       -      -     -        -       -       -         -       region  -
     target-too-long       -      -     -        -       -       -         -       region  -
     tenant-suspended      -      -     -        -       -       -         -       region  -
     rules-changed         -      -     -        region  region  region+   region  region  region

@@ -10,7 +10,7 @@ use graticule_node_policy::gate::{CONSUMER, SUBJECT};
 use graticule_node_policy::policy::{FieldKind, Waf, WafField};
 use http::Method;
 
-use crate::{BodySkipping, json};
+use crate::{Batch, BodySkipping, json, multipart};
 
 /// A request as the rules see it. Apart from what is removed, it has the original bytes.
 #[derive(Debug, Clone)]
@@ -20,23 +20,13 @@ pub struct RequestCopy {
     /// Without those that frame the body.
     pub(crate) headers: Headers,
     pub(crate) body: Bytes,
+    /// The fields of a multipart body that the node has written.
+    parts: Vec<WafField>,
 }
 
 impl RequestCopy {
-    pub fn new(method: &Method, target: &str, original: &Headers, body: Bytes, waf: &Waf) -> Self {
-        let mut copy = Self::with_all_fields(method, target, original, body, waf);
-        copy.skip(&waf.skip_fields);
-        copy
-    }
-
-    /// Makes a copy in which the fields of `waf` are still to be skipped.
-    pub fn with_all_fields(
-        method: &Method,
-        target: &str,
-        original: &Headers,
-        body: Bytes,
-        waf: &Waf,
-    ) -> Self {
+    /// Copies the head of a request.
+    pub fn of_head(method: &Method, target: &str, original: &Headers, waf: &Waf) -> Self {
         let mut headers = Headers::new();
         for (name, value) in original.iter() {
             match (Kind::of(name), name) {
@@ -44,21 +34,46 @@ impl RequestCopy {
                     append_without_addresses(&mut headers, name, value);
                 }
                 (Kind::Length | Kind::Coding | Kind::Connection, _) | (_, b"expect") => {}
-                // Under their own names, they would make the engine miss the body, or refuse its type.
-                (_, b"content-type" | b"content-encoding" | b"content-range") if !waf.inspects_body => {
-                    headers.append_valid(&[b"x-original-", name].concat(), value);
-                }
                 _ => headers.append_valid(name, value),
             }
         }
         headers.remove(CONSUMER.name());
         headers.remove(SUBJECT.name());
-        Self {
-            method: method.clone(),
-            target: if target == "*" { "/" } else { target }.into(),
-            headers,
-            body: if waf.inspects_body { body } else { Bytes::new() },
+        let target = if target == "*" { "/" } else { target }.into();
+        let mut copy =
+            Self { method: method.clone(), target, headers, body: Bytes::new(), parts: Vec::new() };
+        if !waf.inspects_body {
+            copy.hide_body_type();
         }
+        copy.skip_in_head(&waf.skip_fields);
+        copy
+    }
+
+    /// Renames the headers that would make the engine miss the body, or refuse its type.
+    pub fn hide_body_type(&mut self) {
+        for name in ["content-type", "content-encoding", "content-range"] {
+            let values: Vec<_> = self.headers.get_all(name).map(<[u8]>::to_vec).collect();
+            self.headers.remove(name);
+            for value in values {
+                self.headers.append_valid(format!("x-original-{name}").as_bytes(), &value);
+            }
+        }
+    }
+
+    pub fn with_body(&self, body: Bytes) -> Self {
+        Self { body, ..self.clone() }
+    }
+
+    /// Returns a copy whose body has some parts of an upload.
+    pub fn with_batch(&self, batch: Batch) -> Self {
+        let mut copy = Self { body: batch.body, parts: batch.fields, ..self.clone() };
+        // The engine accepts a charset only after the boundary, and has to see it to refuse those that it cannot read.
+        let charset = batch.charset.map(|charset| format!("; charset={charset}")).unwrap_or_default();
+        copy.headers.insert(
+            "content-type",
+            format!("multipart/form-data; boundary={}{charset}", multipart::BOUNDARY),
+        );
+        copy
     }
 
     /// Treats a further header like the usual ones with client addresses.
@@ -74,26 +89,12 @@ impl RequestCopy {
         self.headers.remove(name);
     }
 
-    /// Empties the values of these fields, wherever they occur. A body that cannot be parsed stays as it is.
-    pub fn skip(&mut self, fields: &BTreeSet<WafField>) {
-        if let Some(mut skipping) = self.skip_in_head(fields) {
-            self.body = loop {
-                if let Some(body) = skipping.step() {
-                    break body;
-                }
-            };
-        }
-    }
-
-    /// Does the same for the target and the headers. Returns the work that remains for the body, if any, whose result
-    /// belongs in [`set_body`](Self::set_body).
-    pub fn skip_in_head<'f>(&mut self, fields: &'f BTreeSet<WafField>) -> Option<BodySkipping<'f>> {
+    /// Empties the values of these fields in the target and the headers.
+    pub fn skip_in_head(&mut self, fields: &BTreeSet<WafField>) {
         if fields.is_empty() {
-            return None;
+            return;
         }
-        let names = |kind| {
-            fields.iter().filter(|field| field.kind == kind).map(|field| &*field.name).collect::<Vec<_>>()
-        };
+        let names = |kind| names_of(fields, kind);
         if let (path, Some(query)) = split(&self.target, b'?') {
             self.target = [path, b"?", &without_parameters(query, &names(FieldKind::Query))].concat();
         }
@@ -102,13 +103,18 @@ impl RequestCopy {
         for name in names(FieldKind::Header) {
             self.headers.map_values(name, |_| Some(Vec::new()));
         }
-        let kind = self.body_kind()?;
-        let names = names(kind);
-        (!names.is_empty()).then(|| BodySkipping::new(self.body.clone(), kind, names))
     }
 
-    pub fn set_body(&mut self, body: Bytes) {
-        self.body = body;
+    /// Returns the work that empties the values of these fields in a body for this head, if it can have any.
+    pub fn skipping<'f>(&self, body: &Bytes, fields: &'f BTreeSet<WafField>) -> Option<BodySkipping<'f>> {
+        let kind = self.kind_of(body)?;
+        let names = names_of(fields, kind);
+        (!names.is_empty()).then(|| BodySkipping::new(body.clone(), kind, names))
+    }
+
+    /// Returns whether the head declares a JSON body.
+    pub fn is_json(&self) -> bool {
+        self.kind_of(&[]) == Some(FieldKind::Json)
     }
 
     /// Returns whether the body would occupy an engine out of all proportion to its length.
@@ -119,7 +125,7 @@ impl RequestCopy {
 
     /// Returns the fields that could be skipped.
     pub fn fields(&self) -> BTreeSet<WafField> {
-        let mut fields = BTreeSet::new();
+        let mut fields: BTreeSet<_> = self.parts.iter().cloned().collect();
         let mut add = |kind, name: &str| fields.extend(WafField::new(kind, name));
         for (name, _) in form_urlencoded::parse(split(&self.target, b'?').1.unwrap_or_default()) {
             add(FieldKind::Query, &name);
@@ -133,7 +139,7 @@ impl RequestCopy {
                 add(FieldKind::Header, &String::from_utf8_lossy(name));
             }
         }
-        match self.body_kind() {
+        match self.kind_of(&self.body) {
             Some(FieldKind::Json) => {
                 json::for_each_leaf(&self.body, &mut |pointer| add(FieldKind::Json, pointer));
             }
@@ -143,7 +149,7 @@ impl RequestCopy {
         fields
     }
 
-    fn body_kind(&self) -> Option<FieldKind> {
+    fn kind_of(&self, body: &[u8]) -> Option<FieldKind> {
         let media_type =
             split(self.headers.get_only("content-type")?, b';').0.trim_ascii().to_ascii_lowercase();
         if media_type == b"application/json" || media_type.ends_with(b"+json") {
@@ -151,9 +157,13 @@ impl RequestCopy {
         }
         // Some backends read JSON or XML whatever the type, and would find further fields within the skipped one.
         let is_form = media_type == b"application/x-www-form-urlencoded"
-            && self.body.first().is_some_and(|first| first.is_ascii_graphic() && !b"{[<".contains(first));
+            && body.first().is_some_and(|first| first.is_ascii_graphic() && !b"{[<".contains(first));
         is_form.then_some(FieldKind::Form)
     }
+}
+
+fn names_of(fields: &BTreeSet<WafField>, kind: FieldKind) -> Vec<&str> {
+    fields.iter().filter(|field| field.kind == kind).map(|field| &*field.name).collect()
 }
 
 /// Adds what a header has besides addresses, if anything. Trusted proxies pass on any text that clients put there.
@@ -215,7 +225,10 @@ mod tests {
     fn copy(skipped: &[&str], target: &str, headers: &[(&str, &str)], body: &'static str) -> RequestCopy {
         let waf =
             Waf { skip_fields: skipped.iter().map(|field| field.parse().unwrap()).collect(), ..Waf::DEFAULT };
-        RequestCopy::new(&Method::POST, target, &headers.iter().copied().collect(), body.into(), &waf)
+        let head = RequestCopy::of_head(&Method::POST, target, &headers.iter().copied().collect(), &waf);
+        let body = Bytes::from(body);
+        let skipped = head.skipping(&body, &waf.skip_fields).and_then(|mut skipping| skipping.step());
+        head.with_body(skipped.unwrap_or(body))
     }
 
     #[test]

@@ -174,8 +174,8 @@ impl<'t> Visitor<'t> for Members {
 }
 
 const NAME_BYTES_MAX: usize = 128 << 10;
-/// Bounds a worker's time for one body. Members within skipped values do not count, and engines accept far fewer others.
-const MEMBERS_MAX: usize = 8_192;
+/// Bounds a worker's time for one body. Members within skipped values do not count, and 128 KiB cannot have more.
+const MEMBERS_MAX: usize = 65_536;
 
 #[cfg(test)]
 mod tests {

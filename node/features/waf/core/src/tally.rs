@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn series_are_limited_and_freed_with_their_tenant() {
         let [a, b] = ["a", "b"].map(|id| id.parse::<TenantId>().unwrap());
-        let verdict = Some(Verdict { score: 5, rules: (0..10_000).collect() });
+        let verdict = Some(Verdict { score: 5, rules: (0..10_000).collect(), matches: Vec::new() });
         let outcome = WafOutcome { result: WafResult::Blocked, verdict };
         let mut tally = Tally::new(1);
         tally.count(&a, &outcome);

@@ -9,13 +9,15 @@ use bytes::Bytes;
 use graticule_node_base::Reason;
 use http::HeaderMap;
 use http_body::{Frame, SizeHint};
+use http_body_util::{BodyExt, Empty};
 
 use super::{REPLAY_BYTES_MAX, ReplayRetention};
-use crate::body::Traffic;
 use crate::body::buffered::Share;
 use crate::body::client::fault;
 use crate::body::coalesced::{Coalesced, hint_with};
 use crate::body::source::{NextFrame, Source};
+use crate::body::unsent::Unsent;
+use crate::body::{BodyError, BoxedBody, Traffic};
 
 pub(super) struct State {
     pub(super) rest: RefCell<Coalesced>,
@@ -127,15 +129,25 @@ impl State {
             *kept = None;
             return Poll::Ready(Err(reason));
         }
-        let mut whole = rest.take_ahead();
-        if !buffer.chunks.is_empty() {
-            buffer.chunks.push(whole);
-            whole = buffer.chunks.concat().into();
-        }
-        buffer.chunks = whole.chunks(REPLAY_BYTES_MAX).map(|chunk| whole.slice_ref(chunk)).collect();
-        buffer.bytes = bytes;
+        let whole = buffer.join(rest.take_ahead());
         share.whole.replace(Some(whole.clone()));
         Poll::Ready(Ok(whole))
+    }
+
+    pub(super) fn start(&self) -> Bytes {
+        let mut kept = self.buffer.borrow_mut();
+        kept.as_mut().map(|buffer| buffer.join(self.rest.borrow_mut().take_ahead())).unwrap_or_default()
+    }
+
+    pub(super) fn filter(&self, filter: impl FnOnce(BoxedBody) -> BoxedBody) {
+        let buffer = self.buffer.borrow_mut().as_mut().map(std::mem::take).unwrap_or_default();
+        let kept =
+            buffer.chunks.into_iter().map(Frame::data).chain(buffer.trailers.map(Frame::trailers)).collect();
+        // The original goes on counting the traffic.
+        let uncounted = |body: BoxedBody| Coalesced::new(Source::tunnel(body), Traffic::default());
+        let rest = self.rest.replace(uncounted(Box::pin(Empty::new().map_err(BodyError::from))));
+        self.rest.replace(uncounted(filter(Box::pin(Unsent { kept, rest }))));
+        self.share.take();
     }
 
     pub(super) fn change_rule(&self, rule: ReplayRetention) {
@@ -191,6 +203,17 @@ impl State {
 }
 
 impl ReplayBuffer {
+    /// Adds what was read ahead, and returns all data in one piece.
+    fn join(&mut self, mut whole: Bytes) -> Bytes {
+        if !self.chunks.is_empty() {
+            self.chunks.push(whole);
+            whole = self.chunks.concat().into();
+        }
+        self.chunks = whole.chunks(REPLAY_BYTES_MAX).map(|chunk| whole.slice_ref(chunk)).collect();
+        self.bytes = whole.len();
+        whole
+    }
+
     fn push(&mut self, frame: &Frame<Bytes>) {
         if let Some(chunk) = frame.data_ref() {
             self.bytes += chunk.len();

@@ -20,11 +20,15 @@ pub enum FieldKind {
     Cookie,
     Header,
     Json,
+    /// The name of an uploaded file.
+    File,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WafFieldError {
-    #[error("expected `query:NAME`, `form:NAME`, `cookie:NAME`, `header:NAME` or `json:/POINTER`")]
+    #[error(
+        "expected `query:NAME`, `form:NAME`, `cookie:NAME`, `header:NAME`, `file:NAME` or `json:/POINTER`"
+    )]
     Kind,
     #[error("expected a valid name of 1 to {NAME_BYTES_MAX} bytes after the colon")]
     Name,
@@ -38,7 +42,7 @@ pub enum WafFieldError {
 }
 
 impl FieldKind {
-    const ALL: [Self; 5] = [Self::Query, Self::Form, Self::Cookie, Self::Header, Self::Json];
+    const ALL: [Self; 6] = [Self::Query, Self::Form, Self::Cookie, Self::Header, Self::Json, Self::File];
 
     pub const fn label(self) -> &'static str {
         match self {
@@ -47,6 +51,7 @@ impl FieldKind {
             Self::Cookie => "cookie",
             Self::Header => "header",
             Self::Json => "json",
+            Self::File => "file",
         }
     }
 }
