@@ -37,7 +37,7 @@ pub enum Target {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
     /// Creates or replaces it. A tenant keeps `consumers`, `domains`, `suspended`, `owner`, `metadata` and `values`, and a
-    /// consumer `keys` and `pending`, unless the object has them.
+    /// consumer `keys`, `models` and `pending`, unless the object has them.
     Put(Object),
     /// Creates it, and fails if it exists with other contents.
     Create(Object),
@@ -147,6 +147,11 @@ impl Target {
         }
         if let Some(kept) = old.and_then(|old| old.get(block)) {
             new.entry(block).or_insert_with(|| kept.clone());
+        }
+        if matches!(self, Self::Consumer(_))
+            && let Some(kept) = old.and_then(|old| old.get(MODELS))
+        {
+            new.entry(MODELS).or_insert_with(|| kept.clone());
         }
         let children = match self {
             Self::Tenant => CONSUMERS,
@@ -302,6 +307,7 @@ const CONSUMERS: &str = "consumers";
 const SUSPENDED: &str = "suspended";
 const PENDING: &str = "pending";
 const KEYS: &str = "keys";
+const MODELS: &str = "models";
 const NAME: &str = "name";
 const DIGEST: &str = "digest";
 

@@ -28,7 +28,7 @@ pub(crate) enum ConsumerCommand {
         #[command(flatten)]
         admin: AdminOptions,
     },
-    /// Add a consumer for API keys; of one that exists, only --scope changes anything
+    /// Add a consumer for API keys; of one that exists, only --scope and --model change anything
     Add {
         #[command(flatten)]
         consumer: Consumer,
@@ -38,6 +38,9 @@ pub(crate) enum ConsumerCommand {
         /// A scope that it always has
         #[arg(long)]
         scope: Vec<String>,
+        /// A model that it may use; can be repeated. By default it may use all
+        #[arg(long, value_name = "ALIAS")]
+        model: Vec<String>,
         #[command(flatten)]
         change: ChangeOptions,
     },
@@ -129,8 +132,8 @@ impl Consumer {
 pub(super) fn run_consumer(command: &ConsumerCommand) -> Result<(), Failure> {
     match command {
         ConsumerCommand::List { id, admin } => list_consumers(id, admin),
-        ConsumerCommand::Add { consumer, pending, scope, change } => {
-            add_consumer(consumer, *pending, scope, change)
+        ConsumerCommand::Add { consumer, pending, scope, model, change } => {
+            add_consumer(consumer, *pending, scope, model, change)
         }
         ConsumerCommand::Approve(ConsumerChange { consumer, change }) => {
             let call = consumer.call::<ConsumerResource>(TenantRoute::PatchConsumer, "");
@@ -177,10 +180,14 @@ fn add_consumer(
     consumer: &Consumer,
     pending: bool,
     scopes: &[String],
+    models: &[String],
     change: &ChangeOptions,
 ) -> Result<(), Failure> {
     let call = |route| consumer.call::<ConsumerResource>(route, "");
     let mut body = if scopes.is_empty() { json!({}) } else { json!({ "scopes": scopes }) };
+    if !models.is_empty() {
+        body["models"] = json!(models);
+    }
     if let Some(ConsumerResource { name, document, .. }) =
         find(&change.admin, &call(TenantRoute::GetConsumer))?
     {
@@ -229,12 +236,17 @@ fn list_consumers(id: &TenantId, admin: &AdminOptions) -> Result<(), Failure> {
     if admin.json {
         return print_json(&consumers);
     }
+    let has_models = consumers.iter().any(|consumer| consumer.document.contains_key("models"));
     let row = |ConsumerResource { name, document, .. }| {
         let state = approval(&document);
         let keys = document.get("keys").and_then(Value::as_array).map(|keys| keys.len().to_string());
-        vec![name, state.to_owned(), keys.unwrap_or_else(|| "-".to_owned())]
+        let mut row = vec![name, state.to_owned(), keys.unwrap_or_else(|| "-".to_owned())];
+        row.extend(has_models.then(|| model_names(&document)));
+        row
     };
-    print(table(&["CONSUMER", "STATE", "KEYS"], &consumers.into_iter().map(row).collect::<Vec<_>>()));
+    let titles: &[&str] =
+        if has_models { &["CONSUMER", "STATE", "KEYS", "MODELS"] } else { &["CONSUMER", "STATE", "KEYS"] };
+    print(table(titles, &consumers.into_iter().map(row).collect::<Vec<_>>()));
     Ok(())
 }
 
@@ -261,6 +273,11 @@ fn key_names(consumer: &ConsumerResource) -> String {
     let keys = graticule_node_editing::keys(&consumer.document);
     let names: Vec<_> = keys.filter_map(|key| key.get("name")?.as_str().map(str::to_owned)).collect();
     listed_or_none(&names)
+}
+
+fn model_names(consumer: &Object) -> String {
+    let Some(models) = consumer.get("models").and_then(Value::as_array) else { return "-".to_owned() };
+    listed_or_none(&models.iter().filter_map(Value::as_str).map(str::to_owned).collect::<Vec<_>>())
 }
 
 fn listed_or_none(names: &[String]) -> String {

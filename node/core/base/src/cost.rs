@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::model::Tokens;
+use crate::model::{ServiceTier, Tokens};
 
 /// Billionths of the one currency in which a fleet states its prices. The text form is a decimal number.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,21 +19,54 @@ pub struct Prices {
     pub input: Cost,
     pub cached_input: Cost,
     pub cache_write: Cost,
+    pub cache_write_long: Cost,
+    pub audio_input: Cost,
+    pub image_input: Cost,
     pub output: Cost,
+    pub audio_output: Cost,
+    pub image_output: Cost,
+    /// For a thousand searches.
+    pub web_search: Cost,
+    pub tiers: TierFactors,
+}
+
+/// The factors by which the prices of tokens are multiplied in each [`ServiceTier`], in billionths.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct TierFactors([Option<Cost>; ServiceTier::ALL.len()]);
+
+impl TierFactors {
+    pub fn new(factor: impl FnMut(ServiceTier) -> Option<Cost>) -> Self {
+        Self(ServiceTier::ALL.map(factor))
+    }
+
+    pub fn get(&self, tier: ServiceTier) -> Option<Cost> {
+        self.0[tier as usize]
+    }
 }
 
 impl Prices {
     /// Rounds up, so that no request is free because it is small.
     pub fn cost(&self, tokens: &Tokens) -> Cost {
-        let uncached = tokens.input.saturating_sub(tokens.cached_input).saturating_sub(tokens.cache_write);
+        let rest = |all: u64, parts: &[u64]| parts.iter().fold(all, |rest, part| rest.saturating_sub(*part));
+        let input_parts = [tokens.cached_input, tokens.cache_write, tokens.audio_input, tokens.image_input];
         let items = [
-            (uncached, self.input),
+            (rest(tokens.input, &input_parts), self.input),
             (tokens.cached_input, self.cached_input),
-            (tokens.cache_write, self.cache_write),
-            (tokens.output, self.output),
+            (rest(tokens.cache_write, &[tokens.cache_write_long]), self.cache_write),
+            (tokens.cache_write_long, self.cache_write_long),
+            (tokens.audio_input, self.audio_input),
+            (tokens.image_input, self.image_input),
+            (rest(tokens.output, &[tokens.audio_output, tokens.image_output]), self.output),
+            (tokens.audio_output, self.audio_output),
+            (tokens.image_output, self.image_output),
         ];
-        let products = items.into_iter().map(|(count, price)| u128::from(count) * u128::from(price.0));
-        Cost(products.fold(0, u128::saturating_add).div_ceil(1_000_000).try_into().unwrap_or(u64::MAX))
+        let product = |(count, price): (u64, Cost)| u128::from(count) * u128::from(price.0);
+        let mut millionths = items.into_iter().map(product).fold(0, u128::saturating_add);
+        if let Some(factor) = tokens.tier.and_then(|tier| self.tiers.get(tier)) {
+            millionths = millionths.saturating_mul(factor.0.into()).div_ceil(UNIT.into());
+        }
+        let searches = product((tokens.web_searches, self.web_search)).saturating_mul(1_000);
+        Cost(millionths.saturating_add(searches).div_ceil(1_000_000).try_into().unwrap_or(u64::MAX))
     }
 }
 
@@ -80,11 +113,30 @@ mod tests {
     fn each_token_is_priced_once() {
         let [input, cached_input, cache_write, output] =
             ["2", "0.2", "4", "10"].map(|text| text.parse().unwrap());
-        let prices = Prices { input, cached_input, cache_write, output };
+        let prices = Prices { input, cached_input, cache_write, output, ..Prices::default() };
         let tokens =
-            Tokens { input: 1000, cached_input: 500, cache_write: 100, output: 10, is_estimated: false };
+            Tokens { input: 1000, cached_input: 500, cache_write: 100, output: 10, ..Tokens::default() };
         // 400 x 2 + 500 x 0.2 + 100 x 4 + 10 x 10 millionths.
         assert_eq!(prices.cost(&tokens).to_string(), "0.0014");
         assert_eq!(prices.cost(&Tokens { input: u64::MAX, output: u64::MAX, ..tokens }), Cost(u64::MAX));
+    }
+
+    #[test]
+    fn tier_multiplies_the_prices_of_tokens_but_not_that_of_searches() {
+        let [cache_write, cache_write_long, web_search, factor] =
+            ["4", "6", "10", "2.5"].map(|text| text.parse().unwrap());
+        let tiers = TierFactors::new(|tier| (tier == ServiceTier::Priority).then_some(factor));
+        let prices = Prices { cache_write, cache_write_long, web_search, tiers, ..Prices::default() };
+        let tokens = Tokens {
+            input: 300,
+            cache_write: 300,
+            cache_write_long: 100,
+            web_searches: 2,
+            ..Tokens::default()
+        };
+        let cost = |tier| prices.cost(&Tokens { tier, ..tokens }).to_string();
+        // 200 x 4 + 100 x 6 millionths, and 2 x 10 thousandths.
+        assert_eq!([cost(None), cost(Some(ServiceTier::Flex))], ["0.0214", "0.0214"]);
+        assert_eq!(cost(Some(ServiceTier::Priority)), "0.0235");
     }
 }

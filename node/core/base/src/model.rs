@@ -75,9 +75,53 @@ pub struct Tokens {
     pub input: u64,
     pub cached_input: u64,
     pub cache_write: u64,
+    /// The part of `cache_write` that is kept for an hour or more.
+    pub cache_write_long: u64,
+    /// Parts of `input` that are neither read from a cache nor written to it.
+    pub audio_input: u64,
+    pub image_input: u64,
+    /// The whole output, including `audio_output` and `image_output`.
     pub output: u64,
+    pub audio_output: u64,
+    pub image_output: u64,
+    /// The searches of a hosted tool, which have a price and are no tokens.
+    pub web_searches: u64,
+    /// `None` for standard processing.
+    pub tier: Option<ServiceTier>,
     /// Whether the provider has not reported all of them.
     pub is_estimated: bool,
+}
+
+/// A kind of processing with other prices than the standard one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum ServiceTier {
+    Flex,
+    Scale,
+    Priority,
+    Ultrafast,
+}
+
+impl ServiceTier {
+    pub const ALL: [Self; 4] = [Self::Flex, Self::Scale, Self::Priority, Self::Ultrafast];
+
+    /// Returns the name in documents.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Flex => "flex",
+            Self::Scale => "scale",
+            Self::Priority => "priority",
+            Self::Ultrafast => "ultrafast",
+        }
+    }
+
+    /// Reads a value of `service_tier` or `speed`. OpenAI reports a request for `fast` as `priority`.
+    pub fn named(name: &str) -> Option<Self> {
+        if name == "fast" {
+            Some(Self::Priority)
+        } else {
+            Self::ALL.into_iter().find(|tier| tier.name() == name)
+        }
+    }
 }
 
 impl Tokens {

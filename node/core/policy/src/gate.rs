@@ -15,6 +15,7 @@ mod forwarding;
 mod held_credential;
 mod idempotency_key;
 pub mod issuer;
+mod model_access;
 mod own_response;
 mod presented;
 mod response;
@@ -38,6 +39,7 @@ pub use forwarding::{
 };
 pub use held_credential::{HeldCredential, Secrets};
 pub use idempotency_key::{IDEMPOTENCY_KEY, passes_on_idempotency_key};
+pub use model_access::{AttestedModels, ModelAccess};
 pub use own_response::own_response;
 pub use presented::verified_token_field;
 pub use response::finish_response;

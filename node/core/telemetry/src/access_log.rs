@@ -10,10 +10,12 @@ use graticule_node_policy::policy::AddressMask;
 
 mod filter;
 mod json;
+mod model_calls;
 mod timestamp;
 
 pub use filter::EntryFilter;
 use json::{Object, key};
+pub use model_calls::{CallResult, ModelCall, ModelCalls};
 pub use timestamp::{Timestamps, rfc_3339};
 
 /// An access log entry.
@@ -73,6 +75,8 @@ pub struct PersonalData<'a> {
     pub consumer: Option<&'a str>,
     /// The label of what is wrong with the request's credentials.
     pub consumer_fault: Option<&'static str>,
+    /// Set if this node has looked for a target of a model. The provider's ids lead to the prompt.
+    pub model_calls: Option<&'a ModelCalls>,
 }
 
 impl Entry<'_> {
@@ -157,6 +161,9 @@ impl PersonalData<'_> {
         }
         if let Some(fault) = self.consumer_fault {
             object.label(key!("consumer_fault"), fault);
+        }
+        if let Some(calls) = self.model_calls {
+            calls.write(object);
         }
     }
 }

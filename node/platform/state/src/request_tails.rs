@@ -120,6 +120,7 @@ mod tests {
             trace_id: None,
             consumer: None,
             consumer_fault: None,
+            model_calls: None,
         };
         let entry = Entry {
             ended_us: 0,

@@ -23,6 +23,7 @@ use crate::policy::{
 
 mod detours;
 mod dns;
+mod prices;
 mod providers;
 mod region;
 mod signers;

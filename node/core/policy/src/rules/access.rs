@@ -313,6 +313,7 @@ mod tests {
             credential: Credential::Key,
             places: Vec::new(),
             scopes: boxed(scopes),
+            models: None,
             verifier: Digest([0; 32]),
         }
     }

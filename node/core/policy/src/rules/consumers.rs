@@ -58,6 +58,8 @@ pub struct Consumer {
     pub places: Vec<CredentialPlace>,
     /// The scopes that it always has. Tokens add theirs.
     pub scopes: Vec<Box<str>>,
+    /// The aliases of the models that it may use, in ascending order; `None` for all.
+    pub models: Option<Box<[Box<str>]>>,
     /// The digest of the keys or authorities that its credentials are verified with.
     pub verifier: Digest,
     /// Whether it awaits approval, so that its credentials permit nothing.
@@ -275,6 +277,10 @@ impl Consumers {
 }
 
 impl Consumer {
+    pub fn may_use_model(&self, alias: &str) -> bool {
+        self.models.as_ref().is_none_or(|models| models.binary_search_by(|own| (**own).cmp(alias)).is_ok())
+    }
+
     /// Returns the second since 1970 at which one of its API keys expires, if it does.
     pub fn expiry(&self, key: &ApiKeyDigest) -> Option<u64> {
         Some(self.expiries[self.expiries.binary_search_by(|(digest, _)| digest.cmp(key)).ok()?].1)

@@ -32,6 +32,7 @@ fn personal(path: &str) -> PersonalData<'_> {
         trace_id: None,
         consumer: None,
         consumer_fault: None,
+        model_calls: None,
     }
 }
 

@@ -1,7 +1,8 @@
 //! Compares fleet documents.
 
 use graticule_geo::CountrySet;
-use graticule_node_base::cost::Prices;
+use graticule_node_base::cost::{Cost, Prices};
+use graticule_node_base::model::ServiceTier;
 use graticule_node_base::network_set::NetworkSet;
 
 use super::differences::Difference;
@@ -74,15 +75,6 @@ fn description(document: &FleetDocument) -> Part {
 /// Its countries and labels count where a tenant's rules use them.
 fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part {
     let Provider { api, url, countries, labels, tenants, key, key_header, prices, .. } = provider;
-    let price = |Prices { input, cached_input, cache_write, output }: &Prices| {
-        let all = [
-            ("input", input),
-            ("cached_input", cached_input),
-            ("cache_write", cache_write),
-            ("output", output),
-        ];
-        Part::default().with_all(all.map(|(name, price)| (name.to_owned(), value(price))))
-    };
     Part::default()
         .with("api", value(api.name()))
         .with_all(provider.formats.members().map(|one| (format!("format {}", one.name()), Part::default())))
@@ -100,6 +92,26 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
             tenants.iter().flatten().map(|tenant| (format!("tenant {tenant}"), Part::default().permission())),
         )
         .with_all(prices.iter().map(|(model, prices)| (format!("price {model}"), price(prices))))
+}
+
+/// Leaves out the prices that are those of their general kind.
+fn price(prices: &Prices) -> Part {
+    let special = |price: Cost, general: Cost| (price != general).then(|| value(&price));
+    let tiers = ServiceTier::ALL
+        .into_iter()
+        .filter_map(|tier| Some((format!("tier {}", tier.name()), value(&prices.tiers.get(tier)?))));
+    Part::default()
+        .with("input", value(&prices.input))
+        .with("cached_input", value(&prices.cached_input))
+        .with("cache_write", value(&prices.cache_write))
+        .with("cache_write_long", special(prices.cache_write_long, prices.cache_write))
+        .with("audio_input", special(prices.audio_input, prices.input))
+        .with("image_input", special(prices.image_input, prices.input))
+        .with("output", value(&prices.output))
+        .with("audio_output", special(prices.audio_output, prices.output))
+        .with("image_output", special(prices.image_output, prices.output))
+        .with("web_search", special(prices.web_search, Cost(0)))
+        .with_all(tiers)
 }
 
 fn signer(signer: &Signer) -> Part {

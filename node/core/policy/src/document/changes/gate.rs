@@ -141,6 +141,12 @@ mod tests {
     }
 
     #[test]
+    fn further_model_of_a_consumer_widens() {
+        let with = |models: &str| app(&format!("keys = [], models = [{models}]"));
+        assert_eq!(effects(&with(""), &app("keys = []")), [Widens, Narrows]);
+    }
+
+    #[test]
     fn further_header_or_kind_of_token_widens() {
         assert_eq!(effects(&app("keys = []"), &app("keys = [], header = 'apikey'")), [Widens, Narrows]);
         let token = "issuer = 'https://a.example', audience = ['a']";

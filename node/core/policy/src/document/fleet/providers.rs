@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use graticule_geo::{Country, CountrySets, Label, Place};
-use graticule_node_base::cost::{Cost, Prices};
+use graticule_node_base::cost::Prices;
 use graticule_node_base::model::{ModelApi, ModelFormat, ModelFormats};
 use graticule_node_http::url::BaseUrl;
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
@@ -222,31 +222,17 @@ fn key_file(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
 }
 
 fn prices(diagnostics: &Diagnostics, node: &Node) -> Option<BTreeMap<Box<str>, Prices>> {
-    let of_model = |entry: &Entry| {
-        if let Some(rest) =
-            entry.node.as_table().and_then(|inner| inner.iter().find(|rest| rest.node.as_table().is_some()))
-        {
-            let help = "quote a name that has a dot: `prices.\"large-4.1\"`";
-            diagnostics.error_with(rest.location, "expected prices, found a further table", help);
-            return None;
-        }
-        let table = Table::open(diagnostics, &entry.node, PRICE_KEYS)?;
-        let input = table.required("input", parsed::<Cost>)?.value;
-        if table.entry("output").is_none() {
-            diagnostics.warn(
-                entry.location,
-                "without `output`, responses cost nothing",
-                "add its price, or `output = \"0\"` for embeddings",
-            );
-        }
-        let prices = Prices {
-            input,
-            cached_input: table.or("cached_input", input, parsed::<Cost>),
-            cache_write: table.or("cache_write", input, parsed::<Cost>),
-            output: table.or("output", Cost(0), parsed::<Cost>),
+    let of_model =
+        |entry: &Entry| {
+            if let Some(rest) = entry.node.as_table().and_then(|inner| {
+                inner.iter().find(|rest| rest.key != "tiers" && rest.node.as_table().is_some())
+            }) {
+                let help = "quote a name that has a dot: `prices.\"large-4.1\"`";
+                diagnostics.error_with(rest.location, "expected prices, found a further table", help);
+                return None;
+            }
+            Some((entry.key.as_str().into(), super::prices::read(diagnostics, &entry.node)?))
         };
-        Some((entry.key.as_str().into(), prices))
-    };
     Some(
         at_most(diagnostics, entries(diagnostics, node)?, PRICES_MAX, "prices")
             .iter()
@@ -262,7 +248,6 @@ const KEYS: &[Key] = &[
     key("countries", "[\"set:EU\"]"),
     keys("key key_header legacy_chat labels tenants prices ca response_timeout"),
 ];
-const PRICE_KEYS: &[Key] = &[key("input", "\"2.50\""), keys("cached_input cache_write output")];
 const APIS: &[(&str, ModelApi)] = &[("openai", ModelApi::OpenAi), ("anthropic", ModelApi::Anthropic)];
 const FORMATS: &[(&str, ModelFormat)] = &[
     ("chat", ModelFormat::Chat),

@@ -131,6 +131,31 @@ pub(super) fn check_routes(tenant: &Table<'_>, routes: &[RouteTable<'_>], models
     }
 }
 
+/// Reports the names in `models` of consumers that are no aliases. Those of a plan may be left to its tenants.
+pub(super) fn check_consumers(tenant: &Table<'_>, models: Option<&ModelsDocument>, is_part: bool) {
+    let Some(consumers) = tenant.entry("consumers").and_then(|entry| entry.node.as_table()) else { return };
+    let diagnostics = tenant.diagnostics();
+    let known = || models.into_iter().flat_map(|models| models.aliases.keys().map(AsRef::<str>::as_ref));
+    for listed in consumers.iter().filter_map(|consumer| consumer.node.get("models")?.as_list()) {
+        for node in listed.iter().filter(|node| !node.location.is_inherited()) {
+            let Some(alias) = node.as_text() else { continue };
+            if models.is_some_and(|models| models.aliases.contains_key(alias)) {
+                continue;
+            }
+            if !is_part {
+                diagnostics.unknown(node.location, "model", alias, known());
+            } else if models.is_some() && tenant.entry("plan").is_none() {
+                let message = format!("the plan has no model `{}`", shortened(alias));
+                diagnostics.warn(
+                    node.location,
+                    message,
+                    "correct the name, unless tenants define this model",
+                );
+            }
+        }
+    }
+}
+
 impl ModelsDocument {
     pub(super) fn canonical(&self) -> impl Iterator<Item = Canonical> {
         self.aliases.iter().map(|(name, ModelAlias { targets, output_tokens_max })| {

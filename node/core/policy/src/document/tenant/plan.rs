@@ -107,7 +107,10 @@ fn merge_key(inherited: &mut Entry, mut own: Entry) {
         ("budgets", Value::Table(named), Value::Table(more)) => {
             merge_entries(named, std::mem::take(more), replace_budget);
         }
-        ("consumers" | "models" | "named_pools", Value::Table(named), Value::Table(more)) => {
+        ("consumers", Value::Table(named), Value::Table(more)) => {
+            merge_entries(named, std::mem::take(more), replace_consumer);
+        }
+        ("models" | "named_pools", Value::Table(named), Value::Table(more)) => {
             merge_entries(named, std::mem::take(more), replace);
         }
         ("match", Value::List(matches), Value::List(more)) => matches.append(more),
@@ -121,9 +124,19 @@ fn replace(inherited: &mut Entry, own: Entry) {
 }
 
 /// Keeps the plan's `unit`, so that a tenant's higher number of tokens is not read as requests.
-fn replace_budget(inherited: &mut Entry, mut own: Entry) {
+fn replace_budget(inherited: &mut Entry, own: Entry) {
+    replace_except(inherited, own, "unit");
+}
+
+/// Keeps the plan's `models`, so that giving a consumer a key does not permit it all models.
+fn replace_consumer(inherited: &mut Entry, own: Entry) {
+    replace_except(inherited, own, "models");
+}
+
+/// Replaces a table, which keeps the inherited `key` unless it has its own.
+fn replace_except(inherited: &mut Entry, mut own: Entry, key: &str) {
     if let (Value::Table(kept), Value::Table(keys)) = (&mut inherited.node.value, &mut own.node.value) {
-        kept.retain(|entry| entry.key == "unit");
+        kept.retain(|entry| entry.key == key);
         merge_entries(kept, std::mem::take(keys), replace);
         std::mem::swap(kept, keys);
     }

@@ -80,6 +80,7 @@ pub(in crate::document) fn read(
     };
     let (routes, route_tables) = route::read(&table);
     let models = models::read(&table);
+    models::check_consumers(&table, models.as_ref(), origin.is_part);
     if !origin.is_part {
         models::check_routes(&table, &route_tables, models.as_ref());
     }

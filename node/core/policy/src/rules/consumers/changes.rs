@@ -10,6 +10,7 @@ pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &st
     let has_keys = |consumer: &Consumer| matches!(consumer.credential, Credential::Key);
     match [old, new].map(|consumers| consumers?.named(name)) {
         [_, None] => Effect::Narrows,
+        [Some(before), Some(after)] if adds_model(before, after) => Effect::Widens,
         [Some(before), Some(after)] if has_keys(before) && has_keys(after) => {
             let adds_key = !keys_only_in(new, old, name).is_empty();
             let adds_scope = after.scopes.iter().any(|scope| !before.scopes.contains(scope));
@@ -34,7 +35,15 @@ pub(crate) fn effect(old: Option<&Consumers>, new: Option<&Consumers>, name: &st
     }
 }
 
-/// Returns whether a consumer is removed, is added with API keys or passwords, or changes only in those and in `pending`.
+fn adds_model(before: &Consumer, after: &Consumer) -> bool {
+    match &after.models {
+        Some(models) => !models.iter().all(|alias| before.may_use_model(alias)),
+        None => before.models.is_some(),
+    }
+}
+
+/// Returns whether a consumer is removed, is added with API keys or passwords, or changes only in those, in `pending`
+/// and in `models`.
 pub(crate) fn is_about_keys(old: Option<&Consumer>, new: Option<&Consumer>) -> bool {
     new.is_none_or(|new| {
         matches!(new.credential, Credential::Key | Credential::Password(_))

@@ -59,12 +59,21 @@ fn consumer(reader: &GateReader<'_>, entry: &Entry) -> Option<(Consumer, Vec<Api
         is_pending: table.or("pending", false, boolean),
         expiries,
         scopes: table.or("scopes", Vec::new(), scopes),
+        models: table.optional("models", models).map(|at| at.value),
         name: name(diagnostics, entry)?,
         places: credential_place::read(&table),
         credential,
         verifier: verifier(reader, &table),
     };
     Some((consumer, keys.into_iter().map(|key| key.digest).collect()))
+}
+
+/// The tenant's models are compared with these names when they have been read.
+fn models(diagnostics: &Diagnostics, node: &Node) -> Option<Box<[Box<str>]>> {
+    let mut aliases = values(MODELS_MAX, boxed_text)(diagnostics, node)?;
+    aliases.sort_unstable();
+    aliases.dedup();
+    Some(aliases.into())
 }
 
 /// An API key as it is written.
@@ -295,8 +304,9 @@ const KEYS: &[Key] = &[
     key("issuer", "\"https://login.example\""),
     key("audience", "[\"orders-api\"]"),
     keys("keys scopes claims jwks scopes_claim issuer_ca ca subjects header cookie allow_kinds pending"),
-    keys("users realm"),
+    keys("users realm models"),
 ];
+const MODELS_MAX: usize = 256;
 const API_KEY_KEYS: &[Key] = &[key("digest", "\"SHA-256\""), keys("name expires")];
 /// The key that selects each kind of credential, with the keys that it has and another kind lacks.
 const KINDS: [(&str, &[&str]); 4] = [
