@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use graticule_node_base::cost::TierFactors;
 use graticule_node_base::model::ModelApi;
 use graticule_node_base::template::Template;
 use graticule_node_models_core::{Endpoint, ModelRequest, Target};
@@ -23,8 +24,14 @@ pub(crate) fn fuzz(input: &[u8]) {
     {
         assert!(request.estimate(None).total() > 0);
         for api in [ModelApi::OpenAi, ModelApi::Anthropic] {
-            let target =
-                Target { api, model: "large", output_tokens_max: Some(50), key: "", legacy_chat: None };
+            let target = Target {
+                api,
+                model: "large",
+                output_tokens_max: Some(50),
+                key: "",
+                legacy_chat: None,
+                tiers: TierFactors::default(),
+            };
             let Ok(sent) = request.for_target(&target, Duration::ZERO) else { continue };
             let body: BTreeMap<String, &RawValue> = serde_json::from_slice(&sent.body).unwrap();
             assert_eq!(body["model"].get(), "\"large\"");

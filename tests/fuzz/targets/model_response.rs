@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use graticule_node_base::cost::TierFactors;
 use graticule_node_base::model::{ModelApi, Tokens};
 use graticule_node_models_core::{ApiError, Endpoint, ModelRequest, Target, retry_after};
 use http::StatusCode;
@@ -41,7 +42,14 @@ fn read(
     input: &[u8],
     piece_bytes: usize,
 ) -> (String, Tokens, Result<(), ApiError>) {
-    let target = Target { api, model: "large", output_tokens_max: None, key: KEY, legacy_chat: None };
+    let target = Target {
+        api,
+        model: "large",
+        output_tokens_max: None,
+        key: KEY,
+        legacy_chat: None,
+        tiers: TierFactors::default(),
+    };
     let mut reader = request.for_target(&target, Duration::ZERO).unwrap().reader;
     let mut output = Vec::new();
     let pushed = input.chunks(piece_bytes).try_for_each(|piece| reader.push(piece, &mut output));

@@ -27,6 +27,8 @@ pub struct Prices {
     pub image_output: Cost,
     /// For a thousand searches.
     pub web_search: Cost,
+    /// For a minute of a recording.
+    pub audio_minute: Cost,
     pub tiers: TierFactors,
 }
 
@@ -66,7 +68,15 @@ impl Prices {
             millionths = millionths.saturating_mul(factor.0.into()).div_ceil(UNIT.into());
         }
         let searches = product((tokens.web_searches, self.web_search)).saturating_mul(1_000);
-        Cost(millionths.saturating_add(searches).div_ceil(1_000_000).try_into().unwrap_or(u64::MAX))
+        let audio = product((tokens.audio_seconds, self.audio_minute)).saturating_mul(1_000_000) / 60;
+        Cost(
+            millionths
+                .saturating_add(searches)
+                .saturating_add(audio)
+                .div_ceil(1_000_000)
+                .try_into()
+                .unwrap_or(u64::MAX),
+        )
     }
 }
 

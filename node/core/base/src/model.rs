@@ -86,6 +86,8 @@ pub struct Tokens {
     pub image_output: u64,
     /// The searches of a hosted tool, which have a price and are no tokens.
     pub web_searches: u64,
+    /// The length of a recording that is billed by time.
+    pub audio_seconds: u64,
     /// `None` for standard processing.
     pub tier: Option<ServiceTier>,
     /// Whether the provider has not reported all of them.

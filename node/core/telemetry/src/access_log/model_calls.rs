@@ -77,6 +77,7 @@ impl ModelCall {
             (key!("audio_output_tokens"), tokens.audio_output),
             (key!("image_output_tokens"), tokens.image_output),
             (key!("web_searches"), tokens.web_searches),
+            (key!("audio_seconds"), tokens.audio_seconds),
         ] {
             if count > 0 {
                 object.number(key, count);

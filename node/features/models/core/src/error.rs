@@ -1,10 +1,13 @@
 //! Errors in the formats from which the SDKs raise their exceptions.
 
+mod details;
+
 use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
+use self::details::Details;
 use crate::json::{Json, Object};
 use crate::redaction::redact;
 
@@ -16,11 +19,13 @@ pub struct ApiError {
     pub message: String,
     /// The parameter of the request that is at fault.
     pub param: Option<String>,
+    /// What else the provider has said, if the error is its own.
+    pub details: Option<Box<Details>>,
 }
 
 impl ApiError {
     pub fn new(status: StatusCode, code: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { status, code: code.into(), message: message.into(), param: None }
+        Self { status, code: code.into(), message: message.into(), param: None, details: None }
     }
 
     /// Returns a refusal of the gateway, whose label is the code.
@@ -44,10 +49,13 @@ impl ApiError {
     }
 
     /// Reads a provider's response in either format, and removes quotes of `key`, which may be empty.
-    pub fn from_provider(status: StatusCode, body: &[u8], key: &str) -> Self {
-        let json = str::from_utf8(body).ok().and_then(Json::parse);
+    pub fn from_provider(status: StatusCode, bytes: &[u8], key: &str) -> Self {
+        let json = str::from_utf8(bytes).ok().and_then(Json::parse);
         // Gemini wraps its error in an array.
         let body = json.and_then(|json| json.as_object().or_else(|| json.objects().next()));
+        // Some servers explain in plain text what is wrong with a request.
+        let plain = if json.is_none() { plain_message(status, bytes) } else { None };
+        let body = body.or_else(|| Object::parse(plain.as_deref()?).ok());
         Self::reported(Some(status), &body.unwrap_or_default(), key)
     }
 
@@ -68,11 +76,12 @@ impl ApiError {
         };
         Self {
             status,
-            code: first_of(&["code", "type"]).unwrap_or_else(|| PROVIDER_ERROR.into()),
+            code: first_of(&["code", "type", "status"]).unwrap_or_else(|| PROVIDER_ERROR.into()),
             message: first_of(&["message", "error", "detail"])
                 .or_else(|| Some(redact(&validation_failure(error)?, key)))
                 .unwrap_or(summary),
             param: first_of(&["param"]),
+            details: Some(Box::new(Details::of(body, error, key))),
         }
     }
 
@@ -100,6 +109,15 @@ impl ApiError {
         self.to_json(api).to_string().into_bytes()
     }
 
+    /// Like [`Self::body`], with the id of the request where Anthropic's format has it.
+    pub fn body_for(&self, api: ModelApi, request_id: Option<&[u8]>) -> Vec<u8> {
+        let mut body = self.to_json(api);
+        if let (ModelApi::Anthropic, Some(id)) = (api, request_id) {
+            body["request_id"] = String::from_utf8_lossy(id).into();
+        }
+        body.to_string().into_bytes()
+    }
+
     pub(crate) fn to_json(&self, api: ModelApi) -> Value {
         let kind = match (KINDS.iter().find(|(status, _)| self.status == *status), api) {
             (_, ModelApi::OpenAi) if self.status.is_server_error() => "server_error",
@@ -107,12 +125,26 @@ impl ApiError {
             (None, _) if self.status.is_server_error() => "api_error",
             (None, _) => "invalid_request_error",
         };
-        let error = json!({ "type": kind, "code": self.code, "message": self.message, "param": self.param });
+        let mut error =
+            json!({ "type": kind, "code": self.code, "message": self.message, "param": self.param });
+        match &self.details {
+            Some(details) => details.add_to(&mut error, api),
+            // Anthropic's SDKs have `error_code` in place of `code`.
+            None if api == ModelApi::Anthropic => error["details"] = json!({ "error_code": self.code }),
+            None => {}
+        }
         match api {
             ModelApi::OpenAi => json!({ "error": error }),
             ModelApi::Anthropic => json!({ "type": "error", "error": error }),
         }
     }
+}
+
+/// Returns an error in JSON for a body of plain text that is about the request.
+fn plain_message(status: StatusCode, body: &[u8]) -> Option<String> {
+    let text = str::from_utf8(body).ok()?.trim();
+    let is_plain = text.starts_with(char::is_alphanumeric);
+    (is_plain && matches!(status.as_u16(), 400 | 413 | 422)).then(|| json!({ "message": text }).to_string())
 }
 
 /// Returns the first finding of a server that validates with Pydantic, as Mistral's do.

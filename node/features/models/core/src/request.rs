@@ -1,15 +1,19 @@
 //! A client's request, and what each target gets of it.
 
+mod adjustments;
+mod advice;
+mod family;
 mod fields;
 mod inspection;
 
 use std::time::Duration;
 
 use graticule_node_base::Reason;
+use graticule_node_base::cost::TierFactors;
 use graticule_node_base::model::{ModelApi, Tokens};
 use graticule_node_base::template::Template;
 
-pub use self::fields::permitted_betas;
+pub use self::fields::{permitted_betas, permitted_openai_betas};
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::exchange::{Delivery, Exchange};
@@ -41,6 +45,8 @@ pub struct Target<'a> {
     pub key: &'a str,
     /// Whether it lacks `store` and `max_completion_tokens`; `None` to go by the name of the model.
     pub legacy_chat: Option<bool>,
+    /// The service tiers that have prices.
+    pub tiers: TierFactors,
 }
 
 /// A POST of `application/json`.
@@ -106,8 +112,10 @@ impl<'a> ModelRequest<'a> {
         } else {
             Delivery::Whole
         };
-        let output_tokens_max = largest(&fields, &OUTPUT_LIMITS, u32::MAX.into())?;
-        let choices = largest(&fields, &["n", "best_of", "n_cmpl"], CHOICES_MAX)?.unwrap_or(1);
+        // With a limit of 0, Anthropic only fills its cache.
+        let limit_min = u64::from(endpoint != Endpoint::Messages);
+        let output_tokens_max = largest(&fields, &OUTPUT_LIMITS, limit_min, u32::MAX.into())?;
+        let choices = largest(&fields, &["n", "best_of", "n_cmpl"], 1, CHOICES_MAX)?.unwrap_or(1);
         Ok(Self { endpoint, body, alias, delivery, input_tokens, output_tokens_max, choices })
     }
 
@@ -149,7 +157,10 @@ impl<'a> ModelRequest<'a> {
             client: self.endpoint,
             provider,
             delivery: self.delivery,
-            estimate: self.estimate(target.output_tokens_max),
+            estimate: Tokens {
+                tier: adjustments::selected_tier(&fields, &target.tiers),
+                ..self.estimate(target.output_tokens_max)
+            },
             key: target.key.into(),
             created: now.as_secs(),
         });
@@ -164,9 +175,7 @@ impl<'a> ModelRequest<'a> {
     /// Returns the body for a target of the client's format, without `model`.
     fn edit(&self, fields: &Object<'_>, target: &Target<'_>) -> ObjectWriter {
         let is_legacy = self.endpoint == Endpoint::ChatCompletions
-            && target
-                .legacy_chat
-                .unwrap_or_else(|| LEGACY_MODELS.iter().any(|part| target.model.contains(part)));
+            && target.legacy_chat.unwrap_or_else(|| family::lacks_newer_chat_fields(target.model));
         let limit_keys: &[&str] = match self.endpoint {
             Endpoint::ChatCompletions if is_legacy => &["max_tokens"],
             // Reasoning models reject `max_tokens`, so it is sent only if the client did.
@@ -182,6 +191,16 @@ impl<'a> ModelRequest<'a> {
                 "model" | "store" => {}
                 "max_completion_tokens" if is_legacy => {}
                 "stream_options" if needs_usage_option => {}
+                "service_tier" | "speed" if !adjustments::may_select_tier(value, &target.tiers) => {}
+                "thinking" => {
+                    let lowered = target
+                        .output_tokens_max
+                        .filter(|limit| self.output_tokens_max.is_none_or(|own| own > *limit));
+                    match lowered.and_then(|limit| adjustments::thinking_within(value, limit)) {
+                        Some(thinking) => body.add(key, thinking),
+                        None => body.add(key, value),
+                    }
+                }
                 _ if OUTPUT_LIMITS.contains(&key) => {
                     if let Some(limit) = value.as_u64() {
                         body.add(key, limit.min(target.output_tokens_max.unwrap_or(u64::MAX)));
@@ -227,11 +246,12 @@ fn flag(fields: &Object<'_>, key: &str) -> Result<bool, ApiError> {
 }
 
 /// Returns the largest of the counts `keys`. Some servers take 0 or -1 for no limit.
-fn largest(fields: &Object<'_>, keys: &[&str], max: u64) -> Result<Option<u64>, ApiError> {
+fn largest(fields: &Object<'_>, keys: &[&str], min: u64, max: u64) -> Result<Option<u64>, ApiError> {
     let mut largest = None;
     for (key, value) in fields.iter().filter(|(key, value)| keys.contains(key) && !value.is_null()) {
-        let Some(count) = value.as_u64().filter(|count| (1..=max).contains(count)) else {
-            return Err(ApiError::invalid(key, &format!("must be an integer from 1 to {max}")));
+        let min = if key == "max_tokens" { min } else { 1 };
+        let Some(count) = value.as_u64().filter(|count| (min..=max).contains(count)) else {
+            return Err(ApiError::invalid(key, &format!("must be an integer from {min} to {max}")));
         };
         largest = largest.max(Some(count));
     }
@@ -241,8 +261,6 @@ fn largest(fields: &Object<'_>, keys: &[&str], max: u64) -> Result<Option<u64>, 
 /// The last two are extensions of self-hosted servers, where they take precedence.
 const OUTPUT_LIMITS: [&str; 5] =
     ["max_tokens", "max_completion_tokens", "max_output_tokens", "n_predict", "max_new_tokens"];
-/// Parts of the names of models whose makers' servers reject or ignore newer fields. The last two are Mistral's.
-const LEGACY_MODELS: [&str; 4] = ["gemini", "deepseek", "stral", "xtral"];
 /// For Anthropic's format, which requires a limit.
 const DEFAULT_OUTPUT_TOKENS: u64 = 4096;
 const RESERVED_OUTPUT_TOKENS_MAX: u64 = 1024;

@@ -43,7 +43,8 @@ struct Parts {
 
 impl ResponseReader {
     pub(crate) fn new(exchange: Exchange) -> Self {
-        Self { exchange, input: Input::Undecided, stream: Stream::default(), meter: Meter::default() }
+        let meter = Meter::in_tier(exchange.estimate.tier);
+        Self { exchange, input: Input::Undecided, stream: Stream::default(), meter }
     }
 
     /// Returns the `Content-Type` of the output.
@@ -140,6 +141,18 @@ impl ResponseReader {
         }
     }
 
+    /// Returns whether the response is a batch of embeddings that is better passed on as it arrives, although no other
+    /// target can take over then. `fits` says whether there is memory for what is held.
+    pub fn is_too_long_to_hold(&self, fits: bool) -> bool {
+        let bytes_max = if fits { HELD_EMBEDDINGS_BYTES_MAX } else { PART_BYTES_MAX };
+        self.exchange.client == crate::Endpoint::Embeddings && self.buffered_bytes() > bytes_max
+    }
+
+    /// Takes what is held of such a response. The reader then expects the [`Outline`](crate::Outline) of the whole body.
+    pub fn take_held(&mut self) -> Vec<Vec<u8>> {
+        if let Input::Whole(body) = &mut self.input { std::mem::take(body).parts } else { Vec::new() }
+    }
+
     /// Moves the reader out, for another thread. What stays has the same tokens and progress, and must get no input.
     #[must_use]
     pub fn detach(&mut self) -> Self {
@@ -198,6 +211,7 @@ impl Parts {
 const PART_BYTES_MAX: usize = 256 << 10;
 /// About how many bytes are copied in the time in which one is parsed and translated.
 const COPIES_PER_PARSE: usize = 64;
-/// A full batch of large embeddings has 32 MiB in base64.
+/// A full batch of large embeddings has 32 MiB in base64, and over 100 MiB as numbers.
+const HELD_EMBEDDINGS_BYTES_MAX: usize = 8 << 20;
 const BODY_BYTES_MAX: usize = 64 << 20;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();

@@ -1,11 +1,13 @@
 //! Tests through the public interface. The longer examples are the seeds of the fuzz targets.
 
+mod agreement;
 mod errors;
 mod requests;
 mod responses;
 
 use std::time::Duration;
 
+use graticule_node_base::cost::TierFactors;
 use graticule_node_base::model::ModelApi::{Anthropic, OpenAi};
 use graticule_node_base::model::{ModelApi, Tokens};
 use graticule_node_base::template::Template;
@@ -26,7 +28,14 @@ fn body(members: &str) -> String {
 }
 
 fn target(api: ModelApi) -> Target<'static> {
-    Target { api, model: "large", output_tokens_max: Some(50), key: KEY, legacy_chat: None }
+    Target {
+        api,
+        model: "large",
+        output_tokens_max: Some(50),
+        key: KEY,
+        legacy_chat: None,
+        tiers: TierFactors::default(),
+    }
 }
 
 fn send(endpoint: Endpoint, api: ModelApi, body: &str) -> Result<ProviderRequest, ApiError> {

@@ -111,6 +111,7 @@ fn price(prices: &Prices) -> Part {
         .with("audio_output", special(prices.audio_output, prices.output))
         .with("image_output", special(prices.image_output, prices.output))
         .with("web_search", special(prices.web_search, Cost(0)))
+        .with("audio_minute", special(prices.audio_minute, Cost(0)))
         .with_all(tiers)
 }
 

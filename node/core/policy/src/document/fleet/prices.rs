@@ -32,6 +32,7 @@ pub(super) fn read(diagnostics: &Diagnostics, node: &Node) -> Option<Prices> {
         audio_output: table.or("audio_output", output, decimal),
         image_output: table.or("image_output", output, decimal),
         web_search: table.or("web_search", Cost(0), decimal),
+        audio_minute: table.or("audio_minute", Cost(0), decimal),
         tiers: table.or("tiers", TierFactors::default(), tiers),
     })
 }
@@ -54,6 +55,6 @@ fn decimal(diagnostics: &Diagnostics, node: &Node) -> Option<Cost> {
 const KEYS: &[Key] = &[
     key("input", "\"2.50\""),
     keys("cached_input cache_write cache_write_long audio_input image_input"),
-    keys("output audio_output image_output web_search tiers"),
+    keys("output audio_output image_output web_search audio_minute tiers"),
 ];
 const TIER_KEYS: &[Key] = &[keys("flex scale priority ultrafast")];

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
     State,
+    Reference,
     Routing,
     Account,
     Gateway,
@@ -81,6 +82,14 @@ pub fn permitted_betas(line: &[u8]) -> Option<String> {
     (!permitted.is_empty()).then(|| permitted.join(","))
 }
 
+/// Returns a line of `openai-beta` with only the features that the table knows; `None` if nothing is left.
+pub fn permitted_openai_betas(line: &[u8]) -> Option<String> {
+    let is_permitted = |beta: &&str| beta.contains('=') && TABLE.betas.get(*beta) == Some(&Class::Passed);
+    let permitted: Vec<_> =
+        str::from_utf8(line).ok()?.split(',').map(str::trim).filter(is_permitted).collect();
+    (!permitted.is_empty()).then(|| permitted.join(","))
+}
+
 fn is_named_like_id(key: &str) -> bool {
     let singular = key.strip_suffix(['s', 'S', '\u{17f}']).unwrap_or(key);
     matches!(
@@ -137,8 +146,9 @@ impl Table {
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| Table::parse(include_str!("fields.txt")));
 
-const HEADINGS: [(&str, Class); 7] = [
+const HEADINGS: [(&str, Class); 8] = [
     ("[state]", Class::State),
+    ("[reference]", Class::Reference),
     ("[routing]", Class::Routing),
     ("[account]", Class::Account),
     ("[gateway]", Class::Gateway),

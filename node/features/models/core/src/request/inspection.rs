@@ -9,6 +9,7 @@ use std::fmt;
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 
+use super::advice::{STORED_ITEMS, for_stored_state};
 use super::fields::{Class, Classified, FoldedKey, Position, classify};
 use crate::error::ApiError;
 use crate::json::Key;
@@ -36,6 +37,8 @@ struct Findings {
     text_bytes: usize,
     other_tokens: usize,
     members: usize,
+    /// What the last `type` says about an item, until its object takes it.
+    kind: ItemKind,
     refusal: Option<ApiError>,
 }
 
@@ -59,9 +62,9 @@ enum Place {
 }
 
 /// Returns why a field of this class may not be set at `place`.
-fn objection(class: Class, place: Place) -> Option<&'static str> {
+fn objection(key: &str, class: Class, place: Place) -> Option<&'static str> {
     match (class, place) {
-        (Class::State, _) => Some(STORED_STATE),
+        (Class::State, _) => Some(for_stored_state(key)),
         (Class::Routing, _) => {
             Some("selects another model or location, which only the gateway may do; remove it")
         }
@@ -92,6 +95,15 @@ fn is_private_url(url: &str) -> bool {
         || host.trim_end_matches('.').eq_ignore_ascii_case(GEMINI_FILES_HOST)
 }
 
+/// Returns whether a value of a refused field means the same for every account.
+fn names_nothing(key: &str, value: &str) -> bool {
+    match key {
+        "bill_to" => value == "self",
+        "connector_id" => value.strip_prefix("connector_").is_some_and(|name| CONNECTORS.contains(&name)),
+        _ => false,
+    }
+}
+
 /// Visits the value of `key`, or an element of it. The result is whether the value is set: neither null,
 /// false nor an empty array.
 struct Walk<'a> {
@@ -109,7 +121,30 @@ struct Walk<'a> {
 struct Item {
     has_id: bool,
     has_kind: bool,
-    has_content: bool,
+    /// `Some(false)` if it has only an empty `content`.
+    has_content: Option<bool>,
+    kind: ItemKind,
+}
+
+#[derive(Clone, Copy, Default)]
+enum ItemKind {
+    Message,
+    /// The provider never looks it up, although it may have no content.
+    SelfContained,
+    #[default]
+    Other,
+}
+
+impl Item {
+    /// The provider looks up an item of which it gets only the id, and takes one without a type for a reference.
+    fn is_reference(&self) -> bool {
+        self.has_id
+            && match self.kind {
+                ItemKind::Message => self.has_content.is_none(),
+                ItemKind::SelfContained => false,
+                ItemKind::Other => !self.has_kind || self.has_content != Some(true),
+            }
+    }
 }
 
 impl<'de> DeserializeSeed<'de> for Walk<'_> {
@@ -147,17 +182,22 @@ impl<'de> Visitor<'de> for Walk<'_> {
                 _ if key == "extra_body" => (Place::ExtraBody, Position::Top),
                 _ => (Place::Nested, Position::Below(folded)),
             };
-            let objection = objection(class, self.place);
+            let named = if is_by_parent { self.key } else { &key };
+            let objection = objection(named, class, self.place);
             // The error names the outermost field that is refused.
             let place = if objection.is_some() { Place::Application } else { place };
             let is_set =
                 map.next_value_seed(Walk { findings: self.findings, place, key: &key, class, position })?;
             if is_set && let Some(objection) = objection {
-                return Err(self.findings.refuse(if is_by_parent { self.key } else { &key }, objection));
+                return Err(self.findings.refuse(named, objection));
             }
             item.has_id |= is_set && key == "id";
             item.has_kind |= is_set && matches!(&*key, "type" | "role");
-            item.has_content |= is_set && ITEM_CONTENT_KEYS.contains(&&*key);
+            if key == "type" {
+                item.kind = std::mem::take(&mut self.findings.kind);
+            } else if (is_set || key == "content") && ITEM_CONTENT_KEYS.contains(&&*key) {
+                item.has_content = item.has_content.max(Some(is_set));
+            }
             if must_be_unambiguous(&folded, class) {
                 if !key.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
                     || meaningful_keys.len() == MEANINGFUL_KEYS_MAX
@@ -170,9 +210,8 @@ impl<'de> Visitor<'de> for Walk<'_> {
                 meaningful_keys.push(key);
             }
         }
-        // The provider looks up an item of which it gets only the id, and takes one without a type for a reference.
-        if self.key == "input" && item.has_id && !(item.has_kind && item.has_content) {
-            return Err(self.findings.refuse(self.key, STORED_STATE));
+        if self.key == "input" && item.is_reference() {
+            return Err(self.findings.refuse(self.key, STORED_ITEMS));
         }
         Ok(true)
     }
@@ -188,21 +227,25 @@ impl<'de> Visitor<'de> for Walk<'_> {
     fn visit_str<E: Error>(self, text: &str) -> Result<bool, E> {
         let start = &text[..text.floor_char_boundary(SNIFFED_BYTES_MAX)];
         match self.key {
+            _ if matches!(self.class, Class::State | Class::Account) && names_nothing(self.key, text) => {
+                return Ok(false);
+            }
             _ if self.place == Place::Application => self.findings.text_bytes += text.len(),
             _ if self.class == Class::UnknownId => return Err(self.findings.refuse(self.key, UNKNOWN_ID)),
-            _ if self.class == Class::Url && is_private_url(text) => {
-                return Err(self.findings.refuse(self.key, STORED_STATE));
+            _ if self.class == Class::Reference || self.class == Class::Url && is_private_url(text) => {
+                return Err(self.findings.refuse(self.key, for_stored_state(self.key)));
             }
             _ if self.class == Class::Url => self.findings.other_tokens += ATTACHMENT_TOKENS,
-            "type" if text == "item_reference" => return Err(self.findings.refuse("input", STORED_STATE)),
+            "type" => match text {
+                "item_reference" => return Err(self.findings.refuse("input", STORED_ITEMS)),
+                "message" => self.findings.kind = ItemKind::Message,
+                _ if SELF_CONTAINED_ITEMS.contains(&text) => self.findings.kind = ItemKind::SelfContained,
+                _ => {}
+            },
             "voice" if text.starts_with("voice_") => {
-                return Err(self.findings.refuse(self.key, STORED_STATE));
+                return Err(self.findings.refuse(self.key, for_stored_state(self.key)));
             }
-            "service_tier" if !USUAL_TIERS.contains(&text) => {
-                return Err(self.findings.refuse(self.key, SURCHARGE));
-            }
-            "speed" if text == "fast" => return Err(self.findings.refuse(self.key, SURCHARGE)),
-            "model" | "role" | "type" | "signature" | "encrypted_content" => {}
+            "model" | "role" | "signature" | "encrypted_content" => {}
             "data" if start.bytes().all(|byte| byte.is_ascii_graphic()) => {
                 self.findings.other_tokens += ATTACHMENT_TOKENS;
             }
@@ -234,10 +277,6 @@ impl<'de> Visitor<'de> for Walk<'_> {
     }
 }
 
-const STORED_STATE: &str =
-    "relies on data stored at the provider, which is not supported; send the content itself";
-const SURCHARGE: &str = "selects a higher price, which budgets would not count; remove it";
-const USUAL_TIERS: [&str; 6] = ["auto", "default", "flex", "on_demand", "standard", "standard_only"];
 const UNKNOWN_ID: &str = "is not known to the gateway, and may name data stored at the provider; remove it";
 /// Its URLs name the files that were uploaded with a key.
 const GEMINI_FILES_HOST: &str = "generativelanguage.googleapis.com";
@@ -253,6 +292,26 @@ const ITEM_CONTENT_KEYS: [&str; 10] = [
     "tools",
     "server_label",
     "approval_request_id",
+];
+const SELF_CONTAINED_ITEMS: [&str; 7] = [
+    "additional_tools",
+    "compaction_trigger",
+    "configuration_update",
+    "current_time_reminder",
+    "file_search_call",
+    "reasoning_deadline",
+    "tool_search_output",
+];
+/// The services that OpenAI reaches with a token of the client.
+const CONNECTORS: [&str; 8] = [
+    "dropbox",
+    "gmail",
+    "googlecalendar",
+    "googledrive",
+    "microsoftteams",
+    "outlookcalendar",
+    "outlookemail",
+    "sharepoint",
 ];
 /// An image or file, whose size says little about its tokens.
 const ATTACHMENT_TOKENS: usize = 1000;

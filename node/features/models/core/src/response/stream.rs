@@ -145,7 +145,9 @@ impl Stream {
             self.has_finish_reason = !finish_reason.is_empty();
             meter.observe(&choice.get("delta").members());
         }
-        meter.report(ModelApi::OpenAi, usage);
+        if !usage.is_null() {
+            meter.report_response(ModelApi::OpenAi, chunk);
+        }
         Ok(!has_choice && !usage.is_null())
     }
 
@@ -182,7 +184,7 @@ impl Stream {
         match kind {
             "response.completed" | "response.incomplete" | "response.failed" => {
                 let response = event.get("response").members();
-                meter.report(ModelApi::OpenAi, response.get("usage"));
+                meter.report_response(ModelApi::OpenAi, &response);
                 if kind == "response.failed" {
                     return Err(ApiError::reported(None, &response, key));
                 }

@@ -17,7 +17,7 @@ pub(super) fn read(
 ) -> Result<(), ApiError> {
     let response = Object::parse(body).map_err(|_| malformed())?;
     if !response.get("error").is_null() {
-        meter.report(exchange.provider.api(), response.get("usage"));
+        meter.report_response(exchange.provider.api(), &response);
         return Err(ApiError::reported(None, &response, &exchange.key));
     }
     measure(&response, exchange.provider, meter)?;
@@ -51,7 +51,7 @@ fn measure(response: &Object<'_>, provider: Endpoint, meter: &mut Meter) -> Resu
             }
         }
     }
-    meter.report(provider.api(), response.get("usage"));
+    meter.report_response(provider.api(), response);
     Ok(())
 }
 

@@ -49,13 +49,6 @@ fn legacy_servers_get_max_tokens_and_no_store() {
 }
 
 #[test]
-fn surcharges_are_refused() {
-    assert_eq!(refused_param(OpenAi, r#""service_tier":"priority""#), "service_tier");
-    assert_eq!(refused_param(OpenAi, r#""speed":"fast""#), "speed");
-    assert_eq!(sent(Responses, OpenAi, r#""service_tier":"flex""#)["service_tier"], "flex");
-}
-
-#[test]
 fn output_limit_is_lowered_under_the_clients_key() {
     for (endpoint, members, key, expected) in [
         (ChatCompletions, r#""max_tokens":null"#, "max_completion_tokens", json!(50)),

@@ -53,7 +53,7 @@ fn text_and_tokens_are_the_same_in_every_form() {
     for (endpoint, api, name) in EXCHANGES {
         // Anthropic's counts are cumulative, and its 10 input tokens exclude the 90 of the cache.
         let cache_write = if api == Anthropic { 30 } else { 0 };
-        let tokens = Tokens { input: 100, cached_input: 60, cache_write, output: 7, is_estimated: false };
+        let tokens = Tokens { input: 100, cached_input: 60, cache_write, output: 7, ..Tokens::default() };
         let text = match endpoint {
             Messages => "/delta/text",
             Responses => "/delta",
