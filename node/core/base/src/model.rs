@@ -116,7 +116,7 @@ impl ServiceTier {
         }
     }
 
-    /// Reads a value of `service_tier` or `speed`. OpenAI reports a request for `fast` as `priority`.
+    /// Reads a value of `service_tier` or `speed`. A request for `fast` is reported as `priority`.
     pub fn named(name: &str) -> Option<Self> {
         if name == "fast" {
             Some(Self::Priority)

@@ -40,7 +40,7 @@ impl Meter {
         Self { tier, ..Self::default() }
     }
 
-    /// Reads the `usage` of a whole response or a chunk, and what OpenAI's formats report beside it.
+    /// Reads the `usage` of a whole response or a chunk, and the tier and the tools that are reported beside it.
     pub(crate) fn report_response(&mut self, api: ModelApi, response: &Object<'_>) {
         let usage = response.get("usage");
         if usage.is_null() {
@@ -104,7 +104,7 @@ impl Meter {
 
     fn report_openai(&mut self, usage: &Object<'_>) {
         if let Some(seconds) = usage.get("seconds").as_f64() {
-            self.audio_seconds = seconds.ceil() as u64;
+            self.audio_seconds = (seconds.ceil() as i64).try_into().unwrap_or(0);
         }
         let counts = Counts::of_openai(usage);
         if counts.input() == 0 {

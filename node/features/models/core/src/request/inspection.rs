@@ -302,7 +302,7 @@ const SELF_CONTAINED_ITEMS: [&str; 7] = [
     "reasoning_deadline",
     "tool_search_output",
 ];
-/// The services that OpenAI reaches with a token of the client.
+/// The services that the provider reaches with a token of the client.
 const CONNECTORS: [&str; 8] = [
     "dropbox",
     "gmail",
