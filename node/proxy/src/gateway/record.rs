@@ -22,7 +22,7 @@ use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
-use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
+use graticule_node_telemetry::access_log::{LastBackend, ModelCalls, PersonalData};
 use graticule_node_telemetry::usage::Amounts;
 
 use super::meter::{BackendBytes, MeteredRequest};
@@ -35,9 +35,11 @@ use crate::message::{Response, UpstreamRequest};
 use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
 
+mod call_log;
 mod export;
 mod summary;
 
+pub(crate) use call_log::CallLog;
 pub(crate) use summary::DecisionSummary;
 
 /// The record of one request. It is written when this is dropped: with the response body, or earlier if
@@ -106,6 +108,8 @@ pub(crate) struct LoggedHead {
     pub(crate) trace: Option<TraceContext>,
     /// The random ID of this node's span.
     pub(crate) span: u64,
+    /// Set if this node calls models for it.
+    pub(crate) calls: OnceCell<Rc<CallLog>>,
 }
 
 impl RequestRecord {
@@ -413,7 +417,11 @@ impl RequestRecord {
         Some(LastBackend { pool, address, attempts })
     }
 
-    fn personal_data(&self, addresses: AddressMask) -> Option<PersonalData<'_>> {
+    fn personal_data<'a>(
+        &'a self,
+        addresses: AddressMask,
+        model_calls: Option<&'a ModelCalls>,
+    ) -> Option<PersonalData<'a>> {
         let head = self.head.as_ref()?;
         let UpstreamRequest { method, target, authority, headers, .. } = &*head.request;
         Some(PersonalData {
@@ -426,6 +434,7 @@ impl RequestRecord {
             trace_id: head.trace.map(TraceId::of),
             consumer: self.consumer.as_ref().map(ConsumerName::as_str),
             consumer_fault: self.consumer_fault,
+            model_calls,
         })
     }
 
@@ -444,6 +453,7 @@ impl RequestRecord {
         if recorded.is_none() && summary.tenant.is_some() {
             return;
         }
+        let model_calls = self.model_calls();
         let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
         entry.regions[1] = self.region().map(|region| region.name.as_str());
         entry.decision = summary.label;
@@ -454,7 +464,7 @@ impl RequestRecord {
         entry.tenant = Some(tenant.id.as_str());
         entry.backend = self.last_backend(tenant);
         entry.waf = self.waf.get().map(Box::as_ref);
-        entry.personal = self.personal_data(mask);
+        entry.personal = self.personal_data(mask, model_calls.as_deref());
         self.recorder.write(&entry, now);
         if let Some(logs) = self.recorder.logs() {
             self.export_line(logs, &entry, tenant, mask);

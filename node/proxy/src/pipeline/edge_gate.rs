@@ -240,7 +240,8 @@ impl EdgeGate {
         let request = &facts.request;
         let url = requested_url(facts);
         outcome.cookies.borrow().add_to(response.headers_mut());
-        if applied.route().model.is_some() {
+        let is_for_model = applied.route().model.is_some();
+        if is_for_model {
             own_responses::finish(applied.route(), facts.path(), facts.request_id(), record, response);
         }
         if let Some(body) = applied.replace_error(request, url, outcome, response) {
@@ -256,6 +257,9 @@ impl EdgeGate {
             url.is_secure,
             response.headers_mut(),
         );
+        if is_for_model {
+            own_responses::expose_request_id(response.headers_mut());
+        }
         if let Some(settings) = compression
             && let Some(tenant) = self.0.as_ref().and_then(|state| state.active.policy.tenant(state.tenant))
             && let Some((encoding, slot)) =
@@ -307,6 +311,11 @@ impl<'g> AppliedGate<'g> {
             let credential = &self.gate.consumers.all()[caller.consumer].credential;
             credential.token().is_none() && credential.certificate().is_none()
         })
+    }
+
+    /// Returns the models that the caller may use, unless it may use all.
+    pub(super) fn consumer_models(self) -> Option<&'g [Box<str>]> {
+        self.gate.consumers.all()[self.caller?.consumer].models.as_deref()
     }
 
     /// Removes the headers of replaced tables before a tunnel. The serving node may still need those with credentials.

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_models_core::{ApiError, Endpoint, ModelRequest, model_body, model_list_body};
-use graticule_node_policy::gate::{AttestedProviders, SUBJECT};
+use graticule_node_policy::gate::{AttestedModels, AttestedProviders, ModelAccess, SUBJECT};
 use graticule_node_policy::policy::{
     ClientCountry, Content, GateRoute, ModelAlias, ModelRoute, Tenant, TenantIndex,
 };
 use graticule_node_routing::budget::BudgetRequest;
 use graticule_node_routing::decide::Snapshot;
-use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
+use graticule_node_routing::providers::{PermittedTarget, ProviderRules, order_by_weight};
 use graticule_node_routing::retry::Failure;
 use http::{Method, StatusCode};
 
@@ -31,8 +31,13 @@ use crate::response_body::ResponseBody;
 
 mod bill;
 mod call;
+mod health;
 mod json_work;
+mod long_answer;
+mod misses;
 pub(super) mod own_responses;
+mod patience;
+mod provider_body;
 mod stop;
 mod stream;
 mod targets;
@@ -55,6 +60,7 @@ pub(super) struct ModelStage<'a> {
     pub(super) address: Option<IpAddr>,
     /// What the edge permits, if that is another node.
     pub(super) attested: Option<&'a AttestedProviders>,
+    pub(super) attested_models: Option<&'a AttestedModels>,
 }
 
 impl ModelStage<'_> {
@@ -86,6 +92,7 @@ impl ModelStage<'_> {
         let tenant = self.snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
         let models = tenant.models.as_ref().ok_or(Reason::PolicySkew)?;
         let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
+        let access = ModelAccess::of(tenant, self.record.consumer.as_ref(), self.attested_models);
         let below = own_responses::below_route(route, &path.path);
         let endpoint = match route.prompt() {
             None => Endpoint::of(&head.method, below)?,
@@ -100,11 +107,16 @@ impl ModelStage<'_> {
         if endpoint == Endpoint::Models {
             return Ok(own_responses::json(
                 StatusCode::OK,
-                model_list_body(models.keys().map(AsRef::as_ref)),
+                model_list_body(
+                    models.keys().map(AsRef::<str>::as_ref).filter(|alias| access.permits(alias)),
+                ),
             ));
         }
         if endpoint == Endpoint::Model {
             let alias = Endpoint::alias_in(below).replace("%2F", "/");
+            if !access.permits(&alias) {
+                return Err(ApiError::unknown_alias(&alias).into());
+            }
             return Ok(find(&alias).map(|_| own_responses::json(StatusCode::OK, model_body(&alias)))?);
         }
 
@@ -127,8 +139,24 @@ impl ModelStage<'_> {
         }
 
         let alias = find(request.alias())?;
+        if !access.permits(request.alias()) {
+            let api = own_responses::format(route, &path.path);
+            return Ok(own_responses::model_not_permitted(
+                &self.gateway.settings,
+                api,
+                head,
+                request.alias(),
+            ));
+        }
+        let calls = self.record.call_log(request.alias());
         let client = self.record.client_country();
-        let permitted = self.select(tenant, alias, endpoint, &path.path, client)?;
+        let mut permitted = self.select(tenant, alias, endpoint, &path.path, client)?;
+        if !alias.weights.is_empty() {
+            let request = Arc::clone(&request);
+            let conversation = work.run(request.body_bytes(), move || request.conversation()).await?;
+            let conversation = conversation.unwrap_or_else(|| self.gateway.random.next_u32().into());
+            order_by_weight(&mut permitted, alias, conversation);
+        }
         let output_tokens_max = alias.output_tokens_max.map(u64::from);
         let estimate = request.estimate(output_tokens_max);
         let prices =
@@ -154,10 +182,11 @@ impl ModelStage<'_> {
             head,
             path: &path.path,
             request: &request,
+            alias,
             output_tokens_max,
             work,
         };
-        let bill = Bill::new(account, record.slot().revocation_signal());
+        let bill = Bill::new(account, record.slot().revocation_signal(), calls);
         targets.try_in_turn(permitted, bill).await.inspect(|_| self.body.stop_keeping())
     }
 

@@ -2,6 +2,7 @@
 
 mod adjustments;
 mod advice;
+mod conversation;
 mod family;
 mod fields;
 mod inspection;

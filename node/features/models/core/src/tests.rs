@@ -2,6 +2,7 @@
 
 mod agreement;
 mod errors;
+mod failover;
 mod requests;
 mod responses;
 
