@@ -66,6 +66,9 @@ class Gateway(ScriptedCase):
                     self.assert_refused(field, "a")
                 elif deciding == "application":
                     self.assert_passes(field, {"file_id": "a"})
+                elif deciding == "reference":
+                    self.assert_refused(field, "a")
+                    self.assert_passes(field, {"type": "auto"})
                 elif deciding == "url":
                     self.assert_passes(field, "https://a.example/a")
                     self.assert_refused(field, "gs://bucket/a")

@@ -55,6 +55,16 @@ fn put_lifts_a_suspension_or_approves_a_consumer_only_if_it_says_so() {
 }
 
 #[test]
+fn consumer_keeps_its_models_until_a_call_names_them() {
+    let current = json!({"consumers": {"app": {"models": ["small"], "keys": []}}});
+    assert_eq!(apply(&current, app(), Action::Put(Object::new())), Ok(current.clone()));
+    let other = apply(&current, app(), Action::Put(object(json!({"models": []})))).unwrap();
+    assert_eq!(other["consumers"]["app"]["models"], json!([]));
+    let lifted = apply(&current, app(), Action::Patch(object(json!({"models": null})))).unwrap();
+    assert_eq!(lifted["consumers"]["app"], json!({"keys": []}));
+}
+
+#[test]
 fn path_determines_id_version_and_name() {
     for (target, body, pointer) in [
         (Target::Tenant, json!({"id": "other"}), "/id"),

@@ -50,10 +50,12 @@ impl Meter {
         self.report_tier(response.get("service_tier"));
         if let Some(tools) = response.get("tool_usage").as_object() {
             self.web_searches = count(&tools.get("web_search").members(), "num_requests");
-            let images = Counts::of_openai(&tools.get("image_gen").members());
-            // Without details, all output of this tool is an image.
-            let image_output = if images.image_output > 0 { images.image_output } else { images.output };
-            self.separate = Counts { image_output, ..images };
+            let usage = tools.get("image_gen").members();
+            let counts = Counts::of_openai(&usage);
+            // Details may be missing, and the output of this tool is an image unless they say otherwise.
+            let text = count(&usage.get("output_tokens_details").members(), "text_tokens");
+            self.separate =
+                Counts { audio_output: 0, image_output: counts.output.saturating_sub(text), ..counts };
         }
     }
 

@@ -36,6 +36,8 @@ fn mistakes_are_named() {
         ("'eu/large'", "{ target = 'eu/large', weight = 2 }", "a single `weight`"),
         ("'eu/large'", "{ weight = 2 }", "`target`"),
         ("model = 'chat'", "model = 'chats'", "unknown model `chats`"),
+        ("access =", "consumers.a = { keys = [], models = ['chta'] }\naccess =", "unknown model `chta`"),
+        ("key = 'eu'", "prices.large = { input = 1, output = 1, tiers.quick = 2 }", "unknown key `quick`"),
         ("{{text}}", "{text}", "single braces"),
         ("key = 'eu'", "prices.large.input = '1'", "responses cost nothing"),
         ("access =", "budgets.tokens.rate = '9/m'\naccess =", "counts requests"),
