@@ -95,6 +95,7 @@ def has_pool_options(exchange):
 
 
 POOL_OPTIONS = {"forwarded_headers": True, "upgrade_timeout": "1h", "balance": "maglev", "hash": "cookie:route", "affinity_cookie": True}
+SESSIONS = {"session_header": "x-session"}
 BASE_PLAN = {
     "pools": "app",
     "access": "consumers",
@@ -191,6 +192,13 @@ FEATURES = (
     ),
     Feature("firewall", plan={"waf": True}, shows=lambda exchange: exchange.reached("engine")),
     Feature(
+        "threat feed",
+        plan={"route": [{"path_prefix": "/listed", "networks": {"deny": ["feed:clients"]}}]},
+        requests=(Request("/listed/{marker}"),),
+        refusal=403,
+        shows=at("/listed", lambda exchange: exchange.status == 403),
+    ),
+    Feature(
         "forward authentication",
         plan={"named_pools": {"auth": pools("authorizer")}, "ask": {"pool": "auth", "path": "/check"}},
         shows=lambda exchange: exchange.reached("authorizer"),
@@ -248,10 +256,16 @@ FEATURES = (
     ),
     Feature(
         "own pools with a secret header",
-        plan={"pools": pools("backend", secret_headers={"x-backend-key": "backend"}, **POOL_OPTIONS)},
+        plan={"pools": pools("backend", secret_headers={"x-backend-key": "backend"}, **POOL_OPTIONS, **SESSIONS)},
         secrets=("backend",),
         is_permanent=True,
         shows=lambda exchange: has_own_secret("backend")(exchange) and has_pool_options(exchange),
+    ),
+    Feature(
+        "sessions",
+        requests=(Request("/session/{marker}", response_headers={"x-session": "id"}),),
+        needs="own pools with a secret header",
+        shows=at("/session", lambda exchange: exchange.headers.get("x-session", "").endswith(".id")),
     ),
     Feature(
         "model APIs",

@@ -191,6 +191,7 @@ def fleet_document(signup_key, plans):
         "pools": {"app": {name: {"backends": [server("backend", name)]} for name in REGIONS}},
         "signers": {"signup": {"key": signup_key, "plans": [STRANGER, *(plan.name for plan in plans)], "may_claim": ["ports"]}},
         "providers": providers,
+        "feeds": {"clients": {"url": f"http://{server('authorizer', next(iter(REGIONS)))}/feed", "refresh": "1s"}},
     }
 
 

@@ -65,6 +65,9 @@ class Servers:
             await self.converse(exchange, reader, writer, str.encode)
 
     async def authorizer(self, call):
+        if call.target == "/feed":
+            call.respond(200, {}, "127.0.0.0/8 ; all clients\n")
+            return
         self.journal.note_arrival(call.arrival)
         call.respond(200, {}, "")
 

@@ -1,4 +1,4 @@
-//! Parses the text of a feed: one network on each line, as FireHOL and Spamhaus DROP write them, or DROP's JSON lines.
+//! Parses the text of a feed: one network on each line, as in a netset or Spamhaus DROP, or the JSON lines of DROP.
 
 use std::net::Ipv6Addr;
 
@@ -81,7 +81,7 @@ fn broad_family(list: &NetworkList) -> Option<&'static str> {
             IpNet::V4(network) => ipv4 += 1 << (32 - network.prefix_len()),
             IpNet::V6(network) if network.contains(&GLOBAL_UNICAST) => return Some("IPv6"),
             IpNet::V6(network) if GLOBAL_UNICAST.contains(network) => {
-                ipv6 += 1 << (128 - network.prefix_len())
+                ipv6 += 1 << (128 - network.prefix_len());
             }
             IpNet::V6(_) => {}
         }
