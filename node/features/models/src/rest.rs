@@ -17,9 +17,17 @@ pub struct Rest {
     /// It is in force from [`STRIKES_MIN`] on.
     pub(crate) strikes: u32,
     pub(crate) probes: u32,
-    pub(crate) patience_max: Duration,
+    pub(crate) impatience: Option<Impatience>,
     /// The length of the last request that has failed or probes.
     pub(crate) request_bytes: usize,
+}
+
+/// What a client that has given up means for the probes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Impatience {
+    waited: Duration,
+    /// When one probe may take as long as it needs. Without that, a healthy target with long answers would never return.
+    trial_at: Moment,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,11 +77,10 @@ impl Rest {
             RestCause::Failing | RestCause::BrokenStreams => 1,
             RestCause::GivenUp => (waited.as_millis() / Setback::WAIT_MIN.as_millis()) as u32,
         };
-        let usual = if cause.is_hang() { (30 * waited).clamp(REST_MIN, REST_MAX) } else { REST_MIN };
-        let patience_max = match cause {
-            // The next target gets the other half of the time that clients wait.
-            RestCause::GivenUp => waited / 2,
-            _ => earlier.map_or(Duration::MAX, |earlier| earlier.patience_max),
+        let usual = if cause.is_hang() { HANG_REST } else { ERROR_REST };
+        let impatience = match cause {
+            RestCause::GivenUp => Some(Impatience::after(waited, now)),
+            _ => earlier.and_then(|earlier| earlier.impatience),
         };
         Self {
             cause,
@@ -83,7 +90,7 @@ impl Rest {
             is_requested: retry_after.is_some(),
             strikes: earlier.map_or(0, |earlier| earlier.strikes).saturating_add(strikes),
             probes: earlier.map_or(0, |earlier| earlier.probes),
-            patience_max,
+            impatience,
             request_bytes,
         }
     }
@@ -109,16 +116,28 @@ impl Rest {
         self.probe_at = now + PROBE_INTERVAL;
         self.request_bytes = request_bytes;
         let patience = PATIENCE_MIN * (1u32 << self.probes.trailing_zeros().min(PATIENCE_DOUBLINGS_MAX));
-        self.cause.is_hang().then_some(patience.min(self.patience_max))
+        match self.impatience {
+            _ if !self.cause.is_hang() => None,
+            None => Some(patience),
+            // The next target gets the other half of the time that clients wait.
+            Some(Impatience { waited, trial_at }) if now < trial_at => Some(patience.min(waited / 2)),
+            Some(Impatience { waited, .. }) => {
+                self.impatience = Some(Impatience::after(waited, now));
+                None
+            }
+        }
     }
 
     /// Handles a probe that has run out of `patience`.
     pub(crate) fn end_probe(&mut self, patience: Duration, now: Moment) {
         self.probe_at = now + patience.clamp(PROBE_INTERVAL, PROBE_INTERVAL_MAX);
-        // With limited patience, a healthy target may never pass a probe, so that rest has to run out.
-        if self.patience_max == Duration::MAX {
-            self.until = self.until.max(now + REST_MIN);
-        }
+        self.until = now + HANG_REST;
+    }
+}
+
+impl Impatience {
+    fn after(waited: Duration, now: Moment) -> Self {
+        Self { waited, trial_at: now + (WAITS_PER_TRIAL * waited).min(HANG_REST) }
     }
 }
 
@@ -127,5 +146,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(30);
 const PATIENCE_MIN: Duration = Duration::from_secs(2);
 const PATIENCE_DOUBLINGS_MAX: u32 = 10;
-const REST_MIN: Duration = Duration::from_mins(1);
-const REST_MAX: Duration = Duration::from_mins(10);
+const WAITS_PER_TRIAL: u32 = 60;
+const ERROR_REST: Duration = Duration::from_mins(1);
+const HANG_REST: Duration = Duration::from_mins(10);

@@ -54,7 +54,7 @@ fn errors_and_broken_streams_count_only_in_a_row() {
 }
 
 #[test]
-fn probes_after_a_disconnect_leave_time_for_the_next_target_and_the_rest_runs_out() {
+fn probes_after_a_disconnect_leave_time_for_the_next_target_except_for_a_rare_trial() {
     let rests = Rests::default();
     rests.fail(ONE, &setback(RestCause::GivenUp, 0), None, at(6));
     assert_eq!(rests.get(OTHER, at(6)), None);
@@ -64,7 +64,8 @@ fn probes_after_a_disconnect_leave_time_for_the_next_target_and_the_rest_runs_ou
         probe.patience.unwrap().as_secs()
     });
     assert_eq!(patience, [2, 3, 2, 3]);
-    assert_eq!(rests.get(ONE, at(190)), None);
+    let is_limited = |second| rests.claim_probe(ONE, BYTES, at(second)).unwrap().patience.is_some();
+    assert_eq!([370, 380].map(is_limited), [false, true]);
 }
 
 #[test]
