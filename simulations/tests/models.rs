@@ -3,5 +3,6 @@
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod budget;
+mod failover;
 mod fleet;
 mod residency;

@@ -2,6 +2,7 @@
 
 import http.client
 import threading
+import time
 
 import anthropic
 import openai
@@ -82,11 +83,14 @@ class Faults(ScriptedCase):
         self.assertEqual(self.calls(), {"first": 1})
 
     def test_target_rests_for_retry_after(self):
-        self.first.script = [failure(429, retry_after="300")]
+        self.first.script = [failure(429, retry_after="300")] * 16
+        began = time.monotonic()
         for _ in self.nodes():
             for _ in range(8):
                 self.assertEqual(self.post("/v1/chat/completions", {"model": "chat", "messages": HELLO})[0], 200)
-        self.assertEqual(self.calls(), {"first": 1, "second": 16})
+        self.assertEqual(self.calls()["second"], 16)
+        # It is probed every 5 s.
+        self.assertLessEqual(self.calls()["first"], 1 + (time.monotonic() - began) / 5)
 
     def test_target_returns_after_retry_after(self):
         self.first.script = [failure(429, retry_after="1")]
@@ -98,7 +102,7 @@ class Faults(ScriptedCase):
         for _ in self.nodes():
             with self.assertRaises(openai.RateLimitError) as raised:
                 self.chat("single")
-            self.assertIn(int(raised.exception.response.headers["retry-after"]), range(2, 52))
+            self.assertIn(int(raised.exception.response.headers["retry-after"]), range(1, 51))
 
     def test_failures_do_not_lock_out_only_target(self):
         self.first.script = [failure(500)] * 12
@@ -153,6 +157,7 @@ class Faults(ScriptedCase):
             self.openai = self.openai.with_options(base_url=f"http://{node.address}/eu/v1")
             self.assertEqual(text(self.chat()), "first")
 
+    @tenant(chat="first")
     def test_failed_chat_stream_raises(self):
         ends = {"cut": [CUT], "early end": [], "partial event": [b'data: {"id'], "error": [ERROR, DONE]}
         ends["oversized event"] = [b"data: " + b"x" * (20 << 20), STALL]
@@ -175,7 +180,8 @@ class Faults(ScriptedCase):
 
     def test_failed_response_stream_raises(self):
         received = threading.Event()
-        self.first.script = [stream(event("response.created", response=response("in_progress", None)), received)]
+        opening = event("response.created", response=response("in_progress", None))
+        self.first.script = [stream(opening, event("response.output_text.delta", delta="half"), received)]
         self.assert_fails_later(self.openai.responses.create(model="chat", input="Hello", stream=True), received, openai.APIError)
 
     def assert_fails_later(self, events, received, error):
@@ -220,6 +226,7 @@ class Faults(ScriptedCase):
             self.assertTrue(self.first.requests[-1].cancelled.wait(TIMEOUT_S))
         self.assertGreaterEqual(self.assert_usage(estimated_requests=2)["output_tokens"], 200)
 
+    @tenant(chat="first")
     def test_disconnect_before_response_cancels_and_is_charged(self):
         for _ in self.nodes():
             self.first.script = [Reply([STALL], status=None)]

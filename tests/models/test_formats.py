@@ -118,7 +118,7 @@ class Formats(ScriptedCase):
     def test_incomplete_and_failed_responses_are_charged(self):
         for status in "incomplete", "failed":
             received = threading.Event()
-            start = event("response.created", response=response("in_progress", None))
+            start = event("response.output_text.delta", delta="half")
             self.first.script = [stream(start, received, event(f"response.{status}", response=response(status)))]
             with self.openai.responses.create(model="single", input="Hello", stream=True) as events:
                 next(events)

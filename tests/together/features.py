@@ -66,6 +66,12 @@ def models(api):
     return {"targets": [f"{api}-{region}/model" for region in REGIONS]}
 
 
+def models_behind_unpaid_ones():
+    """In each region, the first model has no credit. The others share the conversations."""
+    spares = [{"target": target, "weight": 1} for target in models("openai")["targets"]]
+    return {"targets": [*(f"openai-{region}/unpaid" for region in REGIONS), *spares], "context_failover": True}
+
+
 def prompt(alias, marker, **fields):
     return {"model": alias, "max_tokens": 50, "messages": [{"role": "user", "content": str(marker)}], **fields}
 
@@ -256,7 +262,7 @@ FEATURES = (
     Feature(
         "model APIs",
         plan={
-            "models": {"gpt": models("openai"), "claude": models("anthropic")},
+            "models": {"gpt": models("openai"), "claude": models("anthropic"), "spare": models_behind_unpaid_ones()},
             "route": [{"path_prefix": "/v1", "model_api": True}],
         },
         requests=(
@@ -279,6 +285,12 @@ FEATURES = (
         requests=(Request("/v1/chat/completions", "stream", body=lambda marker, _: prompt("gpt", marker, stream=True)),),
         needs="model APIs",
         shows=at("/v1", stayed_open),
+    ),
+    Feature(
+        "failover of models",
+        requests=(Request("/v1/chat/completions", body=lambda marker, _: prompt("spare", marker)),),
+        needs="model APIs",
+        shows=lambda exchange: len(exchange.reached("provider")) > 1,
     ),
     Feature(
         "own provider key",

@@ -96,7 +96,9 @@ class Servers:
             earlier = self.journal.exchanges.get(int(thread["previous_message_id"].removeprefix("msg_")))
             if earlier and any(secret.life == key.life for one in earlier.reached("provider") for secret in one.secrets):
                 text += f" after {earlier.marker}"
-        if request.get("stream"):
+        if request["model"] == "unpaid":
+            call.respond(402, {"content-type": "application/json"}, json.dumps({"error": {"message": f"{key} has no credit"}}))
+        elif request.get("stream"):
             call.begin_stream({"content-type": "text/event-stream"})
             await self.converse(exchange, call.reader, call.writer, completion_chunk, key.holder)
         else:

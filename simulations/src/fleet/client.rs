@@ -43,11 +43,21 @@ impl Answer {
 
 /// Connects, sends a request and reads the complete response. Fails if this is impossible within 30 s.
 pub(super) async fn ask(world: &World, to: SocketAddr, request: Request<Full<Bytes>>) -> io::Result<Answer> {
+    ask_within(world, to, request, ANSWER_TIME_MAX).await
+}
+
+/// Like [`ask`], but disconnects after `time_max`.
+pub(super) async fn ask_within(
+    world: &World,
+    to: SocketAddr,
+    request: Request<Full<Bytes>>,
+    time_max: Duration,
+) -> io::Result<Answer> {
     let began = Instant::now();
     let mut body = Vec::new();
     let keep = |_, data: &[u8]| body.extend_from_slice(data);
     let asking = async { ask_over(world.net.connect(to).await?, request, keep).await };
-    let answer = timeout(ANSWER_TIME_MAX, asking).await??;
+    let answer = timeout(time_max, asking).await??;
     Ok(Answer { body: body.into(), took: began.elapsed(), ..answer })
 }
 
@@ -77,4 +87,4 @@ fn broken(error: impl Error + Send + Sync + 'static) -> io::Error {
 }
 
 /// Maximum time for connection and response.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
