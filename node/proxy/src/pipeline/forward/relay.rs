@@ -6,7 +6,7 @@ use std::rc::Rc;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::tenant_header;
 use graticule_node_mesh::framing::{BodyLength, RequestHeadRef};
-use graticule_node_policy::gate::{AttestedProviders, EdgeCaching};
+use graticule_node_policy::gate::{AttestedModels, AttestedProviders, EdgeCaching};
 use graticule_node_policy::policy::{ClientCountry, Tenant};
 use graticule_node_routing::decide::{Rationale, Snapshot, peers};
 use graticule_node_routing::providers::ProviderRules;
@@ -75,6 +75,13 @@ impl RelayAttempt<'_> {
             }
         };
         let protects_identity = version.protects_identity();
+        if !protects_identity
+            && is_for_model
+            && self.gate.applied().is_some_and(|gate| gate.consumer_models().is_some())
+        {
+            // Such a peer would let the consumer use all models.
+            return Err(Failure::not_sent(Reason::PolicySkew));
+        }
         if self.facts.request.is_deduplicated && !protects_identity {
             // Such a peer cannot read the tenant's document, so it has another one, and does not check that.
             idempotency::withdraw(self.facts, self.failover).map_err(Failure::not_sent)?;
@@ -91,6 +98,9 @@ impl RelayAttempt<'_> {
                 let rules =
                     ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
                 AttestedProviders::write(rules.providers(), &mut request.headers);
+                if let Some(aliases) = gate.consumer_models() {
+                    AttestedModels::write(aliases, &mut request.headers);
+                }
                 let names = rules.providers().map(|provider| provider.name.clone());
                 self.slot.add_terms(|terms| terms.providers = names.collect());
             }
