@@ -24,6 +24,7 @@ use crate::policy::{
 mod detours;
 mod dns;
 mod feeds;
+mod prices;
 mod providers;
 mod region;
 mod signers;

@@ -136,6 +136,7 @@ async fn ask_model(edge: &EdgeRequest, snapshot: &Snapshot, tenant: TenantIndex)
         body: &body.stream,
         address: facts.client,
         attested: None,
+        attested_models: None,
     };
     stage.serve(gate.regional_head(&facts.request, &mut None)).await
 }

@@ -8,6 +8,7 @@ use crate::exchange::{Exchange, incomplete, malformed};
 use crate::formats::anthropic::response::ChunkWriter;
 use crate::json::Object;
 use crate::meter::Meter;
+use crate::onset::Onset;
 use crate::sse::{DONE, Item, write_event};
 
 #[derive(Default)]
@@ -16,6 +17,7 @@ pub(super) struct Stream {
     events: u64,
     has_finish_reason: bool,
     is_complete: bool,
+    pub(super) onset: Onset,
     chunks: ChunkWriter,
 }
 
@@ -84,6 +86,7 @@ impl Stream {
                 }
             }
         }
+        self.onset.observe(kind, &event, meter);
         self.events += u64::from(out.len() > written);
         Ok(())
     }
@@ -145,7 +148,9 @@ impl Stream {
             self.has_finish_reason = !finish_reason.is_empty();
             meter.observe(&choice.get("delta").members());
         }
-        meter.report(ModelApi::OpenAi, usage);
+        if !usage.is_null() {
+            meter.report_response(ModelApi::OpenAi, chunk);
+        }
         Ok(!has_choice && !usage.is_null())
     }
 
@@ -182,7 +187,7 @@ impl Stream {
         match kind {
             "response.completed" | "response.incomplete" | "response.failed" => {
                 let response = event.get("response").members();
-                meter.report(ModelApi::OpenAi, response.get("usage"));
+                meter.report_response(ModelApi::OpenAi, &response);
                 if kind == "response.failed" {
                     return Err(ApiError::reported(None, &response, key));
                 }
