@@ -36,7 +36,7 @@ pub(crate) use authenticator::{Authenticator, Evidence, KeyWait, NotAuthorized};
 use date::DateCache;
 pub use meter::Meter;
 use random::WorkerRandom;
-pub(crate) use record::{Attempts, DecisionSummary, LoggedHead, RequestRecord};
+pub(crate) use record::{Attempts, DecisionSummary, FetchRecords, LoggedHead, RequestRecord};
 pub use recorder::Recorders;
 use recorder::RequestRecorder;
 pub use reviewer::Reviewer;

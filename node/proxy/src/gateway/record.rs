@@ -36,8 +36,10 @@ use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
 
 mod export;
+mod fetches;
 mod summary;
 
+pub(crate) use fetches::FetchRecords;
 pub(crate) use summary::DecisionSummary;
 
 /// The record of one request. It is written when this is dropped: with the response body, or earlier if
@@ -77,6 +79,8 @@ enum Scope {
     Everything,
     /// A serving node has counted the request as usage, but not the bytes of a stored response.
     CountedByPeer,
+    /// A serving node has responded to a fetch of the cache, which it has not counted.
+    InPlaceOfPeer,
     /// The request is not usage.
     Unbilled,
     /// It belongs to a fetch of the cache, and is never written.
@@ -290,6 +294,13 @@ impl RequestRecord {
         self.last_attempt.set(attempts.last);
     }
 
+    /// Counts the request as usage here, because the serving node of the [adopted](Self::adopt) fetch was told not to.
+    pub(crate) fn count_in_place_of_peer(&mut self) {
+        if self.scope == Scope::CountedByPeer {
+            self.scope = Scope::InPlaceOfPeer;
+        }
+    }
+
     /// Records why a request is not authorized, and returns the reason for its refusal.
     pub(crate) fn denied(&mut self, gate: &Gate, denial: &Denial) -> Reason {
         self.consumer = denial.consumer().map(|at| gate.consumers.all()[at].name.clone());
@@ -347,10 +358,10 @@ impl RequestRecord {
         let result = self.outcome.cache.map(|cache| cache.result);
         let is_hit = result.is_some_and(CacheResult::is_hit);
         let is_from_here =
-            is_hit || result == Some(CacheResult::Revalidated) || self.last_attempt.get().is_some();
+            is_hit || result == Some(CacheResult::Revalidated) || self.last_attempt.get().is_some() || self.scope == Scope::InPlaceOfPeer;
         let tenant = self.tenant().filter(|_| is_from_here && self.outcome.reason.is_none())?;
         let requests = match self.scope {
-            Scope::Everything => 1,
+            Scope::Everything | Scope::InPlaceOfPeer => 1,
             Scope::CountedByPeer => 0,
             Scope::Unbilled | Scope::Nothing => return None,
         };

@@ -25,6 +25,7 @@ use graticule_node_shared::{Breaker, InFlight, InFlightGuard};
 use graticule_node_state::NodeState;
 use tokio::sync::Notify;
 
+use super::terms::Terms;
 use crate::body::Traffic;
 use crate::upstream::TargetPool;
 
@@ -68,6 +69,13 @@ pub(crate) struct Slot {
     id: RequestId,
     client: ClientKey,
     _guard: Option<InFlightGuard>,
+}
+
+/// Makes slots for the tasks of a request, also when its own is out of reach.
+pub(crate) struct TaskSlots {
+    slots: Rc<Slots>,
+    client: ClientKey,
+    terms: Option<Terms>,
 }
 
 /// How a request waits for a slot.
@@ -275,12 +283,12 @@ impl Slot {
 
     /// Returns a slot for a task that works for this request, and is not counted as in flight a second time.
     pub(crate) fn for_task(&self) -> Self {
-        let flow = Flow::of_task(self.read_terms(|terms| Some(terms.for_task())));
-        let id = self.slots.requests.borrow_mut().enter(self.client, flow);
-        let slot = Self { slots: Rc::clone(&self.slots), id, client: self.client, _guard: None };
-        // The task of the request may take the response over, and needs the time to end it.
-        slot.end_gracefully();
-        slot
+        self.task_slots().slot()
+    }
+
+    pub(crate) fn task_slots(&self) -> TaskSlots {
+        let terms = self.read_terms(|terms| Some(terms.for_task()));
+        TaskSlots { slots: Rc::clone(&self.slots), client: self.client, terms }
     }
 
     /// Counts the slot for `tenant`. Fails if the tenant floods this worker, and the slot is kept for others.
@@ -380,6 +388,18 @@ impl Slot {
 
     fn set_pool(&self, pool: &PoolCounts) {
         self.slots.requests.borrow_mut().set_pool(self.id, Some(pool.key()));
+    }
+}
+
+impl TaskSlots {
+    /// See [`Slot::for_task`].
+    pub(crate) fn slot(&self) -> Slot {
+        let flow = Flow::of_task(self.terms.as_ref().map(Terms::for_task));
+        let id = self.slots.requests.borrow_mut().enter(self.client, flow);
+        let slot = Slot { slots: Rc::clone(&self.slots), id, client: self.client, _guard: None };
+        // The task of the request may take the response over, and needs the time to end it.
+        slot.end_gracefully();
+        slot
     }
 }
 

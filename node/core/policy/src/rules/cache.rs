@@ -24,7 +24,8 @@ settings! {
         stale_if_error: Duration = default(Duration::ZERO, duration(Duration::ZERO..=TTL_MAX));
         /// How long a response is used after a backend has sent or confirmed it, including stale use.
         ttl_max: Duration = default(Self::DEFAULT_TTL_MAX, duration(Duration::from_secs(1)..=TTL_MAX));
-        body_bytes_max: u32 = default(8 << 20, size(1..=1 << 30));
+        /// Without it, only bodies that cannot be stored in slices have a limit.
+        body_bytes_max: Option<u32> = optional(size(1..=1 << 30));
         /// The names of the query parameters that neither the key nor the backend gets.
         ignore_query: Vec<String> = default(Vec::new(), values(IGNORED_PARAMETERS_MAX, parameter));
         is_per_caller: bool = default(false, one_of(&[("tenant", false), ("caller", true)])) => "per";

@@ -6,7 +6,8 @@ use graticule_node_http::headers::Headers;
 use http::StatusCode;
 
 use crate::date;
-use crate::directives::{members, number};
+use crate::directives::members;
+use crate::range::ByteRange;
 
 /// Returns whether the client has the response already.
 pub fn is_not_modified(request: &Headers, status: StatusCode, response: &Headers) -> bool {
@@ -39,30 +40,32 @@ pub fn to_not_modified(response: &mut Headers) {
 
 /// Turns a request into one for the whole response.
 pub fn remove_conditions(request: &mut Headers) {
-    for name in ["if-none-match", "if-modified-since", "if-range", "range"] {
+    for name in CONDITIONS {
         request.remove(name);
+    }
+}
+
+/// Returns whether a request may get less than the whole response.
+pub fn has_conditions(request: &Headers) -> bool {
+    CONDITIONS.iter().any(|name| request.contains(name))
+}
+
+/// Returns whether a response with status 304 is about the `stored` one (RFC 9111, section 4.3.4).
+pub(crate) fn is_same_version(stored: &Headers, not_modified: &Headers) -> bool {
+    let both = |name| stored.get(name).zip(not_modified.get(name));
+    match both("etag") {
+        Some((old, new)) if opaque_tag(old) != opaque_tag(new) => false,
+        Some((old, _)) if !old.starts_with(b"W/") => true,
+        _ => both("last-modified").is_none_or(|(old, new)| date::parse(old) == date::parse(new)),
     }
 }
 
 /// Returns the requested part of a body, which is empty if the range is unsatisfiable. `None` stands for the whole
 /// response, which is also the answer to several ranges.
-pub(crate) fn range(request: &Headers, response: &Headers, length: usize) -> Option<Range<usize>> {
-    let (unit, range) = request.get_only("range")?.split_at_checked(b"bytes=".len())?;
+pub fn requested_range(request: &Headers, response: &Headers, length: usize) -> Option<Range<usize>> {
+    let range = ByteRange::of(request)?;
     let is_current = request.get("if-range").is_none_or(|validator| is_strong_match(validator, response));
-    if !unit.eq_ignore_ascii_case(b"bytes=") || !is_current || length == 0 {
-        return None;
-    }
-    let position = |digits| number(digits).map(|number| usize::try_from(number).unwrap_or(usize::MAX));
-    let mut ends = range.trim_ascii().splitn(2, |byte| *byte == b'-');
-    match (ends.next()?, ends.next()?) {
-        ([], suffix) => Some(length.saturating_sub(position(suffix)?)..length),
-        (first, []) => Some(position(first)?..length),
-        (first, last) => {
-            let first = position(first)?;
-            let last = position(last).filter(|last| *last >= first)?;
-            Some(first..last.saturating_add(1).min(length))
-        }
-    }
+    (is_current && length > 0).then(|| range.within(length))
 }
 
 fn is_strong_match(validator: &[u8], response: &Headers) -> bool {
@@ -76,3 +79,5 @@ fn is_strong_match(validator: &[u8], response: &Headers) -> bool {
 fn opaque_tag(tag: &[u8]) -> &[u8] {
     tag.strip_prefix(b"W/").unwrap_or(tag)
 }
+
+pub(crate) const CONDITIONS: [&str; 4] = ["if-none-match", "if-modified-since", "if-range", "range"];

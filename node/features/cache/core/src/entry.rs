@@ -1,7 +1,7 @@
 //! A stored response: how it is built, updated by a backend, and turned into the response to a request.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use graticule_node_base::RegionIndex;
 use graticule_node_http::headers::{Headers, KnownName};
@@ -14,10 +14,12 @@ use crate::body::Body;
 use crate::conditions;
 use crate::freshness::{Exchange, Freshness};
 use crate::purge::{self, Marks};
+use crate::range::{Part, unsatisfiable};
 use crate::secret::Digest;
+use crate::slices::Object;
 use crate::vary::Vary;
 
-/// A complete response of a backend.
+/// A complete response of a backend, the head of an [`Object`], or one of its slices.
 #[derive(Debug)]
 pub struct Entry {
     pub head: Head,
@@ -31,6 +33,10 @@ pub struct Head {
     pub freshness: Freshness,
     /// The region that has produced it.
     pub region: RegionIndex,
+    /// The body, if it is stored in slices.
+    pub object: Option<Arc<Object>>,
+    /// Set if this is the head of a slice.
+    slice_of: Option<Weak<Object>>,
     packed_headers: Block,
     /// Whether the backend has returned the request's id, so that each client gets its own.
     echoes_request_id: bool,
@@ -44,7 +50,7 @@ pub struct Head {
 pub struct Reply {
     pub status: StatusCode,
     pub headers: Headers,
-    /// The part of the entry's body that is sent.
+    /// The part of the entry's body or object that is sent.
     pub content: Range<usize>,
 }
 
@@ -77,6 +83,8 @@ impl Head {
             status,
             freshness,
             region,
+            object: None,
+            slice_of: None,
             packed_headers,
             echoes_request_id,
             variant: vary.variant(request.headers, profile),
@@ -85,8 +93,38 @@ impl Head {
         }
     }
 
+    /// Returns the head for a slice of this one's object, which the same purges remove.
+    pub fn for_slice(&self) -> Self {
+        Self {
+            status: self.status,
+            freshness: self.freshness,
+            region: self.region,
+            object: None,
+            slice_of: self.object.as_ref().map(Arc::downgrade),
+            packed_headers: Block::default(),
+            echoes_request_id: false,
+            vary: Vary::default(),
+            variant: Digest::default(),
+            marks: self.marks.clone(),
+        }
+    }
+
+    /// Returns whether it can still be used or revalidated. A slice lasts as long as its object.
+    #[inline]
+    pub(crate) fn is_kept(&self, now: Moment) -> bool {
+        if self.slice_of.is_some() { !self.is_orphan() } else { now < self.freshness.kept_until }
+    }
+
+    /// Returns whether it belongs to a slice whose object is gone.
+    #[inline]
+    pub(crate) fn is_orphan(&self) -> bool {
+        self.slice_of.as_ref().is_some_and(|object| object.strong_count() == 0)
+    }
+
     /// Frees all memory that it refers to. It cannot be used afterwards.
     pub(crate) fn clear(&mut self) {
+        self.object = None;
+        self.slice_of = None;
         self.packed_headers = Block::default();
         self.vary = Vary::default();
         self.marks = Marks::new();
@@ -113,6 +151,12 @@ impl Head {
         has_validator
     }
 
+    /// Returns whether a response with status 304 is about this version. A backend that compares only dates also sends one
+    /// for others.
+    pub fn is_confirmed_by(&self, not_modified: &Headers) -> bool {
+        conditions::is_same_version(&self.headers(), not_modified)
+    }
+
     /// Returns the headers as a response with status 304 has updated them (RFC 9111, section 3.2).
     pub fn updated_by(&self, not_modified: &Headers) -> Headers {
         let mut update = not_modified.copy_with_room();
@@ -135,6 +179,7 @@ impl Head {
             ARC_BYTES + size_of::<Entry>(),
             ARC_BYTES + size_of::<Body>(),
             self.vary.names().len(),
+            if self.object.is_some() { ARC_BYTES + size_of::<Object>() } else { 0 },
             if self.marks.spilled() { size_of_val(&*self.marks) } else { 0 },
         ];
         self.packed_headers.weight() + parts.into_iter().map(allocated).sum::<usize>()
@@ -145,7 +190,7 @@ impl Entry {
     /// Responds to `GET` or `HEAD`.
     pub fn reply(&self, method: &Method, request: &Headers, now: Moment) -> Reply {
         let head = &self.head;
-        let length = self.body.length();
+        let length = head.object.as_ref().map_or_else(|| self.body.length(), |object| object.length);
         let mut number = itoa::Buffer::new();
         let mut reply = Reply { status: head.status, headers: head.headers(), content: 0..length };
         reply.headers.append_known(AGE, number.format(head.freshness.age(now).as_secs()).as_bytes());
@@ -160,21 +205,13 @@ impl Entry {
         }
         if head.status == StatusCode::OK
             && method == Method::GET
-            && let Some(range) = conditions::range(request, &reply.headers, length)
+            && let Some(range) = conditions::requested_range(request, &reply.headers, length)
         {
             if range.is_empty() {
-                // Without the stored headers, which would let other caches keep the error.
-                reply = Reply {
-                    status: StatusCode::RANGE_NOT_SATISFIABLE,
-                    headers: Headers::new(),
-                    content: 0..0,
-                };
-                reply.headers.insert("content-range", format!("bytes */{length}"));
+                let headers = unsatisfiable(length);
+                reply = Reply { status: StatusCode::RANGE_NOT_SATISFIABLE, headers, content: 0..0 };
             } else {
-                reply
-                    .headers
-                    .insert("content-range", format!("bytes {}-{}/{length}", range.start, range.end - 1));
-                reply.headers.remove("content-digest");
+                Part { span: range.clone(), length }.describe(&mut reply.headers);
                 reply.status = StatusCode::PARTIAL_CONTENT;
                 reply.content = range;
             }

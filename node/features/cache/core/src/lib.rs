@@ -9,23 +9,29 @@ mod directives;
 mod entry;
 mod freshness;
 mod purge;
+mod range;
 mod request;
 mod rules;
 mod secret;
+mod signature;
+mod slices;
 mod status;
 mod store;
 mod vary;
 
 pub use arena::{Arena, Extent, Memory};
 pub use body::Body;
-pub use conditions::{is_not_modified, remove_conditions, to_not_modified};
+pub use conditions::{has_conditions, is_not_modified, remove_conditions, requested_range, to_not_modified};
 pub use entry::{Entry, Head, Reply};
 pub use freshness::{Exchange, Freshness, is_error};
 pub use purge::{Mark, Purge, invalidated_urls};
+pub use range::{ByteRange, Part, unsatisfiable};
 pub use request::{Caller, Profile, Request, bypass};
 pub use secret::Secret;
+pub use signature::Signature;
+pub use slices::{Object, SLICE_BYTES, Version, whole_bytes_max};
 pub use status::{CacheStatus, Forward};
-pub use store::{Lookup, Statistics, Store, Sweep, Ticket};
+pub use store::{Lookup, ReadAhead, Statistics, Store, Sweep, Ticket};
 pub use vary::reduce_encodings;
 
 #[cfg(test)]

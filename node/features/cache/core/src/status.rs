@@ -26,6 +26,8 @@ pub enum Forward {
     UriMiss,
     VaryMiss,
     Stale,
+    /// Slices of the object are missing.
+    Partial,
 }
 
 impl CacheStatus {
@@ -70,6 +72,7 @@ impl Forward {
             Self::UriMiss => "fwd=uri-miss",
             Self::VaryMiss => "fwd=vary-miss",
             Self::Stale => "fwd=stale",
+            Self::Partial => "fwd=partial",
         }
     }
 }

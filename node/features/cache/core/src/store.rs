@@ -18,12 +18,15 @@ use crate::purge::{Mark, Purge};
 use crate::request::Profile;
 use crate::status::Forward;
 
+mod downloads;
 mod entries;
 mod fetches;
+mod objects;
 mod partition;
 mod purge_log;
 mod spare;
 
+pub use downloads::ReadAhead;
 use fetches::Group;
 use partition::Partition;
 use spare::SpareEntries;

@@ -3,8 +3,10 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use graticule_node_base::RegionIndex;
 use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_cache_core::{Body, Entry, Head, Ticket};
+use graticule_node_cache::FetchSignal;
+use graticule_node_cache_core::{Body, Entry, Head, Lookup, Object, Store, Ticket, Version};
 use tokio::sync::watch;
 
 use super::request::CacheRequest;
@@ -24,6 +26,31 @@ impl Claim {
         signal: Option<watch::Sender<bool>>,
     ) -> Self {
         Self { request, ticket: Some(ticket), signal, superseded: None }
+    }
+
+    /// Registers a fetch of the slice that contains `position`. Others wait for it if it `is_announced`.
+    pub(super) fn of_slice(
+        store: &mut Store<FetchSignal>,
+        request: &Rc<CacheRequest>,
+        object: &Object,
+        position: usize,
+        region: RegionIndex,
+        is_announced: bool,
+    ) -> Self {
+        let profile = &object.slice_profile(&request.profile, position);
+        let (sender, signal) = is_announced.then(|| watch::channel(false)).unzip();
+        let ticket =
+            store.begin(&Lookup { profile, ..request.lookup() }, &request.gateway.snapshot().policy, region, signal);
+        Self::new(Rc::clone(request), ticket, sender)
+    }
+
+    /// Returns the object that a response with this `head` adds slices to. Fails if that cannot be stored.
+    pub(super) fn object(&mut self, head: &Head, length: usize, version: Version) -> Result<Arc<Object>, CacheReason> {
+        self.reserve(head, 0)?;
+        let ticket = self.ticket.as_ref().ok_or(CacheReason::Purged)?;
+        let gateway = &self.request.gateway;
+        let now = gateway.world.clock.now();
+        Ok(gateway.shared.cache.read().object_for(&self.request.lookup(), ticket, head.region, length, version, now))
     }
 
     /// Returns whether other requests may wait for the fetch.
@@ -56,10 +83,17 @@ impl Claim {
         self.release_waiters(false);
     }
 
+    /// Removes an entry that is outdated, although there is no new response.
+    pub(super) fn remove(&self, entry: &Arc<Entry>) {
+        if let Some(ticket) = &self.ticket {
+            self.request.gateway.shared.cache.write().remove(ticket, entry);
+        }
+    }
+
     /// Notes that the response cannot be stored.
     pub(super) fn give_up(&mut self, reason: CacheReason) {
-        if let Some((ticket, entry)) = self.ticket.as_ref().zip(self.superseded.take()) {
-            self.request.gateway.shared.cache.write().remove(ticket, &entry);
+        if let Some(entry) = self.superseded.take() {
+            self.remove(&entry);
         }
         if reason != CacheReason::Purged {
             self.stop_collapsing();

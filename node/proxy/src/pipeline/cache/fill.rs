@@ -1,6 +1,7 @@
 //! Reads a body into the cache at the backend's speed, while the first client reads it at its own.
 
 use std::cell::{RefCell, RefMut};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,13 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_base::BodyError;
 use graticule_node_base::cache_outcome::CacheReason;
-use graticule_node_cache_core::{Body, Entry, Head, Memory};
+use graticule_node_cache_core::{Body, Entry, Head, Memory, whole_bytes_max};
 use graticule_node_shared::Moment;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 
 use super::claim::Claim;
+use super::source::END_TIMEOUT;
 use crate::response_body::{DynBody, ResponseBody};
 
 pub(super) struct Fill {
@@ -28,6 +30,9 @@ pub(super) struct Fill {
     reserved_bytes: usize,
     writer: Writer,
 }
+
+/// Tells the first client how a fill ends, before it reads the body.
+pub(super) struct Progress(Rc<RefCell<Buffer>>);
 
 /// What the fill shares with the first client.
 #[derive(Default)]
@@ -84,6 +89,10 @@ impl Fill {
         Ok(Self { claim, head, source, length, reserved_bytes, writer })
     }
 
+    pub(super) fn progress(&self) -> Progress {
+        Progress(Rc::clone(&self.writer.buffer))
+    }
+
     pub(super) async fn run(mut self) {
         let result = timeout(FILL_TIMEOUT, self.read())
             .await
@@ -136,19 +145,34 @@ impl Fill {
 /// a long one at once could evict many thousands of entries, while all workers wait for the store.
 fn reserve_first(claim: &mut Claim, head: &Head, length: usize) -> Result<usize, CacheReason> {
     let is_reserved_gradually = length > RESERVED_AHEAD_BYTES_MAX
-        && length <= claim.request.settings.table.body_bytes_max as usize
+        && length <= whole_bytes_max(&claim.request.settings.table)
         && length < claim.request.gateway.shared.cache.read().statistics().bytes_max;
     reserve(claim, head, if is_reserved_gradually { RESERVED_AHEAD_BYTES_MAX } else { length })
 }
 
 /// Reserves memory for a body of `length`. Returns the length up to which that is enough and permitted.
 fn reserve(claim: &mut Claim, head: &Head, length: usize) -> Result<usize, CacheReason> {
-    let length_max = claim.request.settings.table.body_bytes_max as usize;
+    let length_max = whole_bytes_max(&claim.request.settings.table);
     if length > length_max {
         return Err(CacheReason::TooLarge);
     }
     let capacity = Body::capacity_for(length);
     claim.reserve(head, capacity).map(|()| capacity.min(length_max))
+}
+
+impl Progress {
+    /// Waits for the end of the fill. Returns the length of the body if that is complete.
+    pub(super) async fn length(&self) -> Option<usize> {
+        poll_fn(|cx| {
+            let mut buffer = self.0.borrow_mut();
+            let Some(end) = &buffer.end else {
+                buffer.reader = Some(cx.waker().clone());
+                return Poll::Pending;
+            };
+            Poll::Ready((end.frame.is_none() && end.rest.is_none()).then(|| buffer.body.length()))
+        })
+        .await
+    }
 }
 
 impl Writer {
@@ -250,5 +274,4 @@ impl http_body::Body for Reader {
 
 /// A body that takes longer is a stream, which continues for its client alone.
 const FILL_TIMEOUT: Duration = Duration::from_mins(1);
-const END_TIMEOUT: Duration = Duration::from_secs(1);
 const RESERVED_AHEAD_BYTES_MAX: usize = 1 << 20;

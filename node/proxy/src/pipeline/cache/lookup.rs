@@ -1,25 +1,28 @@
 //! Serves a request that has found no fresh entry: from a stale one, from another request's fetch, or from its own.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_cache::FetchSignal;
-use graticule_node_cache_core::{CacheStatus, Entry, Forward, is_not_modified, to_not_modified};
+use graticule_node_cache_core::{ByteRange, CacheStatus, Entry, Forward, Store, has_conditions};
+use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_routing::retry::Failure;
-use http::{Method, StatusCode};
+use http::Method;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::claim::Claim;
-use super::fetch::{Answer, Delivery, Fetch, Origin};
+use super::feed::Feed;
+use super::fetch::{Answer, Delivery, Doubt, Fetch, Origin, Validation};
+use super::form::{Form, SKIPPED_BYTES_MAX};
 use super::reply::Served;
-use super::request::CacheRequest;
+use super::request::{CacheRequest, Signing};
+use super::sliced;
 use crate::gateway::RequestRecord;
-use crate::response_body::ResponseBody;
 
 enum Step {
     /// With the fetch that renews the entry, if this request has to start it.
@@ -28,14 +31,32 @@ enum Step {
     Fetch(Fetch, Forward),
 }
 
+/// What follows a request's own fetch.
+enum Outcome {
+    Entry(Arc<Entry>, CacheStatus, Option<Feed>),
+    Response(Served),
+    /// The response was of no use to the client.
+    Again,
+}
+
 /// How a request has waited for the fetches of others.
 #[derive(Default)]
 struct Waited {
     /// Why it first had to.
     cause: Option<Forward>,
     fetches: u8,
+    /// How often it was for a slice.
+    slices: u8,
     has_failed: bool,
     has_timed_out: bool,
+}
+
+/// What a request's own fetches have left to do.
+#[derive(Default)]
+struct Fetched {
+    /// After [`CHANGED_FETCHES_MAX`], the request is sent unchanged, and the client gets any response.
+    count: u8,
+    doubt: Option<Doubt>,
 }
 
 /// `region` is where a fetch would go first.
@@ -50,49 +71,113 @@ pub(super) async fn serve(
     let wait_end = Instant::now() + WAIT_MAX;
     let wait_end = deadline.map_or(wait_end, |deadline| deadline.min(wait_end));
     let mut waited = Waited::default();
+    let mut fetched = Fetched::default();
     loop {
-        match next_step(&request, region, &waited) {
+        match next_step(&request, region, &waited, &mut fetched) {
             Step::Respond(entry, status, renewal) => {
                 if let Some(renewal) = renewal {
-                    renewal.start_in_background(origin, record);
+                    drop(renewal.start(&origin, record, EdgeCaching::InBackground));
                 }
-                return Ok(Served::from_entry(
-                    &entry,
-                    &request.head,
-                    status,
-                    request.gateway.world.clock.now(),
-                ));
+                return Ok(sliced::serve(request, &entry, status, None, origin, record));
             }
             Step::Wait(mut signal, forward) => {
                 waited.has_timed_out = timeout_at(wait_end, signal.changed()).await.is_err();
                 waited.has_failed = *signal.borrow();
                 waited.cause.get_or_insert(forward);
-                waited.fetches += 1;
+                if forward == Forward::Partial {
+                    waited.slices += 1;
+                } else {
+                    waited.fetches += 1;
+                }
             }
             Step::Fetch(fetch, forward) => {
                 record.cached(CacheStatus::Miss(forward, None).outcome(), None);
-                let delivery =
-                    fetch.start(origin, record).await.map_err(|_| Failure::sent(Reason::BackendFailed))?;
-                return respond(&request, delivery, forward, record);
+                let form = fetch.form;
+                // A serving node would count other bytes than the client gets.
+                let is_counted_here = matches!(form, Form::Slices(_))
+                    || form == Form::Whole && request.head.headers.contains("range");
+                let purpose = if is_counted_here { EdgeCaching::InBackground } else { EdgeCaching::ForClient };
+                let Delivery { answer, attempts, has_failed } =
+                    fetch.start(&origin, record, purpose).await.map_err(|_| Failure::sent(Reason::BackendFailed))?;
+                let source = attempts.region();
+                record.adopt(attempts);
+                if is_counted_here {
+                    record.count_in_place_of_peer();
+                }
+                if has_failed && let Some((entry, status)) = stale_if_error(&request) {
+                    return Ok(sliced::serve(request, &entry, status, None, origin, record));
+                }
+                match outcome(&request, answer?, form, forward, source, &mut fetched).await {
+                    Outcome::Entry(entry, status, feed) => {
+                        return Ok(sliced::serve(request, &entry, status, feed, origin, record));
+                    }
+                    Outcome::Response(served) => return Ok(served),
+                    Outcome::Again => fetched.count += 1,
+                }
             }
         }
     }
 }
 
 /// Looks up the request and begins its fetch under one lock, so that only one worker does.
-fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited) -> Step {
+fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited, fetched: &mut Fetched) -> Step {
     let gateway = &request.gateway;
+    let headers = &request.head.headers;
+    let is_get = request.head.method == Method::GET;
+    let signing = request.signing();
+    let range = ByteRange::of(headers);
+    let has_other_ranges = is_get && range.is_none() && headers.contains("range");
     let lookup = request.lookup();
     let now = gateway.world.clock.now();
     let mut store = gateway.shared.cache.write();
     let found = store.find(&lookup, now).cloned();
-    let forward = found.as_ref().err().copied().unwrap_or(Forward::Stale);
-    let entry = found.ok();
-    let running = store.fetch_for(&lookup).cloned();
-    let can_fill = request.head.method == Method::GET
+    let mut forward = found.as_ref().err().copied().unwrap_or(Forward::Stale);
+    let mut entry = found.ok();
+    // The answer of an entry to several ranges is its whole body.
+    if entry.take_if(|entry| has_other_ranges && entry.head.object.is_some()).is_some() {
+        forward = Forward::Partial;
+    }
+    let can_fill = is_get
         && !request.view().forbids_storing()
-        && (entry.is_some() || !request.head.headers.contains("range"));
+        && fetched.count < CHANGED_FETCHES_MAX
+        && (entry.is_some() || !has_other_ranges)
+        && (signing == Signing::Free || signing == Signing::FixedConditions && !has_conditions(headers));
+    let has_given_up = waited.has_failed || waited.has_timed_out || waited.fetches >= AWAITED_FETCHES_MAX;
+    let begin = |store: &mut Store<FetchSignal>, signal: Option<(watch::Sender<bool>, FetchSignal)>| {
+        let (sender, signal) = signal.unzip();
+        let ticket = store.begin(&lookup, &gateway.snapshot().policy, region, signal);
+        if waited.has_timed_out {
+            store.skip_collapsing(&ticket, now);
+        }
+        Claim::new(Rc::clone(request), ticket, sender)
+    };
 
+    // Missing slices are requested before the client gets a head, because the object may have changed.
+    if let Some(entry) = &entry
+        && let Some(object) = &entry.head.object
+        && let Some((content, gap)) = missing(&store, request, entry)
+    {
+        let may_wait = !has_given_up && waited.slices < AWAITED_SLICES_MAX && entry.head.freshness.is_usable(now);
+        match store.fetch_for_slice(&lookup, object, gap.start) {
+            Some(signal) if may_wait && gap.start <= content.start => return Step::Wait(signal.clone(), Forward::Partial),
+            Some(_) if may_wait => {}
+            _ => {
+                let claim = begin(&mut store, None);
+                let fetch = if !can_fill {
+                    Fetch::new(claim, Form::Unchanged, None)
+                } else if signing == Signing::Free {
+                    let form = Form::Slices(ByteRange::From { start: gap.start, end: Some(gap.end) });
+                    let slice = Claim::of_slice(&mut store, request, object, gap.start, region, true);
+                    Fetch::new(claim, form, Some(Arc::clone(entry))).announcing(slice)
+                } else {
+                    Fetch::new(claim, Form::Whole, Some(Arc::clone(entry)))
+                };
+                return Step::Fetch(fetch, Forward::Partial);
+            }
+        }
+    }
+
+    let running = store.fetch_for(&lookup).cloned();
     let mut stale = None;
     if let Some(entry) = entry.clone() {
         let freshness = entry.head.freshness;
@@ -118,57 +203,83 @@ fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited) -
         }
     }
 
-    let has_given_up = waited.has_failed || waited.has_timed_out || waited.fetches >= AWAITED_FETCHES_MAX;
     let collapses = stale.is_some() || can_fill && !has_given_up && !store.skips_collapsing(&lookup, now);
     if collapses && let Some(signal) = running {
         return Step::Wait(signal, forward);
     }
-    let (sender, signal) = collapses.then(|| watch::channel(false)).unzip();
-    let ticket = store.begin(&lookup, &gateway.snapshot().policy, region, signal);
-    if waited.has_timed_out {
-        store.skip_collapsing(&ticket, now);
-    }
+    let claim = begin(&mut store, collapses.then(|| watch::channel(false)));
     drop(store);
-    let fetch = Fetch::new(Claim::new(Rc::clone(request), ticket, sender), entry.filter(|_| can_fill));
+    let entry = if can_fill { entry } else { None };
+    let form = match (&entry, range) {
+        (None, _) if !collapses => Form::Unchanged,
+        (Some(entry), _) if entry.head.object.is_none() => Form::Whole,
+        (_, range) => range.map_or(Form::Whole, |range| Form::Slices(range.widened())),
+    };
+    let validation = match fetched.doubt.take() {
+        Some(doubt) if entry.as_ref().is_some_and(|entry| Arc::ptr_eq(entry, &doubt.entry)) => {
+            Validation::Doubted(doubt.not_modified)
+        }
+        _ if signing == Signing::Free => Validation::Conditional,
+        _ => Validation::None,
+    };
+    let fetch = Fetch::new(claim, form, entry).validating(validation);
     match stale {
         Some((entry, status)) => Step::Respond(entry, status, Some(fetch)),
         None => Step::Fetch(fetch, forward),
     }
 }
 
-/// Responds with the result of the request's own fetch.
-fn respond(
-    request: &CacheRequest,
-    delivery: Delivery,
-    forward: Forward,
-    record: &mut RequestRecord,
-) -> Result<Served, Failure> {
-    let Delivery { answer, attempts, has_failed } = delivery;
+/// Returns the bytes of an object that the client gets, and the gap in its slices, if they have one.
+fn missing(store: &Store<FetchSignal>, request: &CacheRequest, entry: &Entry) -> Option<(Range<usize>, Range<usize>)> {
+    let object = entry.head.object.as_ref()?;
+    let content = request.content(entry);
+    let gap = store.gap(&request.lookup(), object, content.clone(), request.gateway.world.clock.now())?;
+    Some((content, gap))
+}
+
+/// Returns the entry that replaces an error. It is looked up again, because it may have been purged.
+fn stale_if_error(request: &CacheRequest) -> Option<(Arc<Entry>, CacheStatus)> {
     let now = request.gateway.world.clock.now();
-    let region = attempts.region();
-    record.adopt(attempts);
-    // The entry is looked up again, because it may have been purged.
-    if has_failed
-        && let Ok(entry) = request.gateway.shared.cache.read().find(&request.lookup(), now)
-        && entry.head.freshness.is_usable_on_error(now)
-    {
-        let status =
-            CacheStatus::Stale { ttl_s: entry.head.freshness.ttl_s(now), reason: CacheReason::StaleIfError };
-        return Ok(Served::from_entry(entry, &request.head, status, now));
-    }
-    match answer? {
-        Answer::Validated(entry) => {
-            Ok(Served::from_entry(&entry, &request.head, CacheStatus::Revalidated, now))
+    let store = request.gateway.shared.cache.read();
+    let entry = store.find(&request.lookup(), now).ok()?;
+    let freshness = entry.head.freshness;
+    let status = CacheStatus::Stale { ttl_s: freshness.ttl_s(now), reason: CacheReason::StaleIfError };
+    (freshness.is_usable_on_error(now) && missing(&store, request, entry).is_none()).then(|| (Arc::clone(entry), status))
+}
+
+/// Turns the answer to the request's own fetch in `form`, which has come from `region`, into the client's.
+async fn outcome(
+    request: &CacheRequest,
+    answer: Answer,
+    form: Form,
+    forward: Forward,
+    region: Option<RegionIndex>,
+    fetched: &mut Fetched,
+) -> Outcome {
+    match answer {
+        Answer::Validated(entry) => Outcome::Entry(entry, CacheStatus::Revalidated, None),
+        Answer::Unconfirmed(doubt) => {
+            fetched.doubt = doubt;
+            Outcome::Again
         }
-        Answer::Response { mut response, unstored, ignores_conditions } => {
-            if ignores_conditions
-                && is_not_modified(&request.head.headers, response.status(), response.headers())
+        Answer::Sliced { entry, feed } => {
+            // A new version can lack other slices than were requested.
+            let is_out_of_reach = |(_, gap): (_, Range<usize>)| {
+                !feed.span.contains(&gap.start) || form == Form::Whole && gap.start > SKIPPED_BYTES_MAX
+            };
+            if form != Form::Unchanged
+                && missing(&request.gateway.shared.cache.read(), request, &entry).is_some_and(is_out_of_reach)
             {
-                *response.status_mut() = StatusCode::NOT_MODIFIED;
-                *response.body_mut() = ResponseBody::own(Bytes::new());
-                to_not_modified(response.headers_mut());
+                return Outcome::Again;
             }
-            Ok(Served { response, status: CacheStatus::Miss(forward, unstored), region })
+            Outcome::Entry(entry, CacheStatus::Miss(forward, None), Some(feed))
+        }
+        Answer::Response { mut response, fill } => {
+            if form.answer(&request.head.headers, &mut response, fill.as_ref().ok()).await.is_err() {
+                fetched.count = fetched.count.max(CHANGED_FETCHES_MAX);
+                return Outcome::Again;
+            }
+            Outcome::Response(Served { response, status: CacheStatus::Miss(forward, fill.err()), region })
         }
     }
 }
@@ -176,3 +287,7 @@ fn respond(
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// The first fetch may only show which headers select a variant.
 const AWAITED_FETCHES_MAX: u8 = 2;
+/// A slice is announced when it is requested, and again when its response begins.
+const AWAITED_SLICES_MAX: u8 = 4;
+/// The first may only show that the object has changed.
+const CHANGED_FETCHES_MAX: u8 = 2;

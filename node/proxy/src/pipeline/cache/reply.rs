@@ -23,11 +23,12 @@ pub(super) struct Served {
 }
 
 impl Served {
-    /// Responds from a fresh entry, if there is one. This is the whole work of the cache for a hit.
+    /// Responds from a fresh entry that has its body, if there is one. This is the whole work of the cache for a hit.
     pub(super) fn if_fresh(gateway: &Gateway, lookup: &Lookup<'_>, head: &UpstreamRequest) -> Option<Self> {
         let now = gateway.world.clock.now();
         let store = gateway.shared.cache.read();
-        let entry = store.find(lookup, now).ok().filter(|entry| entry.head.freshness.is_fresh(now))?;
+        let is_ready = |entry: &&Arc<Entry>| entry.head.freshness.is_fresh(now) && entry.head.object.is_none();
+        let entry = store.find(lookup, now).ok().filter(is_ready)?;
         Some(Self::from_entry(entry, head, CacheStatus::Hit { ttl_s: entry.head.freshness.ttl_s(now) }, now))
     }
 

@@ -1,10 +1,11 @@
 //! A request in the form that the cache's tasks can keep.
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_node_cache_core::{Lookup, Profile, Request, invalidated_urls, reduce_encodings};
+use graticule_node_cache_core::{Entry, Lookup, Profile, Request, Signature, invalidated_urls, reduce_encodings};
 use graticule_node_policy::policy::{Cache, Inherited, Policy, Tenant};
 
 use crate::gateway::Gateway;
@@ -22,7 +23,36 @@ pub(super) struct CacheRequest {
     pub(super) profile: Profile,
 }
 
+/// What a client's signature lets the cache change in a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Signing {
+    /// It has none, or one that covers nothing which the cache changes.
+    Free,
+    /// No range or condition may be added or removed.
+    FixedConditions,
+    /// It covers what the key leaves out, so that the response must not be stored.
+    Verbatim,
+}
+
 impl CacheRequest {
+    pub(super) fn signing(&self) -> Signing {
+        let head = &self.head;
+        let Some(signature) = Signature::of(head.target.query(), &head.headers) else { return Signing::Free };
+        let reduced = reduced(&self.settings.table, head);
+        if reduced.target != head.target || !signature.survives(&head.headers, &reduced.headers) {
+            Signing::Verbatim
+        } else if signature.covers_conditions() {
+            Signing::FixedConditions
+        } else {
+            Signing::Free
+        }
+    }
+
+    /// Returns the bytes of an entry's body or object that the client gets.
+    pub(super) fn content(&self, entry: &Entry) -> Range<usize> {
+        entry.reply(&self.head.method, &self.head.headers, self.gateway.world.clock.now()).content
+    }
+
     pub(super) fn view(&self) -> Request<'_> {
         view(&self.settings.table, &self.head, &self.path)
     }

@@ -1,14 +1,17 @@
 //! One tenant's entries, their memory, and the order in which they are evicted.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use graticule_node_base::RegionSet;
 use graticule_node_http::headers::Headers;
 use graticule_node_shared::Moment;
 use smallvec::SmallVec;
 
+use super::downloads::Downloads;
 use super::purge_log::PurgeLog;
 use crate::body::Body;
 use crate::entry::Entry;
@@ -23,6 +26,7 @@ pub(super) struct Entries {
     /// Where the search for the next resource to evict begins (the CLOCK algorithm).
     hand: Key,
     account: Account,
+    pub(super) downloads: Downloads,
 }
 
 /// What is stored under one key.
@@ -99,6 +103,19 @@ impl Entries {
         Err(forward)
     }
 
+    /// Returns those of `keys` with an entry from one of `regions`. This does not count as a use.
+    pub(super) fn usable_keys<'e>(
+        &'e self,
+        keys: RangeInclusive<Key>,
+        regions: RegionSet,
+        purges: &'e PurgeLog,
+        now: Moment,
+    ) -> impl DoubleEndedIterator<Item = Key> + Clone {
+        let is_usable = move |variant: &Variant| regions.contains(variant.entry.head.region) && variant.is_live(purges, now);
+        let usable = self.resources.range(keys).filter(move |(_, resource)| resource.variants.iter().any(is_usable));
+        usable.map(|(key, _)| *key)
+    }
+
     /// Returns the variant that a request gets if `Vary` stays as it was last.
     pub(super) fn expected_variant(&self, profile: &Profile, request: &Headers) -> Digest {
         let newest = self.resources.get(&profile.key).and_then(|resource| resource.variants.last());
@@ -158,8 +175,17 @@ impl Entries {
     /// Removes one resource that was not used lately, and returns its newest entry.
     pub(super) fn evict(&mut self) -> Option<Arc<Entry>> {
         let round = self.resources.range(self.hand..).chain(self.resources.range(..self.hand));
-        for (key, resource) in round.cycle().take(STEP_RESOURCES_MAX) {
+        let is_downloaded = |(key, resource): &(&Key, &Resource)| {
+            let mut objects = resource.variants.iter().filter_map(|variant| variant.entry.head.object.as_ref());
+            self.downloads.contains(key.digest[0]) || objects.any(|object| self.downloads.contains(object.id))
+        };
+        let spares_downloads = !self.downloads.is_empty() && !round.clone().all(|pair| is_downloaded(&pair));
+        let candidates = round.filter(|pair| !(spares_downloads && is_downloaded(pair)));
+        for (key, resource) in candidates.cycle().take(STEP_RESOURCES_MAX) {
             self.hand = *key;
+            if resource.variants.first().is_some_and(|variant| variant.entry.head.is_orphan()) {
+                break;
+            }
             let Some(credit) = resource.credit.load(Ordering::Relaxed).checked_sub(1) else { break };
             resource.credit.store(credit, Ordering::Relaxed);
         }
@@ -213,7 +239,7 @@ impl Resource {
 
 impl Variant {
     fn is_live(&self, purges: &PurgeLog, now: Moment) -> bool {
-        now < self.entry.head.freshness.kept_until && !purges.covers(&self.entry.head.marks, self.fetched)
+        self.entry.head.is_kept(now) && !purges.covers(&self.entry.head.marks, self.fetched)
     }
 }
 

@@ -1,0 +1,39 @@
+//! Makes records for the fetches that a response from the cache needs after its request has handed over its own.
+
+use std::rc::Rc;
+
+use graticule_node_base::outcome::Protocol;
+
+use super::{DecisionSummary, RequestRecord, Scope};
+use crate::gateway::recorder::RequestRecorder;
+use crate::gateway::slots::TaskSlots;
+use crate::gateway::snapshots::ActivePolicy;
+
+/// Unlike a record, it holds no slot.
+pub(crate) struct FetchRecords {
+    recorder: Rc<RequestRecorder>,
+    slots: TaskSlots,
+    protocol: Protocol,
+    decision: Option<(Rc<ActivePolicy>, DecisionSummary)>,
+}
+
+impl RequestRecord {
+    pub(crate) fn fetch_records(&self) -> FetchRecords {
+        FetchRecords {
+            recorder: Rc::clone(&self.recorder),
+            slots: self.slot.task_slots(),
+            protocol: self.protocol,
+            decision: self.decision.clone(),
+        }
+    }
+}
+
+impl FetchRecords {
+    /// Like [`RequestRecord::for_fetch`].
+    pub(crate) fn record(&self) -> Box<RequestRecord> {
+        let mut fetch = RequestRecord::begin(&self.recorder, self.protocol, self.slots.slot());
+        fetch.scope = Scope::Nothing;
+        fetch.decision.clone_from(&self.decision);
+        fetch
+    }
+}
