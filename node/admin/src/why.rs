@@ -74,7 +74,8 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     state.shared.confirmations.enforce(&snapshot, &mut decided, &*state.clock);
     let routed = decided.decision;
     let gate = document.gate.as_deref();
-    let mut gate = why_gate::explain(gate, &state.shared.issuers, &request).map_err(problems::bad_query)?;
+    let mut gate = why_gate::explain(gate, &state.shared.issuers, &snapshot.feeds, &request)
+        .map_err(problems::bad_query)?;
     gate.check_engines(&decided, state.shared.firewall.outage());
     let question = ModelQuestion {
         snapshot: &snapshot,
@@ -84,10 +85,11 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         state: matches!(routed, Decision::Local { .. }).then_some(&state.shared.models),
         now: state.clock.now(),
     };
+    let without_model = question.explain_consumer(query, &mut gate.stages);
     let without_target =
         question.explain(query.model.as_deref(), &mut gate.stages).map_err(problems::bad_query)?;
     if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) =
-        (gate.refusal.or(without_target), decided.decision)
+        (gate.refusal.or(without_model).or(without_target), decided.decision)
     {
         decided.decision = Decision::Refuse(reason);
     }

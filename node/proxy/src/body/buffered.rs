@@ -116,18 +116,25 @@ impl Share {
             *self.ledger.held_bytes.borrow_mut().entry(self.tenant.clone()).or_default() += added;
         }
     }
-}
 
-impl Drop for Share {
-    fn drop(&mut self) {
-        self.ledger.free_bytes.update(|free| free + self.bytes.get());
+    /// Gives back all that it holds.
+    #[inline]
+    pub(crate) fn release(&self) {
+        let bytes = self.bytes.take();
+        self.ledger.free_bytes.update(|free| free + bytes);
         let mut tenants = self.ledger.held_bytes.borrow_mut();
         if let Some(held) = tenants.get_mut(&self.tenant) {
-            *held -= self.bytes.get();
+            *held -= bytes;
             if *held == 0 {
                 tenants.remove(&self.tenant);
             }
         }
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.release();
     }
 }
 

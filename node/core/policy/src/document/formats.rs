@@ -9,6 +9,7 @@ use graticule_node_reader::toml_tree::{Node, Value, parse};
 use crate::policy::{BackendAuthorities, Registry};
 use crate::rules::POLICIES;
 use crate::rules::route_policy::{Declaration, FormatRow, Scope};
+use crate::rules::shared::is_feed;
 
 /// The keys that a release can read. Each format includes the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -178,6 +179,9 @@ fn later_rule_value(table: &str, node: &Node) -> Option<&'static str> {
             let mut rules = node.get(key).and_then(Node::as_table).into_iter().flatten();
             exceeds(key, 32) || rules.any(|rule| rule.node.as_table().is_some())
         }),
+        "networks" => ["allow", "deny"]
+            .into_iter()
+            .find(|key| node.get(key).and_then(Node::as_list).is_some_and(|items| items.iter().any(is_feed))),
         "cors" => {
             let origins = node.get("origins")?.as_list()?;
             origins.iter().filter_map(Node::as_text).any(|origin| origin.contains("**")).then_some("origins")
@@ -280,7 +284,9 @@ const KEYS: &[FormatRow] = &[
     (5, "price", "input cached_input cache_write output"),
     (5, "tenant", "models:models"),
     (5, "models", "*:model"),
-    (5, "model", "targets output_tokens_max"),
+    (5, "model", "targets:model_target output_tokens_max"),
+    (6, "model", "first_token_timeout context_failover"),
+    (6, "model_target", "target weight"),
     (5, "dns", "zone name_servers"),
     (5, "tenant", "mode acme"),
     (5, "claim", "port"),
@@ -297,12 +303,18 @@ const KEYS: &[FormatRow] = &[
     (6, "url_rewrite", "prefix path host"),
     (6, "budget", "rule"),
     (6, "tenant", "idempotency_keys"),
-    (6, "consumer", "users realm"),
+    (6, "consumer", "users realm models"),
+    (6, "price", "cache_write_long audio_input image_input audio_output image_output web_search"),
+    (6, "price", "audio_minute tiers:tiers"),
+    (6, "tiers", "flex scale priority ultrafast"),
     (6, "pool", "affinity_cookie:affinity_cookie upgrade_timeout forwarded_headers"),
     (6, "affinity_cookie", "path domain max_age same_site secure"),
+    (6, "pool", "session_header"),
     (6, "tls", "verify"),
     (6, "tenant", "forward_http"),
-    (6, "fleet", "detours:detours"),
+    (6, "fleet", "detours:detours feeds:feeds"),
+    (6, "feeds", "*:feed"),
+    (6, "feed", "url refresh ca except"),
     (6, "detours", "enabled exclude_regions mbit_max"),
     (6, "signer", "files may_claim may_route"),
     (
@@ -357,12 +369,15 @@ mod tests {
             (5, "cors.origins = ['https://**.a.example']", "cors.origins"),
             (5, "budgets.a.rule = 'a'", "budgets.a.rule"),
             (5, "consumers.a.users = []", "consumers.a.users"),
+            (5, "consumers.a.models = []", "consumers.a.models"),
             (5, "pools.eu.tls.ca = '-----BEGIN CERTIFICATE-----'", "pools.eu.tls.ca"),
             (5, "residency.binding = true", "residency.binding"),
             (5, "mode = 'tls'\nredirect_http = true", "redirect_http"),
             (5, "mode = 'tls'\nforward_http = 'web'", "forward_http"),
             (5, "mesh = 'atlas'\nsigners.a.may_claim = []", "signers.a.may_claim"),
             (5, "mesh = 'atlas'\nsigners.a.files = []", "signers.a.files"),
+            (5, "models.a.targets = [{ target = 'p/m' }]", "models.a.targets.target"),
+            (5, "models.a.context_failover = true", "models.a.context_failover"),
             (4, "budgets.a.unit = 'tokens'", "budgets.a.unit"),
         ] {
             assert_eq!(unknown(format, text).as_deref(), Some(key));

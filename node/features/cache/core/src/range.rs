@@ -67,7 +67,8 @@ impl Part {
         let part = match status {
             StatusCode::OK => Self::whole(body_bytes?),
             StatusCode::PARTIAL_CONTENT => {
-                let (span, length) = split(without_prefix(response.get_only("content-range")?, b"bytes ")?, b'/')?;
+                let (span, length) =
+                    split(without_prefix(response.get_only("content-range")?, b"bytes ")?, b'/')?;
                 let (first, last) = split(span, b'-')?;
                 let span = position(first)?..position(last)?.checked_add(1)?;
                 let length = position(length)?;

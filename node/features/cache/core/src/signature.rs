@@ -18,7 +18,9 @@ impl Signature {
     /// its drafts), and schemes of `Authorization` whose name says that they sign.
     pub fn of(query: Option<&str>, request: &Headers) -> Option<Self> {
         let mut lists = Vec::new();
-        for (name, value) in query.into_iter().flat_map(|query| query.split('&')).filter_map(|pair| pair.split_once('=')) {
+        for (name, value) in
+            query.into_iter().flat_map(|query| query.split('&')).filter_map(|pair| pair.split_once('='))
+        {
             if LIST_PARAMETERS.iter().any(|suffix| ends_with(name, suffix)) {
                 lists.push(value.to_ascii_lowercase().replace("%3b", ";"));
             }
@@ -26,13 +28,16 @@ impl Signature {
         for line in request.get_all("authorization").chain(request.get_all("signature")) {
             let line = String::from_utf8_lossy(line).to_ascii_lowercase();
             let scheme = line.split(' ').next().unwrap_or_default();
-            if let Some((_, list)) = line.split_once("headers=").or_else(|| line.split_once("q-header-list=")) {
+            if let Some((_, list)) = line.split_once("headers=").or_else(|| line.split_once("q-header-list="))
+            {
                 lists.push(list.split([',', '&']).next().unwrap_or_default().to_owned());
             } else if line.contains(' ') && SIGNING_SCHEMES.iter().any(|word| scheme.contains(word)) {
                 return Some(Self::OfAll);
             }
         }
-        lists.extend(request.get_all("signature-input").map(|line| String::from_utf8_lossy(line).to_ascii_lowercase()));
+        lists.extend(
+            request.get_all("signature-input").map(|line| String::from_utf8_lossy(line).to_ascii_lowercase()),
+        );
         if lists.is_empty() {
             return None;
         }
@@ -105,8 +110,13 @@ mod tests {
     #[test]
     fn signature_survives_only_changes_of_other_headers() {
         let signature = Signature::of(Some("X-Amz-SignedHeaders=a%3Bb"), &Headers::new()).unwrap();
-        for (changed, survives) in [("b: 2\na: 1", true), ("a: 1\nc: 3", false), ("a: 1\nb: 4\nc: 3", false)] {
-            assert_eq!(signature.survives(&headers("a: 1\nb: 2\nc: 3"), &headers(changed)), survives, "{changed}");
+        for (changed, survives) in [("b: 2\na: 1", true), ("a: 1\nc: 3", false), ("a: 1\nb: 4\nc: 3", false)]
+        {
+            assert_eq!(
+                signature.survives(&headers("a: 1\nb: 2\nc: 3"), &headers(changed)),
+                survives,
+                "{changed}"
+            );
         }
     }
 }

@@ -39,18 +39,34 @@ impl Claim {
     ) -> Self {
         let profile = &object.slice_profile(&request.profile, position);
         let (sender, signal) = is_announced.then(|| watch::channel(false)).unzip();
-        let ticket =
-            store.begin(&Lookup { profile, ..request.lookup() }, &request.gateway.snapshot().policy, region, signal);
+        let ticket = store.begin(
+            &Lookup { profile, ..request.lookup() },
+            &request.gateway.snapshot().policy,
+            region,
+            signal,
+        );
         Self::new(Rc::clone(request), ticket, sender)
     }
 
     /// Returns the object that a response with this `head` adds slices to. Fails if that cannot be stored.
-    pub(super) fn object(&mut self, head: &Head, length: usize, version: Version) -> Result<Arc<Object>, CacheReason> {
+    pub(super) fn object(
+        &mut self,
+        head: &Head,
+        length: usize,
+        version: Version,
+    ) -> Result<Arc<Object>, CacheReason> {
         self.reserve(head, 0)?;
         let ticket = self.ticket.as_ref().ok_or(CacheReason::Purged)?;
         let gateway = &self.request.gateway;
         let now = gateway.world.clock.now();
-        Ok(gateway.shared.cache.read().object_for(&self.request.lookup(), ticket, head.region, length, version, now))
+        Ok(gateway.shared.cache.read().object_for(
+            &self.request.lookup(),
+            ticket,
+            head.region,
+            length,
+            version,
+            now,
+        ))
     }
 
     /// Returns whether other requests may wait for the fetch.

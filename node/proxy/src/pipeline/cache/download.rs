@@ -63,8 +63,11 @@ impl Download {
         head.object = Some(Arc::clone(&object));
         let entry = Arc::new(Entry { head, body: Arc::default() });
         let content = request.content(&entry);
-        let read_ahead =
-            if content.len() == object.length { cache.write().read_ahead(&request.tenant.id, &object) } else { None };
+        let read_ahead = if content.len() == object.length {
+            cache.write().read_ahead(&request.tenant.id, &object)
+        } else {
+            None
+        };
         let (feeder, feed) = feed(span.clone());
         let mut download = Self {
             memory: cache.memory(),

@@ -38,7 +38,8 @@ struct Shared {
 }
 
 pub(super) fn feed(span: Range<usize>) -> (Feeder, Feed) {
-    let shared = Shared { start: span.start, has_feeder: true, position: Some(span.start), ..Shared::default() };
+    let shared =
+        Shared { start: span.start, has_feeder: true, position: Some(span.start), ..Shared::default() };
     let shared = Rc::new(RefCell::new(shared));
     (Feeder(Rc::clone(&shared)), Feed { span, shared })
 }
@@ -129,7 +130,9 @@ impl Shared {
     fn poll_read(&mut self, wanted: Range<usize>, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let Some(offset) = wanted.start.checked_sub(self.start) else { return Poll::Ready(None) };
         if offset < self.body.length() {
-            return Poll::Ready(Some(self.body.read(offset..self.body.length().min(wanted.end - self.start))));
+            return Poll::Ready(Some(
+                self.body.read(offset..self.body.length().min(wanted.end - self.start)),
+            ));
         }
         if self.has_feeder {
             self.client = Some(cx.waker().clone());

@@ -94,9 +94,15 @@ pub(super) enum Answer {
     /// The response has status 304, but is about another version, which has to be fetched.
     Unconfirmed(Option<Doubt>),
     /// The head of an object whose slices are being stored.
-    Sliced { entry: Arc<Entry>, feed: Feed },
+    Sliced {
+        entry: Arc<Entry>,
+        feed: Feed,
+    },
     /// With the reason if it is not being stored.
-    Response { response: Response<ResponseBody>, fill: Result<Progress, CacheReason> },
+    Response {
+        response: Response<ResponseBody>,
+        fill: Result<Progress, CacheReason>,
+    },
 }
 
 impl Fetch {
@@ -170,7 +176,8 @@ impl Fetch {
     fn head(&mut self, original: &UpstreamRequest) -> UpstreamRequest {
         let request = &self.claim.request;
         self.is_verbatim = request.signing() == Signing::Verbatim;
-        let mut head = if self.is_verbatim { original.clone() } else { reduced(&request.settings.table, original) };
+        let mut head =
+            if self.is_verbatim { original.clone() } else { reduced(&request.settings.table, original) };
         self.form.apply(&mut head.headers);
         if matches!(self.validation, Validation::Conditional)
             && !self.stale.as_ref().is_some_and(|stale| stale.head.add_validators(&mut head.headers))
@@ -264,7 +271,8 @@ impl Fetch {
         mut response: Response<ResponseBody>,
         client: ClientKey,
     ) -> (Answer, Option<Storing>) {
-        let part = if response.status() == StatusCode::OK || self.is_for_part { part_of(&response) } else { None };
+        let part =
+            if response.status() == StatusCode::OK || self.is_for_part { part_of(&response) } else { None };
         let (head, version) = match self.describe(exchange, &response, part.as_ref()) {
             Ok(described) => described,
             Err(reason) => {
@@ -297,7 +305,9 @@ impl Fetch {
             response.body_mut().wrap(|body| Source::new(body, 0).excerpt(part.span));
         }
         match Fill::begin(self.claim, head, response.body_mut()) {
-            Ok(fill) => (Answer::Response { response, fill: Ok(fill.progress()) }, Some(Box::pin(fill.run()))),
+            Ok(fill) => {
+                (Answer::Response { response, fill: Ok(fill.progress()) }, Some(Box::pin(fill.run())))
+            }
             Err(reason) => unstored(response, reason),
         }
     }
@@ -324,7 +334,8 @@ impl Fetch {
         if version.is_none()
             && let Some(part) = part.filter(|part| !part.is_whole())
         {
-            let is_too_large = settings.body_bytes_max.is_some_and(|bytes_max| part.length > bytes_max as usize);
+            let is_too_large =
+                settings.body_bytes_max.is_some_and(|bytes_max| part.length > bytes_max as usize);
             return Err(if is_too_large { CacheReason::TooLarge } else { CacheReason::Range });
         }
         let memory = self.claim.request.gateway.shared.cache.memory();

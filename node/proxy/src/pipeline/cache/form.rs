@@ -100,7 +100,9 @@ fn select(request: &Headers, response: &mut Response<ResponseBody>, part: &Part)
             *response.headers_mut() = unsatisfiable(part.length);
             0..0
         }
-        Some(range) if part.span.contains(&range.start) && range.start - part.span.start <= SKIPPED_BYTES_MAX => {
+        Some(range)
+            if part.span.contains(&range.start) && range.start - part.span.start <= SKIPPED_BYTES_MAX =>
+        {
             let selected = Part { span: range.start..range.end.min(part.span.end), length: part.length };
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
             selected.describe(response.headers_mut());

@@ -59,6 +59,15 @@ struct Fetched {
     doubt: Option<Doubt>,
 }
 
+impl Waited {
+    fn has_given_up(&self) -> bool {
+        self.has_failed
+            || self.has_timed_out
+            || self.fetches >= AWAITED_FETCHES_MAX
+            || self.slices >= AWAITED_SLICES_MAX
+    }
+}
+
 /// `region` is where a fetch would go first.
 pub(super) async fn serve(
     request: CacheRequest,
@@ -96,9 +105,13 @@ pub(super) async fn serve(
                 // A serving node would count other bytes than the client gets.
                 let is_counted_here = matches!(form, Form::Slices(_))
                     || form == Form::Whole && request.head.headers.contains("range");
-                let purpose = if is_counted_here { EdgeCaching::InBackground } else { EdgeCaching::ForClient };
+                let purpose =
+                    if is_counted_here { EdgeCaching::InBackground } else { EdgeCaching::ForClient };
                 let Delivery { answer, attempts, has_failed } =
-                    fetch.start(&origin, record, purpose).await.map_err(|_| Failure::sent(Reason::BackendFailed))?;
+                    fetch
+                        .start(&origin, record, purpose)
+                        .await
+                        .map_err(|_| Failure::sent(Reason::BackendFailed))?;
                 let source = attempts.region();
                 record.adopt(attempts);
                 if is_counted_here {
@@ -120,7 +133,12 @@ pub(super) async fn serve(
 }
 
 /// Looks up the request and begins its fetch under one lock, so that only one worker does.
-fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited, fetched: &mut Fetched) -> Step {
+fn next_step(
+    request: &Rc<CacheRequest>,
+    region: RegionIndex,
+    waited: &Waited,
+    fetched: &mut Fetched,
+) -> Step {
     let gateway = &request.gateway;
     let headers = &request.head.headers;
     let is_get = request.head.method == Method::GET;
@@ -142,39 +160,10 @@ fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited, f
         && fetched.count < CHANGED_FETCHES_MAX
         && (entry.is_some() || !has_other_ranges)
         && (signing == Signing::Free || signing == Signing::FixedConditions && !has_conditions(headers));
-    let has_given_up = waited.has_failed || waited.has_timed_out || waited.fetches >= AWAITED_FETCHES_MAX;
-    let begin = |store: &mut Store<FetchSignal>, signal: Option<(watch::Sender<bool>, FetchSignal)>| {
-        let (sender, signal) = signal.unzip();
-        let ticket = store.begin(&lookup, &gateway.snapshot().policy, region, signal);
-        if waited.has_timed_out {
-            store.skip_collapsing(&ticket, now);
-        }
-        Claim::new(Rc::clone(request), ticket, sender)
-    };
-
-    // Missing slices are requested before the client gets a head, because the object may have changed.
     if let Some(entry) = &entry
-        && let Some(object) = &entry.head.object
-        && let Some((content, gap)) = missing(&store, request, entry)
+        && let Some(step) = step_for_gap(&mut store, request, entry, region, waited, can_fill)
     {
-        let may_wait = !has_given_up && waited.slices < AWAITED_SLICES_MAX && entry.head.freshness.is_usable(now);
-        match store.fetch_for_slice(&lookup, object, gap.start) {
-            Some(signal) if may_wait && gap.start <= content.start => return Step::Wait(signal.clone(), Forward::Partial),
-            Some(_) if may_wait => {}
-            _ => {
-                let claim = begin(&mut store, None);
-                let fetch = if !can_fill {
-                    Fetch::new(claim, Form::Unchanged, None)
-                } else if signing == Signing::Free {
-                    let form = Form::Slices(ByteRange::From { start: gap.start, end: Some(gap.end) });
-                    let slice = Claim::of_slice(&mut store, request, object, gap.start, region, true);
-                    Fetch::new(claim, form, Some(Arc::clone(entry))).announcing(slice)
-                } else {
-                    Fetch::new(claim, Form::Whole, Some(Arc::clone(entry)))
-                };
-                return Step::Fetch(fetch, Forward::Partial);
-            }
-        }
+        return step;
     }
 
     let running = store.fetch_for(&lookup).cloned();
@@ -203,11 +192,12 @@ fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited, f
         }
     }
 
-    let collapses = stale.is_some() || can_fill && !has_given_up && !store.skips_collapsing(&lookup, now);
+    let collapses =
+        stale.is_some() || can_fill && !waited.has_given_up() && !store.skips_collapsing(&lookup, now);
     if collapses && let Some(signal) = running {
         return Step::Wait(signal, forward);
     }
-    let claim = begin(&mut store, collapses.then(|| watch::channel(false)));
+    let claim = begin(&mut store, request, region, waited, collapses);
     drop(store);
     let entry = if can_fill { entry } else { None };
     let form = match (&entry, range) {
@@ -229,8 +219,60 @@ fn next_step(request: &Rc<CacheRequest>, region: RegionIndex, waited: &Waited, f
     }
 }
 
+/// Returns `None` unless slices are missing that no other fetch will bring in time. They are requested before the client
+/// gets a head, because the object may have changed.
+fn step_for_gap(
+    store: &mut Store<FetchSignal>,
+    request: &Rc<CacheRequest>,
+    entry: &Arc<Entry>,
+    region: RegionIndex,
+    waited: &Waited,
+    can_fill: bool,
+) -> Option<Step> {
+    let object = entry.head.object.as_ref()?;
+    let (content, gap) = missing(store, request, entry)?;
+    if !waited.has_given_up()
+        && entry.head.freshness.is_usable(request.gateway.world.clock.now())
+        && let Some(signal) = store.fetch_for_slice(&request.lookup(), object, gap.start)
+    {
+        return (gap.start <= content.start).then(|| Step::Wait(signal.clone(), Forward::Partial));
+    }
+    let claim = begin(store, request, region, waited, false);
+    let fetch = if !can_fill {
+        Fetch::new(claim, Form::Unchanged, None)
+    } else if request.signing() == Signing::Free {
+        let form = Form::Slices(ByteRange::From { start: gap.start, end: Some(gap.end) });
+        let slice = Claim::of_slice(store, request, object, gap.start, region, true);
+        Fetch::new(claim, form, Some(Arc::clone(entry))).announcing(slice)
+    } else {
+        Fetch::new(claim, Form::Whole, Some(Arc::clone(entry)))
+    };
+    Some(Step::Fetch(fetch, Forward::Partial))
+}
+
+/// Registers a fetch, for which others wait if it `collapses`.
+fn begin(
+    store: &mut Store<FetchSignal>,
+    request: &Rc<CacheRequest>,
+    region: RegionIndex,
+    waited: &Waited,
+    collapses: bool,
+) -> Claim {
+    let gateway = &request.gateway;
+    let (sender, signal) = collapses.then(|| watch::channel(false)).unzip();
+    let ticket = store.begin(&request.lookup(), &gateway.snapshot().policy, region, signal);
+    if waited.has_timed_out {
+        store.skip_collapsing(&ticket, gateway.world.clock.now());
+    }
+    Claim::new(Rc::clone(request), ticket, sender)
+}
+
 /// Returns the bytes of an object that the client gets, and the gap in its slices, if they have one.
-fn missing(store: &Store<FetchSignal>, request: &CacheRequest, entry: &Entry) -> Option<(Range<usize>, Range<usize>)> {
+fn missing(
+    store: &Store<FetchSignal>,
+    request: &CacheRequest,
+    entry: &Entry,
+) -> Option<(Range<usize>, Range<usize>)> {
     let object = entry.head.object.as_ref()?;
     let content = request.content(entry);
     let gap = store.gap(&request.lookup(), object, content.clone(), request.gateway.world.clock.now())?;
@@ -244,7 +286,8 @@ fn stale_if_error(request: &CacheRequest) -> Option<(Arc<Entry>, CacheStatus)> {
     let entry = store.find(&request.lookup(), now).ok()?;
     let freshness = entry.head.freshness;
     let status = CacheStatus::Stale { ttl_s: freshness.ttl_s(now), reason: CacheReason::StaleIfError };
-    (freshness.is_usable_on_error(now) && missing(&store, request, entry).is_none()).then(|| (Arc::clone(entry), status))
+    (freshness.is_usable_on_error(now) && missing(&store, request, entry).is_none())
+        .then(|| (Arc::clone(entry), status))
 }
 
 /// Turns the answer to the request's own fetch in `form`, which has come from `region`, into the client's.
@@ -264,8 +307,8 @@ async fn outcome(
         }
         Answer::Sliced { entry, feed } => {
             // A new version can lack other slices than were requested.
-            let is_out_of_reach = |(_, gap): (_, Range<usize>)| {
-                !feed.span.contains(&gap.start) || form == Form::Whole && gap.start > SKIPPED_BYTES_MAX
+            let is_out_of_reach = |(content, gap): (Range<usize>, Range<usize>)| {
+                gap.start < feed.span.start || form == Form::Whole && content.start > SKIPPED_BYTES_MAX
             };
             if form != Form::Unchanged
                 && missing(&request.gateway.shared.cache.read(), request, &entry).is_some_and(is_out_of_reach)

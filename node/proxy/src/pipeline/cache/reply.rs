@@ -27,7 +27,8 @@ impl Served {
     pub(super) fn if_fresh(gateway: &Gateway, lookup: &Lookup<'_>, head: &UpstreamRequest) -> Option<Self> {
         let now = gateway.world.clock.now();
         let store = gateway.shared.cache.read();
-        let is_ready = |entry: &&Arc<Entry>| entry.head.freshness.is_fresh(now) && entry.head.object.is_none();
+        let is_ready =
+            |entry: &&Arc<Entry>| entry.head.freshness.is_fresh(now) && entry.head.object.is_none();
         let entry = store.find(lookup, now).ok().filter(is_ready)?;
         Some(Self::from_entry(entry, head, CacheStatus::Hit { ttl_s: entry.head.freshness.ttl_s(now) }, now))
     }

@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use graticule_node_cache_core::{Entry, Lookup, Profile, Request, Signature, invalidated_urls, reduce_encodings};
+use graticule_node_cache_core::{
+    Entry, Lookup, Profile, Request, Signature, invalidated_urls, reduce_encodings,
+};
 use graticule_node_policy::policy::{Cache, Inherited, Policy, Tenant};
 
 use crate::gateway::Gateway;

@@ -53,7 +53,7 @@ struct Reader {
 enum Step {
     Read(Arc<Body>),
     Wait(FetchSignal),
-    Fetch(Fetch),
+    Fetch(Box<Fetch>),
 }
 
 /// Responds from any entry. `feed` belongs to the fetch that has brought it.
@@ -69,7 +69,8 @@ pub(super) fn serve(
     let Some(object) = entry.head.object.clone() else {
         return Served::from_entry(entry, &request.head, status, now);
     };
-    let Reply { status: code, headers, content } = entry.reply(&request.head.method, &request.head.headers, now);
+    let Reply { status: code, headers, content } =
+        entry.reply(&request.head.method, &request.head.headers, now);
     let region = entry.head.region;
     origin.detach();
     let reader = Box::new(Reader {
@@ -115,8 +116,12 @@ impl Reader {
             if self.slice.is_none() {
                 let gateway = &self.request.gateway;
                 let now = gateway.world.clock.now();
-                self.slice =
-                    gateway.shared.cache.read().slice(&self.request.lookup(), &self.object, position, now).cloned();
+                self.slice = gateway
+                    .shared
+                    .cache
+                    .read()
+                    .slice(&self.request.lookup(), &self.object, position, now)
+                    .cloned();
             }
             if let Some(slice) = &self.slice {
                 return Ok(slice.read(position - span.start..end - span.start));
@@ -138,7 +143,7 @@ impl Reader {
                 Step::Fetch(fetch) => {
                     fetches += 1;
                     self.feed = None;
-                    self.feed = self.fetch(fetch).await;
+                    self.feed = self.fetch(*fetch).await;
                 }
             }
         }
@@ -160,13 +165,13 @@ impl Reader {
         let ticket = store.begin(&lookup, &request.gateway.snapshot().policy, *region, None);
         let claim = Claim::new(Rc::clone(request), ticket, None);
         if is_signed {
-            return Step::Fetch(Fetch::new(claim, Form::Unchanged, None));
+            return Step::Fetch(Box::new(Fetch::new(claim, Form::Unchanged, None)));
         }
         let first = object.slice_at(rest.start);
         let end = store.gap(&lookup, object, rest.clone(), now).map_or(first.end, |gap| gap.end);
         let form = Form::Slices(ByteRange::From { start: first.start, end: Some(end) });
         let slice = Claim::of_slice(&mut store, request, object, first.start, *region, true);
-        Step::Fetch(Fetch::new(claim, form, None).announcing(slice))
+        Step::Fetch(Box::new(Fetch::new(claim, form, None).announcing(slice)))
     }
 
     /// Returns `None` unless the response has the version that the client is getting.
@@ -175,13 +180,15 @@ impl Reader {
         match timeout(FETCH_TIMEOUT, delivery).await.ok()?.ok()?.answer.ok()? {
             Answer::Sliced { entry, feed } => {
                 // The same version is another object after a purge, or from another region.
-                self.object = entry.head.object.clone().filter(|object| object.version == self.object.version)?;
+                self.object =
+                    entry.head.object.clone().filter(|object| object.version == self.object.version)?;
                 self.region = entry.head.region;
                 Some(feed)
             }
             Answer::Response { mut response, .. } => {
                 let part = part_of(&response)?;
-                if Version::of(response.headers(), part.length, &self.request.profile)? != self.object.version {
+                if Version::of(response.headers(), part.length, &self.request.profile)? != self.object.version
+                {
                     return None;
                 }
                 let body = std::mem::replace(response.body_mut(), ResponseBody::own(Bytes::new()));
@@ -200,7 +207,10 @@ impl http_body::Body for SlicedBody {
     type Data = Bytes;
     type Error = BodyError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let Some(next) = &mut self.next else { return Poll::Ready(None) };
         let result = ready!(next.as_mut().poll(cx));
         self.next = None;

@@ -39,7 +39,11 @@ impl Source {
     }
 
     /// Returns the first bytes of `wanted`, which is not empty, and does not begin before the [position](Self::position).
-    pub(super) fn poll_read(&mut self, wanted: Range<usize>, cx: &mut Context<'_>) -> Poll<Result<Bytes, BodyError>> {
+    pub(super) fn poll_read(
+        &mut self,
+        wanted: Range<usize>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Bytes, BodyError>> {
         loop {
             let skipped = self.pending.len().min(wanted.start - self.position);
             self.pending.advance(skipped);
@@ -77,7 +81,10 @@ impl Body for Excerpt {
     type Data = Bytes;
     type Error = BodyError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let rest = self.rest.clone();
         if rest.is_empty() {
             return Poll::Ready(None);

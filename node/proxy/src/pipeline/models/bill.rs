@@ -10,10 +10,11 @@ use graticule_node_http::headers::Headers;
 use graticule_node_models::ModelMeter;
 use graticule_node_models_core::ResponseReader;
 use graticule_node_policy::policy::ModelTarget;
+use graticule_node_telemetry::access_log::CallResult;
 
 use super::token_account::TokenAccount;
 use crate::body::Traffic;
-use crate::gateway::RevocationSignal;
+use crate::gateway::{CallLog, RevocationSignal};
 
 /// Dropping it charges the attempt in progress, such as that of a client that has disconnected. Without one, the reservation
 /// is refunded.
@@ -21,6 +22,8 @@ pub(super) struct Bill {
     account: Option<TokenAccount>,
     pub(super) attempt: Option<Attempt>,
     signal: Rc<RevocationSignal>,
+    /// `None` if this node logs no requests.
+    pub(super) calls: Option<Rc<CallLog>>,
 }
 
 /// A request that one target is working on.
@@ -35,8 +38,12 @@ pub(super) struct Attempt {
 }
 
 impl Bill {
-    pub(super) fn new(account: TokenAccount, signal: Rc<RevocationSignal>) -> Self {
-        Self { account: Some(account), attempt: None, signal }
+    pub(super) fn new(
+        account: TokenAccount,
+        signal: Rc<RevocationSignal>,
+        calls: Option<Rc<CallLog>>,
+    ) -> Self {
+        Self { account: Some(account), attempt: None, signal, calls }
     }
 
     pub(super) fn add_budget_headers(&self, response: &mut Headers) {
@@ -47,17 +54,20 @@ impl Bill {
 
     /// Ends an attempt of which the client gets nothing. It is free unless the provider has generated something.
     pub(super) fn abandon(&mut self, has_answered: bool) {
-        if let Some((attempt, account)) =
-            self.attempt.take().filter(|_| has_answered).zip(self.account.as_ref())
-            && let tokens = attempt.reader.tokens()
-            && (tokens.output > 0 || !tokens.is_estimated)
-        {
-            account.charge_attempt(
-                attempt.target.provider.as_str(),
-                &attempt.target.model,
-                &tokens,
-                attempt.count(&tokens),
-            );
+        let Some(attempt) = self.attempt.take() else { return };
+        let tokens = attempt.reader.tokens();
+        match &self.account {
+            Some(account) if has_answered && (tokens.output > 0 || !tokens.is_estimated) => {
+                let cost = attempt.count(&tokens);
+                account.charge_attempt(
+                    attempt.target.provider.as_str(),
+                    &attempt.target.model,
+                    &tokens,
+                    cost,
+                );
+                self.log(&attempt, CallResult::Failed, tokens, cost);
+            }
+            _ => self.log(&attempt, CallResult::Failed, Tokens::default(), attempt.prices.map(|_| Cost(0))),
         }
     }
 
@@ -69,12 +79,17 @@ impl Bill {
                 account.forget_consumer();
             }
             let tokens = attempt.reader.tokens();
-            account.settle(
-                attempt.target.provider.as_str(),
-                &attempt.target.model,
-                &tokens,
-                attempt.count(&tokens),
-            );
+            let cost = attempt.count(&tokens);
+            account.settle(attempt.target.provider.as_str(), &attempt.target.model, &tokens, cost);
+            let result =
+                if attempt.reader.is_complete() { CallResult::Complete } else { CallResult::Incomplete };
+            self.log(&attempt, result, tokens, cost);
+        }
+    }
+
+    fn log(&self, attempt: &Attempt, result: CallResult, tokens: Tokens, cost: Option<Cost>) {
+        if let Some(calls) = &self.calls {
+            calls.end_call(&attempt.target, result, tokens, cost);
         }
     }
 }

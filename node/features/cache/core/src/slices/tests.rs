@@ -70,7 +70,9 @@ fn gap_reaches_from_the_first_missing_slice_to_the_last() {
 
 #[test]
 fn only_the_same_version_from_the_same_region_keeps_the_slices() {
-    for (tag, length, region, keeps) in [("a", 9, 0, true), ("b", 9, 0, false), ("a", 8, 0, false), ("a", 9, 1, false)] {
+    for (tag, length, region, keeps) in
+        [("a", 9, 0, true), ("b", 9, 0, false), ("a", 8, 0, false), ("a", 9, 1, false)]
+    {
         let mut node = node(2);
         node.regions = regions(&[0, 1]);
         let get = node.get(URL, "");
@@ -119,7 +121,9 @@ fn object_that_is_fetched_whole_evicts_others_and_not_itself() {
     let popular = put_head(&mut node, &old, "a", 5 * MIB);
     put_slices(&mut node, &old, &popular, 0..5);
     for index in (0..5).cycle().take(20) {
-        assert!(node.store.slice(&old.lookup(&node.policy), object(&popular), index * MIB, node.now).is_some());
+        assert!(
+            node.store.slice(&old.lookup(&node.policy), object(&popular), index * MIB, node.now).is_some()
+        );
     }
     let entry = put_head(&mut node, &new, "a", 5 * MIB);
     let tenant = node.policy.tenants[0].id.clone();
@@ -185,7 +189,8 @@ fn inconsistent_content_range_is_no_part() {
 #[test]
 fn not_modified_confirms_only_the_stored_version() {
     let node = Node::new("cache.default_ttl = '1m'");
-    let [noon, earlier] = [NOON, "Fri, 01 Jan 2027 11:00:00 GMT"].map(|date| format!("last-modified: {date}"));
+    let [noon, earlier] =
+        [NOON, "Fri, 01 Jan 2027 11:00:00 GMT"].map(|date| format!("last-modified: {date}"));
     for (stored, not_modified, is_confirmed) in [
         ("etag: \"a\"", "", true),
         ("etag: W/\"a\"", "etag: \"a\"", true),
@@ -196,6 +201,10 @@ fn not_modified_confirms_only_the_stored_version() {
         (&noon, &earlier, false),
     ] {
         let entry = node.entry(&node.get(URL, ""), 200, stored, b"").unwrap();
-        assert_eq!(entry.head.is_confirmed_by(&headers(not_modified)), is_confirmed, "{stored} by {not_modified}");
+        assert_eq!(
+            entry.head.is_confirmed_by(&headers(not_modified)),
+            is_confirmed,
+            "{stored} by {not_modified}"
+        );
     }
 }

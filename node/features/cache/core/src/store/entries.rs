@@ -111,8 +111,11 @@ impl Entries {
         purges: &'e PurgeLog,
         now: Moment,
     ) -> impl DoubleEndedIterator<Item = Key> + Clone {
-        let is_usable = move |variant: &Variant| regions.contains(variant.entry.head.region) && variant.is_live(purges, now);
-        let usable = self.resources.range(keys).filter(move |(_, resource)| resource.variants.iter().any(is_usable));
+        let is_usable = move |variant: &Variant| {
+            regions.contains(variant.entry.head.region) && variant.is_live(purges, now)
+        };
+        let usable =
+            self.resources.range(keys).filter(move |(_, resource)| resource.variants.iter().any(is_usable));
         usable.map(|(key, _)| *key)
     }
 
@@ -176,7 +179,8 @@ impl Entries {
     pub(super) fn evict(&mut self) -> Option<Arc<Entry>> {
         let round = self.resources.range(self.hand..).chain(self.resources.range(..self.hand));
         let is_downloaded = |(key, resource): &(&Key, &Resource)| {
-            let mut objects = resource.variants.iter().filter_map(|variant| variant.entry.head.object.as_ref());
+            let mut objects =
+                resource.variants.iter().filter_map(|variant| variant.entry.head.object.as_ref());
             self.downloads.contains(key.digest[0]) || objects.any(|object| self.downloads.contains(object.id))
         };
         let spares_downloads = !self.downloads.is_empty() && !round.clone().all(|pair| is_downloaded(&pair));

@@ -32,7 +32,13 @@ impl<W> Store<W> {
     }
 
     /// Returns the slice that contains `position`.
-    pub fn slice(&self, lookup: &Lookup<'_>, object: &Object, position: usize, now: Moment) -> Option<&Arc<Body>> {
+    pub fn slice(
+        &self,
+        lookup: &Lookup<'_>,
+        object: &Object,
+        position: usize,
+        now: Moment,
+    ) -> Option<&Arc<Body>> {
         let profile = &object.slice_profile(lookup.profile, position);
         self.find(&Lookup { profile, ..*lookup }, now).ok().map(|entry| &entry.body)
     }
@@ -45,11 +51,18 @@ impl<W> Store<W> {
 
     /// Returns the bytes from the first to the last slice of `content` that is missing. One that follows thousands of stored
     /// ones is not found.
-    pub fn gap(&self, lookup: &Lookup<'_>, object: &Object, content: Range<usize>, now: Moment) -> Option<Range<usize>> {
+    pub fn gap(
+        &self,
+        lookup: &Lookup<'_>,
+        object: &Object,
+        content: Range<usize>,
+        now: Moment,
+    ) -> Option<Range<usize>> {
         if content.is_empty() {
             return None;
         }
-        let [first, last] = [content.start, content.end - 1].map(|at| object.slice_profile(lookup.profile, at).key);
+        let [first, last] =
+            [content.start, content.end - 1].map(|at| object.slice_profile(lookup.profile, at).key);
         let stored = self.partition(lookup).into_iter().flat_map(|partition| {
             partition.entries.usable_keys(first..=last, lookup.profile.regions, &partition.purges, now)
         });
