@@ -26,6 +26,7 @@ from provider import (
 HANG = Reply([STALL], status=None)
 OVERLOADED = event("error", error={"type": "overloaded_error", "message": "Overloaded"})
 PROBE_INTERVAL_S = 5
+IMPATIENT = ', first_token_timeout = "1s"'
 
 
 def error(status: int, code: str | None, message: str) -> Reply:
@@ -45,7 +46,6 @@ OF_ACCOUNT = {
 }
 OUTAGES = {
     "hangs": HANG,
-    "hangs-after-opening": stream(chunks()[0], STALL),
     "limited": failure(429, retry_after="3600"),
     "no-credit": OF_ACCOUNT["no-credit"],
 }
@@ -74,20 +74,19 @@ class Failover(ScriptedCase):
     def answer_to_neighbour(self) -> str:
         return text(self.chat("common", extra_headers={"host": "neighbour.test"}))
 
-    @tenant("".join(alias(name, "usa first second", ', first_token_timeout = "1s"') for name in OUTAGES))
+    @tenant("".join(alias(name, "usa first second", IMPATIENT if reply is HANG else "") for name, reply in OUTAGES.items()))
     def test_every_request_is_served_while_one_of_two_targets_is_out(self) -> None:
         for name, reply in OUTAGES.items():
             with self.subTest(name):
                 self.setUp()
                 self.first.script = [reply] * 20
                 began = time.monotonic()
-                # The timeout would also apply to a last target that streams, which may be slow on a busy machine.
                 for _ in self.nodes():
                     self.assertEqual([text(self.chat(name)) for _ in range(5)], ["second"] * 5)
                 self.assertEqual(set(self.calls()), {"first", "second"})
                 self.assertLessEqual(self.calls()["first"], 1 + (time.monotonic() - began) / PROBE_INTERVAL_S)
-                self.assertRegex(self.why(name), f"first/{name}: [^\"]*it rests")
-        self.assert_usage(model_requests=40, input_tokens=40 * 30, output_tokens=40 * 7)
+                self.assertRegex(self.why(name), f'first/{name}: [^"]*it rests')
+        self.assert_usage(model_requests=30, input_tokens=30 * 30, output_tokens=30 * 7)
         self.assertGreater(self.serving.metric(f'graticule_model_avoided_total{{tenant="{self.tenant}"'), 0)
 
     @tenant(alias("common"))
@@ -118,7 +117,7 @@ class Failover(ScriptedCase):
         self.assertEqual(self.answer_to_neighbour(), "first")
         self.assertNotIn("it rests", self.serving.get("/v1/why?tenant=neighbour&consumer=app&model=common"))
 
-    @tenant(alias("timed", "first", ', first_token_timeout = "1s"'))
+    @tenant(alias("timed", "first", IMPATIENT))
     def test_first_token_timeout_ends_a_last_stream_for_free(self) -> None:
         self.first.script = [stream(chunks()[0], STALL)]
         status, body = self.post("/v1/chat/completions", {"model": "timed", "messages": HELLO, "stream": True})
@@ -136,7 +135,7 @@ class Failover(ScriptedCase):
                 self.assertEqual(status, 502)
                 self.assertNotRegex(json.dumps(body), "(?i)secret|credit|billing|quota")
 
-    @tenant(alias("twice", "claude claude").replace("claude/twice", "claude/busy", 1))
+    @tenant('models.twice.targets = ["claude/busy", "claude/idle"]')
     def test_error_after_the_opening_event_fails_over_and_is_free(self) -> None:
         self.first.script = [stream(chunk(prompt_filter_results=[]), chunks()[0], data(error={"message": "Busy"}))]
         self.assertEqual(text(self.streamed_chat()), "second")

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_geo::Country;
@@ -17,10 +18,20 @@ impl Fleet {
     ///
     /// Fails if there is no connection, or no complete response within 30 s.
     pub async fn send(&self, edge: &str, request: Request<Full<Bytes>>) -> io::Result<Answer> {
+        self.send_within(edge, request, client::ANSWER_TIME_MAX).await
+    }
+
+    /// Like [`Fleet::send`], from a client that gives up after `time_max`.
+    pub async fn send_within(
+        &self,
+        edge: &str,
+        request: Request<Full<Bytes>>,
+        time_max: Duration,
+    ) -> io::Result<Answer> {
         let machine = self.machine(edge)?;
         let client = self.client(machine.region())?;
         let to = machine.host().addresses().first().ok_or_else(|| absent("address of", edge))?;
-        client::ask(&client.world(), SocketAddr::new(*to, HTTP_PORT), request).await
+        client::ask_within(&client.world(), SocketAddr::new(*to, HTTP_PORT), request, time_max).await
     }
 
     /// Like [`Fleet::send`], from an address in `country`.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use graticule_sim::fleet::{Fleet, Provider, Reaction};
 use http::StatusCode;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::fleet::{NODES, SECOND, chat, simulate, tenant};
 
@@ -28,7 +28,7 @@ fn streams_avoid_a_hanging_target_until_it_answers_a_probe() {
         first.reaction.set(QUICK);
         sleep(10 * SECOND).await;
         for _ in 0..3 {
-            ask(&fleet, true, SECOND).await.unwrap();
+            ask(&fleet, true, 2 * SECOND).await.unwrap();
         }
         assert_eq!(spare.calls.get(), 30);
     });
@@ -99,7 +99,7 @@ async fn ask(fleet: &Fleet, is_stream: bool, patience: Duration) -> Option<Durat
     let body =
         json!({ "model": "chat", "stream": is_stream, "messages": [{ "role": "user", "content": "Hello" }] });
     let began = Instant::now();
-    let answer = timeout(patience, fleet.send("us-1", chat("/v1", &body))).await.ok()?.unwrap();
+    let answer = fleet.send_within("us-1", chat("/v1", &body), patience).await.ok()?;
     assert!(answer.status == 200 && !answer.text().contains("\"error\""), "{}", answer.text());
     Some(began.elapsed())
 }

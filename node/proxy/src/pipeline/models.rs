@@ -176,6 +176,7 @@ impl ModelStage<'_> {
         let Self { gateway, snapshot, record, .. } = *self;
         let scope = RegionalScope { gateway, snapshot, tenant: self.tenant, slot: record.slot() };
         let targets = Targets {
+            gateway,
             scope,
             tenant,
             record,

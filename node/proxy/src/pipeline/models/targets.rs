@@ -1,6 +1,7 @@
 //! Tries the permitted targets of a request in turn, until one begins to answer.
 
 use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -24,13 +25,14 @@ use super::stop::Stop;
 use super::stream::EventStream;
 use super::whole::WholeAnswer;
 use crate::body::RequestBody;
-use crate::gateway::RequestRecord;
+use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::regional::RegionalScope;
 use crate::pipeline::responses;
 use crate::response_body::ResponseBody;
 
 pub(super) struct Targets<'a> {
+    pub(super) gateway: &'a Rc<Gateway>,
     pub(super) scope: RegionalScope<'a>,
     pub(super) tenant: &'a Tenant,
     pub(super) record: &'a RequestRecord,
@@ -185,7 +187,7 @@ impl Targets<'_> {
         };
         let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(later))));
         let mut patience = Patience::new(limits, lapse);
-        let mut health = HealthReport::begin(gateway, rest_id, &meter, probe, request_bytes);
+        let mut health = HealthReport::begin(self.gateway, rest_id, &meter, probe, request_bytes);
         let memory = gateway.buffers.share(&self.tenant.id);
         let error = match call.send(path, &body, &mut attempt.reader, memory, &mut patience).await {
             Ok(answer) => return Ok(Outcome::Answered(Box::new((answer, health)))),
