@@ -66,6 +66,12 @@ def models(api):
     return {"targets": [f"{api}-{region}/model" for region in REGIONS]}
 
 
+def models_behind_unpaid_ones():
+    """In each region, the first model has no credit. The others share the conversations."""
+    spares = [{"target": target, "weight": 1} for target in models("openai")["targets"]]
+    return {"targets": [*(f"openai-{region}/unpaid" for region in REGIONS), *spares], "context_failover": True}
+
+
 def prompt(alias, marker, **fields):
     return {"model": alias, "max_tokens": 50, "messages": [{"role": "user", "content": str(marker)}], **fields}
 
@@ -95,6 +101,7 @@ def has_pool_options(exchange):
 
 
 POOL_OPTIONS = {"forwarded_headers": True, "upgrade_timeout": "1h", "balance": "maglev", "hash": "cookie:route", "affinity_cookie": True}
+SESSIONS = {"session_header": "x-session"}
 BASE_PLAN = {
     "pools": "app",
     "access": "consumers",
@@ -191,6 +198,13 @@ FEATURES = (
     ),
     Feature("firewall", plan={"waf": True}, shows=lambda exchange: exchange.reached("engine")),
     Feature(
+        "threat feed",
+        plan={"route": [{"path_prefix": "/listed", "networks": {"deny": ["feed:clients"]}}]},
+        requests=(Request("/listed/{marker}"),),
+        refusal=403,
+        shows=at("/listed", lambda exchange: exchange.status == 403),
+    ),
+    Feature(
         "forward authentication",
         plan={"named_pools": {"auth": pools("authorizer")}, "ask": {"pool": "auth", "path": "/check"}},
         shows=lambda exchange: exchange.reached("authorizer"),
@@ -248,15 +262,21 @@ FEATURES = (
     ),
     Feature(
         "own pools with a secret header",
-        plan={"pools": pools("backend", secret_headers={"x-backend-key": "backend"}, **POOL_OPTIONS)},
+        plan={"pools": pools("backend", secret_headers={"x-backend-key": "backend"}, **POOL_OPTIONS, **SESSIONS)},
         secrets=("backend",),
         is_permanent=True,
         shows=lambda exchange: has_own_secret("backend")(exchange) and has_pool_options(exchange),
     ),
     Feature(
+        "sessions",
+        requests=(Request("/session/{marker}", response_headers={"x-session": "id"}),),
+        needs="own pools with a secret header",
+        shows=at("/session", lambda exchange: exchange.headers.get("x-session", "").endswith(".id")),
+    ),
+    Feature(
         "model APIs",
         plan={
-            "models": {"gpt": models("openai"), "claude": models("anthropic")},
+            "models": {"gpt": models("openai"), "claude": models("anthropic"), "spare": models_behind_unpaid_ones()},
             "route": [{"path_prefix": "/v1", "model_api": True}],
         },
         requests=(
@@ -279,6 +299,12 @@ FEATURES = (
         requests=(Request("/v1/chat/completions", "stream", body=lambda marker, _: prompt("gpt", marker, stream=True)),),
         needs="model APIs",
         shows=at("/v1", stayed_open),
+    ),
+    Feature(
+        "failover of models",
+        requests=(Request("/v1/chat/completions", body=lambda marker, _: prompt("spare", marker)),),
+        needs="model APIs",
+        shows=lambda exchange: len(exchange.reached("provider")) > 1,
     ),
     Feature(
         "own provider key",

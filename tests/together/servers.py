@@ -65,6 +65,9 @@ class Servers:
             await self.converse(exchange, reader, writer, str.encode)
 
     async def authorizer(self, call):
+        if call.target == "/feed":
+            call.respond(200, {}, "127.0.0.0/8 ; all clients\n")
+            return
         self.journal.note_arrival(call.arrival)
         call.respond(200, {}, "")
 
@@ -96,7 +99,9 @@ class Servers:
             earlier = self.journal.exchanges.get(int(thread["previous_message_id"].removeprefix("msg_")))
             if earlier and any(secret.life == key.life for one in earlier.reached("provider") for secret in one.secrets):
                 text += f" after {earlier.marker}"
-        if request.get("stream"):
+        if request["model"] == "unpaid":
+            call.respond(402, {"content-type": "application/json"}, json.dumps({"error": {"message": f"{key} has no credit"}}))
+        elif request.get("stream"):
             call.begin_stream({"content-type": "text/event-stream"})
             await self.converse(exchange, call.reader, call.writer, completion_chunk, key.holder)
         else:
