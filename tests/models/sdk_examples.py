@@ -82,9 +82,8 @@ def counts(kind: object, path: tuple = ()) -> Iterator[str]:
     if kind in (int, float):
         yield ".".join(path)
     elif isinstance(kind, type) and issubclass(kind, pydantic.BaseModel):
-        for name, member in typing_extensions.get_type_hints(kind).items():
-            if name in kind.model_fields:
-                yield from counts(member, (*path, name))
+        for name, field in kind.model_fields.items():
+            yield from counts(field.annotation, (*path, name))
     elif typing.get_origin(kind) not in (typing.Literal, typing_extensions.Literal):
         for argument in typing.get_args(kind):
             yield from counts(argument, path)
