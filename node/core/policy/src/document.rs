@@ -20,6 +20,7 @@ mod conflicts;
 mod file_names;
 mod fleet;
 mod formats;
+mod global_names;
 mod life_text;
 mod lives;
 mod parsed_documents;

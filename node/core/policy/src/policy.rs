@@ -19,6 +19,7 @@ mod fleet;
 mod mode;
 mod pool;
 mod proof;
+mod cloud;
 mod provider;
 mod receiving;
 mod residency;
@@ -49,7 +50,8 @@ pub use pool::{
     SecretId, Service,
 };
 pub use proof::{HostProof, ProofState};
-pub use provider::{ModelAlias, ModelTarget, Models, Provider, ProviderName};
+pub use provider::{ListedModel, ModelAlias, ModelTarget, Models, Provider, ProviderName, Venue};
+pub use cloud::{Cloud, CloudAccess};
 pub use receiving::Receiving;
 pub use residency::{Permission, PermittedCountries, Receive, Residency, Route, UnknownLocation};
 pub use signer::{BackendPattern, BroadClaim, Signer, SignerName};

@@ -1,17 +1,18 @@
 //! Reads the keys of providers from the node's directory of secrets. A node need not have all of them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use graticule_node_models::{KeyTable, ProviderKeys};
+use graticule_node_models::credentials::Renewal;
+use graticule_node_models::{Key, KeyTable, ProviderKeys};
 use graticule_node_policy::policy::{Policy, Provider, SecretId, TenantId};
+use graticule_node_reader::encoding::decode;
 use graticule_node_runtime::world::Disk;
-use http::HeaderValue;
 
 use super::custody::Custody;
-use super::secrets::read_value;
 
 #[derive(Debug)]
 pub struct ProviderKeyFiles {
@@ -21,24 +22,41 @@ pub struct ProviderKeyFiles {
     pub keys: Arc<ProviderKeys>,
 }
 
+/// The place of a key for one provider.
+struct KeyFile<'p> {
+    path: PathBuf,
+    provider: &'p Provider,
+    /// `None` for the platform.
+    owner: Option<&'p TenantId>,
+}
+
 impl ProviderKeyFiles {
     /// Returns an error for each file that exists but is unusable. Its last good value stays in use.
     pub(super) fn adopt(&self, policies: &[&Policy], custody: &Custody) -> Vec<String> {
         let known = self.keys.table();
         let mut table = KeyTable::default();
+        let mut renewals = Vec::new();
         let mut errors = Vec::new();
-        let mut read = |file: &Path, last: Option<&Option<HeaderValue>>| match read_value(&*self.disk, file) {
-            Ok(key) => Some(Some(key)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => {
-                errors
-                    .push(format!("cannot use the key of a provider: {error}; an earlier one stays in use"));
-                Some(last.cloned().flatten())
+        let mut read = |file: &KeyFile<'_>, last: Option<&Option<Key>>| {
+            let last = last.and_then(Option::as_ref);
+            match self.read(file, last) {
+                Ok((key, renewal)) => {
+                    renewals.extend(renewal);
+                    Some(Some(key))
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+                Err(error) => {
+                    errors.push(format!("cannot use the key of a provider: {error}; an earlier one stays in use"));
+                    Some(last.cloned())
+                }
             }
         };
-        for name in policies.iter().flat_map(|policy| names(policy)).collect::<BTreeSet<_>>() {
-            let last = known.platform.get(name);
-            let key = self.platform_file(name).and_then(|file| read(&file, last)).flatten();
+        let providers = policies.iter().flat_map(|policy| &policy.fleet.providers);
+        let by_tag: BTreeMap<_, _> = providers.map(|provider| (provider.key_tag, provider)).collect();
+        for (tag, provider) in by_tag {
+            let Some(name) = &provider.key else { continue };
+            let last = known.platform.get(&tag);
+            let key = self.platform_file(provider).and_then(|file| read(&file, last)).flatten();
             if key.is_none() && last.is_none_or(Option::is_some) {
                 let file = format!("providers/{name}");
                 tracing::warn!(
@@ -46,50 +64,69 @@ impl ProviderKeyFiles {
                     "no provider key in `backends.secrets`; its targets are skipped for tenants without their own"
                 );
             }
-            table.platform.insert(name.into(), key);
+            table.platform.insert(tag, key);
         }
-        for (tenant, name, file) in
-            policies.iter().flat_map(|policy| self.tenant_files(policy)).collect::<BTreeSet<_>>()
-        {
+        let files = policies.iter().flat_map(|policy| self.tenant_files(policy));
+        let by_owner: BTreeMap<_, _> =
+            files.filter_map(|file| Some(((file.owner?, file.provider.key_tag), file))).collect();
+        for ((tenant, tag), file) in by_owner {
             let last = if custody.may_keep(tenant) { known.tenants.get(tenant) } else { None };
             if custody.may_read(tenant)
-                && let Some(key) = read(&file, last.and_then(|keys| keys.get(name)))
+                && let Some(key) = read(&file, last.and_then(|keys| keys.get(&tag)))
             {
-                table.tenants.entry(tenant.clone()).or_default().insert(name.into(), key);
+                table.tenants.entry(tenant.clone()).or_default().insert(tag, key);
             }
         }
-        self.keys.replace(table);
+        self.keys.replace(table, renewals);
         errors
     }
 
     /// Returns why the platform's key of a provider cannot be read, if it needs one.
     pub fn fault(&self, provider: &Provider) -> Option<String> {
-        match self.platform_file(provider.key.as_ref()?) {
+        provider.key.as_ref()?;
+        match self.platform_file(provider) {
             None => Some("`backends.secrets` is not set".to_owned()),
-            Some(file) => read_value(&*self.disk, &file).err().map(|error| error.to_string()),
+            Some(file) => self.read(&file, None).err().map(|error| error.to_string()),
         }
     }
 
     /// Returns the paths to watch. The directory of tenants stands for all those that have none in it yet.
     pub(super) fn files(&self, policy: &Policy) -> Vec<PathBuf> {
-        let mut files: Vec<_> = names(policy).filter_map(|name| self.platform_file(name)).collect();
+        let platform = policy.fleet.providers.iter().filter_map(|provider| self.platform_file(provider));
+        let mut files: Vec<_> = platform.map(|file| file.path).collect();
         if !files.is_empty() {
             files.extend(self.tenants_directory());
-            files.extend(self.tenant_files(policy).into_iter().map(|(_, _, file)| file));
+            files.extend(self.tenant_files(policy).into_iter().map(|file| file.path));
         }
         files
     }
 
-    fn platform_file(&self, name: &str) -> Option<PathBuf> {
-        Some(self.directory.as_ref()?.join("providers").join(name))
+    /// Returns `last` if the file has not changed, so that its token stays. The error contains nothing of the file.
+    fn read(&self, file: &KeyFile<'_>, last: Option<&Key>) -> io::Result<(Key, Option<Renewal>)> {
+        let path = &file.path;
+        let contents = self
+            .disk
+            .read(path, KEY_FILE_BYTES_MAX)
+            .map_err(|error| unusable(path, error.kind(), format_args!("{error}; put the key there")))?;
+        let text = decode(&contents).unwrap_or_default();
+        match last {
+            Some(last) if last.is_of(&text) => Ok((last.clone(), None)),
+            _ => Key::parse(&text, file.provider, file.owner)
+                .map_err(|error| unusable(path, io::ErrorKind::InvalidData, error)),
+        }
+    }
+
+    fn platform_file<'p>(&self, provider: &'p Provider) -> Option<KeyFile<'p>> {
+        let path = self.directory.as_ref()?.join("providers").join(provider.key.as_deref()?);
+        Some(KeyFile { path, provider, owner: None })
     }
 
     fn tenants_directory(&self) -> Option<PathBuf> {
         Some(self.directory.as_ref()?.join("tenants"))
     }
 
-    /// Returns the files that tenants with a directory may have, with the names of the keys.
-    fn tenant_files<'p>(&self, policy: &'p Policy) -> Vec<(&'p TenantId, &'p str, PathBuf)> {
+    /// Returns the files that tenants with a directory may have.
+    fn tenant_files<'p>(&self, policy: &'p Policy) -> Vec<KeyFile<'p>> {
         let may_exist = |path: &PathBuf| {
             !self.disk.stamp(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         };
@@ -106,17 +143,17 @@ impl ProviderKeyFiles {
                 continue;
             };
             let targets = models.values().flat_map(|alias| &alias.targets);
-            for name in targets.filter_map(|target| policy.fleet.provider(&target.provider)?.key.as_deref()) {
-                files.extend(
-                    SecretId::new(Some(tenant.id.clone()), name)
-                        .map(|id| (&tenant.id, name, id.file(secrets))),
-                );
+            for provider in targets.filter_map(|target| policy.fleet.provider(&target.provider)) {
+                let id = provider.key.as_deref().and_then(|name| SecretId::new(Some(tenant.id.clone()), name));
+                files.extend(id.map(|id| KeyFile { path: id.file(secrets), provider, owner: Some(&tenant.id) }));
             }
         }
         files
     }
 }
 
-fn names(policy: &Policy) -> impl Iterator<Item = &str> {
-    policy.fleet.providers.iter().filter_map(|provider| provider.key.as_deref())
+fn unusable(file: &Path, kind: io::ErrorKind, problem: impl Display) -> io::Error {
+    io::Error::new(kind, format!("{}: {problem}", file.display()))
 }
+
+const KEY_FILE_BYTES_MAX: usize = 16 << 10;

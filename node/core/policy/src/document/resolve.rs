@@ -23,6 +23,7 @@ use crate::policy::{
 };
 
 mod model_budgets;
+mod model_names;
 mod names;
 mod providers;
 
@@ -35,6 +36,9 @@ pub(super) fn resolve(document: &TenantDocument, fleet: &FleetDocument, diagnost
     resolver.check_inherited_routes(document, &tenant);
     resolver.check_authorizers(document, &tenant);
     model_budgets::check(document, fleet.fleet(), diagnostics);
+    if let Some(models) = &document.models {
+        model_names::check(models, fleet.fleet(), diagnostics);
+    }
     // Invalid rules do not show which pools are needed.
     if !diagnostics.has_errors() {
         resolver.warn_about_missing_pools(document, &tenant);
@@ -275,13 +279,9 @@ impl Resolver<'_> {
         });
         match (tiers.collect::<Option<Vec<RegionSet>>>(), deny) {
             (Some(tiers), Some(deny)) => {
-                let named = self.models.into_iter().flat_map(|models| models.providers.keys());
-                let providers = named.filter_map(|name| {
-                    let provider = self.fleet.fleet().provider(name)?;
-                    Some((name.clone(), providers::tier(self.fleet, provider, rules, denied)?))
-                });
+                let providers = self.models.map(|models| providers::permitted(self.fleet, models, rules, denied));
                 Permission {
-                    providers: providers.collect(),
+                    providers: providers.unwrap_or_default(),
                     countries: self.permitted_countries(rules, denied, deny),
                     ..Permission::new(tiers.into_iter().map(|tier| tier.difference(deny)))
                 }

@@ -10,8 +10,13 @@ use crate::policy::Provider;
 pub struct AttestedProviders(Vec<u64>);
 
 impl AttestedProviders {
-    pub fn write<'p>(providers: impl Iterator<Item = &'p Provider>, headers: &mut Headers) {
-        let tags = providers.map(|provider| format!("{:x} {:x}", provider.tag, provider.location_tag));
+    /// Each provider comes with one of its models, or with `None` if all are permitted.
+    pub fn write<'p>(providers: impl Iterator<Item = (&'p Provider, Option<&'p str>)>, headers: &mut Headers) {
+        let tags = providers.map(|(provider, model)| {
+            let [tag, location_tag] =
+                model.map_or([provider.tag, provider.location_tag], |model| provider.tags_of(model));
+            format!("{tag:x} {location_tag:x}")
+        });
         headers.append_known(
             HEADER,
             [SCHEME.to_owned()].into_iter().chain(tags).collect::<Vec<_>>().join(" ").as_bytes(),
@@ -26,8 +31,9 @@ impl AttestedProviders {
         Some(Self(tags.split(' ').filter_map(|tag| u64::from_str_radix(tag, 16).ok()).collect()))
     }
 
-    pub fn contains(&self, provider: &Provider) -> bool {
-        self.0.contains(&provider.tag) || self.0.contains(&provider.location_tag)
+    pub fn contains(&self, provider: &Provider, model: &str) -> bool {
+        let has_any = |tags: [u64; 2]| tags.iter().any(|tag| self.0.contains(tag));
+        has_any([provider.tag, provider.location_tag_of(model)]) || has_any(provider.tags_of(model))
     }
 }
 

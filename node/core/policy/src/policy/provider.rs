@@ -2,15 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use graticule_geo::{Country, Label};
 use graticule_node_base::cost::Prices;
+use graticule_node_base::envelope::{Envelope, ParameterEdits};
 use graticule_node_base::model::{ModelApi, ModelFormats};
 use http::uri::Authority;
 
-use crate::names::{PoolName, TenantId};
+use super::cloud::CloudAccess;
+use crate::digest::Digest;
+use crate::names::{PoolName, PoolNameError, TenantId};
 
 /// Has the form of a pool's name.
 pub type ProviderName = PoolName;
@@ -26,13 +30,20 @@ pub struct Provider {
     pub authority: Authority,
     /// The path that those of endpoints are appended to, without a trailing `/`.
     pub base_path: Box<str>,
-    /// Where it processes prompts; `None` for anywhere.
+    pub envelope: Envelope,
+    /// `None` if it takes only keys that do not expire.
+    pub cloud: Option<CloudAccess>,
+    /// Its only models; `None` if it takes any name.
+    pub models: Option<BTreeMap<Arc<str>, ListedModel>>,
+    /// Where it processes prompts, unless a listed model says otherwise; `None` for anywhere.
     pub countries: Option<BTreeSet<Country>>,
     pub labels: BTreeSet<Label>,
     /// The tenants that may use it; `None` for all.
     pub tenants: Option<BTreeSet<TenantId>>,
     /// The name of the file with its key, if it needs one.
     pub key: Option<Box<str>>,
+    /// A hash of `key` and `cloud`. Providers with the same one share their tokens.
+    pub key_tag: u64,
     /// In lower case. `authorization` gets the scheme `Bearer`.
     pub key_header: Box<str>,
     /// Whether it lacks the newer fields of chat completions; `None` if that depends on the model.
@@ -45,6 +56,26 @@ pub struct Provider {
     pub tag: u64,
     /// The same of its name, countries and labels, so that a change of only these or only the URL interrupts nothing.
     pub location_tag: u64,
+}
+
+/// A model in the list of its provider. Its prices are in [`Provider::prices`].
+#[derive(Debug, Clone)]
+pub struct ListedModel {
+    /// Where it processes prompts; `None` for anywhere.
+    pub countries: Option<BTreeSet<Country>>,
+    pub edits: Option<Arc<ParameterEdits>>,
+    /// Like [`Provider::location_tag`], with the model's countries.
+    pub(crate) location_tag: u64,
+    /// A hash of its name.
+    pub(crate) name_tag: u64,
+}
+
+/// What residency rules permit or forbid as a whole: a provider, or one of its models.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Venue {
+    pub provider: ProviderName,
+    /// `None` for all its models.
+    pub model: Option<Arc<str>>,
 }
 
 /// A tenant's models, by what clients send as `model`.
@@ -72,6 +103,66 @@ pub struct ModelTarget {
 impl Provider {
     pub fn is_offered_to(&self, tenant: &TenantId) -> bool {
         self.tenants.as_ref().is_none_or(|tenants| tenants.contains(tenant))
+    }
+
+    pub fn listed(&self, model: &str) -> Option<&ListedModel> {
+        self.models.as_ref()?.get(model)
+    }
+
+    /// Returns where a model processes prompts; `None` for anywhere.
+    pub fn countries_of(&self, model: &str) -> Option<&BTreeSet<Country>> {
+        self.listed(model).map_or(&self.countries, |listed| &listed.countries).as_ref()
+    }
+
+    pub fn location_tag_of(&self, model: &str) -> u64 {
+        self.listed(model).map_or(self.location_tag, |listed| listed.location_tag)
+    }
+
+    /// Returns `tag` and `location_tag` for one model alone, which are the same whether or not it is listed.
+    pub(crate) fn tags_of(&self, model: &str) -> [u64; 2] {
+        let name_tag = self.listed(model).map_or_else(|| Digest::of(model).prefix(), |listed| listed.name_tag);
+        [self.tag ^ name_tag, self.location_tag_of(model) ^ name_tag]
+    }
+
+    /// Returns what the rules decide about for a model; `None` if the provider's list lacks it.
+    pub(crate) fn venue(&self, model: &str) -> Option<Venue> {
+        let model = match &self.models {
+            None => None,
+            Some(listed) => Some(Arc::clone(listed.get_key_value(model)?.0)),
+        };
+        Some(Venue { provider: self.name.clone(), model })
+    }
+}
+
+impl Venue {
+    /// Returns whether it includes a model of a provider, or all of them for `None`.
+    pub fn includes(&self, provider: &ProviderName, model: Option<&str>) -> bool {
+        self.provider == *provider && (self.model.is_none() || self.model.as_deref() == model)
+    }
+}
+
+impl From<&ModelTarget> for Venue {
+    fn from(target: &ModelTarget) -> Self {
+        Self { provider: target.provider.clone(), model: Some(Arc::clone(&target.model)) }
+    }
+}
+
+impl FromStr for Venue {
+    type Err = PoolNameError;
+
+    /// Parses `PROVIDER` or `PROVIDER/MODEL`.
+    fn from_str(text: &str) -> Result<Self, PoolNameError> {
+        let (provider, model) = text.split_once('/').map_or((text, None), |(name, model)| (name, Some(model)));
+        Ok(Self { provider: provider.parse()?, model: model.map(Arc::from) })
+    }
+}
+
+impl fmt::Display for Venue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.model {
+            None => write!(f, "{}", self.provider),
+            Some(model) => write!(f, "{}/{model}", self.provider),
+        }
     }
 }
 

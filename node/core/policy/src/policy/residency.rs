@@ -4,7 +4,7 @@ use graticule_geo::{Country, CountrySet};
 use graticule_node_base::{RegionIndex, RegionSet};
 use graticule_node_http::path_prefix::PathPrefix;
 
-use super::ProviderName;
+use super::{ProviderName, Venue};
 
 /// Where a tenant's requests may be served, recorded and received.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,8 +34,8 @@ pub struct Permission {
     pub tiers: Vec<RegionSet>,
     /// The union of all tiers.
     pub all: RegionSet,
-    /// Those of the providers of the tenant's models that are permitted, with their tiers.
-    pub providers: Box<[(ProviderName, usize)]>,
+    /// The permitted providers of the tenant's models, with their tiers. Those with a list occur model by model.
+    pub providers: Box<[(Venue, usize)]>,
     /// Where a collector outside the fleet's regions may be.
     pub countries: PermittedCountries,
 }
@@ -98,7 +98,7 @@ impl Residency {
     }
 
     /// Like [`beyond`](Self::beyond), for the first such provider.
-    pub(crate) fn provider_beyond(&self, other: &Self) -> Option<&ProviderName> {
+    pub(crate) fn provider_beyond(&self, other: &Self) -> Option<&Venue> {
         let named = self.by_client.iter().chain(&other.by_client).flat_map(|(countries, _)| countries.iter());
         let pairs = named.map(|country| (self.permission_for(country), other.permission_for(country)));
         pairs.chain([(&self.permission, &other.permission)]).find_map(|(own, other)| {
@@ -131,7 +131,12 @@ impl Permission {
     }
 
     /// Returns `None` if the provider is not permitted.
-    pub fn provider_tier(&self, provider: &ProviderName) -> Option<usize> {
-        self.providers.iter().find_map(|(name, tier)| (name == provider).then_some(*tier))
+    pub fn provider_tier(&self, venue: &Venue) -> Option<usize> {
+        self.model_tier(&venue.provider, venue.model.as_deref())
+    }
+
+    /// Like [`provider_tier`](Self::provider_tier), for one model, or all of them for `None`.
+    pub fn model_tier(&self, provider: &ProviderName, model: Option<&str>) -> Option<usize> {
+        self.providers.iter().find_map(|(venue, tier)| venue.includes(provider, model).then_some(*tier))
     }
 }

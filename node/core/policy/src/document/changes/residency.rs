@@ -88,9 +88,14 @@ fn compare_resolved([before, after]: [&Residency; 2], regions: &[RegionVersions<
         compare_place(name.as_str(), tiers, &clients, &mut found);
     }
     let providers = clients.iter().flat_map(|some| some.before.providers.iter().chain(&some.after.providers));
-    for name in providers.map(|(name, _)| name).collect::<BTreeSet<_>>() {
+    let venues: BTreeSet<_> = providers.map(|(venue, _)| venue).collect();
+    for name in &venues {
         let tiers = |some: &Clients<'_>| (some.before.provider_tier(name), some.after.provider_tier(name));
-        compare_place(&format!("provider {name}"), tiers, &clients, &mut found);
+        // One version lists the provider's models, and the other takes any.
+        let is_rest = name.model.is_none()
+            && venues.iter().any(|other| other.provider == name.provider && other.model.is_some());
+        let part = if is_rest { "other models of " } else { "" };
+        compare_place(&format!("{part}provider {name}"), tiers, &clients, &mut found);
     }
     found
 }

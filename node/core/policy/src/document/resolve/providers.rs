@@ -1,23 +1,44 @@
 //! Applies residency rules to providers: one is permitted if a region in each of its countries, with its labels, would be.
 
+use std::collections::BTreeMap;
+
 use graticule_geo::Place;
 use graticule_node_reader::diagnostics::{Diagnostics, Located};
 
 use crate::document::fleet::FleetDocument;
 use crate::document::tenant::models::ModelsDocument;
 use crate::document::tenant::{PermissionRules, PermittedPlaces};
-use crate::policy::{Fleet, ModelTarget, Provider, Tenant};
+use crate::policy::{Fleet, ModelTarget, Provider, Tenant, Venue};
 
-/// Returns the last tier that one of the provider's countries is in; `None` if one is not permitted. `denied` is what the
-/// enclosing rules deny. The fleet must define all places.
-pub(super) fn tier(
+/// Returns what the rules permit of the providers of `models`, with the tiers. `denied` is what the enclosing rules deny. The
+/// fleet must define all places.
+pub(super) fn permitted(
+    fleet: &FleetDocument,
+    models: &ModelsDocument,
+    rules: &PermissionRules,
+    denied: &[Located<Place>],
+) -> Box<[(Venue, usize)]> {
+    let mut tiers = BTreeMap::new();
+    for ModelTarget { provider, model } in models.targets.keys() {
+        if let Some(provider) = fleet.fleet().provider(provider)
+            && let Some(venue) = provider.venue(model)
+        {
+            tiers.entry(venue).or_insert_with(|| tier(fleet, provider, model, rules, denied));
+        }
+    }
+    tiers.into_iter().filter_map(|(venue, tier)| Some((venue, tier?))).collect()
+}
+
+/// Returns the last tier that one of the model's countries is in; `None` if one is not permitted.
+fn tier(
     fleet: &FleetDocument,
     provider: &Provider,
+    model: &str,
     rules: &PermissionRules,
     denied: &[Located<Place>],
 ) -> Option<usize> {
     let tiers = || std::iter::once(&rules.allow).chain(&rules.fallback);
-    let Some(countries) = &provider.countries else {
+    let Some(countries) = provider.countries_of(model) else {
         let denies_nothing = rules.deny.is_empty() && denied.is_empty();
         return tiers().position(|tier| denies_nothing && matches!(tier, PermittedPlaces::Anywhere));
     };
@@ -47,11 +68,11 @@ pub(super) fn warn_about_unusable_models(
         // The tenants of a plan share this result, whatever their ids are.
         let is_offered = |provider: &Provider| tenant.plan.is_some() || provider.is_offered_to(&tenant.id);
         fleet.provider(&target.provider).is_some_and(is_offered)
-            && tenant.permissions().any(|permission| permission.provider_tier(&target.provider).is_some())
+            && tenant.permissions().any(|permission| permission.model_tier(&target.provider, Some(&target.model)).is_some())
     };
     for ((name, alias), location) in models.aliases.iter().zip(&models.locations) {
         if !location.is_inherited() && !alias.targets.iter().any(is_usable) {
-            let help = "the rules must permit all `countries` of a provider, and its `tenants` must not leave this one out";
+            let help = "the rules must permit all `countries` of a provider or its model, and its `tenants` must not leave this one out";
             diagnostics.warn(
                 *location,
                 format!("no target of `{name}` is permitted, so its requests are refused"),

@@ -20,6 +20,8 @@ pub(in crate::document) struct ModelsDocument {
     pub(in crate::document) locations: Vec<Location>,
     /// Where each provider is first named.
     pub(in crate::document) providers: BTreeMap<ProviderName, Location>,
+    /// Where each target is first named.
+    pub(in crate::document) targets: BTreeMap<ModelTarget, Location>,
 }
 
 pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
@@ -38,6 +40,7 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
     let mut aliases = Models::new();
     let mut locations = Vec::new();
     let mut providers = BTreeMap::new();
+    let mut all_targets = BTreeMap::new();
     for entry in at_most(diagnostics, written.value, ALIASES_MAX, "models") {
         let Some(table) = alias_table(diagnostics, entry) else { continue };
         let output_tokens_max = table.optional("output_tokens_max", count(1..=u32::MAX)).map(|at| at.value);
@@ -49,6 +52,7 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
                 diagnostics.error(location, format!("`{value}` is written twice"));
             }
             providers.entry(value.provider.clone()).or_insert(location);
+            all_targets.entry(value.clone()).or_insert(location);
             targets.push(value);
             weights.push(weight);
         }
@@ -72,7 +76,7 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
         aliases.insert(entry.key.as_str().into(), alias);
         locations.push(entry.location);
     }
-    Some(ModelsDocument { aliases: Arc::new(aliases), locations, providers })
+    Some(ModelsDocument { aliases: Arc::new(aliases), locations, providers, targets: all_targets })
 }
 
 fn alias_table<'d>(diagnostics: &'d Diagnostics, entry: &'d Entry) -> Option<Table<'d>> {
@@ -116,7 +120,7 @@ fn target(diagnostics: &Diagnostics, node: &Node) -> Option<ModelTarget> {
     target
 }
 
-fn is_model_name(name: &str) -> bool {
+pub(in crate::document) fn is_model_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
