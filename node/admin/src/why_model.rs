@@ -52,6 +52,29 @@ pub(super) struct ModelQuestion<'q> {
 }
 
 impl ModelQuestion<'_> {
+    /// Adds a stage if the consumer may use only some models. Returns the refusal if the request is for another.
+    pub(super) fn explain_consumer(&self, query: &WhyQuery, stages: &mut Vec<WhyStage>) -> Option<Reason> {
+        let gate = self.tenant.gate.as_ref()?;
+        let route = gate.route(gate.match_routes(self.path).exact);
+        route.model.as_ref()?;
+        let consumer = gate.consumers.named(query.consumer.as_deref()?)?;
+        let models = consumer.models.as_ref()?;
+        let alias = query.model.as_deref().or_else(|| Some(route.prompt()?.model.as_str()));
+        let is_refused = alias.is_some_and(|alias| !consumer.may_use_model(alias));
+        let permitted = if models.is_empty() {
+            "no model".to_owned()
+        } else {
+            format!("only {}", listed(models.iter().map(AsRef::<str>::as_ref)))
+        };
+        stages.push(WhyStage {
+            stage: "models".to_owned(),
+            route: None,
+            result: if is_refused { "refuses" } else { "passes" }.to_owned(),
+            detail: format!("the consumer `{}` may use {permitted}", consumer.name),
+        });
+        is_refused.then_some(Reason::ConsumerNotPermitted)
+    }
+
     /// Adds a stage for each target of `alias`, or of the route's prompt. Returns the refusal if none is left.
     pub(super) fn explain(
         &self,

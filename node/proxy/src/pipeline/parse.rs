@@ -1,6 +1,7 @@
 //! Checks the head of a request, and rewrites it for backends and peers.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::net::IpAddr;
 use std::rc::Rc;
 
@@ -87,7 +88,7 @@ impl RequestFacts {
     pub(super) fn logged_head(&self) -> LoggedHead {
         let trace = Some(self.trace);
         let request = Rc::clone(&self.request);
-        LoggedHead { request, client: self.client, trace, span: self.span }
+        LoggedHead { request, client: self.client, trace, span: self.span, calls: OnceCell::new() }
     }
 
     /// Returns what a review needs of a request that this node has received from its client.

@@ -1,5 +1,6 @@
 //! The order of the phases for a request that another node has relayed.
 
+use std::cell::OnceCell;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -73,8 +74,10 @@ impl RelayedRequest {
         // Serve in this region.
         if pool == PoolIndex::MODELS {
             let attested = gate.as_ref().and_then(|gate| gate.attested_providers());
+            let attested_models = gate.as_ref().and_then(|gate| gate.attested_models());
+            let address = self.client;
             let stage =
-                ModelStage { gateway, snapshot, tenant, record, body, address: self.client, attested };
+                ModelStage { gateway, snapshot, tenant, record, body, address, attested, attested_models };
             let result = record.slot().eviction().unless_evicted(Box::pin(stage.serve(head))).await;
             let response = result.ok_or(Reason::RequestTimeout)?.map_err(|failure| failure.reason)?;
             own_responses::record_refusal(record, response.headers());
@@ -152,6 +155,7 @@ impl RelayHandler for Gateway {
             client,
             trace: headers::read_trace_context(&request.headers),
             span: self.random.next_u128() as u64,
+            calls: OnceCell::new(),
         });
         if let Some(span) = record.span() {
             headers::set_trace_parent(&mut Rc::make_mut(&mut request).headers, span);

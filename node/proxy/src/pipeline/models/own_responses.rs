@@ -7,9 +7,9 @@ use graticule_node_models_core::{ApiError, Endpoint};
 use graticule_node_policy::policy::GateRoute;
 use http::StatusCode;
 
-use crate::gateway::RequestRecord;
-use crate::message::Response;
-use crate::pipeline::responses;
+use crate::gateway::{GatewaySettings, RequestRecord};
+use crate::message::{Response, UpstreamRequest};
+use crate::pipeline::responses::{self, ErrorFormat};
 use crate::response_body::ResponseBody;
 
 /// Completes any response on a route to models at the edge. SDKs show the id of the request in their exceptions.
@@ -22,13 +22,44 @@ pub(in crate::pipeline) fn finish(
 ) {
     match record.refusal() {
         Some(reason) if !response.status().is_success() => {
-            set_refusal_body(response, reason, format(route, path));
+            set_refusal_body(response, reason, format(route, path), request_id);
         }
         _ => record_refusal(record, response.headers()),
     }
     if let Some(id) = request_id {
         response.headers_mut().insert(X_REQUEST_ID, id);
+        response.headers_mut().insert(ANTHROPIC_REQUEST_ID, id);
     }
+}
+
+/// Lets a page that may read `x-request-id` read the same id where Anthropic's SDK looks for it.
+pub(in crate::pipeline) fn expose_request_id(response: &mut Headers) {
+    if let Some(names) = response.get(EXPOSED).map(<[u8]>::to_vec) {
+        response.insert(EXPOSED, [&names[..], b", ", ANTHROPIC_REQUEST_ID.as_bytes()].concat());
+    }
+}
+
+/// Returns the refusal of a model that is not among the consumer's `models`.
+pub(super) fn model_not_permitted(
+    settings: &GatewaySettings,
+    api: ModelApi,
+    head: &UpstreamRequest,
+    alias: &str,
+) -> Response<ResponseBody> {
+    let request_id = head.headers.get(X_REQUEST_ID.as_str());
+    let error = ApiError {
+        message: format!(
+            "This consumer may not use the model `{alias}`; GET /models lists those that it may."
+        ),
+        param: Some("model".to_owned()),
+        ..ApiError::from_reason(Reason::ConsumerNotPermitted)
+    };
+    let mut response =
+        responses::refusal(settings, ErrorFormat::Http, Reason::ConsumerNotPermitted, request_id);
+    response.headers_mut().insert("content-type", JSON);
+    responses::mark_as_undelivered(response.headers_mut());
+    *response.body_mut() = ResponseBody::own(error.body_for(api, request_id).into());
+    response
 }
 
 /// Records the refusal of a budget. No header of a provider gets this far.
@@ -42,9 +73,10 @@ pub(in crate::pipeline) fn set_refusal_body(
     response: &mut Response<ResponseBody>,
     reason: Reason,
     api: ModelApi,
+    request_id: Option<&[u8]>,
 ) {
     response.headers_mut().insert("content-type", JSON);
-    *response.body_mut() = ResponseBody::own(ApiError::from_reason(reason).body(api).into());
+    *response.body_mut() = ResponseBody::own(ApiError::from_reason(reason).body_for(api, request_id).into());
 }
 
 pub(in crate::pipeline) fn json(status: StatusCode, body: Vec<u8>) -> Response<ResponseBody> {
@@ -65,3 +97,5 @@ pub(in crate::pipeline) fn below_route<'p>(route: &GateRoute, path: &'p str) -> 
 }
 
 const JSON: &str = "application/json";
+const ANTHROPIC_REQUEST_ID: &str = "request-id";
+const EXPOSED: &str = "access-control-expose-headers";
