@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use graticule_node_api::{Finding, ModelTraffic};
 use graticule_node_base::cost::Cost;
 use graticule_node_diagnosis::local;
-use graticule_node_models::{ModelMeter, ModelMeters};
-use graticule_node_policy::policy::{ClientCountry, ModelAlias, ModelTarget, Policy, Tenant, TenantId};
+use graticule_node_models::{ModelMeter, ModelMeters, ModelState};
+use graticule_node_policy::policy::{ClientCountry, ModelAlias, ModelTarget, Policy, Provider, Tenant, TenantId};
 use graticule_node_routing::providers::ProviderRules;
 use graticule_node_shared::Moment;
 
@@ -34,10 +34,10 @@ pub(super) fn list(meters: &ModelMeters) -> Vec<ModelTraffic> {
     list
 }
 
-/// Returns one finding for each provider with a model that rests, or whose requests fail.
-pub(super) fn findings(meters: &ModelMeters, policy: &Policy, region: &str, now: Moment) -> Vec<Finding> {
+/// Returns one finding for each provider with a model that rests, whose requests fail, or whose token is not renewed.
+pub(super) fn findings(state: &ModelState, policy: &Policy, region: &str, now: Moment) -> Vec<Finding> {
     let mut by_provider = BTreeMap::new();
-    meters.for_each(|id, target, meter| {
+    state.meters.for_each(|id, target, meter| {
         let tenant = find(policy, id);
         let rest = meter.resting(now).map(|(cause, left)| {
             format!("{cause}; it rests until it answers a probe, at most {} s more", left.as_secs() + 1)
@@ -55,9 +55,18 @@ pub(super) fn findings(meters: &ModelMeters, policy: &Policy, region: &str, now:
             tenants.push(id.to_owned());
         }
     });
+    let keys = state.keys.table();
+    let others = policy.fleet.providers.iter().filter(|provider| !by_provider.contains_key(&provider.name));
+    let unrenewed = |provider: &Provider| {
+        let cause = keys.platform.get(&provider.key_tag)?.as_ref()?.failure()?;
+        let summary = format!("{region} cannot renew its token for the provider {}", provider.name);
+        Some(Finding { summary, ..local::provider(provider.name.as_str(), region, cause, Vec::new()) })
+    };
+    let unrenewed: Vec<_> = others.filter_map(unrenewed).collect();
     by_provider
         .into_iter()
         .map(|(provider, (cause, tenants))| local::provider(provider.as_str(), region, cause, tenants))
+        .chain(unrenewed)
         .collect()
 }
 

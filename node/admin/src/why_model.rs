@@ -2,7 +2,7 @@
 
 use graticule_node_api::{WhyQuery, WhyStage};
 use graticule_node_base::Reason;
-use graticule_node_models::{ModelState, Rest, RestCause, RestId};
+use graticule_node_models::{MissingKey, ModelState, Rest, RestCause, RestId};
 use graticule_node_policy::policy::{ClientCountry, GateRoute, ModelTarget, Provider, Tenant};
 use graticule_node_reader::diagnostics::listed;
 use graticule_node_routing::decide::Snapshot;
@@ -125,14 +125,14 @@ impl ModelQuestion<'_> {
             add(
                 permitted.target,
                 "permitted",
-                &format!("choice {choices}{weight}, {}{rest}{caveat}", place(permitted.provider)),
+                &format!("choice {choices}{weight}, {}{rest}{caveat}", place(permitted.provider, permitted.target)),
             );
         }
         for target in &alias.targets {
             let detail = match (rules.check(target), self.snapshot.policy.fleet.provider(&target.provider)) {
                 (Ok(_), _) => continue,
                 (Err(Exclusion::Forbidden), Some(provider)) => {
-                    format!("the residency rules do not permit it; {}", place(provider))
+                    format!("the residency rules do not permit it; {}", place(provider, target))
                 }
                 (Err(Exclusion::NotOffered), _) => "the provider's `tenants` leave this one out".to_owned(),
                 (Err(_), _) => "the fleet has no such provider".to_owned(),
@@ -149,11 +149,15 @@ impl ModelQuestion<'_> {
     fn obstacle(&self, permitted: PermittedTarget<'_>) -> Option<String> {
         let state = self.state?;
         let provider = permitted.provider;
-        if state.keys.get(&self.tenant.id, provider).is_err() {
-            return Some(format!(
-                "this node has no usable key `providers/{}` in `backends.secrets`",
-                provider.key.as_ref()?
-            ));
+        match state.keys.get(&self.tenant.id, provider) {
+            Ok(_) => {}
+            Err(MissingKey::NoFile) => {
+                let has_own = state.keys.table().has_own(&self.tenant.id, provider);
+                let directory = if has_own { format!("tenants/{}", self.tenant.id) } else { "providers".to_owned() };
+                let name = provider.key.as_ref()?;
+                return Some(format!("this node has no usable key `{directory}/{name}` in `backends.secrets`"));
+            }
+            Err(missing) => return Some(missing.to_string()),
         }
         let (_, pool) = self.snapshot.pools.of_provider(&self.snapshot.policy.fleet, provider)?;
         if !pool.has_usable_backend() {
@@ -190,8 +194,8 @@ impl ModelQuestion<'_> {
     }
 }
 
-fn place(provider: &Provider) -> String {
-    provider.countries.as_ref().map_or_else(
+fn place(provider: &Provider, target: &ModelTarget) -> String {
+    provider.countries_of(&target.model).map_or_else(
         || "processes prompts anywhere".to_owned(),
         |countries| {
             format!(

@@ -5,9 +5,11 @@ mod client_certificates;
 mod connections;
 mod custody;
 mod provider_keys;
+mod provider_proxy;
 mod secrets;
 #[cfg(test)]
 pub(crate) mod testing;
+mod token_services;
 mod transport;
 mod trust;
 mod unverified;
@@ -18,5 +20,7 @@ pub use connections::{
     BackendAttempt, Connections, LastAttempt, OutgoingRequest, PoolContext, PooledBody, TargetPool,
 };
 pub use provider_keys::ProviderKeyFiles;
+pub use provider_proxy::ProviderProxy;
 pub use secrets::Secrets;
+pub use token_services::TokenServices;
 pub use trust::{Trust, authority_files};

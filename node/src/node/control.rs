@@ -15,6 +15,7 @@ use graticule_node_control::{issuers, replication};
 use graticule_node_discovery as discovery;
 use graticule_node_dns::{self as dns, ChallengePublisher};
 use graticule_node_policy::policy::Policy;
+use graticule_node_proxy::upstream::TokenServices;
 use graticule_node_proxy::upstream::checks::{self, CheckedPolicy, HealthCheckerConfig};
 use graticule_node_routing::pool::{MemberId, ServiceChange, ServiceReport};
 use graticule_node_runtime::task::{self, Background, Task, Threads};
@@ -154,6 +155,7 @@ impl LocalTasks {
         );
         let checking = self.health_checker(&resources, services);
         let activation = self.activation(&resources);
+        let tokens = start_tokens(&resources);
         let Resources { world, shared, sockets, net, .. } = resources;
         let mut tasks = Vec::from(start_pool_tasks(
             checking,
@@ -186,6 +188,7 @@ impl LocalTasks {
             tasks.push(task::spawn("metrics", admin::serve_metrics(listener, Arc::clone(&self.admin))));
         }
         tasks.extend([
+            tokens,
             task::spawn(
                 "tracker",
                 peers::track(Rc::clone(&self.tracking), Arc::clone(&shared), resources.refusals),
@@ -242,6 +245,12 @@ fn start_pool_tasks(
         task::spawn("health checks", checks::run(checking, failing, discovered, policy, checked)),
         task::spawn("activation", activate::run(activation, states)),
     ]
+}
+
+fn start_tokens(Resources { world, net, pools, threads, shared, .. }: &Resources) -> Task {
+    let services =
+        TokenServices { world: world.clone(), unguarded: net.unguarded(), trust: pools.trust.clone(), threads: *threads };
+    task::spawn("tokens", services.run(Arc::clone(shared)))
 }
 
 fn background(name: &'static str, threads: Threads) -> Result<Arc<Background>, StartError> {

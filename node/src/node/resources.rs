@@ -14,7 +14,7 @@ use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_dns::NameServer;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_policy::policy::{Policy, TenantId};
-use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, ProviderKeyFiles, Secrets, Trust};
+use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, ProviderKeyFiles, ProviderProxy, Secrets, Trust};
 use graticule_node_routing::pool::MemberId;
 use graticule_node_runtime::FairThreads;
 use graticule_node_runtime::task::Threads;
@@ -244,6 +244,7 @@ impl Loader {
         let trust = Trust::new(ClientCertificateStore { directory, region: self.identity.own().region });
         let trust = trust
             .with_secrets(Secrets::new(self.config.backends.secrets.clone(), self.identity.own().region))
+            .with_provider_proxy(ProviderProxy::of(World { net: self.net.unguarded(), ..self.world.clone() }))
             .with_provider_keys(ProviderKeyFiles {
                 directory: self.config.backends.secrets.clone(),
                 disk: Arc::clone(&self.world.disk),

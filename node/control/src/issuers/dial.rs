@@ -10,8 +10,7 @@ use graticule_node_http::forward_proxy::ForwardProxy;
 use graticule_node_http::url::IssuerUrl;
 use graticule_node_policy::destination::{DestinationCheck, DestinationRefusal};
 use graticule_node_runtime::world::{Net, Stream, World};
-use graticule_node_tls::http_client::{NO_ADDRESS, connect_to_any};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use graticule_node_tls::http_client::{NO_ADDRESS, connect_through, connect_to_any};
 use tokio::time::timeout;
 
 /// Connects to issuers, but not to refused destinations.
@@ -45,8 +44,7 @@ impl Dialer {
             return connect_to_any(&*self.world.net, &self.resolve(url, networks).await?).await;
         };
         let target = self.target_for_proxy(url, networks).await?;
-        let tunnel = self.tunnel(proxy, &target).await;
-        tunnel.map_err(|error| format!("proxy {}: {error}", proxy.host_and_port()).into())
+        connect_through(&World { net: Arc::clone(&self.unguarded), ..self.world.clone() }, proxy, &target).await
     }
 
     /// Returns the addresses of a URL that are within `networks`. Fails if it has only others.
@@ -91,25 +89,6 @@ impl Dialer {
     fn check(&self, address: SocketAddr) -> Result<(), BodyError> {
         self.destinations.refusal(address).map_or(Ok(()), |refusal| Err(refused(address, refusal)))
     }
-
-    async fn tunnel(&self, proxy: &ForwardProxy, target: &str) -> Result<Stream, BodyError> {
-        let addresses = self.world.names.resolve(proxy.host_and_port()).await?;
-        let mut stream = connect_to_any(&*self.unguarded, &addresses).await?;
-        stream.write_all(proxy.connect_request(target).as_bytes()).await?;
-        stream.flush().await?;
-        // No data of the tunnel follows the head, because the client begins a TLS handshake.
-        let mut head = Vec::new();
-        loop {
-            if head.len() > RESPONSE_HEAD_BYTES_MAX || stream.read_buf(&mut head).await? == 0 {
-                return Err("its response to CONNECT is incomplete or too long".into());
-            }
-            match ForwardProxy::response_status(&head)? {
-                Some(200..300) => return Ok(stream),
-                Some(status) => return Err(format!("its response to CONNECT has status {status}").into()),
-                None => {}
-            }
-        }
-    }
 }
 
 fn refused(address: SocketAddr, refusal: DestinationRefusal) -> BodyError {
@@ -118,7 +97,6 @@ fn refused(address: SocketAddr, refusal: DestinationRefusal) -> BodyError {
 
 /// Short enough that a request which waits for discovery and keys does not run out of time.
 const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
-const RESPONSE_HEAD_BYTES_MAX: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -128,6 +106,7 @@ mod tests {
     use graticule_node_base::resolved::Resolved;
     use graticule_node_runtime::world::Names;
     use graticule_node_state::testing::MemoryNet;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 

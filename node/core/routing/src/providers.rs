@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use graticule_geo::Country;
 use graticule_node_policy::policy::{
-    ClientCountry, Fleet, ModelAlias, ModelTarget, Permission, Provider, Tenant, UnknownLocation,
+    ClientCountry, Fleet, ModelAlias, ModelTarget, Permission, Provider, Tenant, UnknownLocation, Venue,
 };
 
 /// The residency rules of one request, as they apply to providers.
@@ -62,25 +62,51 @@ impl<'a> ProviderRules<'a> {
 
     pub fn check(self, target: &'a ModelTarget) -> Result<PermittedTarget<'a>, Exclusion> {
         let provider = self.fleet.provider(&target.provider).ok_or(Exclusion::Unknown)?;
-        Ok(PermittedTarget { target, provider, tier: self.tier(provider)? })
+        Ok(PermittedTarget { target, provider, tier: self.tier(provider, Some(&target.model))? })
     }
 
-    /// Returns the permitted providers of all the tenant's models.
-    pub fn providers(self) -> impl Iterator<Item = &'a Provider> {
+    /// Returns the permitted providers of all the tenant's models; those with a list once for each permitted model.
+    pub fn venues(self) -> impl Iterator<Item = (&'a Provider, &'a Venue)> {
         let named = self.permission.into_iter().flat_map(|permission| &permission.providers);
-        named.filter_map(move |(name, _)| {
-            self.fleet.provider(name).filter(|provider| self.tier(provider).is_ok())
+        named.filter_map(move |(venue, _)| {
+            let provider = self.fleet.provider(&venue.provider)?;
+            self.tier(provider, venue.model.as_deref()).is_ok().then_some((provider, venue))
         })
     }
 
-    fn tier(self, provider: &Provider) -> Result<usize, Exclusion> {
+    /// Returns whether a provider without a list may keep a prompt, whichever of its models has it.
+    pub(crate) fn keeps_any_model(self, before: &Provider) -> bool {
+        self.fleet.provider(&before.name).is_some_and(|now| {
+            self.tier(now, None).is_ok() && (now.tag == before.tag || now.location_tag == before.location_tag)
+        })
+    }
+
+    /// Returns whether a model may keep a prompt that it got under earlier documents, in which its provider was `before`.
+    pub(crate) fn keeps(self, before: &Provider, model: &str) -> bool {
+        let Some(now) = self.fleet.provider(&before.name) else { return false };
+        let location = before.location_tag_of(model);
+        let has_stayed = now.location_tag_of(model) == location;
+        if self.tier(now, Some(model)).is_ok() {
+            // A provider with another URL and another location says nothing about the one that has the prompt.
+            return now.tag == before.tag || has_stayed;
+        }
+        // A model that is replaced by another in the same countries may finish.
+        (has_stayed || now.listed(model).is_none())
+            && self.venues().any(|(provider, venue)| {
+                venue.model.as_ref().is_some_and(|other| provider.location_tag_of(other) == location)
+            })
+    }
+
+    fn tier(self, provider: &Provider, model: Option<&str>) -> Result<usize, Exclusion> {
         if !provider.is_offered_to(&self.tenant.id) {
             return Err(Exclusion::NotOffered);
         }
-        let is_only_in =
-            |home| provider.countries.as_ref().is_some_and(|countries| countries.iter().eq([&home]));
+        let is_only_in = |home| {
+            let countries = model.map_or(provider.countries.as_ref(), |model| provider.countries_of(model));
+            countries.is_some_and(|countries| countries.iter().eq([&home]))
+        };
         let permission = self.permission.filter(|_| self.home.is_none_or(is_only_in));
-        permission.and_then(|permission| permission.provider_tier(&provider.name)).ok_or(Exclusion::Forbidden)
+        permission.and_then(|permission| permission.model_tier(&provider.name, model)).ok_or(Exclusion::Forbidden)
     }
 }
 

@@ -9,7 +9,7 @@ use graticule_gossip_core::RegionName;
 use graticule_node_base::{RegionIndex, Revocation};
 use graticule_node_http::path::NormalizedPath;
 use graticule_node_policy::policy::{
-    ClientCountry, Life, Mode, ModelTarget, Policy, ProviderName, Receive, Tenant, TenantId, TenantIndex,
+    ClientCountry, Life, Mode, Policy, Receive, Tenant, TenantId, TenantIndex, Venue,
 };
 
 use crate::decide::{Snapshot, admits_connection, permitted_regions};
@@ -33,7 +33,7 @@ pub struct OpenRequest<'a> {
     /// The region of `policy` whose backend or cache serves it; `None` while it waits for one.
     pub serving: Option<RegionIndex>,
     /// The providers of which one may have its prompt.
-    pub providers: &'a [ProviderName],
+    pub providers: &'a [Venue],
 }
 
 /// The node that has received a request from its client.
@@ -118,12 +118,15 @@ impl OpenRequest<'_> {
         }
     }
 
-    /// A provider with another URL and another location says nothing about the one that has the prompt.
-    fn keeps_provider(&self, rules: ProviderRules<'_>, name: &ProviderName) -> bool {
-        let target = ModelTarget { provider: name.clone(), model: "".into() };
-        let now = rules.check(&target).ok().map(|permitted| permitted.provider);
-        let both = now.zip(self.policy.fleet.provider(name));
-        both.is_some_and(|(now, before)| now.tag == before.tag || now.location_tag == before.location_tag)
+    fn keeps_provider(&self, rules: ProviderRules<'_>, venue: &Venue) -> bool {
+        let Some(before) = self.policy.fleet.provider(&venue.provider) else { return false };
+        if let Some(model) = &venue.model {
+            return rules.keeps(before, model);
+        }
+        let aliases = self.tenant.models.iter().flat_map(|models| models.values());
+        let targets = aliases.flat_map(|alias| &alias.targets);
+        let mut possible = targets.filter(|target| target.provider == venue.provider);
+        rules.keeps_any_model(before) || possible.all(|target| rules.keeps(before, &target.model))
     }
 
     fn keeps_service(&self, snapshot: &Snapshot, index: TenantIndex, tenant: &Tenant) -> bool {

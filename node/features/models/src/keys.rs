@@ -49,7 +49,6 @@ enum Source {
 #[derive(Debug, Clone)]
 pub struct Credential {
     id: u64,
-    is_own: bool,
     secret: Arc<Secret>,
     session: Option<Arc<SessionState>>,
 }
@@ -69,7 +68,7 @@ impl ProviderKeys {
             return Ok(None);
         }
         let table = self.table.load();
-        let (key, is_own) = table.find(tenant, provider).ok_or(MissingKey::NoFile)?;
+        let key = table.find(tenant, provider).ok_or(MissingKey::NoFile)?;
         let (secret, session) = match &key.source {
             Source::Fixed(secret) => (Arc::clone(secret), None),
             Source::Renewed(Session { state, .. }) => {
@@ -77,7 +76,7 @@ impl ProviderKeys {
                 (state.secret.load_full().ok_or_else(missing)?, Some(Arc::clone(state)))
             }
         };
-        Ok(Some(Credential { id: key.id, is_own, secret, session }))
+        Ok(Some(Credential { id: key.id, secret, session }))
     }
 
     /// Waits briefly if the key is so new that the token service has not responded yet.
@@ -85,7 +84,7 @@ impl ProviderKeys {
         if provider.cloud.is_none() {
             return;
         }
-        let pending = self.table.load().find(tenant, provider).and_then(|(key, _)| match &key.source {
+        let pending = self.table.load().find(tenant, provider).and_then(|key| match &key.source {
             Source::Renewed(Session { attempted, .. }) if !*attempted.borrow() => Some(attempted.clone()),
             Source::Renewed(_) | Source::Fixed(_) => None,
         });
@@ -116,10 +115,14 @@ impl ProviderKeys {
 }
 
 impl KeyTable {
-    /// Returns the key, and whether it is the tenant's own.
-    fn find(&self, tenant: &TenantId, provider: &Provider) -> Option<(&Key, bool)> {
+    /// Returns whether the tenant has a file of its own for the provider, also an unusable one.
+    pub fn has_own(&self, tenant: &TenantId, provider: &Provider) -> bool {
+        self.tenants.get(tenant).is_some_and(|keys| keys.contains_key(&provider.key_tag))
+    }
+
+    fn find(&self, tenant: &TenantId, provider: &Provider) -> Option<&Key> {
         let own = self.tenants.get(tenant).and_then(|keys| keys.get(&provider.key_tag));
-        Some((own.or_else(|| self.platform.get(&provider.key_tag))?.as_ref()?, own.is_some()))
+        own.or_else(|| self.platform.get(&provider.key_tag))?.as_ref()
     }
 }
 
@@ -166,11 +169,6 @@ impl Credential {
     /// Returns what an error of the provider must not quote.
     pub fn secret(&self) -> &str {
         &self.secret.text
-    }
-
-    /// Returns whether it is from the tenant's own file.
-    pub fn is_own(&self) -> bool {
-        self.is_own
     }
 
     /// Has the token renewed before its time, because the provider no longer accepts it.

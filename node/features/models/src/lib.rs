@@ -7,13 +7,14 @@ use std::sync::Arc;
 use graticule_node_policy::policy::TenantId;
 use graticule_node_runtime::FairThreads;
 
+pub mod credentials;
 mod keys;
 mod meters;
 pub mod metrics;
 mod rest;
 mod rests;
 
-pub use keys::{KeyTable, MissingKey, ProviderKeys};
+pub use keys::{Credential, Key, KeyTable, MissingKey, ProviderKeys};
 pub use meters::{ModelMeter, ModelMeters};
 pub use rest::{Rest, RestCause, Setback};
 pub use rests::{Probe, RestId, Rests};

@@ -12,8 +12,8 @@ use arc_swap::ArcSwap;
 use graticule_node_policy::policy::Tenant;
 use graticule_node_routing::providers::PermittedTarget;
 use graticule_node_shared::Moment;
-use http::HeaderValue;
 
+use crate::keys::Credential;
 use crate::rest::{Rest, RestCause, Setback};
 
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ pub struct Probe {
 struct LastAnswers(Box<[AtomicU64]>);
 
 impl RestId {
-    pub fn of(permitted: PermittedTarget<'_>, key: Option<&HeaderValue>, tenant: &Tenant) -> Self {
+    pub fn of(permitted: PermittedTarget<'_>, key: Option<&Credential>, tenant: &Tenant) -> Self {
         Self {
             tenant: hash((&tenant.id, &tenant.life)),
             target: hash((permitted.provider.tag, &permitted.target.model, key)),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::BodyError;
+use graticule_node_http::forward_proxy::ForwardProxy;
 use graticule_node_runtime::executor::LocalExecutor;
 use graticule_node_runtime::task::{self, Task};
 use graticule_node_runtime::world::{Net, Stream, World};
@@ -20,6 +21,7 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{InvalidDnsNameError, ServerName};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -118,6 +120,31 @@ pub async fn connect_to_any(net: &dyn Net, addresses: &[SocketAddr]) -> Result<S
     Ok(net.connect(*last).await?)
 }
 
+/// Opens a tunnel to `HOST:PORT` through a forward proxy, for a TLS handshake. The error names the proxy.
+pub async fn connect_through(world: &World, proxy: &ForwardProxy, server: &str) -> Result<Stream, BodyError> {
+    let tunnel = open_tunnel(world, proxy, server).await;
+    tunnel.map_err(|error| format!("proxy {}: {error}", proxy.host_and_port()).into())
+}
+
+async fn open_tunnel(world: &World, proxy: &ForwardProxy, server: &str) -> Result<Stream, BodyError> {
+    let addresses = world.names.resolve(proxy.host_and_port()).await?;
+    let mut stream = connect_to_any(&*world.net, &addresses).await?;
+    stream.write_all(proxy.connect_request(server).as_bytes()).await?;
+    stream.flush().await?;
+    // No data of the tunnel follows the head, because the client begins a TLS handshake.
+    let mut head = Vec::new();
+    loop {
+        if head.len() > TUNNEL_HEAD_BYTES_MAX || stream.read_buf(&mut head).await? == 0 {
+            return Err("its response to CONNECT is incomplete or too long".into());
+        }
+        match ForwardProxy::response_status(&head)? {
+            Some(200..300) => return Ok(stream),
+            Some(status) => return Err(format!("its response to CONNECT has status {status}").into()),
+            None => {}
+        }
+    }
+}
+
 /// Returns the settings of a client that trusts the `listed` certificates, or the public authorities if there are none.
 pub fn tls_config(world: &World, listed: &[Vec<u8>]) -> Result<Arc<ClientConfig>, rustls::Error> {
     let roots = if listed.is_empty() { Roots::public() } else { Roots::of_listed(listed) };
@@ -135,11 +162,11 @@ pub const NO_ADDRESS: &str = "its name has no address";
 /// How long connecting to an address may take if there is another one to try.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const OTHER_ADDRESSES_MAX: usize = 6;
+const TUNNEL_HEAD_BYTES_MAX: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {
     use http::Request;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 

@@ -9,7 +9,7 @@ use graticule_gossip_core::RegionName;
 use graticule_node_base::{RegionIndex, Revocation};
 use graticule_node_http::path;
 use graticule_node_policy::gate::{CertificateRefusal, HeldCredential, Secrets};
-use graticule_node_policy::policy::{ClientCountry, ProviderName, Tenant, TenantIndex};
+use graticule_node_policy::policy::{ClientCountry, Tenant, TenantIndex, Venue};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::review::{Edge, OpenRequest};
 use graticule_node_shared::Moment;
@@ -68,7 +68,7 @@ pub(crate) struct Details {
     /// The handshake, with the client's certificate.
     pub(crate) tls: Option<Rc<TlsInfo>>,
     /// The providers of which one may have the prompt.
-    pub(crate) providers: Vec<ProviderName>,
+    pub(crate) providers: Vec<Venue>,
     /// The listener's port, for a connection to a service.
     pub(crate) port: Option<u16>,
     /// When the confirmation of the tenant's rules expires, as of the last review.

@@ -29,6 +29,7 @@ use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
 use crate::response_body::ResponseBody;
 
+mod address;
 mod bill;
 mod call;
 mod health;
@@ -216,7 +217,7 @@ impl ModelStage<'_> {
             return Err(Reason::ProviderNotPermitted.into());
         }
         permitted
-            .retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider)));
+            .retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider, &permitted.target.model)));
         if permitted.is_empty() { Err(Reason::PolicySkew.into()) } else { Ok(permitted) }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_http::headers::{self, Headers, KnownName};
-use graticule_node_policy::policy::{Pool, ProviderName, Tenant};
+use graticule_node_policy::policy::{ModelTarget, Pool, Tenant, Venue};
 use graticule_node_routing::decide::Snapshot;
 use http::StatusCode;
 
@@ -201,14 +201,14 @@ pub(super) fn marked_upgrade_timeout(response: &Headers) -> Option<Duration> {
     Some(Duration::from_millis(millis).min(Pool::UPGRADE_TIMEOUT_MAX))
 }
 
-/// Tells the edge which provider answers, so that changes of the others leave the response alone. The mark is in the same
+/// Tells the edge which model answers, so that changes of the others leave the response alone. The mark is in the same
 /// header as that of a rejection.
-pub(super) fn mark_provider(response: &mut Headers, provider: &ProviderName) {
-    response.insert_known(REGION, [PROVIDER_MARK, provider.as_str()].concat());
+pub(super) fn mark_provider(response: &mut Headers, target: &ModelTarget) {
+    response.insert_known(REGION, [PROVIDER_MARK, target.provider.as_str(), "/", &target.model].concat());
 }
 
 /// Returns the provider of a response from a tunnel. Earlier releases name none.
-pub(super) fn marked_provider(response: &Headers) -> Option<ProviderName> {
+pub(super) fn marked_provider(response: &Headers) -> Option<Venue> {
     str::from_utf8(response.get(REGION.name())?).ok()?.strip_prefix(PROVIDER_MARK)?.parse().ok()
 }
 

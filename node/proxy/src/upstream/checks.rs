@@ -129,6 +129,8 @@ async fn drive(
 struct Driver {
     checking: HealthCheckerConfig,
     policy: Arc<Policy>,
+    /// The same, with the forward proxy in place of the providers behind it. Addresses are found by this one.
+    planned: Arc<Policy>,
     /// Moved to the background thread during an update, and empty here until that ends.
     state: State,
     /// A policy that waits for the endpoints of its new services, and when it is adopted without them.
@@ -159,6 +161,7 @@ impl Driver {
         let pools = Pools::new(Arc::clone(&checking.destinations));
         Self {
             checking,
+            planned: Arc::clone(&policy),
             policy,
             state: State { pools, ..State::default() },
             upcoming: None,
@@ -191,12 +194,18 @@ impl Driver {
         let policy = Arc::clone(&self.policy);
         let now = self.now();
         let region = policy.fleet.region_by_name(&self.checking.region);
-        let changes = self
+        let trust = self.checking.trust.clone();
+        let outdated = std::mem::replace(&mut self.planned, Arc::clone(&policy));
+        let (planned, changes) = self
             .compute(move |state| {
-                state.names.adopt(&policy, region, now);
-                state.sources.adopt(&policy, region, now)
+                drop(outdated);
+                let planned = trust.provider_proxy().map_or_else(|| Arc::clone(&policy), |proxy| proxy.planned(&policy));
+                state.names.adopt(&planned, region, now);
+                let changes = state.sources.adopt(&planned, region, now);
+                (planned, changes)
             })
             .await?;
+        self.planned = planned;
         self.announce(changes).await;
         self.rebuild().await
     }
@@ -210,7 +219,7 @@ impl Driver {
 
     /// Rebuilds all pools from the current policy and the current endpoints, and publishes both.
     async fn rebuild(&mut self) -> Option<()> {
-        let policy = Arc::clone(&self.policy);
+        let policy = Arc::clone(&self.planned);
         let now = self.now();
         let region = policy.fleet.region_by_name(&self.checking.region);
         let pools = self.compute(move |State { pools, sources, refused, .. }| {
@@ -328,7 +337,7 @@ impl Driver {
         if pools.exceeds_users(sources.changed(), FOLLOWED_POOLS_MAX) {
             return if self.rebuild_from <= now { self.rebuild().await } else { Some(()) };
         }
-        let policy = Arc::clone(&self.policy);
+        let policy = Arc::clone(&self.planned);
         let region = policy.fleet.region_by_name(&self.checking.region);
         let is_short = !pools.exceeds_users(sources.changed(), 1);
         self.compute_urgently(is_short, move |State { pools, sources, .. }| {

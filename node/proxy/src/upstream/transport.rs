@@ -19,6 +19,8 @@ pub(super) struct Endpoint {
     pub(super) address: SocketAddr,
     pub(super) protocol: Protocol,
     pub(super) tls: Option<BackendTls>,
+    /// `HOST:PORT` of a provider with TLS, which a forward proxy is asked for in place of `address`.
+    pub(super) provider: Option<Box<str>>,
 }
 
 /// Why a connection could not be established.
@@ -42,7 +44,16 @@ pub(super) async fn connect(
 }
 
 async fn establish(net: &dyn Net, trust: &Trust, endpoint: &Endpoint) -> Result<Stream, ConnectError> {
-    let stream = net.connect(endpoint.address).await.map_err(ConnectError::Unreachable)?;
+    let stream = if let Some(server) = &endpoint.provider
+        && let Some(proxy) = trust.proxy_for(server)
+    {
+        Box::pin(proxy.connect(server)).await.map_err(|error| {
+            tracing::warn!(%server, %error, "cannot reach a provider through the forward proxy");
+            ConnectError::Unreachable(io::Error::other(error))
+        })?
+    } else {
+        net.connect(endpoint.address).await.map_err(ConnectError::Unreachable)?
+    };
     match &endpoint.tls {
         None => Ok(stream),
         Some(tls) => Box::pin(secure(stream, trust, tls, endpoint.protocol)).await,

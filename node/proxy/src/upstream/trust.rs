@@ -22,6 +22,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use super::client_certificates::{ClientCertificateStore, KeyPair};
 use super::custody::Custody;
 use super::provider_keys::ProviderKeyFiles;
+use super::provider_proxy::ProviderProxy;
 use super::secrets::Secrets;
 use super::unverified::AnyCertificate;
 
@@ -32,6 +33,7 @@ pub struct Trust {
     store: Option<Arc<ClientCertificateStore>>,
     secrets: Option<Arc<Secrets>>,
     provider_keys: Option<Arc<ProviderKeyFiles>>,
+    provider_proxy: Option<Arc<ProviderProxy>>,
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +72,20 @@ impl Trust {
         Self { provider_keys: Some(Arc::new(files)), ..self }
     }
 
+    /// Adds the forward proxy for providers, if there is one.
+    pub fn with_provider_proxy(self, proxy: Option<ProviderProxy>) -> Self {
+        Self { provider_proxy: proxy.map(Arc::new), ..self }
+    }
+
+    pub(super) fn provider_proxy(&self) -> Option<&ProviderProxy> {
+        self.provider_proxy.as_deref()
+    }
+
+    /// Returns the proxy for connections with TLS to a provider or token service at `HOST:PORT`.
+    pub(super) fn proxy_for(&self, server: &str) -> Option<&ProviderProxy> {
+        self.provider_proxy().filter(|proxy| proxy.is_used_for(server))
+    }
+
     pub(super) fn secret(&self, id: &SecretId) -> Option<HeaderValue> {
         self.secrets.as_ref()?.get(id)
     }
@@ -98,10 +114,12 @@ impl Trust {
                 errors.extend(configs.add_authenticated(world, store, tls, &known));
             }
         }
+        let configs = Arc::new(configs);
         let custody = &configs.custody;
         errors.extend(self.secrets.iter().flat_map(|secrets| secrets.adopt(&*world.disk, policies, custody)));
+        // New keys obtain their tokens at once, for which they need the authorities.
+        self.configs.store(Arc::clone(&configs));
         errors.extend(self.provider_keys.iter().flat_map(|files| files.adopt(policies, custody)));
-        self.configs.store(Arc::new(configs));
         errors
     }
 

@@ -5,6 +5,7 @@
 //! 2xx response. Any other response becomes an [`ApiError`].
 
 mod endpoint;
+mod envelope;
 mod error;
 mod exchange;
 mod failover;
@@ -23,6 +24,7 @@ pub mod stand_in;
 mod tests;
 
 pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
+pub use envelope::{Addressee, Sealed};
 pub use error::{ApiError, ERROR_BODY_BYTES_MAX};
 pub use failover::retry_after;
 pub use fault::Fault;

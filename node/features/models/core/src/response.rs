@@ -61,7 +61,7 @@ impl ResponseReader {
             match bytes.first() {
                 None => {}
                 Some(b'{') => self.input = Input::Whole(Parts::default()),
-                Some(_) if self.exchange.is_stream() => self.input = Input::Events(Decoder::default()),
+                Some(first) if self.exchange.is_stream() => self.input = Input::Events(Decoder::for_first_byte(*first)),
                 Some(_) => return self.advance(Err(exchange::malformed()), out),
             }
         }
@@ -139,7 +139,7 @@ impl ResponseReader {
         match (&self.input, next) {
             (_, None) => self.buffered_bytes(),
             (Input::Undecided, Some(next)) => next.len(),
-            (Input::Events(decoder), Some(next)) if memchr::memchr2(b'\n', b'\r', next).is_some() => {
+            (Input::Events(decoder), Some(next)) if decoder.may_complete(next) => {
                 decoder.buffered_bytes() + next.len()
             }
             // They are only copied.

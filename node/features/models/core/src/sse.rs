@@ -3,7 +3,10 @@
 use std::fmt::Display;
 use std::io::Write;
 
+use self::bedrock::Frames;
 use crate::error::ApiError;
+
+mod bedrock;
 
 pub(crate) enum Item<'a> {
     /// `name` is empty if the event has none.
@@ -21,15 +24,30 @@ pub(crate) struct Decoder {
     name: String,
     data: String,
     follows_carriage_return: bool,
+    /// Takes the place of the other fields if the events are in binary frames.
+    frames: Option<Frames>,
 }
 
 impl Decoder {
+    /// Returns the decoder for a body that begins with this byte.
+    pub(crate) fn for_first_byte(byte: u8) -> Self {
+        Self { frames: (byte == 0).then(Frames::default), ..Self::default() }
+    }
+
+    /// Returns whether `input` can complete an event.
+    pub(crate) fn may_complete(&self, input: &[u8]) -> bool {
+        self.frames.is_some() || memchr::memchr2(b'\n', b'\r', input).is_some()
+    }
+
     /// Calls `handle` for each item that `input` completes, until that fails.
     pub(crate) fn push(
         &mut self,
         mut input: &[u8],
         mut handle: impl FnMut(Item<'_>) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
+        if let Some(frames) = &mut self.frames {
+            return frames.push(input, |name, data| handle(Item::Event { name, data }));
+        }
         while !input.is_empty() {
             if self.follows_carriage_return {
                 self.follows_carriage_return = false;
@@ -50,7 +68,7 @@ impl Decoder {
     }
 
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.line.len() + self.name.len() + self.data.len()
+        self.frames.as_ref().map_or(self.line.len() + self.name.len() + self.data.len(), Frames::buffered_bytes)
     }
 
     fn end_line(

@@ -145,8 +145,13 @@ impl RelayAttempt<'_> {
         if keeps_body {
             self.body.stop_keeping();
         }
-        if is_for_model && let Some(provider) = responses::marked_provider(response.headers()) {
-            self.slot.add_terms(|terms| terms.providers.retain(|attested| *attested == provider));
+        if is_for_model && let Some(marked) = responses::marked_provider(response.headers()) {
+            self.slot.add_terms(|terms| {
+                let model = marked.model.as_deref();
+                if terms.providers.iter().any(|attested| attested.includes(&marked.provider, model)) {
+                    terms.providers = vec![marked];
+                }
+            });
         }
         let response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
         if let Some(outcome) = outcome

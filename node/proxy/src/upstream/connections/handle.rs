@@ -107,10 +107,13 @@ impl PoolHandle {
         failing: mpsc::Sender<(MemberId, StreakEvent)>,
     ) -> Self {
         let Pool { limits, protocol, tls, ejection, idle_timeout, .. } = target.pool;
+        let is_provider = target.index == PoolIndex::MODELS && tls.is_some();
+        let provider = if is_provider { target.pool.backends.first() } else { None };
         let endpoint = |member: &graticule_node_routing::pool::Member| Endpoint {
             address: member.address,
             protocol: *protocol,
             tls: tls.clone(),
+            provider: provider.map(|backend| backend.to_string().into()),
         };
         Self {
             members: target

@@ -2,6 +2,7 @@
 
 use graticule_geo::CountrySet;
 use graticule_node_base::cost::{Cost, Prices};
+use graticule_node_base::envelope::Envelope;
 use graticule_node_base::model::ServiceTier;
 use graticule_node_base::network_set::NetworkSet;
 
@@ -10,7 +11,7 @@ use super::part::{Part, duration, value};
 use super::{Effect, pool};
 use crate::document::FleetDocument;
 use crate::document::fleet::ProviderDocument;
-use crate::policy::{DetourRules, Digest, DnsZone, Feed, Fleet, Provider, Region, Signer};
+use crate::policy::{Cloud, CloudAccess, ListedModel, DetourRules, Digest, DnsZone, Feed, Fleet, Provider, Region, Signer};
 
 /// Returns the differences between two fleet documents.
 ///
@@ -83,6 +84,9 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
         .with("key", key.as_ref().map(value))
         .with("legacy_chat", provider.legacy_chat.as_ref().map(value))
         .with("key_header", value(key_header))
+        .with("cloud", provider.cloud.as_ref().map(|access| cloud(access, &provider.envelope)))
+        .with("list of models", provider.models.is_some().then(Part::default))
+        .with_all(provider.models.iter().flatten().map(|(name, model)| (format!("model {name}"), listed_model(model))))
         .with("ca", pool.value.tls.as_ref().and_then(|tls| tls.authorities.file()).map(value))
         .with("response_timeout", duration(pool.value.response_timeout()))
         .with("any country", countries.is_none().then(Part::default))
@@ -114,6 +118,26 @@ fn price(prices: &Prices) -> Part {
         .with("web_search", special(prices.web_search, Cost(0)))
         .with("audio_minute", special(prices.audio_minute, Cost(0)))
         .with_all(tiers)
+}
+
+fn cloud(CloudAccess { cloud, token_url, .. }: &CloudAccess, envelope: &Envelope) -> Part {
+    let region = if let Cloud::Bedrock { region, .. } = cloud { Some(value(region)) } else { None };
+    let api_version =
+        if let Envelope::AzureDeployments { api_version } = envelope { Some(value(api_version)) } else { None };
+    value(cloud.name())
+        .with("region", region)
+        .with("api_version", api_version)
+        .with("token_url", token_url.as_ref().map(|url| value(url).permission()))
+}
+
+fn listed_model(ListedModel { countries, edits, .. }: &ListedModel) -> Part {
+    let dropped = edits.iter().flat_map(|edits| &edits.drop);
+    let set = edits.iter().flat_map(|edits| &edits.set);
+    Part::default()
+        .with("any country", countries.is_none().then(Part::default))
+        .with_all(countries.iter().flatten().map(|country| (country.to_string(), Part::default())))
+        .with_all(dropped.map(|name| (format!("drop {name}"), Part::default())))
+        .with_all(set.map(|(name, json)| (format!("set {name}"), value(json))))
 }
 
 fn signer(signer: &Signer) -> Part {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use graticule_geo::{Country, CountrySets, Label, Place};
+use graticule_geo::{Country, CountrySets, Label};
 use graticule_node_base::cost::Prices;
 use graticule_node_base::model::{ModelApi, ModelFormat, ModelFormats};
 use graticule_node_http::url::BaseUrl;
@@ -16,11 +16,12 @@ use graticule_node_reader::value_readers::{
 use http::uri::Authority;
 
 use super::FleetDocument;
+use super::provider_cloud::{self, WrittenUrl};
+use super::provider_models::{Site, countries};
 use crate::digest::Canonical;
-use crate::document::tenant::TenantDocument;
-use crate::document::tenant::place::{ANYWHERE, place};
+use crate::document::global_names::is_global_url;
 use crate::policy::{
-    Backend, BackendAuthorities, BackendHost, BackendTls, Digest, HostPattern, Pool, PoolLimits, Provider,
+    Backend, BackendAuthorities, BackendHost, BackendTls, Cloud, CloudAccess, Digest, HostPattern, Pool, PoolLimits, Provider,
     ProviderName, SecretId, TenantId,
 };
 use crate::rules::headers::header_name;
@@ -47,51 +48,81 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let api = table.required("api", one_of(APIS));
     let formats = table.optional("formats", non_empty(values(FORMATS.len(), one_of(FORMATS))));
     let url = table.required("url", Url::read);
-    let is_anywhere =
-        |node: &Node| matches!(node.as_list().as_deref(), Some([only]) if only.as_text() == Some(ANYWHERE));
-    let countries = table.required("countries", |_, node| {
-        if is_anywhere(node) { Some(None) } else { countries(diagnostics, node, sets).map(Some) }
-    });
+    let countries = table.required("countries", |_, node| countries(diagnostics, node, sets));
     let labels = table.or("labels", Vec::new(), list(FleetDocument::LABELS_MAX, parsed));
     let tenants = table.optional("tenants", list(TENANTS_MAX, parsed));
-    let key = table.optional("key", key_file);
+    let key = table.optional("key", key_file).map(|at| at.value);
     let key_header = table
         .optional("key_header", |_, node| header_name(diagnostics, &text(diagnostics, node)?, node.location));
     let legacy_chat = table.optional("legacy_chat", boolean).map(|at| at.value);
-    let prices = table.or("prices", BTreeMap::new(), prices);
+    let mut prices = table.or("prices", BTreeMap::new(), prices);
 
-    let url = url?.value;
+    let Located { value: url, location } = url?;
     let pool = Located { value: Box::new(url.pool(&table)), location: entry.location };
     let name = name?;
     let api = api?.value;
-    let usual_header = if api == ModelApi::Anthropic { "x-api-key" } else { "authorization" };
+    let written = WrittenUrl { host: url.authority.host(), path: &url.path, location };
+    let authorities = pool.value.tls.as_ref().map_or(BackendAuthorities::Public, |tls| tls.authorities.clone());
+    let addressing = provider_cloud::read(&table, api, written, authorities)?;
+    let usual_formats =
+        if addressing.lacks_responses { ModelFormats::from_iter([ModelFormat::Chat]) } else { ModelFormats::of(api) };
     let identity = Canonical::of("provider/1").text(name.as_str()).text(&url.written).digest();
     let countries = countries?.value;
     let labels = distinct(diagnostics, labels, Label::as_str);
-    let location = Canonical::of("provider-location/1")
-        .text(name.as_str())
-        .list(countries.iter().flatten().map(|country| Canonical::of(country.as_str())))
-        .list(labels.iter().map(|label| Canonical::of(label.as_str())))
-        .digest();
+    let site = Site { name: &name, labels: &labels, countries: &countries, sets };
+    let location_tag = site.location_tag(&countries);
+    let models = site.read_models(&table, &mut prices);
+    let countries = countries.0;
+    match &models {
+        None => warn_about_global_url(diagnostics, written, countries.iter()),
+        Some(models) => warn_about_global_url(diagnostics, written, models.values().flat_map(|model| &model.countries)),
+    }
     let provider = Provider {
         pool: name.of_provider(),
         tag: identity.prefix(),
-        location_tag: location.prefix(),
+        location_tag,
+        key_tag: key_tag(key.as_deref(), addressing.access.as_ref()),
         name,
         api,
-        formats: formats.map_or_else(|| ModelFormats::of(api), |at| at.value.into_iter().collect()),
+        formats: formats.map_or(usual_formats, |at| at.value.into_iter().collect()),
         url: url.written,
         authority: url.authority,
-        base_path: url.path,
+        base_path: addressing.base_path,
+        envelope: addressing.envelope,
+        cloud: addressing.access,
+        models,
         countries,
         labels,
         tenants: tenants.map(|at| distinct(diagnostics, at.value, TenantId::as_str)),
-        key: key.map(|at| at.value),
-        key_header: key_header.map_or_else(|| usual_header.into(), |at| at.value),
+        key,
+        key_header: key_header.map_or_else(|| addressing.key_header.into(), |at| at.value),
         legacy_chat,
         prices,
     };
     Some(ProviderDocument { provider, pool, digest: canonical_text(&entry.node).text(&entry.key).digest() })
+}
+
+fn warn_about_global_url<'c>(
+    diagnostics: &Diagnostics,
+    url: WrittenUrl<'_>,
+    mut of_models: impl Iterator<Item = &'c BTreeSet<Country>>,
+) {
+    if of_models.any(|countries| is_global_url(url.host, url.path, countries)) {
+        let help = "use a regional URL, or write `countries = [\"any\"]`";
+        diagnostics.warn(url.location, "this URL is global, and can process prompts outside of `countries`", help);
+    }
+}
+
+/// Covers all that a token depends on.
+fn key_tag(key: Option<&str>, access: Option<&CloudAccess>) -> u64 {
+    let access = access.map(|CloudAccess { cloud, token_url, authorities }| {
+        let region = if let Cloud::Bedrock { region, .. } = cloud { &**region } else { "" };
+        Canonical::of(cloud.name())
+            .text(region)
+            .maybe(token_url.as_ref().map(|url| Canonical::of(&url.to_string())))
+            .maybe(authorities.file().map(Canonical::of))
+    });
+    Canonical::of("provider-key/1").maybe(key.map(Canonical::of)).maybe(access).digest().prefix()
 }
 
 struct Url {
@@ -133,12 +164,10 @@ impl Url {
             Err(_) => BackendHost::Name(HostPattern::resolvable(name)?.into()),
         };
         let server_name = (!url.is_cleartext).then(|| name.trim_end_matches('.').into());
-        // Anthropic's SDKs take the URL without a version, and nearly all servers of either format have this one.
-        let path = if url.prefix().is_empty() { "/v1" } else { url.prefix() };
         Some(Self {
             written: written.into(),
             authority: url.authority.clone(),
-            path: path.into(),
+            path: url.prefix().into(),
             backend: Backend { host, port: url.port(), weight: 1 },
             server_name,
         })
@@ -169,42 +198,6 @@ impl Url {
             ..Pool::of([])
         }
     }
-}
-
-fn countries(diagnostics: &Diagnostics, node: &Node, sets: &CountrySets) -> Option<BTreeSet<Country>> {
-    let countries_of = |diagnostics: &Diagnostics, node: &Node| match place(diagnostics, node)? {
-        Place::Country(country) => Some(vec![country]),
-        Place::Set(name) => {
-            let countries = sets.get(&name).ok().map(|countries| countries.iter().collect::<Vec<_>>());
-            match &countries {
-                None => diagnostics.unknown(
-                    node.location,
-                    "set",
-                    name.as_str(),
-                    sets.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().into_iter(),
-                ),
-                Some(members) if members.is_empty() => {
-                    diagnostics.error(node.location, "expected a set with at least one country");
-                }
-                Some(_) => {}
-            }
-            countries
-        }
-        Place::Label(_) => {
-            diagnostics.error_with(
-                node.location,
-                "expected a country or set, found a label",
-                "put it into `labels`",
-            );
-            None
-        }
-    };
-    Some(
-        non_empty(values(TenantDocument::PLACES_MAX, countries_of))(diagnostics, node)?
-            .into_iter()
-            .flatten()
-            .collect(),
-    )
 }
 
 /// The error does not quote the value, which may be the key itself.
@@ -246,6 +239,7 @@ const KEYS: &[Key] = &[
     keys("formats"),
     key("url", "\"https://models.example/v1\""),
     key("countries", "[\"set:EU\"]"),
+    keys("cloud region api_version token_url models"),
     keys("key key_header legacy_chat labels tenants prices ca response_timeout"),
 ];
 const APIS: &[(&str, ModelApi)] = &[("openai", ModelApi::OpenAi), ("anthropic", ModelApi::Anthropic)];

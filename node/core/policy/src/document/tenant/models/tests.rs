@@ -91,10 +91,10 @@ fn change_widens_if_prompts_can_go_elsewhere() {
 fn attested_provider_is_recognised_by_its_url_or_its_location() {
     let eu = |providers: &str| load_models(providers, TENANT).unwrap().policy.fleet.providers.swap_remove(1);
     let mut headers = Headers::new();
-    AttestedProviders::write([eu(PROVIDERS)].iter(), &mut headers);
+    AttestedProviders::write([(&eu(PROVIDERS), None)].into_iter(), &mut headers);
     let attested = AttestedProviders::read(&headers).unwrap();
     let moved = PROVIDERS.replace("eu.example", "other.example");
-    assert!(attested.contains(&eu(&moved)));
-    assert!(attested.contains(&eu(&PROVIDERS.replace("set:EU", "country:DE"))));
-    assert!(!attested.contains(&eu(&moved.replace("set:EU", "country:US"))));
+    assert!(attested.contains(&eu(&moved), "large"));
+    assert!(attested.contains(&eu(&PROVIDERS.replace("set:EU", "country:DE")), "large"));
+    assert!(!attested.contains(&eu(&moved.replace("set:EU", "country:US")), "large"));
 }

@@ -1,0 +1,151 @@
+//! `countries` and `[providers.<name>.models]`: where a provider and each of its models process prompts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use graticule_geo::{Country, CountrySets, Label, Place};
+use graticule_node_base::cost::Prices;
+use graticule_node_reader::diagnostics::{Diagnostics, Located, shortened};
+use graticule_node_reader::table_reader::{Key, Table, at_most, entries, keys};
+use graticule_node_reader::toml_tree::{Entry, Node};
+use graticule_node_reader::value_readers::{non_empty, values};
+
+use super::{parameter_edits, prices};
+use crate::digest::{Canonical, Digest};
+use crate::document::global_names::doubt_about_model;
+use crate::document::tenant::TenantDocument;
+use crate::document::tenant::models::is_model_name;
+use crate::document::tenant::place::{ANYWHERE, place};
+use crate::policy::{ListedModel, ProviderName};
+
+/// Where prompts are processed; `None` for anywhere.
+#[derive(Clone)]
+pub(super) struct Countries(pub(super) Option<BTreeSet<Country>>);
+
+/// What a provider's models share.
+pub(super) struct Site<'s> {
+    pub(super) name: &'s ProviderName,
+    pub(super) labels: &'s BTreeSet<Label>,
+    pub(super) countries: &'s Countries,
+    pub(super) sets: &'s CountrySets,
+}
+
+impl Site<'_> {
+    pub(super) fn location_tag(&self, countries: &Countries) -> u64 {
+        Canonical::of("provider-location/1")
+            .text(self.name.as_str())
+            .list(countries.0.iter().flatten().map(|country| Canonical::of(country.as_str())))
+            .list(self.labels.iter().map(|label| Canonical::of(label.as_str())))
+            .digest()
+            .prefix()
+    }
+
+    /// Returns the provider's list, if it has one, and adds the prices of its models to `all_prices`.
+    pub(super) fn read_models(
+        &self,
+        provider: &Table<'_>,
+        all_prices: &mut BTreeMap<Box<str>, Prices>,
+    ) -> Option<BTreeMap<Arc<str>, ListedModel>> {
+        let diagnostics = provider.diagnostics();
+        let Located { value: written, location } = provider.optional("models", entries)?;
+        if written.is_empty() {
+            diagnostics.error_with(location, "no model", "list one, or leave `models` out to permit any name");
+        }
+        let priced = provider.entry("prices").and_then(|entry| entry.node.as_table()).unwrap_or_default();
+        for price in priced.iter().take(MODELS_MAX) {
+            if written.binary_search_by(|model| model.key.cmp(&price.key)).is_err() {
+                let help = diagnostics.suggestion("model", &price.key, written.iter().map(|model| model.key.as_str()));
+                let message = format!("a price for `{}`, which `models` does not list", shortened(&price.key));
+                diagnostics.error_with_optional_help(price.location, message, help);
+            }
+        }
+        let written = at_most(diagnostics, written, MODELS_MAX, "models");
+        let listed = |entry: &Entry| Some((Arc::from(entry.key.as_str()), self.model(diagnostics, entry, all_prices)?));
+        Some(written.iter().filter_map(listed).collect())
+    }
+
+    fn model(
+        &self,
+        diagnostics: &Diagnostics,
+        entry: &Entry,
+        all_prices: &mut BTreeMap<Box<str>, Prices>,
+    ) -> Option<ListedModel> {
+        let name = entry.key.as_str();
+        if !is_model_name(name) {
+            diagnostics.error(entry.location, "expected printable ASCII characters without spaces as the name of a model");
+            return None;
+        }
+        let is_further = |inner: &&Entry| {
+            inner.node.as_table().is_some() && !matches!(inner.key.as_str(), "prices" | "price" | "set" | "drop")
+        };
+        if let Some(rest) = entry.node.as_table().and_then(|inner| inner.iter().find(is_further)) {
+            let help = "quote a name that has a dot: `models.\"large-4.1\"`";
+            diagnostics.error_with(rest.location, "expected the keys of a model, found a further table", help);
+            return None;
+        }
+        let table = Table::open(diagnostics, &entry.node, KEYS)?;
+        let countries = table.or("countries", self.countries.clone(), |_, node| countries(diagnostics, node, self.sets));
+        if let Some(doubt) = doubt_about_model(name, countries.0.as_ref()) {
+            let help = "give the model the `countries` that its cloud names, or `[\"any\"]`";
+            diagnostics.warn(entry.location, format!("`{name}` {doubt}"), help);
+        }
+        if let Some(Located { value, location }) = table.optional("prices", prices::read)
+            && all_prices.insert(name.into(), value).is_some()
+        {
+            diagnostics.error_with(location, format!("`{name}` has prices twice"), "remove it from the provider's `prices`");
+        }
+        Some(ListedModel {
+            location_tag: self.location_tag(&countries),
+            name_tag: Digest::of(name).prefix(),
+            countries: countries.0,
+            edits: parameter_edits::read(&table),
+        })
+    }
+}
+
+pub(super) fn countries(diagnostics: &Diagnostics, node: &Node, sets: &CountrySets) -> Option<Countries> {
+    if matches!(node.as_list().as_deref(), Some([only]) if only.as_text() == Some(ANYWHERE)) {
+        Some(Countries(None))
+    } else {
+        named_countries(diagnostics, node, sets).map(Some).map(Countries)
+    }
+}
+
+fn named_countries(diagnostics: &Diagnostics, node: &Node, sets: &CountrySets) -> Option<BTreeSet<Country>> {
+    let countries_of = |diagnostics: &Diagnostics, node: &Node| match place(diagnostics, node)? {
+        Place::Country(country) => Some(vec![country]),
+        Place::Set(name) => {
+            let countries = sets.get(&name).ok().map(|countries| countries.iter().collect::<Vec<_>>());
+            match &countries {
+                None => diagnostics.unknown(
+                    node.location,
+                    "set",
+                    name.as_str(),
+                    sets.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().into_iter(),
+                ),
+                Some(members) if members.is_empty() => {
+                    diagnostics.error(node.location, "expected a set with at least one country");
+                }
+                Some(_) => {}
+            }
+            countries
+        }
+        Place::Label(_) => {
+            diagnostics.error_with(
+                node.location,
+                "expected a country or set, found a label",
+                "put it into `labels`",
+            );
+            None
+        }
+    };
+    Some(
+        non_empty(values(TenantDocument::PLACES_MAX, countries_of))(diagnostics, node)?
+            .into_iter()
+            .flatten()
+            .collect(),
+    )
+}
+
+const KEYS: &[Key] = &[keys("countries prices drop set")];
+const MODELS_MAX: usize = 1_024;
