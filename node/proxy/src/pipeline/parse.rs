@@ -102,9 +102,9 @@ impl RequestFacts {
     }
 
     /// Returns the facts of the request with which the cache fetches the response to this one.
-    pub(super) fn for_fetch(&self, request: UpstreamRequest, purpose: EdgeCaching) -> Self {
+    pub(super) fn for_fetch(&self, request: Rc<UpstreamRequest>, purpose: EdgeCaching) -> Self {
         Self {
-            request: Rc::new(request),
+            request,
             matched_path: self.matched_path.clone(),
             alternatives: self.alternatives.clone(),
             host: self.host.clone(),

@@ -38,9 +38,15 @@ pub(in crate::pipeline) struct CachedInRegion<'a> {
     pub(in crate::pipeline) informational: Option<&'a InformationalSender>,
 }
 
-struct RegionOrigin<'a> {
-    request: CachedInRegion<'a>,
-    head: &'a UpstreamRequest,
+/// The parts of a [`CachedInRegion`] from which its fetches are made.
+struct RegionOrigin {
+    gateway: Rc<Gateway>,
+    snapshot: Snapshot,
+    tenant: TenantIndex,
+    pool: PoolIndex,
+    content_rule: Option<usize>,
+    informational: Option<InformationalSender>,
+    head: UpstreamRequest,
     route: GateRouteIndex,
     /// The position of the content rule.
     rule: Option<usize>,
@@ -112,8 +118,17 @@ impl CachedInRegion<'_> {
         if let Some(served) = Served::if_fresh(gateway, &lookup, head) {
             return Ok(served.finish(record));
         }
-        let origin =
-            RegionOrigin { request: self, head, route: gate.match_routes(&path).exact, rule: content_rule };
+        let origin = RegionOrigin {
+            gateway: Rc::clone(gateway),
+            snapshot: snapshot.clone(),
+            tenant: self.tenant,
+            pool: self.pool,
+            content_rule: self.content_rule,
+            informational: self.informational.cloned(),
+            head: head.clone(),
+            route: gate.match_routes(&path).exact,
+            rule: content_rule,
+        };
         let request = CacheRequest {
             gateway: Rc::clone(gateway),
             policy: Arc::clone(&snapshot.policy),
@@ -154,21 +169,19 @@ impl CachedInRegion<'_> {
     }
 }
 
-impl Origin for RegionOrigin<'_> {
+impl Origin for RegionOrigin {
     fn head(&self) -> &UpstreamRequest {
-        self.head
+        &self.head
     }
 
-    fn send(self, mut head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
-        let Self {
-            request: CachedInRegion { gateway, snapshot, tenant, pool, content_rule, informational, .. },
-            route,
-            rule,
-            ..
-        } = self;
-        let gateway = Rc::clone(gateway);
-        let snapshot = snapshot.clone();
-        let informational = informational.filter(|_| purpose == EdgeCaching::ForClient).cloned();
+    fn send(&self, mut head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
+        let Self { tenant, pool, content_rule, route, rule, .. } = *self;
+        let gateway = Rc::clone(&self.gateway);
+        // Backends can change during a long response, but the indexes are valid only for its documents.
+        let newest = gateway.snapshot();
+        let has_same_documents = Arc::ptr_eq(&newest.policy, &self.snapshot.policy);
+        let snapshot = if has_same_documents { Snapshot::clone(&newest) } else { self.snapshot.clone() };
+        let informational = if purpose == EdgeCaching::ForClient { self.informational.clone() } else { None };
         Box::pin(async move {
             let Some(gate) = snapshot.policy.tenant(tenant).and_then(|tenant| tenant.gate.as_deref()) else {
                 return (Err(UNAVAILABLE), record);
@@ -193,6 +206,10 @@ impl Origin for RegionOrigin<'_> {
             let result = request.forward(&mut head, stages, &record).await;
             (result, record)
         })
+    }
+
+    fn detach(&mut self) {
+        self.informational = None;
     }
 }
 
