@@ -81,7 +81,12 @@ pub(super) fn list(state: &AdminState, budgets: &[Budget]) -> Vec<Finding> {
     }));
     findings.extend(current_rules::finding(state));
     findings.extend(local::budgets(budgets));
-    findings.extend(models::findings(&state.shared.models, &snapshot.policy, state.region.as_str(), state.clock.now()));
+    findings.extend(models::findings(
+        &state.shared.models,
+        &snapshot.policy,
+        state.region.as_str(),
+        state.clock.now(),
+    ));
     findings.extend(name_servers::findings(state));
     findings.extend(firewall(state));
     findings.extend(state.webhooks.reports.findings(now_s));

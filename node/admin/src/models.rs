@@ -7,7 +7,9 @@ use graticule_node_api::{Finding, ModelTraffic};
 use graticule_node_base::cost::Cost;
 use graticule_node_diagnosis::local;
 use graticule_node_models::{ModelMeter, ModelMeters, ModelState};
-use graticule_node_policy::policy::{ClientCountry, ModelAlias, ModelTarget, Policy, Provider, Tenant, TenantId};
+use graticule_node_policy::policy::{
+    ClientCountry, ModelAlias, ModelTarget, Policy, Provider, Tenant, TenantId,
+};
 use graticule_node_routing::providers::ProviderRules;
 use graticule_node_shared::Moment;
 

@@ -125,7 +125,10 @@ impl ModelQuestion<'_> {
             add(
                 permitted.target,
                 "permitted",
-                &format!("choice {choices}{weight}, {}{rest}{caveat}", place(permitted.provider, permitted.target)),
+                &format!(
+                    "choice {choices}{weight}, {}{rest}{caveat}",
+                    place(permitted.provider, permitted.target)
+                ),
             );
         }
         for target in &alias.targets {
@@ -153,9 +156,12 @@ impl ModelQuestion<'_> {
             Ok(_) => {}
             Err(MissingKey::NoFile) => {
                 let has_own = state.keys.table().has_own(&self.tenant.id, provider);
-                let directory = if has_own { format!("tenants/{}", self.tenant.id) } else { "providers".to_owned() };
+                let directory =
+                    if has_own { format!("tenants/{}", self.tenant.id) } else { "providers".to_owned() };
                 let name = provider.key.as_ref()?;
-                return Some(format!("this node has no usable key `{directory}/{name}` in `backends.secrets`"));
+                return Some(format!(
+                    "this node has no usable key `{directory}/{name}` in `backends.secrets`"
+                ));
             }
             Err(missing) => return Some(missing.to_string()),
         }

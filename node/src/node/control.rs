@@ -248,8 +248,12 @@ fn start_pool_tasks(
 }
 
 fn start_tokens(Resources { world, net, pools, threads, shared, .. }: &Resources) -> Task {
-    let services =
-        TokenServices { world: world.clone(), unguarded: net.unguarded(), trust: pools.trust.clone(), threads: *threads };
+    let services = TokenServices {
+        world: world.clone(),
+        unguarded: net.unguarded(),
+        trust: pools.trust.clone(),
+        threads: *threads,
+    };
     task::spawn("tokens", services.run(Arc::clone(shared)))
 }
 

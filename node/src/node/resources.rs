@@ -14,7 +14,9 @@ use graticule_node_control::replication::{self, DriverParts};
 use graticule_node_dns::NameServer;
 use graticule_node_link::tunnel::{MeshPort, TunnelPurpose};
 use graticule_node_policy::policy::{Policy, TenantId};
-use graticule_node_proxy::upstream::{ClientCertificateStore, PoolContext, ProviderKeyFiles, ProviderProxy, Secrets, Trust};
+use graticule_node_proxy::upstream::{
+    ClientCertificateStore, PoolContext, ProviderKeyFiles, ProviderProxy, Secrets, Trust,
+};
 use graticule_node_routing::pool::MemberId;
 use graticule_node_runtime::FairThreads;
 use graticule_node_runtime::task::Threads;

@@ -44,7 +44,8 @@ impl Dialer {
             return connect_to_any(&*self.world.net, &self.resolve(url, networks).await?).await;
         };
         let target = self.target_for_proxy(url, networks).await?;
-        connect_through(&World { net: Arc::clone(&self.unguarded), ..self.world.clone() }, proxy, &target).await
+        connect_through(&World { net: Arc::clone(&self.unguarded), ..self.world.clone() }, proxy, &target)
+            .await
     }
 
     /// Returns the addresses of a URL that are within `networks`. Fails if it has only others.

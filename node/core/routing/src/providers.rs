@@ -106,7 +106,9 @@ impl<'a> ProviderRules<'a> {
             countries.is_some_and(|countries| countries.iter().eq([&home]))
         };
         let permission = self.permission.filter(|_| self.home.is_none_or(is_only_in));
-        permission.and_then(|permission| permission.model_tier(&provider.name, model)).ok_or(Exclusion::Forbidden)
+        permission
+            .and_then(|permission| permission.model_tier(&provider.name, model))
+            .ok_or(Exclusion::Forbidden)
     }
 }
 

@@ -146,7 +146,8 @@ impl Key {
             Described::Fixed(secret) => (Self { id, source: Source::Fixed(Arc::new(secret)) }, None),
             Described::Renewed(recipe) => {
                 let name = provider.key.as_deref().unwrap_or_default();
-                let file = owner.map_or_else(|| format!("providers/{name}"), |id| format!("tenants/{id}/{name}"));
+                let file =
+                    owner.map_or_else(|| format!("providers/{name}"), |id| format!("tenants/{id}/{name}"));
                 let (session, renewal) = Session::begin(recipe, file, owner.is_some());
                 (Self { id, source: Source::Renewed(session) }, Some(renewal))
             }
@@ -199,7 +200,8 @@ impl Credential {
             }
             (SecretKind::Key | SecretKind::Token, _) => add("authorization", &["Bearer ", text].concat()),
             (SecretKind::Aws(keys), Some(Cloud::Bedrock { region, service })) => {
-                let request = SignedRequest { region, service, host: provider.authority.as_str(), target, body };
+                let request =
+                    SignedRequest { region, service, host: provider.authority.as_str(), target, body };
                 for (name, value) in request.headers(keys, now).into_iter().flatten() {
                     add(name, &value);
                 }

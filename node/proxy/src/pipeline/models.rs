@@ -216,8 +216,10 @@ impl ModelStage<'_> {
         if permitted.is_empty() {
             return Err(Reason::ProviderNotPermitted.into());
         }
-        permitted
-            .retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider, &permitted.target.model)));
+        permitted.retain(|permitted| {
+            self.attested
+                .is_none_or(|attested| attested.contains(permitted.provider, &permitted.target.model))
+        });
         if permitted.is_empty() { Err(Reason::PolicySkew.into()) } else { Ok(permitted) }
     }
 

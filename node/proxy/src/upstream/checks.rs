@@ -199,7 +199,9 @@ impl Driver {
         let (planned, changes) = self
             .compute(move |state| {
                 drop(outdated);
-                let planned = trust.provider_proxy().map_or_else(|| Arc::clone(&policy), |proxy| proxy.planned(&policy));
+                let planned = trust
+                    .provider_proxy()
+                    .map_or_else(|| Arc::clone(&policy), |proxy| proxy.planned(&policy));
                 state.names.adopt(&planned, region, now);
                 let changes = state.sources.adopt(&planned, region, now);
                 (planned, changes)

@@ -46,7 +46,9 @@ impl ProviderKeyFiles {
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => None,
                 Err(error) => {
-                    errors.push(format!("cannot use the key of a provider: {error}; an earlier one stays in use"));
+                    errors.push(format!(
+                        "cannot use the key of a provider: {error}; an earlier one stays in use"
+                    ));
                     Some(last.cloned())
                 }
             }
@@ -144,8 +146,13 @@ impl ProviderKeyFiles {
             };
             let targets = models.values().flat_map(|alias| &alias.targets);
             for provider in targets.filter_map(|target| policy.fleet.provider(&target.provider)) {
-                let id = provider.key.as_deref().and_then(|name| SecretId::new(Some(tenant.id.clone()), name));
-                files.extend(id.map(|id| KeyFile { path: id.file(secrets), provider, owner: Some(&tenant.id) }));
+                let id =
+                    provider.key.as_deref().and_then(|name| SecretId::new(Some(tenant.id.clone()), name));
+                files.extend(id.map(|id| KeyFile {
+                    path: id.file(secrets),
+                    provider,
+                    owner: Some(&tenant.id),
+                }));
             }
         }
         files

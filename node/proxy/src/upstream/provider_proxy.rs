@@ -47,7 +47,8 @@ impl ProviderProxy {
             let shared = policy.fleet.shared_pool(&provider.pool);
             shared.and_then(|shared| shared.pools.first()).is_some_and(|(_, pool)| is_replaced(pool))
         };
-        let names: Vec<_> = policy.fleet.providers.iter().filter(is_proxied).map(|provider| &provider.pool).collect();
+        let names: Vec<_> =
+            policy.fleet.providers.iter().filter(is_proxied).map(|provider| &provider.pool).collect();
         let backend = if names.is_empty() { None } else { self.backend() };
         let Some(backend) = backend else { return Arc::clone(policy) };
         let mut planned = Policy::clone(policy);

@@ -79,10 +79,13 @@ impl TokenServices {
         let mut stream = self.connect(exchange).await?;
         if !url.is_cleartext {
             let name = url.server_name();
-            let tls = BackendTls { name: name.into(), authorities: authorities.clone(), client_certificate: None };
+            let tls =
+                BackendTls { name: name.into(), authorities: authorities.clone(), client_certificate: None };
             let config = match self.trust.config(&tls, Protocol::Http1) {
                 Some(config) => config,
-                None if *authorities == BackendAuthorities::Public => http_client::tls_config(&self.world, &[])?,
+                None if *authorities == BackendAuthorities::Public => {
+                    http_client::tls_config(&self.world, &[])?
+                }
                 None => return Err("the provider's `ca` is unusable".into()),
             };
             stream = http_client::secure(stream, config, name).await?;
@@ -184,8 +187,10 @@ impl Renewer {
         let mut progress = beginning.await?;
         for (at, exchange) in recipe.exchanges.iter().enumerate() {
             let so_far = progress.clone();
-            let request = self.compute(recipe, move |recipe| recipe.exchanges[at].request(&so_far, now)).await?;
-            let sent = timeout(EXCHANGE_TIMEOUT, self.services.send(exchange, request, &recipe.authorities)).await;
+            let request =
+                self.compute(recipe, move |recipe| recipe.exchanges[at].request(&so_far, now)).await?;
+            let sent =
+                timeout(EXCHANGE_TIMEOUT, self.services.send(exchange, request, &recipe.authorities)).await;
             let (status, body) = sent
                 .unwrap_or_else(|_| Err("it has timed out".into()))
                 .map_err(|error| RenewalError::NoResponse(format!("{}: {error}", exchange.url.authority)))?;

@@ -24,8 +24,8 @@ use crate::policy::{
 mod detours;
 mod dns;
 mod feeds;
-mod prices;
 mod parameter_edits;
+mod prices;
 mod provider_cloud;
 mod provider_models;
 mod providers;

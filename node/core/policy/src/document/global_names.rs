@@ -10,7 +10,9 @@ use graticule_geo::Country;
 pub(super) fn doubt_about_model(model: &str, countries: Option<&BTreeSet<Country>>) -> Option<&'static str> {
     let countries = countries?;
     let name = model.to_ascii_lowercase();
-    let has_word = |start: &str| name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| word.starts_with(start));
+    let has_word = |start: &str| {
+        name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| word.starts_with(start))
+    };
     let is_global = name
         .split(|letter: char| !letter.is_ascii_alphanumeric())
         .filter_map(|word| word.strip_prefix("global"))
@@ -24,10 +26,12 @@ pub(super) fn doubt_about_model(model: &str, countries: Option<&BTreeSet<Country
         Some("eu") if is_one || lacks(&["DE", "ES", "FR", "IE", "IT", "SE"]) => {
             Some("is an inference profile that processes prompts in several European countries")
         }
-        Some("apac") if is_one || lacks(&["AU", "IN", "JP", "KR", "SG"]) => {
-            Some("is an inference profile that processes prompts in several countries of Asia and the Pacific")
+        Some("apac") if is_one || lacks(&["AU", "IN", "JP", "KR", "SG"]) => Some(
+            "is an inference profile that processes prompts in several countries of Asia and the Pacific",
+        ),
+        Some("us" | "us-gov") if lacks(&["US"]) => {
+            Some("is an inference profile that processes prompts in the USA")
         }
-        Some("us" | "us-gov") if lacks(&["US"]) => Some("is an inference profile that processes prompts in the USA"),
         Some("jp") if lacks(&["JP"]) => Some("is an inference profile that processes prompts in Japan"),
         Some("au") if lacks(&["AU"]) => Some("is an inference profile that processes prompts in Australia"),
         _ if is_one && lacks(&["US"]) && (has_word("datazone") || name.contains("data-zone")) => {
@@ -88,7 +92,12 @@ mod tests {
         for (host, path, codes, is_global) in [
             ("aiplatform.googleapis.com", "/v1", "US", true),
             ("private.example", "/v1/projects/p/locations/global", "BE", true),
-            ("europe-west1-aiplatform.googleapis.com", "/v1/projects/global/locations/europe-west1", "BE", false),
+            (
+                "europe-west1-aiplatform.googleapis.com",
+                "/v1/projects/global/locations/europe-west1",
+                "BE",
+                false,
+            ),
             ("api.openai.com", "/v1", "IE", true),
             ("api.openai.com", "/v1", "US", false),
             ("eu.api.openai.com", "/v1", "IE", false),

@@ -279,7 +279,8 @@ impl Resolver<'_> {
         });
         match (tiers.collect::<Option<Vec<RegionSet>>>(), deny) {
             (Some(tiers), Some(deny)) => {
-                let providers = self.models.map(|models| providers::permitted(self.fleet, models, rules, denied));
+                let providers =
+                    self.models.map(|models| providers::permitted(self.fleet, models, rules, denied));
                 Permission {
                     providers: providers.unwrap_or_default(),
                     countries: self.permitted_countries(rules, denied, deny),

@@ -11,7 +11,10 @@ pub struct AttestedProviders(Vec<u64>);
 
 impl AttestedProviders {
     /// Each provider comes with one of its models, or with `None` if all are permitted.
-    pub fn write<'p>(providers: impl Iterator<Item = (&'p Provider, Option<&'p str>)>, headers: &mut Headers) {
+    pub fn write<'p>(
+        providers: impl Iterator<Item = (&'p Provider, Option<&'p str>)>,
+        headers: &mut Headers,
+    ) {
         let tags = providers.map(|(provider, model)| {
             let [tag, location_tag] =
                 model.map_or([provider.tag, provider.location_tag], |model| provider.tags_of(model));

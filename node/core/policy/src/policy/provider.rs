@@ -120,7 +120,8 @@ impl Provider {
 
     /// Returns `tag` and `location_tag` for one model alone, which are the same whether or not it is listed.
     pub(crate) fn tags_of(&self, model: &str) -> [u64; 2] {
-        let name_tag = self.listed(model).map_or_else(|| Digest::of(model).prefix(), |listed| listed.name_tag);
+        let name_tag =
+            self.listed(model).map_or_else(|| Digest::of(model).prefix(), |listed| listed.name_tag);
         [self.tag ^ name_tag, self.location_tag_of(model) ^ name_tag]
     }
 
@@ -152,7 +153,8 @@ impl FromStr for Venue {
 
     /// Parses `PROVIDER` or `PROVIDER/MODEL`.
     fn from_str(text: &str) -> Result<Self, PoolNameError> {
-        let (provider, model) = text.split_once('/').map_or((text, None), |(name, model)| (name, Some(model)));
+        let (provider, model) =
+            text.split_once('/').map_or((text, None), |(name, model)| (name, Some(model)));
         Ok(Self { provider: provider.parse()?, model: model.map(Arc::from) })
     }
 }

@@ -3,7 +3,6 @@
 use graticule_node_base::envelope::{Envelope, ParameterEdits};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::json::{Object, ObjectWriter, Quoted};
 
@@ -27,32 +26,31 @@ pub struct Sealed {
 }
 
 impl Addressee<'_> {
-    /// `endpoint` is the one that the body is for. An error concerns only this target.
-    pub fn seal(&self, endpoint: Endpoint, body: Vec<u8>) -> Result<Sealed, ApiError> {
+    /// `path` is that of the endpoint that the body is for. An error concerns only this target.
+    pub fn seal(&self, path: &str, body: Vec<u8>) -> Result<Sealed, ApiError> {
         let keeps_body = matches!(self.envelope, Envelope::Plain | Envelope::AzureDeployments { .. });
         // Forms with audio or images have no parameters in JSON.
         let is_edited = body.starts_with(b"{") && (!keeps_body || self.edits.is_some());
         let too_many = || ApiError::invalid_body("The body has too many members.");
         let fields = is_edited.then(|| parse(&body).ok_or_else(too_many)).transpose()?;
         let is_stream = fields.as_ref().is_some_and(|fields| fields.get("stream").as_bool() == Some(true));
-        let target = self.target(endpoint, is_stream)?;
-        let rewritten = fields.map(|fields| self.rewrite(endpoint, &fields).finish().into_bytes());
+        let target = self.target(path, is_stream)?;
+        let rewritten = fields.map(|fields| self.rewrite(path, &fields).finish().into_bytes());
         Ok(Sealed { target, body: rewritten.unwrap_or(body) })
     }
 
-    fn target(&self, endpoint: Endpoint, is_stream: bool) -> Result<String, ApiError> {
+    fn target(&self, path: &str, is_stream: bool) -> Result<String, ApiError> {
         let base = self.base_path;
-        let path = endpoint.path();
-        Ok(match (self.envelope, endpoint) {
+        Ok(match (self.envelope, path) {
             (Envelope::Plain | Envelope::VertexChat, _) => [base, path].concat(),
-            (Envelope::VertexMessages, Endpoint::Messages) => {
+            (Envelope::VertexMessages, MESSAGES) => {
                 let method = if is_stream { "streamRawPredict" } else { "rawPredict" };
                 format!("{base}/publishers/anthropic/models/{}:{method}", self.segment(VERTEX_ESCAPED)?)
             }
-            (Envelope::VertexMessages, Endpoint::MessageTokens) => {
+            (Envelope::VertexMessages, MESSAGE_TOKENS) => {
                 format!("{base}/publishers/anthropic/models/count-tokens:rawPredict")
             }
-            (Envelope::BedrockMessages, Endpoint::Messages) => {
+            (Envelope::BedrockMessages, MESSAGES) => {
                 let method = if is_stream { "invoke-with-response-stream" } else { "invoke" };
                 format!("{base}/model/{}/{method}", self.segment(BEDROCK_ESCAPED)?)
             }
@@ -77,13 +75,13 @@ impl Addressee<'_> {
         Ok(utf8_percent_encode(self.model, escaped).to_string())
     }
 
-    fn rewrite(&self, endpoint: Endpoint, fields: &Object<'_>) -> ObjectWriter {
+    fn rewrite(&self, path: &str, fields: &Object<'_>) -> ObjectWriter {
         let (removed, mut added): (&[&str], Vec<(&str, String)>) = match self.envelope {
             Envelope::VertexChat if self.model.starts_with("gemini-") => {
                 (&[], vec![("model", Quoted(&format!("google/{}", self.model)).to_string())])
             }
             Envelope::VertexMessages => {
-                let removed: &[&str] = if endpoint == Endpoint::Messages { &["model"] } else { &[] };
+                let removed: &[&str] = if path == MESSAGES { &["model"] } else { &[] };
                 (removed, vec![(VERSION, Quoted("vertex-2023-10-16").to_string())])
             }
             Envelope::BedrockMessages => {
@@ -92,10 +90,11 @@ impl Addressee<'_> {
             }
             Envelope::Plain | Envelope::VertexChat | Envelope::AzureDeployments { .. } => (&[], Vec::new()),
         };
-        let dropped: Vec<&str> = self.edits.iter().flat_map(|edits| &edits.drop).map(|path| &**path).collect();
+        let dropped: Vec<&str> =
+            self.edits.iter().flat_map(|edits| &edits.drop).map(|path| &**path).collect();
         added.retain(|(name, _)| !dropped.contains(name));
         // A count takes few of the parameters of a generation.
-        if !endpoint.is_count() {
+        if !matches!(path, MESSAGE_TOKENS | "/responses/input_tokens") {
             for (name, value) in self.edits.iter().flat_map(|edits| &edits.set) {
                 added.retain(|(other, _)| *other != &**name);
                 added.push((&**name, String::from(&**value)));
@@ -118,7 +117,8 @@ impl Addressee<'_> {
 pub(crate) fn without_paths(fields: &Object<'_>, paths: &[&str]) -> ObjectWriter {
     let mut copy = ObjectWriter::new();
     for (key, value) in fields.iter().filter(|(key, _)| !paths.contains(key)) {
-        let below: Vec<_> = paths.iter().filter_map(|path| path.strip_prefix(key)?.strip_prefix('.')).collect();
+        let below: Vec<_> =
+            paths.iter().filter_map(|path| path.strip_prefix(key)?.strip_prefix('.')).collect();
         if !below.is_empty()
             && let Some(members) = value.as_object()
         {
@@ -134,6 +134,8 @@ pub(crate) fn parse(body: &[u8]) -> Option<Object<'_>> {
     Object::parse(str::from_utf8(body).ok()?).ok()
 }
 
+const MESSAGES: &str = "/messages";
+const MESSAGE_TOKENS: &str = "/messages/count_tokens";
 const VERSION: &str = "anthropic_version";
 const BETAS: &str = "anthropic_beta";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -150,8 +152,8 @@ mod tests {
         Addressee { envelope, base_path: "/base", model, edits: None, betas: &[] }
     }
 
-    fn sealed(addressee: &Addressee<'_>, endpoint: Endpoint, body: &Value) -> (String, Value) {
-        let sealed = addressee.seal(endpoint, body.to_string().into_bytes()).unwrap();
+    fn sealed(addressee: &Addressee<'_>, path: &str, body: &Value) -> (String, Value) {
+        let sealed = addressee.seal(path, body.to_string().into_bytes()).unwrap();
         (sealed.target, serde_json::from_slice(&sealed.body).unwrap())
     }
 
@@ -160,8 +162,9 @@ mod tests {
         let betas = ["a-1,prompt-caching-2024-07-31".to_owned(), "b-2".to_owned()];
         let envelope = Envelope::BedrockMessages;
         let bedrock = Addressee { betas: &betas, ..addressee(&envelope, "arn:aws:p/eu.claude") };
-        let request = json!({ "model": "m", "stream": true, "max_tokens": 1, "anthropic_beta": ["unchecked"] });
-        let (target, body) = sealed(&bedrock, Endpoint::Messages, &request);
+        let request =
+            json!({ "model": "m", "stream": true, "max_tokens": 1, "anthropic_beta": ["unchecked"] });
+        let (target, body) = sealed(&bedrock, MESSAGES, &request);
         assert_eq!(target, "/base/model/arn:aws:p%2Feu.claude/invoke-with-response-stream");
         assert_eq!(
             body,
@@ -173,9 +176,9 @@ mod tests {
     fn name_of_a_model_cannot_leave_its_segment() {
         let envelope = Envelope::AzureDeployments { api_version: "1".into() };
         for model in ["..", "../files", "a/../..", "..;"] {
-            assert!(addressee(&envelope, model).seal(Endpoint::Embeddings, b"{}".to_vec()).is_err(), "{model}");
+            assert!(addressee(&envelope, model).seal("/embeddings", b"{}".to_vec()).is_err(), "{model}");
         }
-        let (target, _) = sealed(&addressee(&envelope, "a/b?c#%2e"), Endpoint::Embeddings, &json!({}));
+        let (target, _) = sealed(&addressee(&envelope, "a/b?c#%2e"), "/embeddings", &json!({}));
         assert_eq!(target, "/base/deployments/a%2Fb%3Fc%23%252e/embeddings?api-version=1");
     }
 
@@ -189,7 +192,7 @@ mod tests {
         let plain = Addressee { edits: Some(&edits), ..addressee(&envelope, "m") };
         let request = json!({ "top_p": 1, "seed": 7, "reasoning": { "summary": "auto", "effort": "low" }, "text": { "a": 1 } });
         let expected = json!({ "seed": 7, "reasoning": { "effort": "low" }, "text": { "verbosity": "low" } });
-        assert_eq!(sealed(&plain, Endpoint::Responses, &request), ("/base/responses".to_owned(), expected));
-        assert_eq!(plain.seal(Endpoint::Transcriptions, b"--form".to_vec()).unwrap().body, b"--form");
+        assert_eq!(sealed(&plain, "/responses", &request), ("/base/responses".to_owned(), expected));
+        assert_eq!(plain.seal("/audio/transcriptions", b"--form".to_vec()).unwrap().body, b"--form");
     }
 }

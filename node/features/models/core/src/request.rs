@@ -3,6 +3,7 @@
 mod adjustments;
 mod advice;
 mod conversation;
+mod dropping;
 mod family;
 mod fields;
 mod inspection;

@@ -68,7 +68,9 @@ impl Decoder {
     }
 
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.frames.as_ref().map_or(self.line.len() + self.name.len() + self.data.len(), Frames::buffered_bytes)
+        self.frames
+            .as_ref()
+            .map_or(self.line.len() + self.name.len() + self.data.len(), Frames::buffered_bytes)
     }
 
     fn end_line(

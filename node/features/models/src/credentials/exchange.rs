@@ -22,19 +22,37 @@ pub struct Exchange {
 
 pub(super) enum Grant {
     /// RFC 7523.
-    ServiceAccount { key: RsaKeyPair, key_id: Option<String>, email: String, audience: String },
+    ServiceAccount {
+        key: RsaKeyPair,
+        key_id: Option<String>,
+        email: String,
+        audience: String,
+    },
     /// RFC 8693.
-    Federation { audience: String, token_type: String },
+    Federation {
+        audience: String,
+        token_type: String,
+    },
     Impersonation,
     GoogleMachine,
-    Role { role: String, external_id: Option<String>, region: String },
-    WebIdentity { role: String },
+    Role {
+        role: String,
+        external_id: Option<String>,
+        region: String,
+    },
+    WebIdentity {
+        role: String,
+    },
     AwsMachineSession,
     AwsMachineRole,
     AwsMachineKeys,
     AwsContainer,
     /// Without a secret, the workload's token is the client's assertion.
-    Entra { client_id: String, secret: Option<String>, scope: String },
+    Entra {
+        client_id: String,
+        secret: Option<String>,
+        scope: String,
+    },
     EntraMachine,
 }
 
@@ -78,7 +96,9 @@ pub enum RenewalError {
 impl Exchange {
     /// Returns whether it goes to the machine's own metadata service.
     pub fn is_local(&self) -> bool {
-        use Grant::{AwsContainer, AwsMachineKeys, AwsMachineRole, AwsMachineSession, EntraMachine, GoogleMachine};
+        use Grant::{
+            AwsContainer, AwsMachineKeys, AwsMachineRole, AwsMachineSession, EntraMachine, GoogleMachine,
+        };
         matches!(
             self.grant,
             GoogleMachine | AwsMachineSession | AwsMachineRole | AwsMachineKeys | AwsContainer | EntraMachine
@@ -91,10 +111,12 @@ impl Exchange {
         Ok(match &self.grant {
             Grant::ServiceAccount { key, key_id, email, audience } => {
                 let issued = now.as_secs();
-                let claims =
-                    json!({ "iss": email, "aud": audience, "scope": GOOGLE_SCOPE, "iat": issued, "exp": issued + 3_600 });
+                let claims = json!({ "iss": email, "aud": audience, "scope": GOOGLE_SCOPE, "iat": issued, "exp": issued + 3_600 });
                 let assertion = signed_jwt(key, key_id.as_deref(), &claims)?;
-                self.form(&[("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &assertion)])
+                self.form(&[
+                    ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"),
+                    ("assertion", &assertion),
+                ])
             }
             Grant::Federation { audience, token_type } => self.form(&[
                 ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),
@@ -124,7 +146,9 @@ impl Exchange {
                 request.headers.extend(headers.ok_or(RenewalError::Signature)?);
                 request
             }
-            Grant::WebIdentity { role } => self.sts("AssumeRoleWithWebIdentity", role, ("WebIdentityToken", token)),
+            Grant::WebIdentity { role } => {
+                self.sts("AssumeRoleWithWebIdentity", role, ("WebIdentityToken", token))
+            }
             Grant::AwsMachineSession => self.plain(Method::PUT, "x-aws-ec2-metadata-token-ttl-seconds", "60"),
             Grant::AwsMachineRole | Grant::AwsMachineKeys => {
                 let request = self.plain(Method::GET, "x-aws-ec2-metadata-token", token);
@@ -157,7 +181,8 @@ impl Exchange {
         let member = |name: &str| json[name].as_str().or_else(|| element(&text, name));
         let secret = |name: &str| checked(member(name));
         if !status.is_success() {
-            let code = member("error").or_else(|| member("Code")).or_else(|| json["error"]["status"].as_str());
+            let code =
+                member("error").or_else(|| member("Code")).or_else(|| json["error"]["status"].as_str());
             let code = code.filter(|code| is_code(code)).map(|code| format!(" ({code})"));
             return Err(RenewalError::Refused { status, code: code.unwrap_or_default() });
         }
@@ -259,11 +284,14 @@ fn checked(token: Option<&str>) -> Result<String, RenewalError> {
 
 /// Other texts of an error may quote the request.
 fn is_code(text: &str) -> bool {
-    (1..=CODE_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
+    (1..=CODE_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
 }
 
 fn time_until(timestamp: Option<&str>, now: Duration) -> Result<Duration, RenewalError> {
-    let time = timestamp.and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok()).ok_or(RenewalError::Malformed)?;
+    let time = timestamp
+        .and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok())
+        .ok_or(RenewalError::Malformed)?;
     Ok(Duration::from_secs(time.unix_timestamp().try_into().unwrap_or_default()).saturating_sub(now))
 }
 

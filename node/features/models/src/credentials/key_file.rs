@@ -48,7 +48,9 @@ pub enum KeyFileError {
     NotJson,
     #[error("expected one of these as `type` for the provider's cloud: {0}")]
     Type(&'static str),
-    #[error("this `type` uses an identity of the node, which a tenant's file must not; give the tenant secrets of its own")]
+    #[error(
+        "this `type` uses an identity of the node, which a tenant's file must not; give the tenant secrets of its own"
+    )]
     IdentityOfNode,
     #[error("a tenant's file cannot name a token service; the provider's `token_url` does")]
     OwnTokenService,
@@ -59,7 +61,11 @@ pub enum KeyFileError {
 }
 
 /// Reads a file for a provider with this `access`.
-pub(crate) fn describe(json: &str, access: &CloudAccess, is_of_tenant: bool) -> Result<Described, KeyFileError> {
+pub(crate) fn describe(
+    json: &str,
+    access: &CloudAccess,
+    is_of_tenant: bool,
+) -> Result<Described, KeyFileError> {
     let members: Map<String, Value> = serde_json::from_str(json).map_err(|_| KeyFileError::NotJson)?;
     let file = KeyFile { members: &members, access, is_of_tenant };
     let kind = members.get("type").and_then(Value::as_str).unwrap_or_default();
@@ -128,7 +134,8 @@ impl KeyFile<'_> {
         let key = STANDARD.decode(encoded).ok().filter(|der| der.len() <= PRIVATE_KEY_BYTES_MAX);
         let key = key.and_then(|der| RsaKeyPair::from_pkcs8(&der).ok());
         let grant = Grant::ServiceAccount {
-            key: key.ok_or(KeyFileError::Member("private_key", "an RSA key of 2048 to 4096 bits in PKCS #8"))?,
+            key: key
+                .ok_or(KeyFileError::Member("private_key", "an RSA key of 2048 to 4096 bits in PKCS #8"))?,
             key_id: self.optional("private_key_id")?,
             email: self.required("client_email")?,
             audience: written.unwrap_or_else(|| GOOGLE_TOKEN_URLS[0].to_owned()),
@@ -139,7 +146,8 @@ impl KeyFile<'_> {
     /// Reads the file of `gcloud iam workload-identity-pools create-cred-config`.
     fn external_account(&self) -> Result<Recipe, KeyFileError> {
         let source = self.members.get("credential_source").unwrap_or(&Value::Null);
-        let path = source["file"].as_str().ok_or(KeyFileError::Member("credential_source", "one with a `file`"))?;
+        let path =
+            source["file"].as_str().ok_or(KeyFileError::Member("credential_source", "one with a `file`"))?;
         let member = source["format"]["subject_token_field_name"].as_str().map(str::to_owned);
         let written = self.optional("token_url")?;
         let grant = Grant::Federation {
@@ -149,7 +157,8 @@ impl KeyFile<'_> {
         let url = self.token_service(written.as_deref().unwrap_or(GOOGLE_STS_URL))?;
         let mut exchanges = vec![Exchange { url, grant }];
         if let Some(url) = self.optional(IMPERSONATION_URL)? {
-            exchanges.push(Exchange { url: secure_url(IMPERSONATION_URL, &url)?, grant: Grant::Impersonation });
+            exchanges
+                .push(Exchange { url: secure_url(IMPERSONATION_URL, &url)?, grant: Grant::Impersonation });
         }
         Ok(Recipe { token_file: Some(TokenFile { path: path.into(), member }), ..self.recipe(exchanges) })
     }
@@ -184,19 +193,24 @@ impl KeyFile<'_> {
                 self.permit_only("metadata_url, role_arn, external_id")?;
                 let roles = self.metadata_url("/latest/meta-data/iam/security-credentials/")?;
                 recipe.exchanges = vec![
-                    Exchange { url: self.metadata_url("/latest/api/token")?, grant: Grant::AwsMachineSession },
+                    Exchange {
+                        url: self.metadata_url("/latest/api/token")?,
+                        grant: Grant::AwsMachineSession,
+                    },
                     Exchange { url: roles.clone(), grant: Grant::AwsMachineRole },
                     Exchange { url: roles, grant: Grant::AwsMachineKeys },
                 ];
             }
             _ => {
                 self.permit_only("metadata_url, token_file, role_arn, external_id")?;
-                recipe.token_file = self.members.contains_key("token_file").then(|| self.token_file()).transpose()?;
+                recipe.token_file =
+                    self.members.contains_key("token_file").then(|| self.token_file()).transpose()?;
                 recipe.exchanges.push(Exchange { url: self.metadata_url("")?, grant: Grant::AwsContainer });
             }
         }
         if let Some(role) = self.optional("role_arn")? {
-            let grant = Grant::Role { role, external_id: self.optional("external_id")?, region: region.to_owned() };
+            let grant =
+                Grant::Role { role, external_id: self.optional("external_id")?, region: region.to_owned() };
             recipe.exchanges.push(Exchange { url: sts, grant });
         }
         Ok(recipe)
@@ -221,7 +235,8 @@ impl KeyFile<'_> {
         let mut url = self.token_service(ENTRA_URL)?;
         let target = format!("{}/{directory}/oauth2/v2.0/token", url.target.path().trim_end_matches('/'));
         url.target = target.parse().map_err(|_| invalid)?;
-        let grant = Grant::Entra { client_id: self.required("client_id")?, secret, scope: self.entra_scope()? };
+        let grant =
+            Grant::Entra { client_id: self.required("client_id")?, secret, scope: self.entra_scope()? };
         Ok(Recipe { token_file, ..self.recipe(vec![Exchange { url, grant }]) })
     }
 
@@ -260,7 +275,10 @@ impl KeyFile<'_> {
     fn token_file(&self) -> Result<TokenFile, KeyFileError> {
         let path = self.members.get("token_file").and_then(Value::as_str).map(PathBuf::from);
         let path = path.filter(|path| path.is_absolute());
-        Ok(TokenFile { path: path.ok_or(KeyFileError::Member("token_file", "an absolute path"))?, member: None })
+        Ok(TokenFile {
+            path: path.ok_or(KeyFileError::Member("token_file", "an absolute path"))?,
+            member: None,
+        })
     }
 
     /// A misspelled role must not leave a node with other rights than were meant.

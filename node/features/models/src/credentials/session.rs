@@ -42,8 +42,13 @@ impl Session {
     pub(crate) fn begin(recipe: Recipe, file: String, is_of_tenant: bool) -> (Self, Renewal) {
         let state = Arc::<SessionState>::default();
         let (sender, attempted) = watch::channel(false);
-        let renewal =
-            Renewal { recipe: Arc::new(recipe), file, is_of_tenant, state: Arc::clone(&state), attempted: sender };
+        let renewal = Renewal {
+            recipe: Arc::new(recipe),
+            file,
+            is_of_tenant,
+            state: Arc::clone(&state),
+            attempted: sender,
+        };
         (Self { state, attempted }, renewal)
     }
 }

@@ -97,11 +97,12 @@ impl RelayAttempt<'_> {
             if is_for_model {
                 let rules =
                     ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
-                AttestedProviders::write(rules.providers(), &mut request.headers);
+                let permitted = rules.venues().map(|(provider, venue)| (provider, venue.model.as_deref()));
+                AttestedProviders::write(permitted, &mut request.headers);
                 if let Some(aliases) = gate.consumer_models() {
                     AttestedModels::write(aliases, &mut request.headers);
                 }
-                let names = rules.providers().map(|provider| provider.name.clone());
+                let names = rules.venues().map(|(_, venue)| venue.clone());
                 self.slot.add_terms(|terms| terms.providers = names.collect());
             }
             request

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use graticule_node_base::Reason;
+use graticule_node_base::envelope::Envelope;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::Headers;
 use graticule_node_models_core::{
@@ -18,6 +19,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Collected, Limited};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::address::Address;
 use super::json_work::JsonWork;
 use super::patience::{Lapse, Patience};
 use super::provider_body::ProviderBody;
@@ -32,7 +34,8 @@ pub(super) struct Call<'a> {
     pub(super) scope: RegionalScope<'a>,
     pub(super) last_attempt: &'a LastAttempt,
     pub(super) provider: &'a Provider,
-    /// Empty if the provider needs none.
+    pub(super) address: &'a Address,
+    /// What the provider's errors must not quote; empty if it needs no key.
     pub(super) key: &'a str,
     pub(super) client_headers: &'a Headers,
     pub(super) unix_time: Duration,
@@ -127,9 +130,10 @@ impl Call<'_> {
     }
 
     fn head(&self, path: &str) -> Option<UpstreamRequest> {
-        let Provider { api, authority, base_path, key_header, .. } = self.provider;
+        let Provider { api, authority, envelope, .. } = self.provider;
         let mut headers: Headers = [("host", authority.as_str())].into_iter().chain(FIXED_HEADERS).collect();
-        if *api == ModelApi::Anthropic {
+        // Bedrock has the version and the betas in the body.
+        if *api == ModelApi::Anthropic && *envelope != Envelope::BedrockMessages {
             headers.append("anthropic-version", ANTHROPIC_VERSION);
             for features in self.client_headers.get_all(ANTHROPIC_BETA).filter_map(permitted_betas) {
                 headers.append(ANTHROPIC_BETA, features);
@@ -140,14 +144,12 @@ impl Call<'_> {
                 headers.append(OPENAI_BETA, features);
             }
         }
-        if !self.key.is_empty() {
-            let scheme =
-                if **key_header == *"authorization" && !self.key.contains(' ') { "Bearer " } else { "" };
-            headers.insert(key_header, [scheme, self.key].concat());
+        for (name, value) in self.address.authentication.iter() {
+            headers.insert(str::from_utf8(name).ok()?, value);
         }
         Some(UpstreamRequest {
             method: Method::POST,
-            target: [base_path, path].concat().try_into().ok()?,
+            target: self.address.target.as_str().try_into().ok()?,
             authority: authority.clone(),
             headers,
             is_upgrade: false,

@@ -6,13 +6,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_models::{ModelMeter, Probe, Rest, RestId};
+use graticule_node_models::{Credential, ModelMeter, Probe, Rest, RestId};
 use graticule_node_models_core::{ApiError, Fault, ModelRequest, ProviderRequest, Target};
 use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
 use graticule_node_shared::Moment;
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 
+use super::address::Addressing;
 use super::bill::{Attempt, Bill};
 use super::call::{Answer, Call, CallError, has_reported_output};
 use super::health::HealthReport;
@@ -117,9 +118,10 @@ impl Targets<'_> {
         let PermittedTarget { target, provider, .. } = permitted;
         let gateway = self.scope.gateway;
         let state = &gateway.shared.models;
+        state.keys.wait_for_first_token(&self.tenant.id, provider).await;
         let found = state.keys.get(&self.tenant.id, provider);
         let key = found.as_ref().ok().and_then(Option::as_ref);
-        let key_text = key.map(HeaderValue::to_str).and_then(Result::ok).unwrap_or_default();
+        let key_text = key.map_or("", Credential::secret);
         let rest_id = RestId::of(permitted, key, self.tenant);
         let request_bytes = self.request.body_bytes();
         if round == Round::First
@@ -130,11 +132,22 @@ impl Targets<'_> {
         }
 
         let unix_time = gateway.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let translated = self.translate(permitted, key_text, unix_time).await?;
+        let addressing = Addressing {
+            policy: &self.scope.snapshot.policy,
+            permitted,
+            credential: key,
+            client_headers: &self.head.headers,
+            unix_time,
+            work: &self.work,
+        };
+        let translated = match self.translate(permitted, key_text, unix_time).await? {
+            Ok(request) => addressing.address(request).await?,
+            Err(error) => Err(error),
+        };
         if !self.is_still_permitted(permitted) {
             return Ok(Outcome::Missed);
         }
-        let ProviderRequest { path, body, reader } = match translated {
+        let (ProviderRequest { path, body, reader }, address) = match translated {
             Ok(translated) => translated,
             Err(error) => {
                 misses.unsupported.get_or_insert(error);
@@ -151,13 +164,13 @@ impl Targets<'_> {
         };
         let meter = state.meters.get(&self.tenant.id, target);
         meter.count_request();
-        if found.is_err() {
-            meter.count_failure("this node has no key", self.now());
+        if let Err(missing) = &found {
+            meter.count_failure(&missing.to_string(), self.now());
             misses.is_unreachable = true;
             return Ok(Outcome::Missed);
         }
 
-        self.record.slot().add_terms(|terms| terms.providers = vec![provider.name.clone()]);
+        self.record.slot().add_terms(|terms| terms.providers = vec![target.into()]);
         let body = RequestBody::whole(body.into(), false);
         let prices = provider.prices.get(&*target.model).copied();
         let attempt = bill.attempt.insert(Attempt {
@@ -171,6 +184,7 @@ impl Targets<'_> {
             scope: self.scope,
             last_attempt: self.record.last_attempt(),
             provider,
+            address: &address,
             key: key_text,
             client_headers: &self.head.headers,
             unix_time,
@@ -193,6 +207,11 @@ impl Targets<'_> {
         };
         let is_charged = matches!(error, CallError::NoMemory) || has_reported_output(&attempt.reader);
         bill.abandon(is_charged);
+        if let Some(key) = key
+            && error.fault() == Some(Fault::KeyRejected)
+        {
+            key.report_refusal();
+        }
         self.report(&error, target, &meter, &mut health);
         let is_worth_waiting = matches!(error, CallError::Late(Lapse::Default | Lapse::Probe));
         // A stand-in with a short context must not keep the prompt from a first choice that was only passed over.
@@ -266,12 +285,14 @@ impl Targets<'_> {
         let Provider { api, legacy_chat, .. } = *permitted.provider;
         let model = permitted.target.model.clone();
         let tiers = permitted.provider.prices.get(&*model).map(|prices| prices.tiers).unwrap_or_default();
+        let edits = permitted.provider.listed(&model).and_then(|listed| listed.edits.clone());
         let key = key.to_owned();
         let output_tokens_max = self.output_tokens_max;
         let request = Arc::clone(self.request);
         let job = move || {
-            request.for_target(
+            request.for_listed_target(
                 &Target { api, model: &model, output_tokens_max, key: &key, legacy_chat, tiers },
+                edits.as_deref(),
                 unix_time,
             )
         };
@@ -306,7 +327,7 @@ impl Targets<'_> {
         if self.tenant.expose_region {
             headers.append("x-graticule-target", permitted.target.to_string());
         }
-        responses::mark_provider(&mut headers, &permitted.provider.name);
+        responses::mark_provider(&mut headers, permitted.target);
         bill.add_budget_headers(&mut headers);
         let body = if self.request.is_stream() {
             ResponseBody::boxed(EventStream::new(answer, bill, self.work.clone(), health))

@@ -47,7 +47,8 @@ async fn connect(net: &dyn Net, trust: &Trust, target: &CheckTarget) -> Result<S
         CheckKind::Tcp => Protocol::Http1,
         CheckKind::Grpc { .. } => Protocol::Http2,
     };
-    let endpoint = Endpoint { address: target.address, protocol, tls: target.check.tls.clone(), provider: None };
+    let endpoint =
+        Endpoint { address: target.address, protocol, tls: target.check.tls.clone(), provider: None };
     let connected = transport::connect(net, trust, &endpoint, target.check.timeout).await;
     connected.map_err(|error| match error {
         ConnectError::Unreachable(_) => CheckFailure::Unreachable,

@@ -11,7 +11,9 @@ use super::part::{Part, duration, value};
 use super::{Effect, pool};
 use crate::document::FleetDocument;
 use crate::document::fleet::ProviderDocument;
-use crate::policy::{Cloud, CloudAccess, ListedModel, DetourRules, Digest, DnsZone, Feed, Fleet, Provider, Region, Signer};
+use crate::policy::{
+    Cloud, CloudAccess, DetourRules, Digest, DnsZone, Feed, Fleet, ListedModel, Provider, Region, Signer,
+};
 
 /// Returns the differences between two fleet documents.
 ///
@@ -86,7 +88,13 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
         .with("key_header", value(key_header))
         .with("cloud", provider.cloud.as_ref().map(|access| cloud(access, &provider.envelope)))
         .with("list of models", provider.models.is_some().then(Part::default))
-        .with_all(provider.models.iter().flatten().map(|(name, model)| (format!("model {name}"), listed_model(model))))
+        .with_all(
+            provider
+                .models
+                .iter()
+                .flatten()
+                .map(|(name, model)| (format!("model {name}"), listed_model(model))),
+        )
         .with("ca", pool.value.tls.as_ref().and_then(|tls| tls.authorities.file()).map(value))
         .with("response_timeout", duration(pool.value.response_timeout()))
         .with("any country", countries.is_none().then(Part::default))
@@ -122,8 +130,11 @@ fn price(prices: &Prices) -> Part {
 
 fn cloud(CloudAccess { cloud, token_url, .. }: &CloudAccess, envelope: &Envelope) -> Part {
     let region = if let Cloud::Bedrock { region, .. } = cloud { Some(value(region)) } else { None };
-    let api_version =
-        if let Envelope::AzureDeployments { api_version } = envelope { Some(value(api_version)) } else { None };
+    let api_version = if let Envelope::AzureDeployments { api_version } = envelope {
+        Some(value(api_version))
+    } else {
+        None
+    };
     value(cloud.name())
         .with("region", region)
         .with("api_version", api_version)

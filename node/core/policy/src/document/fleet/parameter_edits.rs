@@ -22,7 +22,8 @@ fn dropped(diagnostics: &Diagnostics, node: &Node) -> Option<Box<str>> {
     let path = text(diagnostics, node)?;
     let first = path.split('.').next().unwrap_or_default();
     if path.split('.').any(str::is_empty) || path.split('.').count() > DEPTH_MAX {
-        let message = format!("expected the name of a parameter, or up to {DEPTH_MAX} names with dots between them");
+        let message =
+            format!("expected the name of a parameter, or up to {DEPTH_MAX} names with dots between them");
         diagnostics.error(node.location, message);
         return None;
     }

@@ -50,7 +50,11 @@ pub(super) fn read(
     };
     for (key, applies, needed) in [
         ("region", kind == Some(Kind::Bedrock), "`cloud = \"bedrock\"`"),
-        ("api_version", kind == Some(Kind::Azure) && api == ModelApi::OpenAi, "`cloud = \"azure\"` and `api = \"openai\"`"),
+        (
+            "api_version",
+            kind == Some(Kind::Azure) && api == ModelApi::OpenAi,
+            "`cloud = \"azure\"` and `api = \"openai\"`",
+        ),
         ("token_url", kind.is_some(), "`cloud`"),
     ] {
         if !applies && let Some(entry) = table.entry(key) {
@@ -79,7 +83,9 @@ fn vertex(diagnostics: &Diagnostics, api: ModelApi, url: WrittenUrl<'_>) -> Opti
     let segments: Vec<_> = url.path.split('/').collect();
     let (envelope, below) = match (api, &*segments) {
         (ModelApi::Anthropic, [.., "projects", _, "locations", _]) => (Envelope::VertexMessages, ""),
-        (ModelApi::OpenAi, [.., "projects", _, "locations", _]) => (Envelope::VertexChat, "/endpoints/openapi"),
+        (ModelApi::OpenAi, [.., "projects", _, "locations", _]) => {
+            (Envelope::VertexChat, "/endpoints/openapi")
+        }
         (ModelApi::OpenAi, [.., "projects", _, "locations", _, "endpoints", _]) => (Envelope::VertexChat, ""),
         _ => {
             diagnostics.error_with(
@@ -132,14 +138,22 @@ fn azure(table: &Table<'_>, api: ModelApi, url: WrittenUrl<'_>, plain: Addressin
     }
     if url.path.split('/').any(|segment| segment == "deployments") {
         let help = "end it with the host, and name the deployment as the model of a target";
-        table.diagnostics().error_with(url.location, "expected the URL of a resource, found a deployment", help);
+        table.diagnostics().error_with(
+            url.location,
+            "expected the URL of a resource, found a deployment",
+            help,
+        );
     }
     let Some(version) = table.optional("api_version", token) else {
         return Addressing { base_path: versioned(url.path, "/openai"), key_header: "api-key", ..plain };
     };
     if url.path.ends_with("/v1") {
         let help = "leave it out, or end the URL with the host";
-        table.diagnostics().error_with(version.location, "`api_version` for the API `v1`, which has none", help);
+        table.diagnostics().error_with(
+            version.location,
+            "`api_version` for the API `v1`, which has none",
+            help,
+        );
     }
     Addressing {
         envelope: Envelope::AzureDeployments { api_version: version.value },
@@ -179,5 +193,6 @@ fn token_url(diagnostics: &Diagnostics, node: &Node) -> Option<IssuerUrl> {
     url
 }
 
-const KINDS: &[(&str, Kind)] = &[("vertex", Kind::Vertex), ("bedrock", Kind::Bedrock), ("azure", Kind::Azure)];
+const KINDS: &[(&str, Kind)] =
+    &[("vertex", Kind::Vertex), ("bedrock", Kind::Bedrock), ("azure", Kind::Azure)];
 const TOKEN_BYTES_MAX: usize = 63;

@@ -49,18 +49,29 @@ impl Site<'_> {
         let diagnostics = provider.diagnostics();
         let Located { value: written, location } = provider.optional("models", entries)?;
         if written.is_empty() {
-            diagnostics.error_with(location, "no model", "list one, or leave `models` out to permit any name");
+            diagnostics.error_with(
+                location,
+                "no model",
+                "list one, or leave `models` out to permit any name",
+            );
         }
         let priced = provider.entry("prices").and_then(|entry| entry.node.as_table()).unwrap_or_default();
         for price in priced.iter().take(MODELS_MAX) {
             if written.binary_search_by(|model| model.key.cmp(&price.key)).is_err() {
-                let help = diagnostics.suggestion("model", &price.key, written.iter().map(|model| model.key.as_str()));
-                let message = format!("a price for `{}`, which `models` does not list", shortened(&price.key));
+                let help = diagnostics.suggestion(
+                    "model",
+                    &price.key,
+                    written.iter().map(|model| model.key.as_str()),
+                );
+                let message =
+                    format!("a price for `{}`, which `models` does not list", shortened(&price.key));
                 diagnostics.error_with_optional_help(price.location, message, help);
             }
         }
         let written = at_most(diagnostics, written, MODELS_MAX, "models");
-        let listed = |entry: &Entry| Some((Arc::from(entry.key.as_str()), self.model(diagnostics, entry, all_prices)?));
+        let listed = |entry: &Entry| {
+            Some((Arc::from(entry.key.as_str()), self.model(diagnostics, entry, all_prices)?))
+        };
         Some(written.iter().filter_map(listed).collect())
     }
 
@@ -72,19 +83,28 @@ impl Site<'_> {
     ) -> Option<ListedModel> {
         let name = entry.key.as_str();
         if !is_model_name(name) {
-            diagnostics.error(entry.location, "expected printable ASCII characters without spaces as the name of a model");
+            diagnostics.error(
+                entry.location,
+                "expected printable ASCII characters without spaces as the name of a model",
+            );
             return None;
         }
         let is_further = |inner: &&Entry| {
-            inner.node.as_table().is_some() && !matches!(inner.key.as_str(), "prices" | "price" | "set" | "drop")
+            inner.node.as_table().is_some()
+                && !matches!(inner.key.as_str(), "prices" | "price" | "set" | "drop")
         };
         if let Some(rest) = entry.node.as_table().and_then(|inner| inner.iter().find(is_further)) {
             let help = "quote a name that has a dot: `models.\"large-4.1\"`";
-            diagnostics.error_with(rest.location, "expected the keys of a model, found a further table", help);
+            diagnostics.error_with(
+                rest.location,
+                "expected the keys of a model, found a further table",
+                help,
+            );
             return None;
         }
         let table = Table::open(diagnostics, &entry.node, KEYS)?;
-        let countries = table.or("countries", self.countries.clone(), |_, node| countries(diagnostics, node, self.sets));
+        let countries =
+            table.or("countries", self.countries.clone(), |_, node| countries(diagnostics, node, self.sets));
         if let Some(doubt) = doubt_about_model(name, countries.0.as_ref()) {
             let help = "give the model the `countries` that its cloud names, or `[\"any\"]`";
             diagnostics.warn(entry.location, format!("`{name}` {doubt}"), help);
@@ -92,7 +112,11 @@ impl Site<'_> {
         if let Some(Located { value, location }) = table.optional("prices", prices::read)
             && all_prices.insert(name.into(), value).is_some()
         {
-            diagnostics.error_with(location, format!("`{name}` has prices twice"), "remove it from the provider's `prices`");
+            diagnostics.error_with(
+                location,
+                format!("`{name}` has prices twice"),
+                "remove it from the provider's `prices`",
+            );
         }
         Some(ListedModel {
             location_tag: self.location_tag(&countries),

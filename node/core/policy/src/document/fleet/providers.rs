@@ -21,8 +21,8 @@ use super::provider_models::{Site, countries};
 use crate::digest::Canonical;
 use crate::document::global_names::is_global_url;
 use crate::policy::{
-    Backend, BackendAuthorities, BackendHost, BackendTls, Cloud, CloudAccess, Digest, HostPattern, Pool, PoolLimits, Provider,
-    ProviderName, SecretId, TenantId,
+    Backend, BackendAuthorities, BackendHost, BackendTls, Cloud, CloudAccess, Digest, HostPattern, Pool,
+    PoolLimits, Provider, ProviderName, SecretId, TenantId,
 };
 use crate::rules::headers::header_name;
 use crate::rules::shared::canonical_text;
@@ -62,10 +62,14 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let name = name?;
     let api = api?.value;
     let written = WrittenUrl { host: url.authority.host(), path: &url.path, location };
-    let authorities = pool.value.tls.as_ref().map_or(BackendAuthorities::Public, |tls| tls.authorities.clone());
+    let authorities =
+        pool.value.tls.as_ref().map_or(BackendAuthorities::Public, |tls| tls.authorities.clone());
     let addressing = provider_cloud::read(&table, api, written, authorities)?;
-    let usual_formats =
-        if addressing.lacks_responses { ModelFormats::from_iter([ModelFormat::Chat]) } else { ModelFormats::of(api) };
+    let usual_formats = if addressing.lacks_responses {
+        ModelFormats::from_iter([ModelFormat::Chat])
+    } else {
+        ModelFormats::of(api)
+    };
     let identity = Canonical::of("provider/1").text(name.as_str()).text(&url.written).digest();
     let countries = countries?.value;
     let labels = distinct(diagnostics, labels, Label::as_str);
@@ -75,7 +79,9 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     let countries = countries.0;
     match &models {
         None => warn_about_global_url(diagnostics, written, countries.iter()),
-        Some(models) => warn_about_global_url(diagnostics, written, models.values().flat_map(|model| &model.countries)),
+        Some(models) => {
+            warn_about_global_url(diagnostics, written, models.values().flat_map(|model| &model.countries))
+        }
     }
     let provider = Provider {
         pool: name.of_provider(),
@@ -109,7 +115,11 @@ fn warn_about_global_url<'c>(
 ) {
     if of_models.any(|countries| is_global_url(url.host, url.path, countries)) {
         let help = "use a regional URL, or write `countries = [\"any\"]`";
-        diagnostics.warn(url.location, "this URL is global, and can process prompts outside of `countries`", help);
+        diagnostics.warn(
+            url.location,
+            "this URL is global, and can process prompts outside of `countries`",
+            help,
+        );
     }
 }
 

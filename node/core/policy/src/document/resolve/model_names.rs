@@ -23,8 +23,11 @@ pub(super) fn check(models: &ModelsDocument, fleet: &Fleet, diagnostics: &Diagno
             continue;
         };
         if !listed.contains_key(&target.model) {
-            let message =
-                format!("the provider `{}` does not list the model `{}`", target.provider, shortened(&target.model));
+            let message = format!(
+                "the provider `{}` does not list the model `{}`",
+                target.provider,
+                shortened(&target.model)
+            );
             let help = diagnostics.suggestion("model", &target.model, listed.keys().map(|name| &**name));
             diagnostics.error_with_optional_help(*location, message, help);
         }

@@ -68,7 +68,9 @@ pub(super) fn warn_about_unusable_models(
         // The tenants of a plan share this result, whatever their ids are.
         let is_offered = |provider: &Provider| tenant.plan.is_some() || provider.is_offered_to(&tenant.id);
         fleet.provider(&target.provider).is_some_and(is_offered)
-            && tenant.permissions().any(|permission| permission.model_tier(&target.provider, Some(&target.model)).is_some())
+            && tenant
+                .permissions()
+                .any(|permission| permission.model_tier(&target.provider, Some(&target.model)).is_some())
     };
     for ((name, alias), location) in models.aliases.iter().zip(&models.locations) {
         if !location.is_inherited() && !alias.targets.iter().any(is_usable) {

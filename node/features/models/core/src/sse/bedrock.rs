@@ -100,7 +100,9 @@ fn header<'h>(mut headers: &'h [u8], wanted: &str) -> Option<&'h str> {
 
 /// Returns whether `bytes` end with the CRC of what precedes it.
 fn has_valid_crc(bytes: &[u8]) -> bool {
-    bytes.split_last_chunk::<CRC_BYTES>().is_some_and(|(covered, crc)| crc32fast::hash(covered).to_be_bytes() == *crc)
+    bytes
+        .split_last_chunk::<CRC_BYTES>()
+        .is_some_and(|(covered, crc)| crc32fast::hash(covered).to_be_bytes() == *crc)
 }
 
 fn number(big_endian: &[u8]) -> usize {
@@ -150,7 +152,10 @@ mod tests {
         [
             frame(&[(":event-type", "chunk"), (":message-type", "event")], &chunk),
             frame(&[(":event-type", "later"), (":message-type", "event")], ""),
-            frame(&[(":message-type", "exception"), (":exception-type", "throttlingException")], r#"{"message":"Wait."}"#),
+            frame(
+                &[(":message-type", "exception"), (":exception-type", "throttlingException")],
+                r#"{"message":"Wait."}"#,
+            ),
         ]
         .concat()
     }

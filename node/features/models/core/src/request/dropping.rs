@@ -1,0 +1,28 @@
+//! Lets a request reach a target whose format cannot express a parameter that its model drops anyway.
+
+use std::time::Duration;
+
+use graticule_node_base::envelope::ParameterEdits;
+
+use super::{ModelRequest, ProviderRequest, Target};
+use crate::envelope::{parse, without_paths};
+use crate::error::ApiError;
+
+impl ModelRequest<'_> {
+    /// Like [`for_target`](Self::for_target). If that fails, it tries again without the parameters that `edits` drop.
+    pub fn for_listed_target(
+        &self,
+        target: &Target<'_>,
+        edits: Option<&ParameterEdits>,
+        now: Duration,
+    ) -> Result<ProviderRequest, ApiError> {
+        self.for_target(target, now).or_else(|error| {
+            let dropped: Vec<&str> = edits.iter().flat_map(|edits| &edits.drop).map(|path| &**path).collect();
+            let fields = if dropped.is_empty() { None } else { parse((*self.body).as_ref()) };
+            let body = without_paths(&fields.ok_or(error)?, &dropped).finish();
+            let mut reduced = ModelRequest::parse(self.endpoint, body)?;
+            reduced.delivery = self.delivery;
+            reduced.for_target(target, now)
+        })
+    }
+}
