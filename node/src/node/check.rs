@@ -196,8 +196,10 @@ impl Check<'_> {
         let permissions = policy.tenants.iter().flat_map(|tenant| tenant.permissions());
         let served_here =
             permissions.filter(|permission| here.is_some_and(|here| permission.all.contains(here)));
-        let called: BTreeSet<_> =
-            served_here.flat_map(|permission| &permission.providers).map(|(name, _)| name).collect();
+        let called: BTreeSet<_> = served_here
+            .flat_map(|permission| &permission.providers)
+            .map(|(venue, _)| &venue.provider)
+            .collect();
         let warning = |name| {
             let message =
                 format!("no key for the provider `{name}`: {}", files.fault(policy.fleet.provider(name)?)?);

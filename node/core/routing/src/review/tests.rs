@@ -139,6 +139,30 @@ fn provider_with_the_prompt_must_stay_permitted() {
 }
 
 #[test]
+fn model_with_the_prompt_must_stay_in_permitted_countries() {
+    let tenant = |targets: &str| {
+        format!(
+            "residency.allow = ['set:EU']\naccess = 'anyone'\nmodels.chat.targets = [{targets}]
+            route = [{{ path_prefix = '/v1', model_api = true }}]"
+        )
+    };
+    let before = in_us(PROVIDERS, &tenant("'eu/a', 'eu/b'"));
+    let one_is_global = "{ a = {}, b.countries = ['any'] }";
+    for (list, targets, venue, expected) in [
+        (one_is_global, "'eu/a', 'eu/b'", "eu/a", Ok(())),
+        (one_is_global, "'eu/a', 'eu/b'", "eu/b", Err(Revocation::Provider)),
+        (one_is_global, "'eu/a', 'eu/b'", "eu", Err(Revocation::Provider)),
+        ("{ a = {}, b = {} }", "'eu/a', 'eu/b'", "eu", Ok(())),
+        ("{ c = {} }", "'eu/c'", "eu/a", Ok(())),
+        ("{ c.countries = ['country:DE'] }", "'eu/c'", "eu/a", Err(Revocation::Provider)),
+    ] {
+        let after = in_us(&PROVIDERS.replace("key = 'eu'", &format!("models = {list}")), &tenant(targets));
+        let providers = &[venue.parse().unwrap()];
+        assert_eq!(review(OpenRequest { providers, ..request(&before) }, &after), expected, "{list} {venue}");
+    }
+}
+
+#[test]
 fn forwarded_connection_follows_the_region_that_decrypts_it() {
     let sealed = |allow: &str| {
         in_us(PROVIDERS, &format!("residency = {{ allow = ['{allow}'], receive = 'allowed' }}"))

@@ -27,7 +27,7 @@ pub(crate) struct AwsKeys {
 impl From<AwsKeys> for Secret {
     fn from(keys: AwsKeys) -> Self {
         let token = keys.session_token.as_deref().unwrap_or_default();
-        let text = [&keys.access_key_id, &keys.secret_access_key, token].join(" ");
+        let text = [keys.access_key_id.as_str(), keys.secret_access_key.as_str(), token].join(" ");
         Self { text: text.into(), kind: SecretKind::Aws(keys) }
     }
 }

@@ -14,7 +14,7 @@ use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
 use graticule_node_shared::Moment;
 use http::StatusCode;
 
-use super::address::Addressing;
+use super::address::{Addressed, Addressing};
 use super::bill::{Attempt, Bill};
 use super::call::{Answer, Call, CallError, has_reported_output};
 use super::health::HealthReport;
@@ -123,7 +123,6 @@ impl Targets<'_> {
         state.keys.wait_for_first_token(&self.tenant.id, provider).await;
         let found = state.keys.get(&self.tenant.id, provider);
         let key = found.as_ref().ok().and_then(Option::as_ref);
-        let key_text = key.map_or("", Credential::secret);
         let rest_id = RestId::of(permitted, key, self.tenant);
         let request_bytes = self.request.body_bytes();
         if round == Round::First
@@ -134,18 +133,7 @@ impl Targets<'_> {
         }
 
         let unix_time = gateway.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let addressing = Addressing {
-            policy: &self.scope.snapshot.policy,
-            permitted,
-            credential: key,
-            client_headers: &self.head.headers,
-            unix_time,
-            work: &self.work,
-        };
-        let translated = match self.translate(permitted, key_text, unix_time).await? {
-            Ok(request) => addressing.address(request).await?,
-            Err(error) => Err(error),
-        };
+        let translated = self.prepare(permitted, key, unix_time).await?;
         if !self.is_still_permitted(permitted) {
             return Ok(Outcome::Missed);
         }
@@ -187,7 +175,7 @@ impl Targets<'_> {
             last_attempt: self.record.last_attempt(),
             provider,
             address: &address,
-            key: key_text,
+            key: key.map_or("", Credential::secret),
             client_headers: &self.head.headers,
             unix_time,
             work: &self.work,
@@ -275,6 +263,27 @@ impl Targets<'_> {
 
     fn now(&self) -> Moment {
         self.scope.gateway.world.clock.now()
+    }
+
+    /// Returns what is sent to a target.
+    async fn prepare(
+        &self,
+        permitted: PermittedTarget<'_>,
+        credential: Option<&Credential>,
+        unix_time: Duration,
+    ) -> Result<Addressed, Reason> {
+        let addressing = Addressing {
+            policy: &self.scope.snapshot.policy,
+            permitted,
+            credential,
+            client_headers: &self.head.headers,
+            unix_time,
+            work: &self.work,
+        };
+        match self.translate(permitted, credential.map_or("", Credential::secret), unix_time).await? {
+            Ok(request) => addressing.address(request).await,
+            Err(error) => Ok(Err(error)),
+        }
     }
 
     /// Returns the request in the format of a target, or what that cannot express.

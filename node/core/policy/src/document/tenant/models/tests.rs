@@ -98,3 +98,78 @@ fn attested_provider_is_recognised_by_its_url_or_its_location() {
     assert!(attested.contains(&eu(&PROVIDERS.replace("set:EU", "country:DE")), "large"));
     assert!(!attested.contains(&eu(&moved.replace("set:EU", "country:US")), "large"));
 }
+
+/// Gives `eu` a list, in which `world` is global.
+fn with_list() -> String {
+    PROVIDERS.replace("key = 'eu'", "models = { large = {}, world.countries = ['any'] }")
+}
+
+#[test]
+fn mistakes_in_lists_and_clouds_are_named() {
+    for (old, new, expected) in [
+        ("key = 'eu'", "models.larger = {}", "the provider `eu` does not list the model `large`"),
+        ("key = 'eu'", "models = {}", "no model"),
+        ("key = 'eu'", "models.large-4.1.drop = ['a']", "quote a name that has a dot"),
+        ("key = 'eu'", "models.large.countries = ['any']", "no target of `chat` is permitted"),
+        ("key = 'eu'", "models.large.set.model = 'other'", "`model` cannot be dropped or set"),
+        ("key = 'eu'", "models.large.drop = ['stream']", "`stream` cannot be dropped or set"),
+        ("key = 'eu'", "models.large.set.a = [nan]", "a value that JSON has"),
+        ("key = 'eu'", "models.large = {}, prices.small.input = 1", "which `models` does not list"),
+        ("key = 'eu'", "models.large.prices.input = 1, prices.large.input = 1", "has prices twice"),
+        ("key = 'eu'", "models = { large = {}, large-global = {} }", "is named like a global model"),
+        ("'eu/large'", "'eu/global.anthropic.claude'", "is named like a global model"),
+        ("eu.example", "aiplatform.googleapis.com", "this URL is global"),
+        ("key = 'eu'", "cloud = 'vertex'", "ends with a project and a location"),
+        ("key = 'eu'", "cloud = 'bedrock'", "missing key `region`"),
+        ("key = 'eu'", "region = 'eu-west-1'", "`region` needs"),
+        ("key = 'eu'", "cloud = 'azure', token_url = 'http://login.example'", "`https://`"),
+        ("labels = ['sovereign']", "cloud = 'azure', api_version = '1'", "which has none"),
+    ] {
+        assert!(messages(old, new).contains(expected), "{new}: {}", messages(old, new));
+    }
+}
+
+#[test]
+fn cloud_completes_the_url() {
+    for (api, cloud, url, expected) in [
+        ("anthropic", "bedrock", "bedrock-runtime.eu-west-1.amazonaws.com", ""),
+        ("openai", "bedrock", "vpce-1.bedrock-runtime.eu-west-1.vpce.amazonaws.com", "/openai/v1"),
+        ("anthropic", "bedrock", "bedrock-mantle.eu-west-1.api.aws/anthropic", "/anthropic/v1"),
+        ("openai", "azure", "a.openai.azure.com/", "/openai/v1"),
+        ("anthropic", "azure", "a.services.ai.azure.com", "/anthropic/v1"),
+        (
+            "openai",
+            "vertex",
+            "a.example/v1/projects/p/locations/l",
+            "/v1/projects/p/locations/l/endpoints/openapi",
+        ),
+    ] {
+        let provider =
+            format!("a = {{ api = '{api}', cloud = '{cloud}', url = 'https://{url}', countries = ['any'] }}");
+        let loaded = load_models(&format!("{provider}{PROVIDERS}"), TENANT).unwrap();
+        assert_eq!(&*loaded.policy.fleet.providers[0].base_path, expected, "{url}");
+    }
+}
+
+#[test]
+fn change_of_a_list_widens_only_if_a_forbidden_model_becomes_permitted() {
+    let tenant = TENANT.replace("'us/org/large'", "'eu/world'");
+    let unlisted = load_models(PROVIDERS, &tenant).unwrap();
+    let listed = load_models(&with_list(), &tenant).unwrap();
+    let moved =
+        load_models(&with_list().replace("world.countries = ['any']", "world = {}"), &tenant).unwrap();
+    assert!(!changes(&unlisted, &listed).is_empty() && !widens(&unlisted, &listed));
+    assert!(widens(&listed, &unlisted) && widens(&listed, &moved) && !widens(&moved, &listed));
+}
+
+#[test]
+fn edge_with_a_list_attests_only_its_permitted_models() {
+    let eu = |providers: &str| load_models(providers, TENANT).unwrap().policy.fleet.providers.swap_remove(1);
+    let mut headers = Headers::new();
+    AttestedProviders::write([(&eu(&with_list()), Some("large"))].into_iter(), &mut headers);
+    let attested = AttestedProviders::read(&headers).unwrap();
+    for serving in [eu(PROVIDERS), eu(&with_list()), eu(&with_list().replace("eu.example", "other.example"))]
+    {
+        assert!(attested.contains(&serving, "large") && !attested.contains(&serving, "world"));
+    }
+}
