@@ -12,6 +12,7 @@ mod certificate_requirements;
 mod client_authorities;
 mod client_certificate;
 mod client_country;
+mod cloud;
 mod content;
 mod detours;
 mod dns_zone;
@@ -37,6 +38,7 @@ pub use certificate_requirements::{
 pub use client_authorities::{AuthorityNames, ClientAuthorities};
 pub use client_certificate::{ClientCertificateId, ClientCertificateIdError};
 pub use client_country::ClientCountry;
+pub use cloud::{Cloud, CloudAccess};
 pub use content::{ContentRule, FailingShare, PoolShare, TrafficSplit};
 pub use detours::DetourRules;
 pub use dns_zone::DnsZone;
@@ -49,7 +51,7 @@ pub use pool::{
     SecretId, Service,
 };
 pub use proof::{HostProof, ProofState};
-pub use provider::{ModelAlias, ModelTarget, Models, Provider, ProviderName};
+pub use provider::{ListedModel, ModelAlias, ModelTarget, Models, Provider, ProviderName, Venue};
 pub use receiving::Receiving;
 pub use residency::{Permission, PermittedCountries, Receive, Residency, Route, UnknownLocation};
 pub use signer::{BackendPattern, BroadClaim, Signer, SignerName};

@@ -24,7 +24,10 @@ use crate::policy::{
 mod detours;
 mod dns;
 mod feeds;
+mod parameter_edits;
 mod prices;
+mod provider_cloud;
+mod provider_models;
 mod providers;
 mod region;
 mod signers;
