@@ -99,9 +99,7 @@ impl ModelQuestion<'_> {
             });
         };
         let mut permitted = rules.targets(alias);
-        permitted.sort_by_key(|permitted| {
-            self.rest(*permitted).map(|rest| (rest.cause.is_hang(), rest.failed_at))
-        });
+        permitted.sort_by_key(|permitted| self.rest(*permitted).map(|rest| rest.rank()));
         let mut choices = 0;
         for permitted in &permitted {
             if let Some(obstacle) = self.obstacle(*permitted) {

@@ -47,6 +47,19 @@ fn only_the_first_client_gives_up_on_a_hanging_target() {
 }
 
 #[test]
+fn disconnect_from_the_healthy_target_leaves_no_request_with_the_hanging_one() {
+    simulate(1, 0, async |fleet| {
+        let _targets = start(&fleet, [Reaction::Hang, Reaction::AnswerAfter(4 * SECOND)]).await;
+        assert!(ask(&fleet, true, 60 * SECOND).await.is_some());
+        assert_eq!(ask(&fleet, false, 3 * SECOND).await, None);
+        for request in 0..5 {
+            sleep(SECOND).await;
+            assert!(ask(&fleet, true, 40 * SECOND).await.is_some(), "request {request}");
+        }
+    });
+}
+
+#[test]
 fn slow_target_is_awaited_if_nothing_is_streamed_or_the_other_fails() {
     simulate(1, 0, async |fleet| {
         let reactions = [Reaction::AnswerAfter(40 * SECOND), Reaction::Status(StatusCode::BAD_GATEWAY)];

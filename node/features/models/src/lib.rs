@@ -16,7 +16,7 @@ mod rests;
 
 pub use keys::{Credential, Key, KeyTable, MissingKey, ProviderKeys};
 pub use meters::{ModelMeter, ModelMeters};
-pub use rest::{Rest, RestCause, Setback};
+pub use rest::{Rest, RestCause, RestRank, Setback};
 pub use rests::{Probe, RestId, Rests};
 
 #[derive(Debug, Default)]

@@ -45,6 +45,14 @@ pub enum RestCause {
     GivenUp,
 }
 
+/// Of several resting targets, the one with the lowest rank is tried first: it costs least, or is most likely to have recovered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RestRank {
+    is_hang: bool,
+    probes: u32,
+    failed_at: Moment,
+}
+
 /// An attempt that has failed.
 #[derive(Debug, Clone, Copy)]
 pub struct Setback {
@@ -98,6 +106,10 @@ impl Rest {
     /// Returns whether a request may probe the target. A rate limit may have concerned only a much longer one.
     pub fn is_due(&self, request_bytes: usize, now: Moment) -> bool {
         now >= self.probe_at || self.cause == RestCause::RateLimited && request_bytes < self.request_bytes / 4
+    }
+
+    pub fn rank(&self) -> RestRank {
+        RestRank { is_hang: self.cause.is_hang(), probes: self.probes, failed_at: self.failed_at }
     }
 
     /// Returns how long it is until any request may try the target again.

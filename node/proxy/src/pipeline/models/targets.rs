@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_models::{Credential, ModelMeter, Probe, Rest, RestId};
+use graticule_node_models::{Credential, ModelMeter, Probe, Rest, RestId, RestRank};
 use graticule_node_models_core::{ApiError, Fault, ModelRequest, ProviderRequest, Target};
 use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
@@ -59,11 +59,8 @@ struct Turn<'t> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Round {
     First,
-    /// It was passed over because it rests. The one whose failure is oldest is most likely to have recovered.
-    Resting {
-        is_hanging: bool,
-        failed_at: Moment,
-    },
+    /// It was passed over because it rests.
+    Resting(RestRank),
     /// It was left for another target, which has failed, and may only have been slow.
     Again,
 }
@@ -187,7 +184,7 @@ impl Targets<'_> {
             is_stream: self.request.is_stream(),
             is_last: later.is_empty() || round == Round::Again,
         };
-        let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(later))));
+        let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(rest_id, later))));
         let mut patience = Patience::new(limits, lapse);
         let mut health = HealthReport::begin(self.gateway, rest_id, &meter, probe, request_bytes);
         let memory = gateway.buffers.share(&self.tenant.id);
@@ -226,17 +223,18 @@ impl Targets<'_> {
 
     fn pass_over(&self, target: &ModelTarget, rest: Rest) -> Outcome {
         self.scope.gateway.shared.models.meters.get(&self.tenant.id, target).count_avoided();
-        Outcome::Deferred(Round::Resting { is_hanging: rest.cause.is_hang(), failed_at: rest.failed_at })
+        Outcome::Deferred(Round::Resting(rest.rank()))
     }
 
     /// Returns whether it is worth leaving a slow target for one of `later`.
-    async fn has_spare(&self, later: &[Turn<'_>]) -> bool {
+    async fn has_spare(&self, slow: RestId, later: &[Turn<'_>]) -> bool {
         let state = &self.scope.gateway.shared.models;
+        let has_hung = state.rests.get(slow, self.now()).is_some_and(|rest| rest.cause.is_hang());
         for &Turn { permitted, round, .. } in later {
             let Ok(key) = state.keys.get(&self.tenant.id, permitted.provider) else { continue };
             let rest = state.rests.get(RestId::of(permitted, key.as_ref(), self.tenant), self.now());
             let is_ready = rest.is_none_or(|rest| {
-                !rest.cause.is_hang()
+                (has_hung || !rest.cause.is_hang())
                     && (!rest.is_requested || rest.is_due(self.request.body_bytes(), self.now()))
             });
             if is_ready
