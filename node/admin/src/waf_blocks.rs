@@ -12,6 +12,7 @@ use graticule_gossip_core::{MemberState, NodeName};
 use graticule_node_api::{WafBlock, WafBlockQuery, WafBlocks, WafMatch};
 use graticule_node_base::RegionIndex;
 use graticule_node_base::waf_outcome::Verdict;
+use graticule_node_http::headers::REQUEST_ID_BYTES_MAX;
 use graticule_node_http::path;
 use graticule_node_mesh::framing::AdminCall;
 use graticule_node_routing::decide::{Snapshot, permitted_regions};
@@ -42,7 +43,7 @@ pub(super) fn answer_remote(state: &AdminState, path: &str) -> Option<Vec<WafBlo
 }
 
 async fn everywhere(state: &AdminState, request_id: &str, token: Option<&str>) -> WafBlocks {
-    if request_id.len() > ID_BYTES_MAX {
+    if request_id.len() > REQUEST_ID_BYTES_MAX {
         return WafBlocks::default();
     }
     let call = AdminCall {
@@ -123,7 +124,5 @@ fn matches(verdict: &Verdict, has_fields: bool) -> Vec<WafMatch> {
 }
 
 const REMOTE_PREFIX: &str = "/v1/waf/blocks/";
-/// No request has a longer id.
-const ID_BYTES_MAX: usize = 256;
 /// The number of calls to other nodes that are under way at once.
 const CALLS_MAX: usize = 32;

@@ -86,10 +86,11 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
         state: matches!(routed, Decision::Local { .. }).then_some(&state.shared.models),
         now: state.clock.now(),
     };
+    let without_model = question.explain_consumer(query, &mut gate.stages);
     let without_target =
         question.explain(query.model.as_deref(), &mut gate.stages).map_err(problems::bad_query)?;
     if let (Some(reason), Decision::Local { .. } | Decision::Relay { .. }) =
-        (gate.refusal.or(without_target), decided.decision)
+        (gate.refusal.or(without_model).or(without_target), decided.decision)
     {
         decided.decision = Decision::Refuse(reason);
     }

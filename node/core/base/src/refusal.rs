@@ -231,7 +231,7 @@ reasons! {
     WafInterrupted {
         label: "waf-interrupted", status: 503, grpc_status: UNAVAILABLE,
         proxy_error: "connection_terminated", title: "The firewall cannot inspect the rest of this upload.",
-        cause: Cause::Request,
+        cause: Cause::Request, retry_after: SOON,
     }
     /// The path and query of the request exceed their limit.
     TargetTooLong {

@@ -140,6 +140,7 @@ impl Share {
         self.try_grow_to(bytes)
     }
 
+    #[inline]
     fn give_back(&self, bytes: usize) {
         self.bytes.update(|own| own - bytes);
         self.ledger.free_bytes.update(|free| free + bytes);
@@ -161,11 +162,17 @@ impl Share {
             *self.ledger.held_bytes.borrow_mut().entry(self.tenant.clone()).or_default() += added;
         }
     }
+
+    /// Gives back all that it holds.
+    #[inline]
+    pub(crate) fn release(&self) {
+        self.give_back(self.bytes.get());
+    }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.give_back(self.bytes.get());
+        self.release();
     }
 }
 

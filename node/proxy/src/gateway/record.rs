@@ -22,7 +22,7 @@ use graticule_node_routing::decide::{self, Snapshot};
 use graticule_node_routing::review::same_tenant;
 use graticule_node_runtime::boxed_in_place;
 use graticule_node_shared::Moment;
-use graticule_node_telemetry::access_log::{LastBackend, PersonalData};
+use graticule_node_telemetry::access_log::{LastBackend, ModelCalls, PersonalData};
 use graticule_node_telemetry::usage::Amounts;
 
 use super::meter::{BackendBytes, MeteredRequest};
@@ -35,9 +35,13 @@ use crate::message::{Response, UpstreamRequest};
 use crate::response_body::{BodyObserver, ResponseBody};
 use crate::upstream::{BackendAttempt, LastAttempt};
 
+mod call_log;
 mod export;
+mod fetches;
 mod summary;
 
+pub(crate) use call_log::CallLog;
+pub(crate) use fetches::FetchRecords;
 pub(crate) use summary::DecisionSummary;
 
 /// The record of one request. It is written when this is dropped: with the response body, or earlier if
@@ -78,6 +82,8 @@ enum Scope {
     Everything,
     /// A serving node has counted the request as usage, but not the bytes of a stored response.
     CountedByPeer,
+    /// A serving node has responded to a fetch of the cache, which it has not counted.
+    InPlaceOfPeer,
     /// The request is not usage.
     Unbilled,
     /// It belongs to a fetch of the cache, and is never written.
@@ -107,6 +113,8 @@ pub(crate) struct LoggedHead {
     pub(crate) trace: Option<TraceContext>,
     /// The random ID of this node's span.
     pub(crate) span: u64,
+    /// Set if this node calls models for it.
+    pub(crate) calls: OnceCell<Rc<CallLog>>,
 }
 
 impl RequestRecord {
@@ -291,6 +299,13 @@ impl RequestRecord {
         self.last_attempt.set(attempts.last);
     }
 
+    /// Counts the request as usage here, because the serving node of the [adopted](Self::adopt) fetch was told not to.
+    pub(crate) fn count_in_place_of_peer(&mut self) {
+        if self.scope == Scope::CountedByPeer {
+            self.scope = Scope::InPlaceOfPeer;
+        }
+    }
+
     /// Records why a request is not authorized, and returns the reason for its refusal.
     pub(crate) fn denied(&mut self, gate: &Gate, denial: &Denial) -> Reason {
         self.consumer = denial.consumer().map(|at| gate.consumers.all()[at].name.clone());
@@ -347,11 +362,13 @@ impl RequestRecord {
     fn begin_usage(&self) -> Option<MeteredRequest> {
         let result = self.outcome.cache.map(|cache| cache.result);
         let is_hit = result.is_some_and(CacheResult::is_hit);
-        let is_from_here =
-            is_hit || result == Some(CacheResult::Revalidated) || self.last_attempt.get().is_some();
+        let is_from_here = is_hit
+            || result == Some(CacheResult::Revalidated)
+            || self.last_attempt.get().is_some()
+            || self.scope == Scope::InPlaceOfPeer;
         let tenant = self.tenant().filter(|_| is_from_here && self.outcome.reason.is_none())?;
         let requests = match self.scope {
-            Scope::Everything => 1,
+            Scope::Everything | Scope::InPlaceOfPeer => 1,
             Scope::CountedByPeer => 0,
             Scope::Unbilled | Scope::Nothing => return None,
         };
@@ -414,7 +431,11 @@ impl RequestRecord {
         Some(LastBackend { pool, address, attempts })
     }
 
-    fn personal_data(&self, addresses: AddressMask) -> Option<PersonalData<'_>> {
+    fn personal_data<'a>(
+        &'a self,
+        addresses: AddressMask,
+        model_calls: Option<&'a ModelCalls>,
+    ) -> Option<PersonalData<'a>> {
         let head = self.head.as_ref()?;
         let UpstreamRequest { method, target, authority, headers, .. } = &*head.request;
         Some(PersonalData {
@@ -427,6 +448,7 @@ impl RequestRecord {
             trace_id: head.trace.map(TraceId::of),
             consumer: self.consumer.as_ref().map(ConsumerName::as_str),
             consumer_fault: self.consumer_fault,
+            model_calls,
         })
     }
 
@@ -446,6 +468,7 @@ impl RequestRecord {
             return;
         }
         let waf = self.waf.get().map(|outcome| outcome.borrow());
+        let model_calls = self.model_calls();
         let mut entry = self.recorder.anonymous_entry(active, self.protocol, outcome);
         entry.regions[1] = self.region().map(|region| region.name.as_str());
         entry.decision = summary.label;
@@ -456,7 +479,7 @@ impl RequestRecord {
         entry.tenant = Some(tenant.id.as_str());
         entry.backend = self.last_backend(tenant);
         entry.waf = waf.as_deref();
-        entry.personal = self.personal_data(mask);
+        entry.personal = self.personal_data(mask, model_calls.as_deref());
         self.recorder.write(&entry, now);
         if let Some(logs) = self.recorder.logs() {
             self.export_line(logs, &entry, tenant, mask);

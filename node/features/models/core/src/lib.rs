@@ -5,6 +5,7 @@
 //! 2xx response. Any other response becomes an [`ApiError`].
 
 mod endpoint;
+mod envelope;
 mod error;
 mod exchange;
 mod failover;
@@ -13,6 +14,7 @@ mod formats;
 mod json;
 mod meter;
 mod onset;
+mod outline;
 mod redaction;
 mod request;
 mod response;
@@ -22,9 +24,11 @@ pub mod stand_in;
 mod tests;
 
 pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
+pub use envelope::{Addressee, Sealed};
 pub use error::{ApiError, ERROR_BODY_BYTES_MAX};
 pub use failover::retry_after;
 pub use fault::Fault;
 pub use onset::Onset;
-pub use request::{ModelRequest, ProviderRequest, Target, permitted_betas};
+pub use outline::Outline;
+pub use request::{ModelRequest, ProviderRequest, Target, permitted_betas, permitted_openai_betas};
 pub use response::ResponseReader;

@@ -9,8 +9,8 @@ use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_mesh::framing::RequestHead;
 use graticule_node_policy::gate::{
-    self, Attestation, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching, HeldCredential, SUBJECT,
-    Secrets, must_authorize_again,
+    self, Attestation, AttestedModels, AttestedProviders, CONSUMER, Caller, Denial, EdgeCaching,
+    HeldCredential, SUBJECT, Secrets, must_authorize_again,
 };
 use graticule_node_policy::policy::{
     Content, CredentialPlace, DocumentVersion, Gate, MatchedRoutes, PlaceKind, Tenant, TenantIndex, Waf,
@@ -41,6 +41,8 @@ pub(super) struct RelayedGate {
     outcome: AuthorizerOutcome,
     /// The providers that the edge permits, if the request is for a model.
     providers: Option<AttestedProviders>,
+    /// The models that the edge permits the consumer, if the request is for one.
+    models: Option<Box<AttestedModels>>,
     /// The headers with the client's credentials, if this node caches the request.
     presented: Option<Headers>,
 }
@@ -79,11 +81,13 @@ impl RelayedGate {
         let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());
         let calls_providers = own.is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
         let mut providers = None;
+        let mut models = None;
         if calls_providers || version == Ordering::Less {
             providers = AttestedProviders::read(&head.headers);
             if providers.is_some() != calls_providers {
                 return Err(Reason::PolicySkew);
             }
+            models = calls_providers.then(|| Box::new(AttestedModels::read(&head.headers, version)));
         }
         Ok(Some(Box::new(Self {
             tenant: index,
@@ -96,12 +100,17 @@ impl RelayedGate {
             is_guarded,
             outcome: AuthorizerOutcome::default(),
             providers,
+            models,
             presented: None,
         })))
     }
 
     pub(super) fn attested_providers(&self) -> Option<&AttestedProviders> {
         self.providers.as_ref()
+    }
+
+    pub(super) fn attested_models(&self) -> Option<&AttestedModels> {
+        self.models.as_deref()
     }
 
     pub(super) fn has_authorizer(&self) -> bool {

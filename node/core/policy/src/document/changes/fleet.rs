@@ -1,7 +1,9 @@
 //! Compares fleet documents.
 
 use graticule_geo::CountrySet;
-use graticule_node_base::cost::Prices;
+use graticule_node_base::cost::{Cost, Prices};
+use graticule_node_base::envelope::Envelope;
+use graticule_node_base::model::ServiceTier;
 use graticule_node_base::network_set::NetworkSet;
 
 use super::differences::Difference;
@@ -9,7 +11,9 @@ use super::part::{Part, duration, value};
 use super::{Effect, pool};
 use crate::document::FleetDocument;
 use crate::document::fleet::ProviderDocument;
-use crate::policy::{DetourRules, Digest, DnsZone, Feed, Fleet, Provider, Region, Signer};
+use crate::policy::{
+    Cloud, CloudAccess, DetourRules, Digest, DnsZone, Feed, Fleet, ListedModel, Provider, Region, Signer,
+};
 
 /// Returns the differences between two fleet documents.
 ///
@@ -75,15 +79,6 @@ fn description(document: &FleetDocument) -> Part {
 /// Its countries and labels count where a tenant's rules use them.
 fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part {
     let Provider { api, url, countries, labels, tenants, key, key_header, prices, .. } = provider;
-    let price = |Prices { input, cached_input, cache_write, output }: &Prices| {
-        let all = [
-            ("input", input),
-            ("cached_input", cached_input),
-            ("cache_write", cache_write),
-            ("output", output),
-        ];
-        Part::default().with_all(all.map(|(name, price)| (name.to_owned(), value(price))))
-    };
     Part::default()
         .with("api", value(api.name()))
         .with_all(provider.formats.members().map(|one| (format!("format {}", one.name()), Part::default())))
@@ -91,6 +86,15 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
         .with("key", key.as_ref().map(value))
         .with("legacy_chat", provider.legacy_chat.as_ref().map(value))
         .with("key_header", value(key_header))
+        .with("cloud", provider.cloud.as_ref().map(|access| cloud(access, &provider.envelope)))
+        .with("list of models", provider.models.is_some().then(Part::default))
+        .with_all(
+            provider
+                .models
+                .iter()
+                .flatten()
+                .map(|(name, model)| (format!("model {name}"), listed_model(model))),
+        )
         .with("ca", pool.value.tls.as_ref().and_then(|tls| tls.authorities.file()).map(value))
         .with("response_timeout", duration(pool.value.response_timeout()))
         .with("any country", countries.is_none().then(Part::default))
@@ -101,6 +105,50 @@ fn provider(ProviderDocument { provider, pool, .. }: &ProviderDocument) -> Part 
             tenants.iter().flatten().map(|tenant| (format!("tenant {tenant}"), Part::default().permission())),
         )
         .with_all(prices.iter().map(|(model, prices)| (format!("price {model}"), price(prices))))
+}
+
+/// Leaves out the prices that are those of their general kind.
+fn price(prices: &Prices) -> Part {
+    let special = |price: Cost, general: Cost| (price != general).then(|| value(&price));
+    let tiers = ServiceTier::ALL
+        .into_iter()
+        .filter_map(|tier| Some((format!("tier {}", tier.name()), value(&prices.tiers.get(tier)?))));
+    Part::default()
+        .with("input", value(&prices.input))
+        .with("cached_input", value(&prices.cached_input))
+        .with("cache_write", value(&prices.cache_write))
+        .with("cache_write_long", special(prices.cache_write_long, prices.cache_write))
+        .with("audio_input", special(prices.audio_input, prices.input))
+        .with("image_input", special(prices.image_input, prices.input))
+        .with("output", value(&prices.output))
+        .with("audio_output", special(prices.audio_output, prices.output))
+        .with("image_output", special(prices.image_output, prices.output))
+        .with("web_search", special(prices.web_search, Cost(0)))
+        .with("audio_minute", special(prices.audio_minute, Cost(0)))
+        .with_all(tiers)
+}
+
+fn cloud(CloudAccess { cloud, token_url, .. }: &CloudAccess, envelope: &Envelope) -> Part {
+    let region = if let Cloud::Bedrock { region, .. } = cloud { Some(value(region)) } else { None };
+    let api_version = if let Envelope::AzureDeployments { api_version } = envelope {
+        Some(value(api_version))
+    } else {
+        None
+    };
+    value(cloud.name())
+        .with("region", region)
+        .with("api_version", api_version)
+        .with("token_url", token_url.as_ref().map(|url| value(url).permission()))
+}
+
+fn listed_model(ListedModel { countries, edits, .. }: &ListedModel) -> Part {
+    let dropped = edits.iter().flat_map(|edits| &edits.drop);
+    let set = edits.iter().flat_map(|edits| &edits.set);
+    Part::default()
+        .with("any country", countries.is_none().then(Part::default))
+        .with_all(countries.iter().flatten().map(|country| (country.to_string(), Part::default())))
+        .with_all(dropped.map(|name| (format!("drop {name}"), Part::default())))
+        .with_all(set.map(|(name, json)| (format!("set {name}"), value(json))))
 }
 
 fn signer(signer: &Signer) -> Part {

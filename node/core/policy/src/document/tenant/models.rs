@@ -20,6 +20,8 @@ pub(in crate::document) struct ModelsDocument {
     pub(in crate::document) locations: Vec<Location>,
     /// Where each provider is first named.
     pub(in crate::document) providers: BTreeMap<ProviderName, Location>,
+    /// Where each target is first named.
+    pub(in crate::document) targets: BTreeMap<ModelTarget, Location>,
 }
 
 pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
@@ -38,6 +40,7 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
     let mut aliases = Models::new();
     let mut locations = Vec::new();
     let mut providers = BTreeMap::new();
+    let mut all_targets = BTreeMap::new();
     for entry in at_most(diagnostics, written.value, ALIASES_MAX, "models") {
         let Some(table) = alias_table(diagnostics, entry) else { continue };
         let output_tokens_max = table.optional("output_tokens_max", count(1..=u32::MAX)).map(|at| at.value);
@@ -49,6 +52,7 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
                 diagnostics.error(location, format!("`{value}` is written twice"));
             }
             providers.entry(value.provider.clone()).or_insert(location);
+            all_targets.entry(value.clone()).or_insert(location);
             targets.push(value);
             weights.push(weight);
         }
@@ -72,7 +76,7 @@ pub(super) fn read(tenant: &Table<'_>) -> Option<ModelsDocument> {
         aliases.insert(entry.key.as_str().into(), alias);
         locations.push(entry.location);
     }
-    Some(ModelsDocument { aliases: Arc::new(aliases), locations, providers })
+    Some(ModelsDocument { aliases: Arc::new(aliases), locations, providers, targets: all_targets })
 }
 
 fn alias_table<'d>(diagnostics: &'d Diagnostics, entry: &'d Entry) -> Option<Table<'d>> {
@@ -116,7 +120,7 @@ fn target(diagnostics: &Diagnostics, node: &Node) -> Option<ModelTarget> {
     target
 }
 
-fn is_model_name(name: &str) -> bool {
+pub(in crate::document) fn is_model_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
@@ -157,6 +161,31 @@ pub(super) fn check_routes(tenant: &Table<'_>, routes: &[RouteTable<'_>], models
             "no route leads to the models",
             "add a `[[route]]` with `model_api = true` or `prompt`",
         );
+    }
+}
+
+/// Reports the names in `models` of consumers that are no aliases. Those of a plan may be left to its tenants.
+pub(super) fn check_consumers(tenant: &Table<'_>, models: Option<&ModelsDocument>, is_part: bool) {
+    let Some(consumers) = tenant.entry("consumers").and_then(|entry| entry.node.as_table()) else { return };
+    let diagnostics = tenant.diagnostics();
+    let known = || models.into_iter().flat_map(|models| models.aliases.keys().map(AsRef::<str>::as_ref));
+    for listed in consumers.iter().filter_map(|consumer| consumer.node.get("models")?.as_list()) {
+        for node in listed.iter().filter(|node| !node.location.is_inherited()) {
+            let Some(alias) = node.as_text() else { continue };
+            if models.is_some_and(|models| models.aliases.contains_key(alias)) {
+                continue;
+            }
+            if !is_part {
+                diagnostics.unknown(node.location, "model", alias, known());
+            } else if models.is_some() && tenant.entry("plan").is_none() {
+                let message = format!("the plan has no model `{}`", shortened(alias));
+                diagnostics.warn(
+                    node.location,
+                    message,
+                    "correct the name, unless tenants define this model",
+                );
+            }
+        }
     }
 }
 
