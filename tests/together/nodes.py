@@ -181,6 +181,12 @@ def fleet_document(signup_key, plans):
         for api in ("openai", "anthropic")
         for name, region in REGIONS.items()
     }
+    # These all claim to be in the first region, and only their lists of models tell where they are.
+    first = next(iter(REGIONS.values())).country
+    for name in REGIONS:
+        provider = providers[f"anthropic-{name}"]
+        listed = {"model": {"countries": provider["countries"], "drop": ["top_k"]}}
+        provider |= {"cloud": "azure", "countries": [f"country:{first}"], "models": listed}
     return {
         "version": 1,
         "mesh": "together",
