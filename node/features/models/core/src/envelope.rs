@@ -14,7 +14,7 @@ pub struct Addressee<'a> {
     pub base_path: &'a str,
     pub model: &'a str,
     pub edits: Option<&'a ParameterEdits>,
-    /// The permitted values of the client's `anthropic-beta`, if the envelope has them in the body.
+    /// The permitted values of the client's `anthropic-beta`.
     pub betas: &'a [String],
 }
 
@@ -23,6 +23,8 @@ pub struct Sealed {
     /// The path and query.
     pub target: String,
     pub body: Vec<u8>,
+    /// The value of `anthropic-beta`; empty for none.
+    pub betas: String,
 }
 
 impl Addressee<'_> {
@@ -36,7 +38,9 @@ impl Addressee<'_> {
         let is_stream = fields.as_ref().is_some_and(|fields| fields.get("stream").as_bool() == Some(true));
         let target = self.target(path, is_stream)?;
         let rewritten = fields.map(|fields| self.rewrite(path, &fields).finish().into_bytes());
-        Ok(Sealed { target, body: rewritten.unwrap_or(body) })
+        let has_header = !self.betas.is_empty() && *self.envelope != Envelope::BedrockMessages;
+        let betas = if has_header { self.kept_betas().collect::<Vec<_>>().join(",") } else { String::new() };
+        Ok(Sealed { target, body: rewritten.unwrap_or(body), betas })
     }
 
     fn target(&self, path: &str, is_stream: bool) -> Result<String, ApiError> {
@@ -107,9 +111,23 @@ impl Addressee<'_> {
 
     /// Bedrock refuses the flags of prompt caching, which it has without them.
     fn bedrock_betas(&self) -> Option<(&'static str, String)> {
-        let betas = self.betas.iter().flat_map(|line| line.split(','));
-        let betas: Vec<_> = betas.filter(|beta| !beta.starts_with("prompt-caching-")).collect();
+        let is_refused = |beta: &str| {
+            ["prompt-caching-", "extended-cache-ttl-"].iter().any(|start| beta.starts_with(start))
+        };
+        let betas: Vec<_> = self.kept_betas().filter(|beta| !is_refused(beta)).collect();
         (!betas.is_empty()).then(|| (BETAS, serde_json::Value::from(betas).to_string()))
+    }
+
+    /// Returns the flags that the edits do not drop.
+    fn kept_betas(&self) -> impl Iterator<Item = &str> {
+        let is_dropped = move |beta: &str| {
+            let mut below =
+                self.edits.iter().flat_map(|edits| &edits.drop).filter_map(|path| path.strip_prefix(BETAS));
+            below.any(|rest| {
+                rest.is_empty() || rest.strip_prefix('.').is_some_and(|start| beta.starts_with(start))
+            })
+        };
+        self.betas.iter().flat_map(|line| line.split(',')).filter(move |beta| !is_dropped(beta))
     }
 }
 
@@ -170,6 +188,19 @@ mod tests {
             body,
             json!({ "max_tokens": 1, "anthropic_version": "bedrock-2023-05-31", "anthropic_beta": ["a-1", "b-2"] })
         );
+    }
+
+    #[test]
+    fn edits_drop_single_betas_or_all() {
+        let betas = ["a-1,b-2".to_owned(), "c-3".to_owned()];
+        let envelope = Envelope::VertexMessages;
+        for (path, expected) in
+            [("anthropic_beta.b", "a-1,c-3"), ("anthropic_beta", ""), ("b", "a-1,b-2,c-3")]
+        {
+            let edits = ParameterEdits { drop: vec![path.into()], set: Vec::new() };
+            let vertex = Addressee { betas: &betas, edits: Some(&edits), ..addressee(&envelope, "m") };
+            assert_eq!(vertex.seal(MESSAGES, b"{}".to_vec()).unwrap().betas, expected);
+        }
     }
 
     #[test]

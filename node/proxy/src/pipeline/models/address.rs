@@ -18,6 +18,8 @@ pub(super) struct Address {
     /// The path and query.
     pub(super) target: String,
     pub(super) authentication: Headers,
+    /// The value of `anthropic-beta`; empty for none.
+    pub(super) betas: String,
 }
 
 pub(super) struct Addressing<'a> {
@@ -39,11 +41,10 @@ impl Addressing<'_> {
         let reads_body = provider.envelope != Envelope::Plain
             || provider.listed(&target.model).is_some_and(|listed| listed.edits.is_some())
             || self.credential.is_some_and(Credential::signs_body);
+        let betas: Vec<_> = self.client_headers.get_all(ANTHROPIC_BETA).filter_map(permitted_betas).collect();
         if !reads_body {
-            return Ok(address(provider, &target.model, self.credential, &[], request, self.unix_time));
+            return Ok(address(provider, &target.model, self.credential, &betas, request, self.unix_time));
         }
-        let betas: Vec<_> =
-            self.client_headers.get_all("anthropic-beta").filter_map(permitted_betas).collect();
         let policy = Arc::clone(self.policy);
         let target = target.clone();
         let credential = self.credential.cloned();
@@ -69,12 +70,14 @@ fn address(
     let edits = provider.listed(model).and_then(|listed| listed.edits.as_deref());
     let addressee =
         Addressee { envelope: &provider.envelope, base_path: &provider.base_path, model, edits, betas };
-    let Sealed { target, body } = addressee.seal(request.path, std::mem::take(&mut request.body))?;
+    let Sealed { target, body, betas } = addressee.seal(request.path, std::mem::take(&mut request.body))?;
     let mut authentication = Headers::new();
     if let Some(credential) = credential {
         credential
             .headers(provider, &target, &body, unix_time, |name, value| authentication.append(name, value));
     }
     request.body = body;
-    Ok((request, Address { target, authentication }))
+    Ok((request, Address { target, authentication, betas }))
 }
+
+pub(super) const ANTHROPIC_BETA: &str = "anthropic-beta";

@@ -10,8 +10,8 @@ use graticule_node_base::envelope::Envelope;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::Headers;
 use graticule_node_models_core::{
-    ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, Fault, Onset, ResponseReader, permitted_betas,
-    permitted_openai_betas, retry_after,
+    ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, Fault, Onset, ResponseReader, permitted_openai_betas,
+    retry_after,
 };
 use graticule_node_policy::policy::{PoolIndex, Provider};
 use graticule_node_routing::retry::Failure;
@@ -19,7 +19,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, Collected, Limited};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::address::Address;
+use super::address::{ANTHROPIC_BETA, Address};
 use super::json_work::JsonWork;
 use super::patience::{Lapse, Patience};
 use super::provider_body::ProviderBody;
@@ -135,8 +135,8 @@ impl Call<'_> {
         // Bedrock has the version and the betas in the body.
         if *api == ModelApi::Anthropic && *envelope != Envelope::BedrockMessages {
             headers.append("anthropic-version", ANTHROPIC_VERSION);
-            for features in self.client_headers.get_all(ANTHROPIC_BETA).filter_map(permitted_betas) {
-                headers.append(ANTHROPIC_BETA, features);
+            if !self.address.betas.is_empty() {
+                headers.append(ANTHROPIC_BETA, &self.address.betas);
             }
         }
         if path.starts_with("/responses") {
@@ -301,7 +301,6 @@ const FIXED_HEADERS: [(&str, &str); 4] = [
     ("accept-encoding", "identity"),
     ("user-agent", "graticule"),
 ];
-const ANTHROPIC_BETA: &str = "anthropic-beta";
 const OPENAI_BETA: &str = "openai-beta";
 /// How long opening events are held back if the model is reasoning, or no other target is left.
 const HOLD_MAX: Duration = Duration::from_secs(5);
