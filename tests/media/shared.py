@@ -1,0 +1,12 @@
+"""The fleet and backend of tests/cache, and the browser of tests/http3."""
+
+import sys
+from pathlib import Path
+
+sys.path += [str(Path(__file__).parent.with_name(name)) for name in ("cache", "http3")]
+
+from browser import Chromium  # noqa: E402
+from case import ONLY_EU, CacheCase  # noqa: E402
+from files import File  # noqa: E402
+
+__all__ = ["ONLY_EU", "CacheCase", "Chromium", "File"]
