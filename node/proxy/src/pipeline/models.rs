@@ -29,6 +29,7 @@ use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
 use crate::response_body::ResponseBody;
 
+mod address;
 mod bill;
 mod call;
 mod health;
@@ -176,6 +177,7 @@ impl ModelStage<'_> {
         let Self { gateway, snapshot, record, .. } = *self;
         let scope = RegionalScope { gateway, snapshot, tenant: self.tenant, slot: record.slot() };
         let targets = Targets {
+            gateway,
             scope,
             tenant,
             record,
@@ -215,8 +217,10 @@ impl ModelStage<'_> {
         if permitted.is_empty() {
             return Err(Reason::ProviderNotPermitted.into());
         }
-        permitted
-            .retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider)));
+        permitted.retain(|permitted| {
+            self.attested
+                .is_none_or(|attested| attested.contains(permitted.provider, &permitted.target.model))
+        });
         if permitted.is_empty() { Err(Reason::PolicySkew.into()) } else { Ok(permitted) }
     }
 

@@ -97,11 +97,12 @@ impl RelayAttempt<'_> {
             if is_for_model {
                 let rules =
                     ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
-                AttestedProviders::write(rules.providers(), &mut request.headers);
+                let permitted = rules.venues().map(|(provider, venue)| (provider, venue.model.as_deref()));
+                AttestedProviders::write(permitted, &mut request.headers);
                 if let Some(aliases) = gate.consumer_models() {
                     AttestedModels::write(aliases, &mut request.headers);
                 }
-                let names = rules.providers().map(|provider| provider.name.clone());
+                let names = rules.venues().map(|(_, venue)| venue.clone());
                 self.slot.add_terms(|terms| terms.providers = names.collect());
             }
             request
@@ -145,8 +146,13 @@ impl RelayAttempt<'_> {
         if keeps_body {
             self.body.stop_keeping();
         }
-        if is_for_model && let Some(provider) = responses::marked_provider(response.headers()) {
-            self.slot.add_terms(|terms| terms.providers.retain(|attested| *attested == provider));
+        if is_for_model && let Some(marked) = responses::marked_provider(response.headers()) {
+            self.slot.add_terms(|terms| {
+                let model = marked.model.as_deref();
+                if terms.providers.iter().any(|attested| attested.includes(&marked.provider, model)) {
+                    terms.providers = vec![marked];
+                }
+            });
         }
         let response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
         if let Some(outcome) = outcome

@@ -1,18 +1,20 @@
 //! Tries the permitted targets of a request in turn, until one begins to answer.
 
 use std::pin::pin;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_models::{ModelMeter, Probe, Rest, RestId};
+use graticule_node_models::{Credential, ModelMeter, Probe, Rest, RestId, RestRank};
 use graticule_node_models_core::{ApiError, Fault, ModelRequest, ProviderRequest, Target};
 use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
 use graticule_node_shared::Moment;
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 
+use super::address::{Addressed, Addressing};
 use super::bill::{Attempt, Bill};
 use super::call::{Answer, Call, CallError, has_reported_output};
 use super::health::HealthReport;
@@ -24,13 +26,14 @@ use super::stop::Stop;
 use super::stream::EventStream;
 use super::whole::WholeAnswer;
 use crate::body::RequestBody;
-use crate::gateway::RequestRecord;
+use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::regional::RegionalScope;
 use crate::pipeline::responses;
 use crate::response_body::ResponseBody;
 
 pub(super) struct Targets<'a> {
+    pub(super) gateway: &'a Rc<Gateway>,
     pub(super) scope: RegionalScope<'a>,
     pub(super) tenant: &'a Tenant,
     pub(super) record: &'a RequestRecord,
@@ -56,11 +59,8 @@ struct Turn<'t> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Round {
     First,
-    /// It was passed over because it rests. The one whose failure is oldest is most likely to have recovered.
-    Resting {
-        is_hanging: bool,
-        failed_at: Moment,
-    },
+    /// It was passed over because it rests.
+    Resting(RestRank),
     /// It was left for another target, which has failed, and may only have been slow.
     Again,
 }
@@ -117,9 +117,9 @@ impl Targets<'_> {
         let PermittedTarget { target, provider, .. } = permitted;
         let gateway = self.scope.gateway;
         let state = &gateway.shared.models;
+        state.keys.wait_for_first_token(&self.tenant.id, provider).await;
         let found = state.keys.get(&self.tenant.id, provider);
         let key = found.as_ref().ok().and_then(Option::as_ref);
-        let key_text = key.map(HeaderValue::to_str).and_then(Result::ok).unwrap_or_default();
         let rest_id = RestId::of(permitted, key, self.tenant);
         let request_bytes = self.request.body_bytes();
         if round == Round::First
@@ -130,11 +130,11 @@ impl Targets<'_> {
         }
 
         let unix_time = gateway.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let translated = self.translate(permitted, key_text, unix_time).await?;
+        let translated = self.prepare(permitted, key, unix_time).await?;
         if !self.is_still_permitted(permitted) {
             return Ok(Outcome::Missed);
         }
-        let ProviderRequest { path, body, reader } = match translated {
+        let (ProviderRequest { path, body, reader }, address) = match translated {
             Ok(translated) => translated,
             Err(error) => {
                 misses.unsupported.get_or_insert(error);
@@ -151,13 +151,13 @@ impl Targets<'_> {
         };
         let meter = state.meters.get(&self.tenant.id, target);
         meter.count_request();
-        if found.is_err() {
-            meter.count_failure("this node has no key", self.now());
+        if let Err(missing) = &found {
+            meter.count_failure(&missing.to_string(), self.now());
             misses.is_unreachable = true;
             return Ok(Outcome::Missed);
         }
 
-        self.record.slot().add_terms(|terms| terms.providers = vec![provider.name.clone()]);
+        self.record.slot().add_terms(|terms| terms.providers = vec![target.into()]);
         let body = RequestBody::whole(body.into(), false);
         let prices = provider.prices.get(&*target.model).copied();
         let attempt = bill.attempt.insert(Attempt {
@@ -171,7 +171,8 @@ impl Targets<'_> {
             scope: self.scope,
             last_attempt: self.record.last_attempt(),
             provider,
-            key: key_text,
+            address: &address,
+            key: key.map_or("", Credential::secret),
             client_headers: &self.head.headers,
             unix_time,
             work: &self.work,
@@ -183,9 +184,9 @@ impl Targets<'_> {
             is_stream: self.request.is_stream(),
             is_last: later.is_empty() || round == Round::Again,
         };
-        let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(later))));
+        let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(rest_id, later))));
         let mut patience = Patience::new(limits, lapse);
-        let mut health = HealthReport::begin(gateway, rest_id, &meter, probe, request_bytes);
+        let mut health = HealthReport::begin(self.gateway, rest_id, &meter, probe, request_bytes);
         let memory = gateway.buffers.share(&self.tenant.id);
         let error = match call.send(path, &body, &mut attempt.reader, memory, &mut patience).await {
             Ok(answer) => return Ok(Outcome::Answered(Box::new((answer, health)))),
@@ -193,6 +194,11 @@ impl Targets<'_> {
         };
         let is_charged = matches!(error, CallError::NoMemory) || has_reported_output(&attempt.reader);
         bill.abandon(is_charged);
+        if let Some(key) = key
+            && error.fault() == Some(Fault::KeyRejected)
+        {
+            key.report_refusal();
+        }
         self.report(&error, target, &meter, &mut health);
         let is_worth_waiting = matches!(error, CallError::Late(Lapse::Default | Lapse::Probe));
         // A stand-in with a short context must not keep the prompt from a first choice that was only passed over.
@@ -217,17 +223,18 @@ impl Targets<'_> {
 
     fn pass_over(&self, target: &ModelTarget, rest: Rest) -> Outcome {
         self.scope.gateway.shared.models.meters.get(&self.tenant.id, target).count_avoided();
-        Outcome::Deferred(Round::Resting { is_hanging: rest.cause.is_hang(), failed_at: rest.failed_at })
+        Outcome::Deferred(Round::Resting(rest.rank()))
     }
 
     /// Returns whether it is worth leaving a slow target for one of `later`.
-    async fn has_spare(&self, later: &[Turn<'_>]) -> bool {
+    async fn has_spare(&self, slow: RestId, later: &[Turn<'_>]) -> bool {
         let state = &self.scope.gateway.shared.models;
+        let has_hung = state.rests.get(slow, self.now()).is_some_and(|rest| rest.cause.is_hang());
         for &Turn { permitted, round, .. } in later {
             let Ok(key) = state.keys.get(&self.tenant.id, permitted.provider) else { continue };
             let rest = state.rests.get(RestId::of(permitted, key.as_ref(), self.tenant), self.now());
             let is_ready = rest.is_none_or(|rest| {
-                !rest.cause.is_hang()
+                (has_hung || !rest.cause.is_hang())
                     && (!rest.is_requested || rest.is_due(self.request.body_bytes(), self.now()))
             });
             if is_ready
@@ -256,6 +263,27 @@ impl Targets<'_> {
         self.scope.gateway.world.clock.now()
     }
 
+    /// Returns what is sent to a target.
+    async fn prepare(
+        &self,
+        permitted: PermittedTarget<'_>,
+        credential: Option<&Credential>,
+        unix_time: Duration,
+    ) -> Result<Addressed, Reason> {
+        let addressing = Addressing {
+            policy: &self.scope.snapshot.policy,
+            permitted,
+            credential,
+            client_headers: &self.head.headers,
+            unix_time,
+            work: &self.work,
+        };
+        match self.translate(permitted, credential.map_or("", Credential::secret), unix_time).await? {
+            Ok(request) => addressing.address(request).await,
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
     /// Returns the request in the format of a target, or what that cannot express.
     async fn translate(
         &self,
@@ -266,12 +294,14 @@ impl Targets<'_> {
         let Provider { api, legacy_chat, .. } = *permitted.provider;
         let model = permitted.target.model.clone();
         let tiers = permitted.provider.prices.get(&*model).map(|prices| prices.tiers).unwrap_or_default();
+        let edits = permitted.provider.listed(&model).and_then(|listed| listed.edits.clone());
         let key = key.to_owned();
         let output_tokens_max = self.output_tokens_max;
         let request = Arc::clone(self.request);
         let job = move || {
-            request.for_target(
+            request.for_listed_target(
                 &Target { api, model: &model, output_tokens_max, key: &key, legacy_chat, tiers },
+                edits.as_deref(),
                 unix_time,
             )
         };
@@ -306,7 +336,7 @@ impl Targets<'_> {
         if self.tenant.expose_region {
             headers.append("x-graticule-target", permitted.target.to_string());
         }
-        responses::mark_provider(&mut headers, &permitted.provider.name);
+        responses::mark_provider(&mut headers, permitted.target);
         bill.add_budget_headers(&mut headers);
         let body = if self.request.is_stream() {
             ResponseBody::boxed(EventStream::new(answer, bill, self.work.clone(), health))
