@@ -17,7 +17,12 @@ class File:
         wanted = request.headers.get("range")
         if headers["etag"] and request.headers.get("if-none-match") == headers["etag"]:
             return request.reply(status=304, **headers)
-        if not wanted or "," in wanted or not headers["accept_ranges"] or request.headers["if-range"] not in (None, headers["etag"]):
+        if (
+            not wanted
+            or "," in wanted
+            or not headers["accept_ranges"]
+            or request.headers["if-range"] not in (None, headers["etag"])
+        ):
             return request.reply(content, **headers)
         span = selected(wanted, len(content))
         if not span:

@@ -206,7 +206,9 @@ class AtEdge(RangeCase):
             sent = [{"if-none-match": '"1"'}, {}, {"range": "bytes=2-4"}, {}]
             statuses = [self.get(resource.path + query, **signature, **headers).status for headers in sent]
             self.assertEqual(statuses, [304, 200, 206, 200])
-            received = [{name: request[name] for name in names.split(";")[1:] if name in request} for request in resource.requests]
+            received = [
+                {name: request[name] for name in names.split(";")[1:] if name in request} for request in resource.requests
+            ]
             self.assertEqual(received, sent)
 
     def test_signed_ranges_use_and_fill_slices(self) -> None:

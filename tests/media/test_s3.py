@@ -29,7 +29,14 @@ class S3(CacheCase):
         identity = {"name": "test", "credentials": [{"accessKey": "key", "secretKey": "secret"}], "actions": ["Admin"]}
         (cls.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
         (cls.directory / "weed").mkdir()
-        command = ["weed", "server", "-ip=127.0.0.1", f"-dir={cls.directory}/weed", "-master.volumeSizeLimitMB=64", "-volume.max=50"]
+        command = [
+            "weed",
+            "server",
+            "-ip=127.0.0.1",
+            f"-dir={cls.directory}/weed",
+            "-master.volumeSizeLimitMB=64",
+            "-volume.max=50",
+        ]
         command += ["-master.telemetry=false", "-s3", f"-s3.config={cls.directory}/s3.json"]
         cls.enterClassContext(Process(cls.directory / "weed.log", *command)).until_listening("127.0.0.1", 8333)
 

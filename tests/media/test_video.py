@@ -71,6 +71,7 @@ def make_video() -> bytes:
                 plane.update(random.Random(number).randbytes(plane.buffer_size))
             output.mux(stream.encode(frame))
         output.mux(stream.encode())
+    second.seek(0)
     with av.open(second, "r") as source, av.open(video, "w", "mp4") as output:
         stream = output.add_stream_from_template(source.streams.video[0])
         packets = [packet for packet in source.demux() if packet.size]

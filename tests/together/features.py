@@ -112,6 +112,7 @@ BASE_HOST = "{id}.app.test"
 BASE_REQUEST = Request("/orders/{marker}")
 
 PUBLIC = {"cache-control": "public, max-age=3600"}
+SLICE_BYTES = 1 << 20
 BY_KEY = PUBLIC | {"vary": "x-api-key, authorization"}
 
 PAYMENT = Request("/pay/{marker}", body=lambda marker, _: {"order": str(marker)})
@@ -176,6 +177,12 @@ FEATURES = (
         plan={"cache": True},
         requests=(Request("/catalogue/{n}", response_headers=PUBLIC, is_shared=True),),
         shows=at("/catalogue", is_hit),
+    ),
+    Feature(
+        "cached slices",
+        plan={"route": [{"path_prefix": "/film", "cache": True}]},
+        requests=(Request("/film", headers={"range": f"bytes={SLICE_BYTES}-"}, response_headers=PUBLIC, is_shared=True),),
+        shows=at("/film", is_hit),
     ),
     Feature(
         "cache that varies by key",

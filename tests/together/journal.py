@@ -85,7 +85,7 @@ class Exchange:
 
     @property
     def is_served(self):
-        return self.status in (101, 200)
+        return self.status in (101, 200, 206)
 
     @property
     def is_hit(self):

@@ -52,6 +52,11 @@ class Servers:
         elif exchange.request.kind == "stream":
             call.begin_stream(headers)
             await self.converse(exchange, call.reader, call.writer, lambda text: wire.chunk(f"data: {text}\n\n"))
+        elif wanted := exchange.request.headers.get("range"):
+            # This is the last slice of a large object, each time of another version.
+            start, text = int(wanted.removeprefix("bytes=").removesuffix("-")), f"{exchange.marker}\n"
+            part = {"content-range": f"bytes {start}-{start + len(text) - 1}/{start + len(text)}"}
+            call.respond(206, headers | part | {"etag": f'"{exchange.marker.serial}"'}, text)
         else:
             # This is long enough to be compressed.
             call.respond(200, headers, f"{exchange.marker}\n" + "lorem ipsum " * 100)
