@@ -61,6 +61,7 @@ pub enum CacheReason {
     Upgrade,
     Body,
     Precondition,
+    Cookie,
     StaleWhileRevalidate,
     StaleIfError,
 }
@@ -86,6 +87,7 @@ impl CacheReason {
             Self::Upgrade => "upgrade",
             Self::Body => "body",
             Self::Precondition => "precondition",
+            Self::Cookie => "cookie",
             Self::StaleWhileRevalidate => "stale-while-revalidate",
             Self::StaleIfError => "stale-if-error",
         }

@@ -220,6 +220,11 @@ impl ProtocolVersion {
         self >= Self::V5
     }
 
+    /// Returns whether the peer saves the purges that others have missed, and names them when it is asked.
+    pub fn keeps_missed_purges(self) -> bool {
+        self >= Self::V5
+    }
+
     /// Returns whether whole connections can be forwarded.
     pub fn has_connections(self) -> bool {
         self >= Self::V4

@@ -152,7 +152,7 @@ impl QueryMatch {
 
 /// Decodes the percent-escapes of a part of a query, and `+` as a space. A `%` that does not begin an
 /// escape is kept.
-fn decoded(part: &str) -> impl Iterator<Item = u8> {
+pub fn decoded(part: &str) -> impl Iterator<Item = u8> {
     let mut rest = part.as_bytes();
     std::iter::from_fn(move || {
         let (first, after) = rest.split_first()?;

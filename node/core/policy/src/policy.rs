@@ -60,6 +60,7 @@ pub use tenant_matcher::{
     CredentialMatch, MatchConflict, Recognition, SelectedBy, TenantMatch, TenantMatcher,
 };
 
+pub use crate::condition::decoded as decoded_query;
 pub use crate::condition::{Content, ContentCondition, CookieMatch, HeaderMatch, QueryMatch, Scheme};
 pub use crate::digest::Digest;
 pub use crate::names::{
@@ -78,6 +79,7 @@ pub use crate::rules::{Feed, FeedError, FeedLists, FeedName, parse_feed};
 pub use crate::rules::{FieldKind, Waf, WafField};
 pub use crate::rules::{GateRule, Relocation, RuleIndex};
 pub use crate::rules::{ModelRoute, Prompt};
+pub use crate::rules::{NamePatterns, Privacy, StatusLifetimes};
 pub use crate::rules::{PasswordError, PasswordHash, PasswordIndex, PasswordUser, Passwords};
 pub(crate) use crate::rules::{Repeated, granted_names};
 

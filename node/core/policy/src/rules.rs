@@ -42,7 +42,7 @@ mod waf;
 
 pub use access::{Access, AccessRule, Grant};
 pub use ask::Ask;
-pub use cache::Cache;
+pub use cache::{Cache, NamePatterns, StatusLifetimes};
 pub use compression::{Compression, Encoding, MediaTypePattern, MediaTypePatternError};
 pub use consumers::{
     ApiKeyDigest, CertificateAuthorities, ClaimCondition, ClaimName, Consumer, Consumers, Credential,
@@ -56,7 +56,7 @@ pub use cors::{Cors, OriginPattern};
 pub use deprecated::Deprecation;
 pub use error_pages::ErrorPages;
 use explanation::{Explanation, Hypothesis, Stage};
-pub use headers::HeaderRules;
+pub use headers::{HeaderRules, Privacy};
 pub use limits::RequestLimits;
 pub use model_route::{ModelRoute, Prompt};
 pub use networks::{NetworkDenial, Networks};

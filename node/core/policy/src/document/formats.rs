@@ -154,7 +154,7 @@ fn is_redirecting_service(tenant: &Node) -> bool {
     tenant.get("redirect_http").is_some() && tenant.get("mode").and_then(Node::as_text) == Some("tls")
 }
 
-/// Returns the key of a table whose value format 6 has permitted for content rules and their policies.
+/// Returns the key of a table whose value format 6 has permitted for content rules and policies.
 fn later_rule_value(table: &str, node: &Node) -> Option<&'static str> {
     let has = |key| node.get(key).is_some();
     let exceeds =
@@ -182,6 +182,10 @@ fn later_rule_value(table: &str, node: &Node) -> Option<&'static str> {
         "networks" => ["allow", "deny"]
             .into_iter()
             .find(|key| node.get(key).and_then(Node::as_list).is_some_and(|items| items.iter().any(is_feed))),
+        "cache" => {
+            let names = node.get("ignore_query")?.as_list()?;
+            names.iter().filter_map(Node::as_text).any(|name| name.contains('*')).then_some("ignore_query")
+        }
         "cors" => {
             let origins = node.get("origins")?.as_list()?;
             origins.iter().filter_map(Node::as_text).any(|origin| origin.contains("**")).then_some("origins")

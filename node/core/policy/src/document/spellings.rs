@@ -132,6 +132,7 @@ const DURATIONS: &[&str] = &[
     "unconfirmed_max",
     "upgrade_timeout",
     "wait_for_backends",
+    "wait_for_fetch",
 ];
 
 const PRICES: &[&str] = &["input", "cached_input", "cache_write", "output"];

@@ -6,13 +6,20 @@ use std::time::Duration;
 use graticule_node_reader::diagnostics::Diagnostics;
 use graticule_node_reader::settings::{default, optional, settings};
 use graticule_node_reader::toml_tree::Node;
-use graticule_node_reader::value_readers::{duration, mismatch, one_of, shown_duration, size, text, values};
+use graticule_node_reader::value_readers::{boolean, duration, mismatch, one_of, shown_duration, size};
 use http::Method;
 
 use super::explanation::{Explanation, Phase};
+use super::headers::Privacy;
 use super::route_policy::{Comparison, FormatRow, Restriction, RoutePolicy, Scope, Section};
 use super::{Gate, GateRoute, Inherited, MatchedRoutes};
 use crate::effect::Effect;
+
+mod names;
+mod statuses;
+
+pub use names::NamePatterns;
+pub use statuses::StatusLifetimes;
 
 settings! {
     /// How the responses of a route are cached.
@@ -20,6 +27,8 @@ settings! {
     pub struct Cache {
         /// The freshness lifetime of responses that state none.
         default_ttl: Option<Duration> = optional(duration(Duration::ZERO..=TTL_MAX));
+        /// The same by status, which comes first. Zero keeps such responses out.
+        status_ttl: StatusLifetimes = default(StatusLifetimes::default(), status_lifetimes);
         stale_while_revalidate: Duration = default(Duration::ZERO, duration(Duration::ZERO..=TTL_MAX));
         stale_if_error: Duration = default(Duration::ZERO, duration(Duration::ZERO..=TTL_MAX));
         /// How long a response is used after a backend has sent or confirmed it, including stale use.
@@ -27,7 +36,17 @@ settings! {
         /// Without it, only bodies that cannot be stored in slices have a limit.
         body_bytes_max: Option<u32> = optional(size(1..=1 << 30));
         /// The names of the query parameters that neither the key nor the backend gets.
-        ignore_query: Vec<String> = default(Vec::new(), values(IGNORED_PARAMETERS_MAX, parameter));
+        ignore_query: NamePatterns = default(NamePatterns::default(), NamePatterns::read_parameters);
+        /// The same for cookies.
+        ignore_cookies: NamePatterns = default(NamePatterns::default(), NamePatterns::read_cookies);
+        /// A request that has one of these cookies bypasses the cache, and a response that sets one is not stored.
+        bypass_cookies: NamePatterns = default(NamePatterns::default(), NamePatterns::read_cookies);
+        /// The cookies that a response may set and still be stored, without them.
+        remove_set_cookie: NamePatterns = default(NamePatterns::default(), NamePatterns::read_cookies_or_all);
+        /// How long a request waits for the fetch of another.
+        wait_for_fetch: Duration = default(Duration::from_secs(5), duration(Duration::ZERO..=WAIT_MAX));
+        /// Whether an edge may respond from its cache to requests that the firewall has not seen.
+        before_waf: bool = default(false, boolean);
         is_per_caller: bool = default(false, one_of(&[("tenant", false), ("caller", true)])) => "per";
     }
 }
@@ -36,11 +55,18 @@ impl RoutePolicy for Cache {
     const KEY: &'static str = "cache";
     const SCOPE: Scope = Scope::TenantAndRoutes;
     const FORMAT: u32 = Self::DOCUMENT_FORMAT;
-    const INNER_KEYS: &'static [FormatRow] = &[(
-        5,
-        "cache",
-        "default_ttl stale_while_revalidate stale_if_error ttl_max body_bytes_max ignore_query per",
-    )];
+    const INNER_KEYS: &'static [FormatRow] = &[
+        (
+            5,
+            "cache",
+            "default_ttl stale_while_revalidate stale_if_error ttl_max body_bytes_max ignore_query per",
+        ),
+        (
+            6,
+            "cache",
+            "status_ttl:free ignore_cookies bypass_cookies remove_set_cookie wait_for_fetch before_waf",
+        ),
+    ];
 
     fn read(section: Section<'_>, route: &mut GateRoute) {
         let diagnostics = section.diagnostics();
@@ -72,6 +98,10 @@ impl RoutePolicy for Cache {
             let detail = format!("{method} bypasses the cache");
             return explanation.add(Phase::Cache, Self::KEY, &written.path_prefix, "passes", detail);
         }
+        if written.table.excludes(explanation.gate.privacy(explanation.routes)) {
+            let detail = "bypassed, because `headers.response` makes the response private".to_owned();
+            return explanation.add(Phase::Cache, Self::KEY, &written.path_prefix, "passes", detail);
+        }
         let is_identified =
             explanation.request.consumer.is_some() || explanation.gate.ask(explanation.routes).is_some();
         explanation.applies(Phase::Cache, Self::KEY, Some(written), |cache| cache.describe(is_identified));
@@ -81,13 +111,25 @@ impl RoutePolicy for Cache {
 impl Cache {
     /// Nodes that announce an earlier document format have no cache.
     pub const DOCUMENT_FORMAT: u32 = 5;
+    /// Nodes that announce an earlier one purge queries only as they are written, and know no wildcards.
+    pub const WILDCARD_FORMAT: u32 = 6;
     pub const DEFAULT_TTL_MAX: Duration = Duration::from_hours(24);
+
+    /// Returns whether no response of this privacy is stored, whoever has asked for it.
+    #[inline]
+    pub fn excludes(&self, privacy: Privacy) -> bool {
+        match privacy {
+            Privacy::Shared => false,
+            Privacy::Private => !self.is_per_caller,
+            Privacy::NoStore => true,
+        }
+    }
 
     /// Returns a path and query without the ignored parameters.
     pub fn without_ignored<'t>(&self, target: &'t str) -> Cow<'t, str> {
         let is_ignored = |parameter: &str| {
             let name = parameter.split_once('=').map_or(parameter, |(name, _)| name);
-            self.ignore_query.iter().any(|ignored| ignored == name)
+            self.ignore_query.matches_encoded(name)
         };
         if !self.ignore_query.is_empty()
             && let Some((path, query)) = target.split_once('?')
@@ -114,9 +156,16 @@ impl Cache {
             ("stale_if_error", self.stale_if_error),
         ];
         let set = durations.into_iter().filter(|(_, duration)| !duration.is_zero());
-        set.fold(sharing.to_owned(), |text, (key, duration)| {
-            format!("{text}, {key} {}", shown_duration(duration))
-        })
+        let mut parts = vec![sharing.to_owned()];
+        parts.extend(set.map(|(key, duration)| format!("{key} {}", shown_duration(duration))));
+        let cookies = [
+            ("bypass_cookies", &self.bypass_cookies),
+            ("ignore_cookies", &self.ignore_cookies),
+            ("remove_set_cookie", &self.remove_set_cookie),
+        ];
+        let listed = cookies.into_iter().filter(|(_, names)| !names.is_empty());
+        parts.extend(listed.map(|(key, names)| format!("{key} {}", names.describe())));
+        parts.join(", ")
     }
 }
 
@@ -130,27 +179,51 @@ impl Gate {
         if self.second_ask(routes).is_some() {
             return None;
         }
-        let permits = |other: &Inherited<Cache>| exact.table.is_per_caller || !other.table.is_per_caller;
+        let permits = |other: &Inherited<Cache>| {
+            (exact.table.is_per_caller || !other.table.is_per_caller)
+                && exact.table.bypass_cookies.includes(&other.table.bypass_cookies)
+        };
         routes
             .similar
             .iter()
             .all(|similar| self.route(*similar).cache.as_ref().is_some_and(permits))
             .then_some(exact)
     }
+
+    /// Returns whether only the serving node may cache a request, after its authorizer and firewall have agreed.
+    #[inline]
+    pub fn is_cached_after_guards(&self, routes: &MatchedRoutes) -> bool {
+        self.is_guarded(routes) && !self.is_cached_before_waf(routes)
+    }
+
+    fn is_cached_before_waf(&self, routes: &MatchedRoutes) -> bool {
+        let asks_for_it =
+            |route: &GateRoute| route.cache.as_ref().is_some_and(|cache| cache.table.before_waf);
+        self.ask(routes).is_none() && self.restricting(routes).all(asks_for_it)
+    }
+
+    /// Returns how private header rules make the response to a request, or to one that resembles it.
+    #[inline]
+    pub fn privacy(&self, routes: &MatchedRoutes) -> Privacy {
+        if routes.rule.is_none() && routes.similar.is_empty() {
+            self.route(routes.exact).privacy()
+        } else {
+            self.highest_privacy(routes)
+        }
+    }
+
+    fn highest_privacy(&self, routes: &MatchedRoutes) -> Privacy {
+        let of_rules = self.restricting_rules(routes).map(|rule| &rule.tables);
+        self.restricting(routes).chain(of_rules).map(GateRoute::privacy).max().unwrap_or_default()
+    }
 }
 
-fn parameter(diagnostics: &Diagnostics, node: &Node) -> Option<String> {
-    let name = text(diagnostics, node)?;
-    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic() && !b"&=?#*".contains(&byte)) {
-        diagnostics.error_with(
-            node.location,
-            "expected the name of one query parameter, without wildcards",
-            "write each name as it appears in URLs, such as \"utm_source\"",
-        );
-        return None;
-    }
-    Some(name)
+fn status_lifetimes(diagnostics: &Diagnostics, node: &Node) -> Option<StatusLifetimes> {
+    StatusLifetimes::read(diagnostics, node, TTL_MAX)
 }
 
 const TTL_MAX: Duration = Duration::from_hours(365 * 24);
-const IGNORED_PARAMETERS_MAX: usize = 64;
+const WAIT_MAX: Duration = Duration::from_mins(5);
+
+#[cfg(test)]
+mod tests;

@@ -22,6 +22,17 @@ pub struct HeaderRules {
     pub appended: Vec<Box<str>>,
     /// The lines that are added.
     pub lines: Headers,
+    /// What these lines would tell caches about a response.
+    privacy: Privacy,
+}
+
+/// Which caches may store a response, from all to none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Privacy {
+    #[default]
+    Shared,
+    Private,
+    NoStore,
 }
 
 impl RoutePolicy for HeaderRules {
@@ -86,7 +97,26 @@ impl HeaderRules {
     }
 }
 
+impl Privacy {
+    fn of(lines: &Headers) -> Self {
+        let values = lines.get_all("cache-control").chain(lines.get_all("cdn-cache-control"));
+        let words = values.flat_map(|value| value.split(|byte| b",; =".contains(byte)));
+        let meaning = |word: &[u8]| match word.to_ascii_lowercase().as_slice() {
+            b"no-store" => Self::NoStore,
+            b"private" => Self::Private,
+            _ => Self::Shared,
+        };
+        words.map(meaning).max().unwrap_or_default()
+    }
+}
+
 impl GateRoute {
+    /// Returns how private its header rules make responses.
+    #[inline]
+    pub fn privacy(&self) -> Privacy {
+        self.response_headers.as_ref().map_or(Privacy::Shared, |rules| rules.table.privacy)
+    }
+
     /// Returns the names of the request headers that it sets.
     pub(crate) fn set_request_headers(&self) -> impl Iterator<Item = &str> {
         let rules = self.request_headers.iter().map(|rules| &rules.table);
@@ -146,6 +176,7 @@ fn read(diagnostics: &Diagnostics, node: &Node) -> Option<HeaderRules> {
         }
         rules.names.push(name);
     }
+    rules.privacy = Privacy::of(&rules.lines);
     Some(rules)
 }
 
