@@ -2,6 +2,7 @@
 //!
 //! `graticule_node_cache_core` has the rules.
 
+mod catch_up;
 pub mod metrics;
 mod state;
 

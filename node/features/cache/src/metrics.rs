@@ -8,7 +8,7 @@ use crate::ResponseCache;
 
 pub fn write(cache: &ResponseCache, page: &mut Exposition) {
     let store = cache.read().statistics();
-    let pending = cache.pending_purges.load(Ordering::Relaxed);
+    let pending = cache.pending_purges.load(Ordering::Relaxed) + cache.missed_purges.load(Ordering::Relaxed);
     let families = [
         ("graticule_cache_bytes", Kind::Gauge, "Memory that the cache uses.", store.bytes as f64),
         ("graticule_cache_bytes_max", Kind::Gauge, "Memory that the cache may use.", store.bytes_max as f64),

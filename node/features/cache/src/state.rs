@@ -4,20 +4,25 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use graticule_node_cache_core::{Arena, Extent, Memory, Secret, Store, Sweep};
+use graticule_node_cache_core::{Absences, Arena, Extent, Memory, Secret, Store, Sweep};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_runtime::world::{Chance, Clock};
 use rand::RngExt;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 #[derive(Debug, Default)]
 pub struct ResponseCache {
     store: RwLock<Store<FetchSignal>>,
     arena: Arc<SharedArena>,
     secret: OnceLock<Secret>,
-    first_use: Notify,
-    /// The purges that this node has sent, and that others have yet to confirm.
+    is_used: watch::Sender<bool>,
+    /// Only the control runtime locks it, and before the store.
+    pub(crate) absences: Mutex<Absences>,
+    pub(crate) absence_news: watch::Sender<()>,
+    /// The purges that this node has sent, and that others have refused so far.
     pub pending_purges: AtomicUsize,
+    /// The purges that it keeps for nodes that were away.
+    pub missed_purges: AtomicUsize,
 }
 
 /// It is locked when a response is stored or freed, also while the store is locked, but never the other way round.
@@ -50,15 +55,21 @@ impl ResponseCache {
     /// Returns the key of all hashes, which the first request on a route with a cache generates.
     pub fn secret(&self, random: &dyn Chance) -> Secret {
         *self.secret.get_or_init(|| {
-            self.first_use.notify_one();
+            self.is_used.send_replace(true);
             Secret(random.generator().random())
         })
+    }
+
+    /// Waits for the first request on a route with a cache.
+    pub async fn until_used(&self) {
+        // Cannot fail, because `self` holds the sender.
+        let _ = self.is_used.subscribe().wait_for(|is_used| *is_used).await;
     }
 
     /// Frees purged and expired entries, and those that the `newest` documents no longer permit, and overwrites
     /// their memory. Never ends.
     pub async fn sweep(&self, clock: &dyn Clock, newest: impl Fn() -> Arc<Snapshot>) {
-        self.first_use.notified().await;
+        self.until_used().await;
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             self.sweep_once(clock, &newest).await;

@@ -13,7 +13,7 @@ use crate::block::{Block, allocated};
 use crate::body::Body;
 use crate::conditions;
 use crate::freshness::{Exchange, Freshness};
-use crate::purge::{self, Marks};
+use crate::purge::Marks;
 use crate::range::{Part, unsatisfiable};
 use crate::secret::Digest;
 use crate::slices::Object;
@@ -68,7 +68,9 @@ impl Head {
             .is_some_and(|id| request.headers.get(REQUEST_ID.name()) == Some(id));
         let mut headers = Headers::new();
         for (name, value) in response.iter() {
-            if !(matches!(name, b"age" | b"content-length") || echoes_request_id && name == b"x-request-id") {
+            let is_for_one_client = echoes_request_id && name == b"x-request-id"
+                || freshness.is_stored() && name == b"set-cookie";
+            if !(matches!(name, b"age" | b"content-length") || is_for_one_client) {
                 headers.append_valid(name, value);
             }
         }
@@ -89,7 +91,7 @@ impl Head {
             echoes_request_id,
             variant: vary.variant(request.headers, profile),
             vary,
-            marks: purge::marks(request.authority, request.path, profile.key.url, response),
+            marks: Marks::of(&request, profile.key.url, response),
         }
     }
 
@@ -127,7 +129,7 @@ impl Head {
         self.slice_of = None;
         self.packed_headers = Block::default();
         self.vary = Vary::default();
-        self.marks = Marks::new();
+        self.marks = Marks::default();
     }
 
     /// Returns a copy of the headers with room for more.
@@ -180,9 +182,8 @@ impl Head {
             ARC_BYTES + size_of::<Body>(),
             self.vary.names().len(),
             if self.object.is_some() { ARC_BYTES + size_of::<Object>() } else { 0 },
-            if self.marks.spilled() { size_of_val(&*self.marks) } else { 0 },
         ];
-        self.packed_headers.weight() + parts.into_iter().map(allocated).sum::<usize>()
+        self.packed_headers.weight() + self.marks.weight() + parts.into_iter().map(allocated).sum::<usize>()
     }
 }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 use graticule_node_base::RegionIndex;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_http::headers::Headers;
-use graticule_node_policy::policy::Consumers;
+use graticule_node_policy::policy::{Cache, Consumers, StatusLifetimes};
 use graticule_node_shared::Moment;
 use http::{Method, StatusCode};
 
 use crate::directives::{Directives, seconds};
 use crate::request::{Audience, Profile, Request};
-use crate::{date, vary};
+use crate::{cookies, date, vary};
 
 /// A request that a backend has responded to.
 #[derive(Debug, Clone, Copy)]
@@ -56,9 +56,8 @@ impl Freshness {
             Some(expires.and_then(|expires| expires.checked_sub(date)).unwrap_or_default())
         });
         let is_no_cache = directives.no_cache || response.has_element("pragma", "no-cache");
-        let implicit = if is_no_cache { Some(Duration::ZERO) } else { settings.default_ttl };
-        let implicit = implicit.filter(|_| CACHEABLE_BY_DEFAULT.contains(&status.as_u16()));
-        let lifetime = explicit.or(implicit).ok_or(CacheReason::NoFreshness)?;
+        let lifetime = explicit.or_else(|| implicit_lifetime(settings, status, is_no_cache));
+        let lifetime = lifetime.ok_or(CacheReason::NoFreshness)?;
         let lifetime = if directives.no_cache { Duration::ZERO } else { lifetime };
         let is_for_shared_caches = directives.public || directives.s_maxage.is_some();
         // A lifetime of 0 is a common way to mark a personal page.
@@ -87,7 +86,9 @@ impl Freshness {
             let is_forbidden =
                 directives.no_cache || directives.must_revalidate || directives.proxy_revalidate;
             // `s-maxage` implies `proxy-revalidate`, to which only the backend can make an exception.
-            let stale = stated.or(directives.s_maxage.is_none().then_some(default));
+            // An error must not outlast its lifetime either.
+            let has_default = directives.s_maxage.is_none() && !status.is_server_error();
+            let stale = stated.or(has_default.then_some(default));
             until(stale.filter(|_| !is_forbidden).unwrap_or_default())
         };
         let while_revalidating_until =
@@ -119,6 +120,11 @@ impl Freshness {
         Self { received, ..Self::default() }
     }
 
+    /// Returns whether other clients may get the response.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.kept_until > self.received
+    }
+
     /// Another worker can have received the response after `now` was read, which must not make it younger.
     pub fn is_fresh(&self, now: Moment) -> bool {
         now.max(self.received) < self.fresh_until
@@ -148,6 +154,16 @@ pub fn is_error(status: u16) -> bool {
     matches!(status, 500 | 502..=504)
 }
 
+/// Returns the lifetime of a response that states none.
+fn implicit_lifetime(settings: &Cache, status: StatusCode, is_no_cache: bool) -> Option<Duration> {
+    match settings.status_ttl.get(status.as_u16()) {
+        Some(Duration::ZERO) => None,
+        None if !CACHEABLE_BY_DEFAULT.contains(&status.as_u16()) => None,
+        _ if is_no_cache => Some(Duration::ZERO),
+        by_status => by_status.or(settings.default_ttl),
+    }
+}
+
 fn check_storable(
     exchange: &Exchange<'_>,
     status: StatusCode,
@@ -159,16 +175,16 @@ fn check_storable(
         CacheReason::Head
     } else if status == StatusCode::PARTIAL_CONTENT {
         CacheReason::Range
-    } else if matches!(status.as_u16(), ..200 | 304 | 412 | 416 | 428 | 429 | 431 | 511)
+    } else if status.is_informational()
+        || StatusLifetimes::NEVER_STORED.contains(&status.as_u16())
         || directives.must_understand && status.canonical_reason().is_none()
     {
-        // These describe one request. RFC 6585 forbids storing the last four.
         CacheReason::Status
     } else if directives.no_store && !directives.must_understand || exchange.request.forbids_storing() {
         CacheReason::NoStore
     } else if directives.private && !exchange.profile.is_personal {
         CacheReason::Private
-    } else if response.contains("set-cookie") {
+    } else if cookies::sets_lasting_cookie(exchange.request.settings, exchange.consumers, response) {
         CacheReason::SetCookie
     } else if !vary::can_match(response) {
         CacheReason::Vary

@@ -1,13 +1,16 @@
 //! The rules of a shared HTTP cache (RFC 9111), and the store of its responses.
 
+mod absences;
 mod arena;
 mod block;
 mod body;
 mod conditions;
+mod cookies;
 mod date;
 mod directives;
 mod entry;
 mod freshness;
+mod missed;
 mod purge;
 mod range;
 mod request;
@@ -19,12 +22,15 @@ mod status;
 mod store;
 mod vary;
 
+pub use absences::{Absences, Question};
 pub use arena::{Arena, Extent, Memory};
 pub use body::Body;
 pub use conditions::{has_conditions, is_not_modified, remove_conditions, requested_range, to_not_modified};
+pub use cookies::{KeptCookies, has_bypassing_cookie};
 pub use entry::{Entry, Head, Reply};
 pub use freshness::{Exchange, Freshness, is_error};
-pub use purge::{Mark, Purge, invalidated_urls};
+pub use missed::{MissedPurge, MissedPurges};
+pub use purge::{InvalidItem, Mark, Purge, Selection, Wildcard, invalidated_urls};
 pub use range::{ByteRange, Part, unsatisfiable};
 pub use request::{Caller, Profile, Request, bypass};
 pub use secret::Secret;

@@ -1,5 +1,6 @@
 //! What purges refer to: hashes of URLs, prefixes and tags, so that no URL travels between nodes.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::hash::Hasher;
 use std::num::ParseIntError;
@@ -7,11 +8,19 @@ use std::str::FromStr;
 
 use graticule_node_http::headers::{Headers, without_port};
 use graticule_node_http::path;
-use graticule_node_policy::policy::Gate;
+use graticule_node_policy::policy::{Gate, decoded_query};
 use http::uri::{Authority, PathAndQuery};
 use http::{StatusCode, Uri};
 use siphasher::sip::SipHasher13;
-use smallvec::SmallVec;
+
+mod marks;
+mod selection;
+mod wildcard;
+
+pub(crate) use marks::Marks;
+pub use selection::{InvalidItem, Selection};
+pub(crate) use wildcard::Shape;
+pub use wildcard::Wildcard;
 
 /// The hash of a URL, prefix or tag, which is the same on all nodes. A collision only purges too much.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,14 +31,17 @@ pub struct Mark(u64);
 pub enum Purge {
     All,
     Marked(Vec<Mark>),
+    /// Release 0.3.0 cannot read it.
+    WithWildcards(Vec<Mark>, Vec<Wildcard>),
 }
 
 impl Mark {
     /// The mark of entries with more tags than are kept. Every purge of tags includes it.
     pub const ANY_TAG: Self = Self(0);
 
-    /// Returns `None` unless `url` is absolute.
-    pub fn of_url(gate: Option<&Gate>, url: &str) -> Option<Self> {
+    /// Returns the mark of a URL as it is written; `None` unless it is absolute.
+    #[cfg(test)]
+    pub(crate) fn of_url(gate: Option<&Gate>, url: &str) -> Option<Self> {
         let url = absolute(url)?;
         Self::of_target(gate, url.authority()?, url.path_and_query()?)
     }
@@ -56,13 +68,36 @@ impl Mark {
         Self(hasher.finish())
     }
 
+    /// Like [`url`](Self::url), but the same for all encodings of the query, and equal to it for one without any.
+    fn decoded_url(host: &str, path: &str, target: &str) -> Self {
+        let mut hasher = hasher(b'u', host);
+        hasher.write(path.as_bytes());
+        if let Some(query) = query_of(target).filter(|query| !query.is_empty()) {
+            hasher.write(&std::iter::once(b'?').chain(decoded(query)).collect::<Vec<_>>());
+        }
+        Self(hasher.finish())
+    }
+
     fn of_target(gate: Option<&Gate>, authority: &Authority, target: &PathAndQuery) -> Option<Self> {
         let path = path::read(target.path()).ok()?.path;
-        let cache = gate.and_then(|gate| gate.cache(&gate.match_routes(&path)));
-        let target =
-            cache.map_or(target.as_str().into(), |cache| cache.table.without_ignored(target.as_str()));
-        Some(Self::url(without_port(authority), &path, &target))
+        Some(Self::url(without_port(authority), &path, &without_ignored(gate, &path, target.as_str())))
     }
+}
+
+/// Returns `target` without the parameters that the route of a normalized path ignores.
+fn without_ignored<'t>(gate: Option<&Gate>, path: &str, target: &'t str) -> Cow<'t, str> {
+    let cache = gate.and_then(|gate| gate.cache(&gate.match_routes(path)));
+    cache.map_or(target.into(), |cache| cache.table.without_ignored(target))
+}
+
+fn query_of(target: &str) -> Option<&str> {
+    target.split_once('?').map(|(_, query)| query)
+}
+
+/// Decodes a query. A plus counts as a space, because people write it for either. So does a line feed, which separates
+/// the parts of [`Marks`].
+fn decoded(query: &str) -> impl Iterator<Item = u8> {
+    decoded_query(query).map(|byte| if matches!(byte, b'+' | b'\n') { b' ' } else { byte })
 }
 
 /// Returns the URLs that the response to an unsafe request invalidates (RFC 9111, section 4.4).
@@ -93,23 +128,6 @@ pub fn invalidated_urls(
         .chain([target.clone()])
         .filter_map(|target| Mark::of_target(Some(gate), authority, &target))
         .collect()
-}
-
-/// The marks of a response. Those of a short path without tags need no allocation.
-pub(crate) type Marks = SmallVec<[Mark; 4]>;
-
-/// Returns all marks by which a response can be purged.
-pub(crate) fn marks(authority: &Authority, path: &str, url: Mark, response: &Headers) -> Marks {
-    let keys = response
-        .elements("surrogate-key")
-        .chain(response.elements("cache-tag"))
-        .flat_map(|keys| keys.split(u8::is_ascii_whitespace));
-    let mut tags = keys.filter(|key| !key.is_empty());
-    let mut marks = vec![url];
-    marks.extend(prefixes(without_port(authority), path));
-    marks.extend(tags.by_ref().take(TAGS_MAX).map(Mark::of_tag));
-    marks.extend(tags.next().map(|_| Mark::ANY_TAG));
-    Marks::from_slice(&marks)
 }
 
 /// Returns the marks of the host, and of each further segment of a normalized path.
@@ -143,6 +161,11 @@ impl fmt::Display for Purge {
         match self {
             Self::All => f.write_str("all"),
             Self::Marked(marks) => marks.iter().try_for_each(|Mark(mark)| write!(f, "{mark:016x}")),
+            Self::WithWildcards(marks, wildcards) => {
+                marks.iter().try_for_each(|Mark(mark)| write!(f, "{mark:016x}"))?;
+                f.write_str("*")?;
+                wildcards.iter().try_for_each(|Wildcard(Mark(mark))| write!(f, "{mark:016x}"))
+            }
         }
     }
 }
@@ -151,15 +174,21 @@ impl FromStr for Purge {
     type Err = ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, ParseIntError> {
-        if text == "all" {
-            return Ok(Self::All);
-        }
-        let mark = |at| u64::from_str_radix(text.get(at..at + MARK_DIGITS).unwrap_or_default(), 16).map(Mark);
-        (0..text.len()).step_by(MARK_DIGITS).map(mark).collect::<Result<_, _>>().map(Self::Marked)
+        let read = |text: &str| {
+            let mark =
+                |at| u64::from_str_radix(text.get(at..at + MARK_DIGITS).unwrap_or_default(), 16).map(Mark);
+            (0..text.len()).step_by(MARK_DIGITS).map(mark).collect::<Result<Vec<_>, _>>()
+        };
+        Ok(match text.split_once('*') {
+            None if text == "all" => Self::All,
+            None => Self::Marked(read(text)?),
+            Some((marks, wildcards)) => {
+                Self::WithWildcards(read(marks)?, read(wildcards)?.into_iter().map(Wildcard).collect())
+            }
+        })
     }
 }
 
 const MARK_DIGITS: usize = 16;
-const TAGS_MAX: usize = 64;
 /// A longer prefix purges everything below its first segments.
 const SEGMENTS_MAX: usize = 32;

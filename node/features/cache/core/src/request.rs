@@ -4,7 +4,7 @@ use graticule_node_base::RegionSet;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_http::headers::{Headers, Kind, without_port};
 use graticule_node_policy::gate::{CONSUMER, SUBJECT};
-use graticule_node_policy::policy::{Ask, Cache, Consumers, Credential, PlaceKind};
+use graticule_node_policy::policy::{Ask, Cache, Consumers, Credential, PlaceKind, PoolIndex};
 use http::Method;
 use http::uri::{Authority, PathAndQuery};
 
@@ -36,6 +36,8 @@ pub struct Caller<'a> {
     pub presented: &'a Headers,
     /// The position of the content rule that matches.
     pub content_rule: Option<usize>,
+    /// The pool that it is drawn for, if the rule splits requests among several.
+    pub pool: Option<PoolIndex>,
     /// The regions whose responses it may get.
     pub regions: RegionSet,
 }
@@ -72,6 +74,13 @@ pub(crate) enum Audience {
     Identified,
 }
 
+impl Profile {
+    /// Returns whether the key belongs to one caller.
+    pub fn is_personal(&self) -> bool {
+        self.is_personal
+    }
+}
+
 impl Request<'_> {
     pub fn profile(&self, caller: &Caller<'_>, secret: Secret) -> Profile {
         let headers = self.headers;
@@ -79,7 +88,12 @@ impl Request<'_> {
         let mut parts = Parts::default();
         parts.push(self.authority.as_str().as_bytes());
         parts.push(target.as_bytes());
-        parts.push(&caller.content_rule.map_or(u16::MAX, |rule| rule as u16).to_be_bytes());
+        if let Some(rule) = caller.content_rule {
+            let [high, low] = (rule as u16).to_be_bytes();
+            let [pool_high, pool_low] = caller.pool.map_or(u16::MAX, |pool| pool.0).to_be_bytes();
+            // No name of a header begins with this byte.
+            parts.push(&[b'\r', high, low, pool_high, pool_low]);
+        }
         // The scheme, and what a trusted proxy says about the URL.
         for (name, value) in headers.of_kind(Kind::Origin) {
             parts.push(name);

@@ -76,4 +76,5 @@ fn routes_agree(old: &GateRoute, new: &GateRoute) -> bool {
         && old.withheld_headers == new.withheld_headers
         && same(old.rewrite.as_ref(), new.rewrite.as_ref())
         && old.rewrites_responses == new.rewrites_responses
+        && old.privacy() == new.privacy()
 }

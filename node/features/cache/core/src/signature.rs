@@ -61,7 +61,8 @@ impl Signature {
         original == changed
     }
 
-    fn covers(&self, name: &[u8]) -> bool {
+    /// Returns whether it signs the header with this name in lower case.
+    pub fn covers(&self, name: &[u8]) -> bool {
         match self {
             Self::Of(names) => names.iter().any(|signed| signed == name),
             Self::OfAll => true,

@@ -25,11 +25,13 @@ mod objects;
 mod partition;
 mod purge_log;
 mod spare;
+mod trust;
 
 pub use downloads::ReadAhead;
 use fetches::Group;
 use partition::Partition;
 use spare::SpareEntries;
+use trust::Trust;
 
 /// The cache of a node. `W` is what requests wait on for the fetch of another.
 #[derive(Debug)]
@@ -43,6 +45,7 @@ pub struct Store<W> {
     /// The part of the used memory that fetches have reserved.
     reserved_bytes: usize,
     spare_entries: SpareEntries,
+    trust: Trust,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -87,6 +90,7 @@ impl<W> Default for Store<W> {
             statistics: Statistics::default(),
             reserved_bytes: 0,
             spare_entries: SpareEntries::default(),
+            trust: Trust::default(),
         }
     }
 }
@@ -107,8 +111,24 @@ impl<W> Store<W> {
 
     /// Returns the newest response for a request, which may be stale.
     pub fn find(&self, lookup: &Lookup<'_>, now: Moment) -> Result<&Arc<Entry>, Forward> {
+        self.find_from(lookup, self.trust.fetched_min(now), now)
+    }
+
+    /// Like [`find`](Self::find), but also returns a response that is withheld, which no client may begin to get.
+    pub fn find_withheld(&self, lookup: &Lookup<'_>, now: Moment) -> Result<&Arc<Entry>, Forward> {
+        self.find_from(lookup, 0, now)
+    }
+
+    /// Returns since when the response for a request is withheld, if it is.
+    pub fn withheld_since(&self, lookup: &Lookup<'_>, now: Moment) -> Option<Moment> {
+        let since = self.trust.withholds_since(now)?;
+        (self.find(lookup, now).is_err() && self.find_withheld(lookup, now).is_ok()).then_some(since)
+    }
+
+    #[inline]
+    fn find_from(&self, lookup: &Lookup<'_>, fetched_min: u64, now: Moment) -> Result<&Arc<Entry>, Forward> {
         let partition = self.partition(lookup).ok_or(Forward::UriMiss)?;
-        partition.entries.find(lookup.profile, lookup.headers, &partition.purges, now)
+        partition.entries.find(lookup.profile, lookup.headers, &partition.purges, fetched_min, now)
     }
 
     /// Returns whether such a request has recently got a response that others could not use.
@@ -226,6 +246,20 @@ impl<W> Store<W> {
     pub fn purge_all_tenants(&mut self) {
         let sequence = self.next_sequence();
         self.partitions.values_mut().for_each(|partition| partition.purges.cover_all(sequence));
+    }
+
+    /// Keeps all that has been requested so far from being found, until it is [released](Self::release).
+    pub(crate) fn withhold(&mut self, now: Moment) {
+        self.trust.withheld = Some((self.next_sequence(), now));
+    }
+
+    pub(crate) fn release(&mut self) {
+        self.trust.withheld = None;
+    }
+
+    /// Sets from when on everything is withheld.
+    pub(crate) fn trust_until(&mut self, until: Moment) {
+        self.trust.until = until;
     }
 
     /// Like a purge of one URL, but usually needs no sweep, because every unsafe request causes one.

@@ -83,6 +83,7 @@ impl Node {
             consumers,
             presented: &presented,
             content_rule: None,
+            pool: None,
             regions: self.regions,
         };
         let profile = request(&tenant, &url, &headers).profile(&caller, Secret([1, 2]));

@@ -47,6 +47,25 @@ fn lifetime_comes_from_the_most_specific_source() {
 }
 
 #[test]
+fn status_has_its_own_default_lifetime() {
+    let node = Node::new(
+        "cache = { default_ttl = '7s', stale_if_error = '1h', status_ttl = { 302 = '5s', 404 = '0s', 5xx = '2s' } }",
+    );
+    let freshness = |status, response| {
+        node.entry(&node.get(URL, ""), status, response, b"").map(|entry| entry.head.freshness)
+    };
+    let seconds = [(200, ""), (302, ""), (307, ""), (404, "etag: a"), (404, FRESH), (503, ""), (511, "")]
+        .map(|(status, response)| freshness(status, response).map(|freshness| freshness.ttl_s(node.now)));
+    assert_eq!(seconds, [Ok(7), Ok(5), Err(NoFreshness), Err(NoFreshness), Ok(60), Ok(2), Err(Status)]);
+    let later = node.now + Duration::from_secs(9);
+    assert_eq!(
+        [302, 503].map(|status| freshness(status, "").unwrap().is_usable_on_error(later)),
+        [true, false]
+    );
+    assert_eq!(node.entry(&node.get(URL, "cookie: a=b"), 302, "", b"").err(), Some(Credentials));
+}
+
+#[test]
 fn wall_clock_changes_no_age() {
     let day = Duration::from_hours(24);
     let mut node = Node::new("cache = true");
@@ -307,7 +326,6 @@ fn path_that_resembles_a_protected_route_is_not_shared() {
             [true, false]
         );
     }
-    assert_rejected("cache.ignore_query = ['utm_*']", "without wildcards");
     assert_rejected("cache = '1m'", "true, false or a table");
 }
 

@@ -74,6 +74,7 @@ impl Entries {
         profile: &Profile,
         request: &Headers,
         purges: &PurgeLog,
+        fetched_min: u64,
         now: Moment,
     ) -> Result<&Arc<Entry>, Forward> {
         let resource = self.resources.get(&profile.key).ok_or(Forward::UriMiss)?;
@@ -84,6 +85,7 @@ impl Entries {
             let head = &variant.entry.head;
             if !profile.regions.contains(head.region)
                 || profile.audience > head.freshness.audience
+                || variant.fetched < fetched_min
                 || !variant.is_live(purges, now)
             {
                 continue;
@@ -207,7 +209,9 @@ impl Entries {
         let mut pieces = 0;
         let step = self.resources.range(from..).take(STEP_RESOURCES_MAX).take_while(|(_, resource)| {
             let has_time = pieces < STEP_PIECES_MAX;
-            pieces += resource.variants.iter().map(|variant| variant.entry.body.pieces()).sum::<usize>();
+            for Variant { entry, .. } in &resource.variants {
+                pieces += entry.body.pieces() + purges.effort(&entry.head.marks);
+            }
             has_time
         });
         let (&last, _) = step.last()?;

@@ -40,7 +40,7 @@ impl<W> Store<W> {
         now: Moment,
     ) -> Option<&Arc<Body>> {
         let profile = &object.slice_profile(lookup.profile, position);
-        self.find(&Lookup { profile, ..*lookup }, now).ok().map(|entry| &entry.body)
+        self.find_withheld(&Lookup { profile, ..*lookup }, now).ok().map(|entry| &entry.body)
     }
 
     /// Returns the signal of a fetch that will bring the slice with `position` next.

@@ -190,6 +190,7 @@ fn only_rules_that_shape_responses_drop_them() {
         ("cache = true\nroute = [{ path_prefix = '/y', compression = true }]", true),
         ("cache = true\nheaders.response.server = false", true),
         ("cache.ttl_max = '1h'", false),
+        ("cache = true\nheaders.response.cache-control = 'private'", false),
         ("cache = true\nheaders.request.a = 'b'", false),
         ("cache = true\nroute = [{ path_prefix = '/y', rewrite = '/z' }]", false),
         ("# life: 2\ncache = true", false),
