@@ -96,6 +96,7 @@ pub(crate) struct Attempts {
     count: u8,
     last: Option<BackendAttempt>,
     is_refused: bool,
+    waf: Option<Box<WafOutcome>>,
 }
 
 impl Attempts {
@@ -283,6 +284,7 @@ impl RequestRecord {
             count: self.outcome.attempts,
             last: self.last_attempt.get(),
             is_refused: self.outcome.reason.is_some(),
+            waf: self.waf.get().cloned(),
         }
     }
 
@@ -296,6 +298,9 @@ impl RequestRecord {
         self.decision = attempts.decision;
         self.outcome.attempts = attempts.count;
         self.last_attempt.set(attempts.last);
+        if let Some(waf) = attempts.waf {
+            self.waf = waf.into();
+        }
     }
 
     /// Counts the request as usage here, because the serving node of the [adopted](Self::adopt) fetch was told not to.

@@ -14,7 +14,7 @@ use graticule_node_policy::gate::{
 };
 use graticule_node_policy::policy::{
     Cache, Compression, ConsumerName, DocumentVersion, Encoding, Gate, GateRoute, GateRule, Inherited,
-    MatchedRoutes, RequestLimits, TenantIndex,
+    MatchedRoutes, Privacy, RequestLimits, TenantIndex,
 };
 use graticule_node_routing::decide::{ClientTransport, Rationale, Snapshot};
 use http::{Method, StatusCode};
@@ -288,6 +288,15 @@ impl<'g> AppliedGate<'g> {
 
     pub(super) fn cache(self) -> Option<&'g Inherited<Cache>> {
         self.gate.cache(self.routes)
+    }
+
+    /// Returns how private header rules make the response.
+    pub(super) fn privacy(self) -> Privacy {
+        self.gate.privacy(self.routes)
+    }
+
+    pub(super) fn is_cached_after_guards(self) -> bool {
+        self.gate.is_cached_after_guards(self.routes)
     }
 
     pub(super) fn is_guarded(self) -> bool {

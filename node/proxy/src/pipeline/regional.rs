@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 
 use graticule_node_policy::gate::ask::ApprovalCookies;
-use graticule_node_policy::policy::{GateRoute, GateRule, MatchedRoutes, TenantIndex};
+use graticule_node_policy::policy::{GateRoute, GateRule, MatchedRoutes, Privacy, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 
 use crate::body::RequestBody;
@@ -73,8 +73,8 @@ pub(super) struct RegionalStages<'a> {
 /// What the cache of the node that contacts a backend does for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CacheDuty {
-    /// With the position of the content rule that has selected the pool.
-    Serve { content_rule: Option<usize> },
+    /// With the position of the content rule that has selected the pool, and how private header rules make the response.
+    Serve { content_rule: Option<usize>, privacy: Privacy },
     /// The edge has handled the request, but its unsafe method concerns this node's entries too.
     Invalidate,
 }

@@ -146,7 +146,7 @@ impl Download {
         let now = gateway.world.clock.now();
         let lookup = self.request.lookup();
         let store = gateway.shared.cache.read();
-        let stored = store.find(&lookup, now).ok()?.head.object.as_ref()?;
+        let stored = store.find_withheld(&lookup, now).ok()?.head.object.as_ref()?;
         let is_needed = Arc::ptr_eq(stored, &self.object)
             && store.gap(&lookup, &self.object, position..self.end, now).is_some();
         drop(store);

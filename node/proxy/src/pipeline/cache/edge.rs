@@ -7,12 +7,12 @@ use std::sync::Arc;
 use graticule_node_base::Reason;
 use graticule_node_cache_core::CacheStatus;
 use graticule_node_policy::gate::EdgeCaching;
-use graticule_node_policy::policy::{PoolIndex, TenantIndex};
+use graticule_node_policy::policy::{ConsumerName, PoolIndex, TenantIndex};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::retry::Failure;
 use tokio::time::Instant;
 
-use super::cacheable::{Cacheable, bypass_reason};
+use super::cacheable::{Cacheable, bypass_reason, without_ignored_cookies};
 use super::fetch::{Origin, Sending};
 use super::reply::Served;
 use super::request::{CacheRequest, invalidate};
@@ -41,8 +41,10 @@ struct EdgeOrigin<F> {
     facts: RequestFacts,
     gate: EdgeGate,
     deadline: Option<Instant>,
-    /// The random number of a request with a content rule, which must not fall into a failing share a second time.
-    random: Option<u32>,
+    /// The request's random number, so that it does not fall into a failing share a second time.
+    random: u32,
+    /// The caller, whose token a firewall skips.
+    consumer: Option<ConsumerName>,
     forward: F,
 }
 
@@ -84,7 +86,10 @@ pub(in crate::pipeline) fn serve_in_region<'a>(
         let EdgeRequest { gateway, facts, gate, body, record, .. } = edge;
         let tenant = snapshot.policy.tenant(index).ok_or(Failure::not_sent(Reason::UnknownTenant))?;
         let content_rule = tenant.content_rule(&facts.content());
-        let duty = CacheDuty::Serve { content_rule };
+        let duty = CacheDuty::Serve {
+            content_rule,
+            privacy: gate.applied().map(AppliedGate::privacy).unwrap_or_default(),
+        };
         let request = region::CachedInRegion {
             gateway,
             snapshot,
@@ -138,14 +143,18 @@ async fn miss(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) 
     };
     edge.record_decision(routed);
     edge.record.enter_cache();
-    let random = edge.gate.applied().and_then(AppliedGate::rule).map(|_| edge.failover.random());
+    let random = edge.failover.random();
     let EdgeRequest { gateway, facts, gate, record, deadline, .. } = edge;
     let origin = EdgeOrigin {
         gateway: Rc::clone(gateway),
-        facts: facts.for_fetch(Rc::clone(&facts.request), EdgeCaching::ForClient),
+        facts: facts.for_fetch(
+            without_ignored_cookies(&request.settings.table, &request.tenant, facts),
+            EdgeCaching::ForClient,
+        ),
         gate: gate.clone(),
         deadline: *deadline,
         random,
+        consumer: record.consumer.clone(),
         forward,
     };
     let served = lookup::serve(request, origin, routed.region(), *deadline, record).await;
@@ -155,7 +164,9 @@ async fn miss(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) 
 
 /// Forwards a request that bypasses caches, or that the serving node caches.
 async fn pass_on(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) -> EdgeResult {
-    let Some(reason) = bypass_reason(edge) else {
+    let reason =
+        edge.gate.applied().and_then(|gate| bypass_reason(edge, &gate.cache()?.table, gate.privacy()));
+    let Some(reason) = reason else {
         return match Box::pin(forward(edge, &mut routed.clone(), Caching::InRegion)).await {
             Err(Reason::NoCompliantRegion) => Box::pin(outage::ask_live_nodes(edge, routed, forward)).await,
             result => result,
@@ -174,14 +185,15 @@ impl<F: Forwarder> Origin for EdgeOrigin<F> {
     }
 
     /// Routes and forwards a copy of the request, which is not admitted again.
-    fn send(&self, head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
+    fn send(&self, head: UpstreamRequest, mut record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
+        record.consumer.clone_from(&self.consumer);
         let mut fetch = EdgeRequest {
             gateway: Rc::clone(&self.gateway),
             facts: self.facts.for_fetch(Rc::new(head), purpose),
             body: EdgeBody::default(),
             gate: self.gate.clone(),
             budgets: EdgeBudgets::default(),
-            failover: Failover::new(self.random.unwrap_or_else(|| self.gateway.random.next_u32())),
+            failover: Failover::new(self.random),
             record,
             deadline: self.deadline,
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_cache::FetchSignal;
-use graticule_node_cache_core::{ByteRange, CacheStatus, Entry, Forward, Store, has_conditions};
+use graticule_node_cache_core::{Absences, ByteRange, CacheStatus, Entry, Forward, Store, has_conditions};
 use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_routing::retry::Failure;
 use http::Method;
@@ -77,7 +77,8 @@ pub(super) async fn serve(
     record: &mut RequestRecord,
 ) -> Result<Served, Failure> {
     let request = Rc::new(request);
-    let wait_end = Instant::now() + WAIT_MAX;
+    until_released(&request, CATCH_UP_WAIT_MAX, deadline).await;
+    let wait_end = Instant::now() + request.settings.table.wait_for_fetch;
     let wait_end = deadline.map_or(wait_end, |deadline| deadline.min(wait_end));
     let mut waited = Waited::default();
     let mut fetched = Fetched::default();
@@ -117,6 +118,9 @@ pub(super) async fn serve(
                 if is_counted_here {
                     record.count_in_place_of_peer();
                 }
+                if has_failed {
+                    until_released(&request, Absences::HOLD_MAX, deadline).await;
+                }
                 if has_failed && let Some((entry, status)) = stale_if_error(&request) {
                     return Ok(sliced::serve(request, &entry, status, None, origin, record));
                 }
@@ -130,6 +134,12 @@ pub(super) async fn serve(
             }
         }
     }
+}
+
+/// Waits for an entry that is withheld while the node catches up on purges.
+async fn until_released(request: &CacheRequest, patience: Duration, deadline: Option<Instant>) {
+    let gateway = &request.gateway;
+    gateway.shared.cache.until_released(&request.lookup(), &*gateway.world.clock, patience, deadline).await;
 }
 
 /// Looks up the request and begins its fetch under one lock, so that only one worker does.
@@ -327,7 +337,8 @@ async fn outcome(
     }
 }
 
-const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Catching up takes one round trip. If it takes longer than this, requests go to backends.
+const CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The first fetch may only show which headers select a variant.
 const AWAITED_FETCHES_MAX: u8 = 2;
 /// A slice is announced when it is requested, and again when its response begins.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use graticule_node_base::{Reason, RegionSet};
-use graticule_node_policy::policy::{TenantIndex, TrafficSplit};
+use graticule_node_policy::policy::{Cache, Inherited, TenantIndex, TrafficSplit};
 use graticule_node_routing::decide::{Decision, peers, permitted_regions};
 
 use super::cacheable::{Cacheable, bypass_reason};
@@ -13,8 +13,12 @@ use crate::pipeline::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
 /// Returns whether a request without a usable region is one that caches respond to. It must then pass all checks.
 pub(in crate::pipeline) fn applies(edge: &EdgeRequest, routed: &Routed) -> bool {
     let gate = routed.tenant().and_then(|tenant| tenant.gate.as_deref());
-    gate.is_some_and(|gate| gate.cache(&gate.match_request(&edge.facts.content())).is_some())
-        && bypass_reason(edge).is_none()
+    gate.is_some_and(|gate| {
+        let routes = gate.match_request(&edge.facts.content());
+        let is_cached =
+            |cache: &Inherited<Cache>| bypass_reason(edge, &cache.table, gate.privacy(&routes)).is_none();
+        gate.cache(&routes).is_some_and(is_cached)
+    })
 }
 
 /// Returns whether this edge has an entry for an authenticated request without a usable region, or leaves it to the
@@ -23,7 +27,8 @@ pub(in crate::pipeline) fn may_respond(edge: &EdgeRequest, routed: &Routed) -> b
     let has_entry = |request: Cacheable<'_>| {
         let now = edge.gateway.world.clock.now();
         let store = edge.gateway.shared.cache.read();
-        let freshness = store.find(&request.lookup(&routed.snapshot), now).map(|entry| entry.head.freshness);
+        let freshness =
+            store.find_withheld(&request.lookup(&routed.snapshot), now).map(|entry| entry.head.freshness);
         freshness.is_ok_and(|freshness| freshness.is_usable(now) || freshness.is_usable_on_error(now))
     };
     applies(edge, routed) && Cacheable::of(edge, routed).is_none_or(has_entry)

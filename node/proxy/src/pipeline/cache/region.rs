@@ -1,17 +1,20 @@
 //! The cache phase of the node that contacts the backend, after the authorizer and the firewall have agreed.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::{Reason, RegionIndex};
-use graticule_node_cache_core::{CacheStatus, Caller, Lookup, bypass};
+use graticule_node_cache_core::{CacheStatus, Caller, KeptCookies, Lookup, bypass};
 use graticule_node_http::headers::Headers;
 use graticule_node_http::path;
 use graticule_node_policy::gate::EdgeCaching;
-use graticule_node_policy::policy::{GateRouteIndex, PoolIndex, Tenant, TenantIndex, TrafficSplit};
+use graticule_node_policy::policy::{GateRouteIndex, PoolIndex, Privacy, Tenant, TenantIndex, TrafficSplit};
 use graticule_node_routing::decide::Snapshot;
 use graticule_node_routing::retry::Failure;
 
+use super::cacheable::{is_split, personal_reason, signs_cookies};
 use super::fetch::{Origin, Sending};
 use super::lookup;
 use super::reply::Served;
@@ -52,13 +55,14 @@ struct RegionOrigin {
     rule: Option<usize>,
 }
 
-/// Returns one of a request's pools in `region`, whatever the state of its backends.
+/// Returns that of a request's pools in `region` which has the largest share, whatever the state of its backends.
 pub(in crate::pipeline) fn any_pool(
     tenant: &Tenant,
     split: &TrafficSplit,
     region: RegionIndex,
 ) -> Option<PoolIndex> {
-    split.shares().iter().map(|share| share.pool).find(|pool| tenant.regions_of(*pool).contains(region))
+    let shares = split.shares().iter().filter(|share| tenant.regions_of(share.pool).contains(region));
+    shares.max_by_key(|share| share.weight).map(|share| share.pool)
 }
 
 impl CachedInRegion<'_> {
@@ -75,7 +79,8 @@ impl CachedInRegion<'_> {
         let RegionalHead::Gated(head, stages) = head else { return Err(UNAVAILABLE) };
         let tenant = snapshot.policy.tenant(self.tenant).ok_or(UNAVAILABLE)?;
         let bypass = bypass(&head.method, &head.headers, head.is_upgrade, !self.body.is_empty());
-        let (CacheDuty::Serve { content_rule }, None, Some(presented)) = (duty, bypass, presented) else {
+        let (CacheDuty::Serve { content_rule, privacy }, None, Some(presented)) = (duty, bypass, presented)
+        else {
             let original = head.clone();
             let response = self.forward(head, stages, record).await?;
             if !stages.outcome.is_rejected.get() {
@@ -101,18 +106,35 @@ impl CachedInRegion<'_> {
 
         let gate = tenant.gate.as_deref().ok_or(UNAVAILABLE)?;
         let settings = stages.route.cache.as_ref().ok_or(UNAVAILABLE)?;
+        if let Some(reason) = personal_reason(&settings.table, privacy, head) {
+            return self.pass_on(head, stages, reason, record).await;
+        }
+        let ask = stages.guarded.and_then(|routes| gate.ask(routes));
+        // Any cookie may be the authorizer's session, which `Vary: Cookie` must tell apart unless the key does.
+        if (ask.is_none() || settings.table.is_per_caller)
+            && let Some(kept) = KeptCookies::of(&settings.table, tenant, &head.headers)
+        {
+            if signs_cookies(head) {
+                return self.pass_on(head, stages, CacheReason::Cookie, record).await;
+            }
+            kept.apply(&mut head.headers);
+        }
         let path = path::read(head.target.path()).map_err(Failure::not_sent)?.path;
         let caller = Caller {
             is_consumer: record.consumer.is_some(),
-            ask: stages.guarded.and_then(|routes| gate.ask(routes)),
+            ask,
             consumers: &gate.consumers,
             presented,
             content_rule,
+            pool: is_split(tenant, content_rule).then_some(self.pool),
             // The edge has selected this region, and may permit no other.
             regions: [snapshot.here.region].into_iter().collect(),
         };
         let profile = view(&settings.table, head, &path)
             .profile(&caller, gateway.shared.cache.secret(&*gateway.world.random));
+        if privacy != Privacy::Shared && !profile.is_personal() {
+            return self.pass_on(head, stages, CacheReason::Private, record).await;
+        }
         let lookup =
             Lookup { tenant, fleet: &snapshot.policy.fleet, profile: &profile, headers: &head.headers };
         if let Some(served) = Served::if_fresh(gateway, &lookup, head) {
@@ -141,6 +163,18 @@ impl CachedInRegion<'_> {
         Ok(lookup::serve(request, origin, snapshot.here.region, None, record).await?.finish(record))
     }
 
+    /// Forwards a request that has passed its authorizer and firewall, and bypasses the cache.
+    async fn pass_on(
+        &self,
+        head: &mut UpstreamRequest,
+        stages: RegionalStages<'_>,
+        reason: CacheReason,
+        record: &mut RequestRecord,
+    ) -> AttemptResult {
+        let response = self.forward(head, RegionalStages { guarded: None, ..stages }, record).await?;
+        Ok(Served { response, status: CacheStatus::Bypass(reason), region: None }.finish(record))
+    }
+
     async fn forward(
         &self,
         head: &mut UpstreamRequest,
@@ -148,14 +182,25 @@ impl CachedInRegion<'_> {
         record: &RequestRecord,
     ) -> AttemptResult {
         let eviction = record.slot().eviction();
-        let find_rule = || self.content_rule;
+        // The rule is needed only to draw another pool of its split.
+        let has_left_pool = Cell::new(false);
+        let find_rule = || {
+            has_left_pool.set(true);
+            self.content_rule
+        };
         let mut regional = self.regional(head, record)?;
         regional.content_rule = Some(&find_rule);
         if !regional.target.state.takes_requests() {
             return Err(UNAVAILABLE);
         }
         regional.eviction = Some(&eviction);
-        Box::pin(in_region::serve(&regional, RegionalHead::Gated(head, stages), || true)).await
+        let mut response =
+            Box::pin(in_region::serve(&regional, RegionalHead::Gated(head, stages), || true)).await?;
+        if has_left_pool.get() {
+            // Its entry would keep the share of the pool that has failed.
+            responses::mark_as_skewed(response.headers_mut());
+        }
+        Ok(response)
     }
 
     fn regional<'r>(

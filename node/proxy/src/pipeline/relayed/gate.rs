@@ -38,6 +38,8 @@ pub(super) struct RelayedGate {
     has_authorizer: bool,
     /// Whether this node calls an authorizer or a firewall.
     is_guarded: bool,
+    /// Whether these must see every request, so that no edge may keep the response.
+    is_cached_after_guards: bool,
     outcome: AuthorizerOutcome,
     /// The providers that the edge permits, if the request is for a model.
     providers: Option<AttestedProviders>,
@@ -98,6 +100,8 @@ impl RelayedGate {
             must_authorize,
             has_authorizer,
             is_guarded,
+            is_cached_after_guards: is_guarded
+                && own.is_some_and(|(gate, routes)| gate.is_cached_after_guards(routes)),
             outcome: AuthorizerOutcome::default(),
             providers,
             models,
@@ -132,7 +136,8 @@ impl RelayedGate {
         if self.edge_caching().is_some() || has_unknown_keys {
             return (!content.method.is_safe()).then_some(CacheDuty::Invalidate);
         }
-        Some(CacheDuty::Serve { content_rule: snapshot.policy.tenant(self.tenant)?.content_rule(content) })
+        let content_rule = snapshot.policy.tenant(self.tenant)?.content_rule(content);
+        Some(CacheDuty::Serve { content_rule, privacy: gate.privacy(routes) })
     }
 
     /// Keeps the client's credentials for the cache, because [`authenticate`](Self::authenticate) removes them.
@@ -239,7 +244,7 @@ impl RelayedGate {
     pub(super) fn finish(&self, has_consumer: bool, response: &mut Headers) {
         if let Some(edge) = self.attestation.filter(|edge| edge.caching.is_some()) {
             // The edge would share what only this node knows to be personal, or keep what outdated rules have made.
-            let is_personal = self.is_guarded || has_consumer && edge.verifier.is_none();
+            let is_personal = self.is_cached_after_guards || has_consumer && edge.verifier.is_none();
             if is_personal || self.version == Ordering::Less {
                 responses::mark_as_skewed(response);
             }
