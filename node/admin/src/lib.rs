@@ -85,7 +85,7 @@ pub use lists::{FleetLists, OwnLists};
 pub use metrics_page::MetricsPage;
 pub use name_servers::DelegationCheck;
 pub use problem_metrics::ProblemMetrics;
-pub use purge::PurgeRetries;
+pub use purge::{MissedPurgeStore, PurgeRetries};
 use server::{LIMITS, Server};
 pub use starts::StartLog;
 pub use survey::SourceReader;
@@ -135,6 +135,7 @@ pub struct AdminState {
     pub access: Arc<Access>,
     pub subscribers: Arc<Subscribers>,
     pub purge_retries: Arc<PurgeRetries>,
+    pub missed_purges: MissedPurgeStore,
     /// Lists of this node's own state.
     pub own_lists: Arc<OwnLists>,
     /// Lists that are collected from the whole fleet.
@@ -189,7 +190,7 @@ pub async fn run(listener: Box<dyn Listener>, tls: Option<Arc<ServerConfig>>, st
         Box::pin(eraser::run(&state)),
         Box::pin(backend_probes::notice_repairs(&state)),
         Box::pin(name_servers::check_delegation(&state)),
-        purge::retry(&state)
+        Box::pin(purge::complete(&state))
     );
 }
 

@@ -8,7 +8,7 @@ use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use serde::Serialize;
 
 use super::problems::for_peer;
-use super::purge::Order;
+use super::purge::{self, Order};
 use super::remote::send;
 use super::{
     AdminState, backend_probes, cordon, current_rules, demand, disconnect, drain, forget, history_position,
@@ -24,6 +24,9 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     if target.as_ref().is_none_or(|node| *node == state.node) {
         if let Some(answer) = tenants::answer_about_usage(state, &call).await {
             return answer;
+        }
+        if purge::is_peer_call(&call.path) {
+            return purge::answer_peer(state, &call).await;
         }
         if let Some(answer) = webhooks::answer_peer(state, &call.path).await {
             return answer;
@@ -51,6 +54,7 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     if !is_about_history
         && !tenants::is_about_usage(&call.path)
         && !webhooks::is_peer_call(&call.path)
+        && !purge::is_peer_call(&call.path)
         && !lists::is_for_metrics(&call.path)
         && !missing_endpoints::is_remote_call(&call.path)
         && let Err(problem) = checked

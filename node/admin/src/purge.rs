@@ -1,27 +1,46 @@
 //! Purges a tenant's stored responses at all nodes of its regions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
-use graticule_gossip_core::{Member, MemberState, RegionName};
+use graticule_gossip_core::{Member, MemberState, NodeName, RegionName, View};
 use graticule_node_api::{NewPurge, Problem, Purged, UnconfirmedPurge};
-use graticule_node_cache_core::{Mark, Purge};
+use graticule_node_cache_core::{InvalidItem, MissedPurge, Purge, Selection};
 use graticule_node_policy::policy::{Cache, Gate, HostPattern, Tenant, TenantId};
+use graticule_node_shared::Moment;
+use rand::RngExt;
 
 use super::{AdminState, access, confirmation, problem, problems, responses};
 
+mod catch_up;
+mod delivery;
+mod missed;
 mod order;
 mod retries;
 
+pub use missed::MissedPurgeStore;
+pub(super) use missed::{answer_peer, is_peer_call};
 pub(super) use order::Order;
+use order::Unconfirmed;
 pub use retries::PurgeRetries;
-pub(super) use retries::retry;
+
+/// A purge, and one that removes at least as much at the nodes of release 0.3.0.
+struct Orders {
+    current: Order,
+    earlier: Order,
+}
+
+/// Completes the purges that other nodes, or this one, have not confirmed. Never ends.
+pub(super) async fn complete(state: &AdminState) {
+    tokio::join!(retries::retry(state), delivery::run(state), catch_up::run(state));
+}
 
 pub(super) async fn post(
     State(state): State<Arc<AdminState>>,
@@ -55,9 +74,8 @@ async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>
         .policy
         .tenant(responses::find_tenant(&snapshot, &request.tenant)?)
         .ok_or_else(problems::panicked)?;
-    request.urls.iter().chain(&request.prefixes).try_for_each(|url| check_host(tenant, url))?;
     let gate = tenant.gate.as_deref();
-    let order = Order { tenant: id, purge: selection(request, gate)?, token: token.map(str::to_owned) };
+    let orders = Orders::of(request, tenant, token)?;
     let caches = gate.into_iter().flat_map(Gate::all_routes).filter_map(|route| route.cache.as_ref());
     // A node that cannot be reached may have an earlier document, with a longer `ttl_max`.
     let expires =
@@ -66,7 +84,7 @@ async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>
     let regions = tenant.permitted_regions();
     let mut purged = Purged::default();
     if regions.contains(snapshot.here.region) {
-        order.apply(state);
+        orders.current.apply(state);
         purged.confirmed.push(state.node.clone());
     }
     let fleet = &snapshot.policy.fleet;
@@ -88,68 +106,114 @@ async fn purge_fleet(state: &AdminState, request: &NewPurge, token: Option<&str>
         *region == state.region || view.members.values().any(|member| member.announcement.region == *region)
     };
     purged.unknown_regions = serving.filter(|region| !is_known(region)).collect();
-    let peers =
-        view.members.values().filter(may_store).map(|member| &member.announcement.node).collect::<Vec<_>>();
-    let results = join_all(peers.iter().map(|peer| order.send(state, peer))).await;
-    for (peer, result) in peers.into_iter().zip(results) {
-        match result {
-            Ok(()) => purged.confirmed.push(peer.clone()),
-            Err(mut error) => {
-                if view.member(peer).is_some_and(|member| !member.alive) {
-                    error = format!("{error}; if it is gone for good, run `graticule forget {peer}`");
-                }
-                state.purge_retries.add(peer, order.clone(), expires);
-                purged.unconfirmed.push(UnconfirmedPurge { node: peer.clone(), error });
-            }
+    let peers = view.members.values().filter(may_store).collect::<Vec<_>>();
+    let results =
+        join_all(peers.iter().map(|peer| orders.to(peer).send(state, &peer.announcement.node))).await;
+    let mut absent = Vec::new();
+    for (member, result) in peers.into_iter().zip(results) {
+        let peer = &member.announcement.node;
+        let Err(Unconfirmed { mut error, is_refused }) = result else {
+            purged.confirmed.push(peer.clone());
+            continue;
+        };
+        if !member.alive {
+            error = format!("{error}; if it is gone for good, run `graticule forget {peer}`");
         }
+        if is_refused {
+            state.purge_retries.add(peer, orders.to(member).clone(), expires);
+        } else {
+            absent.push(member);
+        }
+        purged.unconfirmed.push(UnconfirmedPurge { node: peer.clone(), error });
+    }
+    if !absent.is_empty() {
+        let witnesses = witnesses(state, &view, &purged);
+        missed::keep(state, orders.missed_by(state, &absent, expires), &witnesses).await;
     }
     purged.confirmed.sort();
     let departed = confirmation::departed(state).into_iter();
     let is_permitted = |region| fleet.region_by_name(&region).is_some_and(|region| regions.contains(region));
     purged.left_nodes = departed.filter_map(|left| is_permitted(left.region).then_some(left.node)).collect();
-    tracing::info!(tenant = %order.tenant, confirmed = purged.confirmed.len(), unconfirmed = purged.unconfirmed.len(), "purged the cache");
+    tracing::info!(tenant = %id, confirmed = purged.confirmed.len(), unconfirmed = purged.unconfirmed.len(), "purged the cache");
     Ok(purged)
 }
 
-fn selection(request: &NewPurge, gate: Option<&Gate>) -> Result<Purge, Problem> {
-    let NewPurge { urls, prefixes, tags, all, .. } = request;
-    match (all, urls.len() + prefixes.len() + tags.len()) {
-        (true, 0) => return Ok(Purge::All),
-        (false, 1..=ITEMS_MAX) => {}
-        _ => {
-            return Err(invalid(&format!(
+impl Orders {
+    fn of(request: &NewPurge, tenant: &Tenant, token: Option<&str>) -> Result<Self, Problem> {
+        let order = |purge| Order { tenant: tenant.id.clone(), purge, token: token.map(str::to_owned) };
+        match (request.all, request.urls.len() + request.prefixes.len() + request.tags.len()) {
+            (true, 0) => Ok(Self { current: order(Purge::All), earlier: order(Purge::All) }),
+            (false, 1..=ITEMS_MAX) => {
+                let selection = selection(request, tenant)?;
+                Ok(Self {
+                    current: order(selection.purge()),
+                    earlier: order(selection.purge_for_earlier_release()),
+                })
+            }
+            _ => Err(invalid(&format!(
                 "expected either `all`, or 1 to {ITEMS_MAX} `urls`, `prefixes` and `tags`"
-            )));
+            ))),
         }
     }
-    let expected = |text: &str, what: &str| invalid(&format!("`{}` is not {what}", text.escape_debug()));
-    let urls = urls.iter().map(|url| {
-        Mark::of_url(gate, url).ok_or_else(|| expected(url, "an absolute URL, such as https://example.com/a"))
-    });
-    let prefixes = prefixes.iter().map(|url| {
-        let mark = Mark::of_prefix(url).filter(|_| !url.ends_with('*'));
-        mark.ok_or_else(|| {
-            expected(url, "an absolute URL without a query or wildcard, such as https://example.com/a")
-        })
-    });
-    let any_tag = tags.first().map(|_| Ok(Mark::ANY_TAG));
-    let tags = tags.iter().map(|tag| match tag.trim() {
-        tag if tag.is_empty() || tag.contains([',', ' ']) => {
-            Err(expected(tag, "one tag; name each tag separately"))
-        }
-        tag => Ok(Mark::of_tag(tag.as_bytes())),
-    });
-    urls.chain(prefixes).chain(tags).chain(any_tag).collect::<Result<_, _>>().map(Purge::Marked)
+
+    fn to(&self, member: &Member) -> &Order {
+        if is_of_earlier_release(member) { &self.earlier } else { &self.current }
+    }
+
+    /// Returns a record for each release of the absent nodes.
+    fn missed_by(&self, state: &AdminState, absent: &[&Member], expires: Moment) -> Vec<MissedPurge> {
+        let record = |order: &Order, is_earlier: bool| {
+            let members = absent.iter().filter(|member| is_of_earlier_release(member) == is_earlier);
+            let nodes: BTreeSet<_> = members.map(|member| member.announcement.node.clone()).collect();
+            (!nodes.is_empty()).then(|| MissedPurge {
+                id: state.world.random.generator().random(),
+                tenant: Some(order.tenant.clone()),
+                purge: order.purge.to_string().into(),
+                nodes,
+                expires,
+                token: if is_earlier { order.token.as_deref().map(Arc::from) } else { None },
+            })
+        };
+        record(&self.current, false).into_iter().chain(record(&self.earlier, true)).collect()
+    }
+}
+
+fn is_of_earlier_release(member: &Member) -> bool {
+    member.announcement.document_format < Cache::WILDCARD_FORMAT
+}
+
+/// Returns the peers that keep a purge for the absent nodes too: those that have confirmed it, or have a tunnel.
+fn witnesses(state: &AdminState, view: &View, purged: &Purged) -> Vec<NodeName> {
+    let tunnels = Arc::clone(&state.tunnels.borrow());
+    let connected = tunnels.iter().filter(|tunnel| tunnel.reason.is_none()).map(|tunnel| &tunnel.node);
+    let mut nodes: BTreeSet<_> = connected.chain(&purged.confirmed).collect();
+    nodes.remove(&state.node);
+    for unconfirmed in &purged.unconfirmed {
+        nodes.remove(&unconfirmed.node);
+    }
+    let is_able = |member: &Member| member.alive && !is_of_earlier_release(member);
+    nodes.into_iter().filter(|node| view.member(node).is_some_and(is_able)).cloned().collect()
+}
+
+fn selection(request: &NewPurge, tenant: &Tenant) -> Result<Selection, Problem> {
+    let refusal = |item: &str, fault: InvalidItem| invalid(&format!("`{}` {fault}", item.escape_debug()));
+    let mut selection = Selection::default();
+    for url in &request.urls {
+        let host = selection.add_url(tenant.gate.as_deref(), url).map_err(|fault| refusal(url, fault))?;
+        check_host(tenant, &host)?;
+    }
+    for prefix in &request.prefixes {
+        check_host(tenant, &selection.add_prefix(prefix).map_err(|fault| refusal(prefix, fault))?)?;
+    }
+    for tag in &request.tags {
+        selection.add_tag(tag).map_err(|fault| refusal(tag, fault))?;
+    }
+    Ok(selection)
 }
 
 /// Refuses a mistyped host, for which a purge would succeed without any effect.
-fn check_host(tenant: &Tenant, url: &str) -> Result<(), Problem> {
-    let host = url
-        .parse::<Uri>()
-        .ok()
-        .filter(|url| url.scheme().is_some())
-        .and_then(|url| url.host()?.parse::<HostPattern>().ok());
-    let Some(host) = host else { return Ok(()) };
+fn check_host(tenant: &Tenant, host: &str) -> Result<(), Problem> {
+    let Ok(host) = host.parse::<HostPattern>() else { return Ok(()) };
     let is_claimed = tenant.claims.iter().any(|claim| match (&claim.host, &host) {
         (_, HostPattern::Wildcard(_)) => false,
         (None, _) => true,

@@ -93,7 +93,10 @@ fn here(state: &AdminState, query: &WhyQuery) -> Result<Why, Problem> {
     {
         decided.decision = Decision::Refuse(reason);
     }
-    gate.locate_cache(decided.rationale.record_here);
+    gate.locate_cache(
+        decided.rationale.record_here,
+        document.split_for(&request.content()).shares().len() > 1,
+    );
     if let Decision::Local { pool, .. } = decided.decision
         && snapshot.pools.pool(tenant, pool).is_some_and(|pool| !pool.has_usable_backend())
     {

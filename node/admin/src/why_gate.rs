@@ -85,6 +85,8 @@ pub(super) struct GateExplanation {
     /// The reason for which the access rules refuse the request.
     pub(super) refusal: Option<Reason>,
     waf: Option<Waf>,
+    /// Whether only the serving node may cache, after its authorizer and firewall.
+    is_cached_after_guards: bool,
 }
 
 impl GateExplanation {
@@ -122,14 +124,16 @@ impl GateExplanation {
     }
 
     /// Adds to the stage `cache` which node caches. `may_store_here` is the verdict of the residency rules.
-    pub(super) fn locate_cache(&mut self, may_store_here: bool) {
+    pub(super) fn locate_cache(&mut self, may_store_here: bool, has_split: bool) {
         let has_stage = |name: &str| self.stages.iter().any(|stage| stage.stage == name);
-        let place = if has_stage("waf") {
+        let place = if may_store_here && !has_split && !self.is_cached_after_guards {
+            if has_stage("waf") { "at this edge, before the firewall" } else { "at this edge" }
+        } else if has_stage("waf") {
             "at the serving node, after the firewall"
         } else if has_stage("ask") {
             "at the serving node, after the authorizer"
         } else if may_store_here {
-            "at this edge"
+            "at the serving node, for each pool of the split"
         } else {
             "at the serving node, because residency excludes this edge"
         };
@@ -165,7 +169,12 @@ pub(super) fn explain(
     let refusal =
         if needs_keys { Some(Reason::IssuerUnavailable) } else { explain_access(gate, &routes, &request) };
     let waf = gate.waf(&routes).map(Cow::into_owned);
-    Ok(GateExplanation { stages: unavailable.into_iter().chain(stages).collect(), refusal, waf })
+    Ok(GateExplanation {
+        stages: unavailable.into_iter().chain(stages).collect(),
+        refusal,
+        waf,
+        is_cached_after_guards: gate.is_cached_after_guards(&routes),
+    })
 }
 
 fn describe(Stage { name, route, result, detail }: Stage) -> WhyStage {

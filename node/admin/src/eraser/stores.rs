@@ -25,6 +25,7 @@ pub(super) enum Store {
     Symptoms,
     Webhooks,
     KeyUses,
+    MissedPurges,
     /// What crashes have left, and the documents from before the history.
     Leftovers,
     Quotas,
@@ -43,6 +44,7 @@ impl Store {
         Self::Symptoms,
         Self::Webhooks,
         Self::KeyUses,
+        Self::MissedPurges,
         Self::Leftovers,
         Self::Quotas,
         Self::Usage,
@@ -89,6 +91,7 @@ impl Round<'_> {
                 state.webhooks.erase(state).await.map_err(|error| format!("webhooks: {error}"))
             }
             Store::KeyUses => control.key_uses.order(self.thread).await,
+            Store::MissedPurges => self.erase_missed_purges().await,
             Store::Leftovers => self.erase_leftovers().await,
             Store::Quotas => control.quotas.order(self.thread).await,
             Store::Usage => {
@@ -117,6 +120,17 @@ impl Round<'_> {
             Ok(())
         });
         erasing.await
+    }
+
+    async fn erase_missed_purges(&self) -> Result<(), String> {
+        let forgetting = self.on_thread(|state| {
+            let erased = state.shared.erased_lives();
+            let is_erased = |tenant: &TenantId| erased.covers_id(tenant.as_str());
+            state.missed_purges.table().remove(|record| record.tenant.as_ref().is_some_and(is_erased));
+            Ok(())
+        });
+        forgetting.await?;
+        self.state.missed_purges.save().await
     }
 
     async fn erase_leftovers(&self) -> Result<(), String> {

@@ -3,7 +3,7 @@
 use graticule_gossip_core::NodeName;
 use graticule_node_api::Problem;
 use graticule_node_cache_core::Purge;
-use graticule_node_mesh::framing::AdminCall;
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
 use graticule_node_policy::policy::TenantId;
 use tokio::sync::oneshot;
 
@@ -17,6 +17,13 @@ pub(crate) struct Order {
     pub(super) token: Option<String>,
 }
 
+/// Why a node has not confirmed a purge.
+pub(super) struct Unconfirmed {
+    pub(super) error: String,
+    /// Whether it has rejected the token.
+    pub(super) is_refused: bool,
+}
+
 impl Order {
     /// Returns `None` for other calls.
     pub(crate) fn of(call: &AdminCall) -> Option<Self> {
@@ -28,21 +35,30 @@ impl Order {
         state.shared.cache.write().purge(&self.tenant, &self.purge);
     }
 
-    /// The error says why the node has not confirmed.
-    pub(super) async fn send(&self, state: &AdminState, node: &NodeName) -> Result<(), String> {
-        let call =
+    pub(super) async fn send(&self, state: &AdminState, node: &NodeName) -> Result<(), Unconfirmed> {
+        let order =
             AdminCall { path: format!("{PREFIX}{}/{}", self.tenant, self.purge), token: self.token.clone() };
-        let (answer, receiver) = oneshot::channel();
-        // A fleet can have more nodes than the queue has places. If it is closed, the receiver fails.
-        drop(state.remote.send(RemoteCall { node: node.clone(), call, may_pass_on: true, answer }).await);
-        let answer = receiver.await.map_err(|_| format!("the call to `{node}` was dropped"))??;
+        let answer =
+            call(state, node, order).await.map_err(|error| Unconfirmed { error, is_refused: false })?;
         if answer.status == 200 {
             return Ok(());
         }
-        let problem = serde_json::from_slice::<Problem>(&answer.body);
-        Err(problem
-            .map_or_else(|_| format!("it answered with status {}", answer.status), |problem| problem.detail))
+        let error = serde_json::from_slice::<Problem>(&answer.body)
+            .map_or_else(|_| format!("it answered with status {}", answer.status), |problem| problem.detail);
+        Err(Unconfirmed { error, is_refused: matches!(answer.status, 401 | 403) })
     }
+}
+
+/// The error says why there is no answer.
+pub(super) async fn call(
+    state: &AdminState,
+    node: &NodeName,
+    call: AdminCall,
+) -> Result<AdminAnswer, String> {
+    let (answer, receiver) = oneshot::channel();
+    // A fleet can have more nodes than the queue has places. If it is closed, the receiver fails.
+    drop(state.remote.send(RemoteCall { node: node.clone(), call, may_pass_on: true, answer }).await);
+    receiver.await.map_err(|_| format!("the call to `{node}` was dropped"))?
 }
 
 const PREFIX: &str = "/v1/purge/";

@@ -1,4 +1,4 @@
-//! Repeats purges until their nodes confirm them, or can no longer have the responses.
+//! Repeats purges whose tokens nodes have rejected, until they confirm them or can no longer have the responses.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::order::Order;
 use crate::AdminState;
 
-/// The purges that nodes have not confirmed.
+/// The purges that nodes have refused.
 #[derive(Default)]
 pub struct PurgeRetries {
     queues: Mutex<BTreeMap<NodeName, Queue>>,
@@ -69,7 +69,7 @@ impl Queue {
 }
 
 /// Never ends.
-pub(crate) async fn retry(state: &AdminState) {
+pub(super) async fn retry(state: &AdminState) {
     let retries = &state.purge_retries;
     loop {
         let nodes: Vec<_> = {

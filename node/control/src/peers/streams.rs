@@ -65,6 +65,9 @@ impl Mesh {
         drop(probes);
         if ShutdownReason::of(&connection) == Some(ShutdownReason::Left) {
             self.members.record_departure(&node);
+            self.shared
+                .cache
+                .update_absences(|absences| absences.handle_departure(&node, self.world.clock.now()));
         }
     }
 

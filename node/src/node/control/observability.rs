@@ -109,6 +109,12 @@ pub(super) fn admin_state(
         access: Arc::new(Access::new(config.admin.tokens.clone(), config.admin.listen.ip())),
         subscribers: Arc::default(),
         purge_retries: Arc::default(),
+        missed_purges: admin::MissedPurgeStore::open(
+            world,
+            &config.data,
+            setup.resources.threads,
+            setup.resources.members.has_peers(),
+        ),
         own_lists: Arc::default(),
         fleet_lists: Arc::default(),
         watchers: admin::watchers(),

@@ -1,0 +1,191 @@
+//! Keeps the purges that nodes have missed, in memory and in a file, and gives them to peers.
+//!
+//! These calls need no token, which could not be saved. A node that lies in them can only empty caches.
+
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures_util::future::join_all;
+use graticule_gossip_core::NodeName;
+use graticule_node_cache_core::{MissedPurge, MissedPurges};
+use graticule_node_control::state_file::StateFile;
+use graticule_node_mesh::framing::{AdminAnswer, AdminCall};
+use graticule_node_runtime::task::Threads;
+use graticule_node_runtime::world::{Clock, World};
+use graticule_node_shared::Moment;
+use rand::RngExt;
+use tokio::sync::Notify;
+
+use super::catch_up;
+use super::order::call;
+use crate::AdminState;
+
+#[derive(Debug)]
+pub struct MissedPurgeStore {
+    table: Mutex<MissedPurges>,
+    pub(super) added: Notify,
+    file: StateFile,
+    saved_version: AtomicU64,
+    is_failing: AtomicBool,
+    clock: Arc<dyn Clock>,
+    /// When the node has started, if it may have lost what it knew before.
+    known_since: Option<Moment>,
+}
+
+impl MissedPurgeStore {
+    /// Reads the file in the directory `data`. `has_kept_data` says whether the node has run with that directory before.
+    pub fn open(world: &World, data: &Path, threads: Threads, has_kept_data: bool) -> Self {
+        let now = world.clock.now();
+        let path = data.join(FILE);
+        let text = match world.disk.read(&path, MissedPurges::BYTES_MAX) {
+            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => MissedPurge::write(&[], now),
+            Err(error) => error.to_string(),
+        };
+        let records = MissedPurge::read(&text, now);
+        if records.is_none() {
+            tracing::warn!(path = %path.display(), "cannot read the missed purges; nodes that were away empty their caches");
+        }
+        let known_since = (!has_kept_data || records.is_none()).then_some(now);
+        let mut table = MissedPurges::default();
+        for record in records.unwrap_or_default() {
+            table.add(record, || world.random.generator().random());
+        }
+        Self {
+            table: Mutex::new(table),
+            added: Notify::new(),
+            file: StateFile::new(Arc::clone(&world.disk), data, FILE, text, threads),
+            saved_version: AtomicU64::new(0),
+            is_failing: AtomicBool::new(false),
+            clock: Arc::clone(&world.clock),
+            known_since,
+        }
+    }
+
+    pub(crate) fn table(&self) -> MutexGuard<'_, MissedPurges> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns when the table is durable. A failure is logged.
+    pub(crate) async fn save(&self) -> Result<(), String> {
+        let version = self.table().version();
+        if self.saved_version.load(Ordering::Relaxed) == version {
+            return Ok(());
+        }
+        let saved = self.file.save(|| MissedPurge::write(self.table().records(), self.clock.now())).await;
+        let was_failing = self.is_failing.swap(saved.is_err(), Ordering::Relaxed);
+        if let Err(error) = saved {
+            if !was_failing {
+                let path = self.file.path().display();
+                tracing::warn!(%path, %error, "cannot save the missed purges; after a restart, only peers have them");
+            }
+            return Err(format!("{FILE}: {error}"));
+        }
+        self.saved_version.fetch_max(version, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+/// Keeps purges that nodes have missed, and returns when they are durable and `witnesses` have copied them. A node that
+/// returns then gets them from the first peer that it meets.
+pub(super) async fn keep(state: &AdminState, purges: Vec<MissedPurge>, witnesses: &[NodeName]) {
+    let mut calls = Vec::new();
+    for purge in purges {
+        let token = purge.token.as_deref().map(str::to_owned);
+        let path = |id| format!("{PREFIX}copy/{}/{id:x}", state.node);
+        calls.extend(
+            add(state, purge).into_iter().map(|id| AdminCall { path: path(id), token: token.clone() }),
+        );
+    }
+    let mut copying = Vec::new();
+    for witness in witnesses {
+        for one in &calls {
+            copying.push(call(state, witness, one.clone()));
+        }
+    }
+    // Either of the two is enough, and neither can be made up for here.
+    let _ = tokio::join!(state.missed_purges.save(), join_all(copying));
+}
+
+/// Returns the call that asks a peer for what this node has missed.
+pub(super) fn question(state: &AdminState) -> AdminCall {
+    AdminCall { path: format!("{PREFIX}of/{}", state.node), token: None }
+}
+
+/// Returns the call that makes a peer ask this node.
+pub(super) fn reminder(state: &AdminState) -> AdminCall {
+    AdminCall { path: format!("{PREFIX}ask/{}", state.node), token: None }
+}
+
+pub(crate) fn is_peer_call(path: &str) -> bool {
+    path.starts_with(PREFIX)
+}
+
+/// Responds to a call for which [`is_peer_call`] holds.
+pub(crate) async fn answer_peer(state: &AdminState, call: &AdminCall) -> AdminAnswer {
+    let body = respond(state, call).await;
+    AdminAnswer { status: if body.is_some() { 200 } else { 404 }, body: body.unwrap_or_default().into() }
+}
+
+async fn respond(state: &AdminState, call: &AdminCall) -> Option<String> {
+    let store = &state.missed_purges;
+    let now = state.clock.now();
+    match call.path.strip_prefix(PREFIX)?.split_once('/')? {
+        // The first line says for how many milliseconds this node has known all purges that were missed.
+        ("of", node) => {
+            let memory =
+                store.known_since.map_or("all".to_owned(), |at| now.since(at).as_millis().to_string());
+            let records = store.table().of_node(&node.parse().ok()?);
+            Some(format!("{memory}\n{}", MissedPurge::write(&records, now)))
+        }
+        ("record", id) => {
+            let record = store.table().get(u64::from_str_radix(id, 16).ok()?)?.clone();
+            Some(MissedPurge::write(&[record], now))
+        }
+        ("copy", source) => {
+            let (holder, id) = source.split_once('/')?;
+            let holder = holder.parse().ok()?;
+            let id = u64::from_str_radix(id, 16).ok()?;
+            copy(state, &holder, id, call.token.as_deref()).await.then(String::new)
+        }
+        ("ask", holder) => {
+            let holder = holder.parse().ok()?;
+            catch_up::ask(state, &holder).await.map(|_| String::new())
+        }
+        _ => None,
+    }
+}
+
+/// Returns whether the record has arrived. It is too long for the path of a call.
+async fn copy(state: &AdminState, holder: &NodeName, id: u64, token: Option<&str>) -> bool {
+    let answer = call(state, holder, AdminCall { path: format!("{PREFIX}record/{id:x}"), token: None }).await;
+    let read =
+        |answer: AdminAnswer| MissedPurge::read(str::from_utf8(&answer.body).ok()?, state.clock.now())?.pop();
+    let Some(mut record) = answer.ok().and_then(read) else { return false };
+    record.token = token.map(Arc::from);
+    record.nodes.remove(&state.node);
+    // Nothing is kept for a tenant that may have been erased.
+    if record
+        .tenant
+        .as_ref()
+        .is_none_or(|tenant| state.shared.snapshot().policy.tenant_by_id(tenant).is_some())
+    {
+        add(state, record);
+    }
+    true
+}
+
+fn add(state: &AdminState, purge: MissedPurge) -> Vec<u64> {
+    let store = &state.missed_purges;
+    let mut table = store.table();
+    let ids = table.add(purge, || state.world.random.generator().random());
+    state.shared.cache.missed_purges.store(table.pending(), Ordering::Relaxed);
+    store.added.notify_one();
+    ids
+}
+
+/// The name of the file in the data directory.
+const FILE: &str = "purges";
+const PREFIX: &str = "/v1/missed-purges/";
