@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use graticule_node_base::{Reason, RegionIndex};
-use graticule_node_http::headers::tenant_header;
+use graticule_node_http::headers::{Headers, tenant_header};
 use graticule_node_mesh::framing::{BodyLength, RequestHeadRef};
 use graticule_node_policy::gate::{AttestedModels, AttestedProviders, EdgeCaching};
 use graticule_node_policy::policy::{ClientCountry, Tenant};
@@ -21,6 +21,7 @@ use crate::pipeline::edge_gate::EdgeGate;
 use crate::pipeline::edge_request::Caching;
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::RequestFacts;
+use crate::pipeline::regional::AuthorizerOutcome;
 use crate::pipeline::{AttemptResult, idempotency, responses};
 use crate::relay::{self, Tunnel, TunnelRequest};
 use crate::response_body::ResponseBody;
@@ -95,15 +96,10 @@ impl RelayAttempt<'_> {
             let mut request =
                 gate.for_tunnel(&self.facts.request, snapshot.policy.plan_version(tenant), caching);
             if is_for_model {
-                let rules =
-                    ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
-                let permitted = rules.venues().map(|(provider, venue)| (provider, venue.model.as_deref()));
-                AttestedProviders::write(permitted, &mut request.headers);
+                self.attest_providers(snapshot, tenant, rationale.client, &mut request);
                 if let Some(aliases) = gate.consumer_models() {
                     AttestedModels::write(aliases, &mut request.headers);
                 }
-                let names = rules.venues().map(|(_, venue)| venue.clone());
-                self.slot.add_terms(|terms| terms.providers = names.collect());
             }
             request
         });
@@ -146,22 +142,42 @@ impl RelayAttempt<'_> {
         if keeps_body {
             self.body.stop_keeping();
         }
-        if is_for_model && let Some(marked) = responses::marked_provider(response.headers()) {
-            self.slot.add_terms(|terms| {
-                let model = marked.model.as_deref();
-                if terms.providers.iter().any(|attested| attested.includes(&marked.provider, model)) {
-                    terms.providers = vec![marked];
-                }
-            });
+        if is_for_model {
+            self.follow_provider(response.headers());
         }
         let response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
-        if let Some(outcome) = outcome
-            && responses::is_marked_as_rejection(response.headers())
-        {
-            outcome.is_rejected.set(true);
-            outcome.is_by_second.set(responses::is_marked_as_second_rejection(response.headers()));
+        if let Some(outcome) = outcome {
+            note_rejection(outcome, response.headers());
         }
         Ok(response)
+    }
+
+    /// Tells the peer which providers may get the prompt, and keeps them for the reviews of the open request.
+    #[inline(never)]
+    fn attest_providers(
+        &self,
+        snapshot: &Snapshot,
+        tenant: &Tenant,
+        client: ClientCountry,
+        request: &mut UpstreamRequest,
+    ) {
+        let rules = ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), client);
+        let permitted = rules.venues().map(|(provider, venue)| (provider, venue.model.as_deref()));
+        AttestedProviders::write(permitted, &mut request.headers);
+        let venues = rules.venues().map(|(_, venue)| venue.clone());
+        self.slot.add_terms(|terms| terms.providers = venues.collect());
+    }
+
+    /// Narrows those providers to the model that the `response` names.
+    #[inline(never)]
+    fn follow_provider(&self, response: &Headers) {
+        let Some(marked) = responses::marked_provider(response) else { return };
+        self.slot.add_terms(|terms| {
+            let model = marked.model.as_deref();
+            if terms.providers.iter().any(|attested| attested.includes(&marked.provider, model)) {
+                terms.providers = vec![marked];
+            }
+        });
     }
 
     /// Makes the changes to `outgoing`, or to a copy of the request, that a serving node of an earlier release omits.
@@ -295,5 +311,13 @@ impl RelayAttempt<'_> {
         }
         // If the client's body ended early, that is the cause, whatever the node reports.
         self.body.fault().map_or(failure, Failure::sent)
+    }
+}
+
+/// Records whether a response is that of an authorizer which has rejected the request.
+fn note_rejection(outcome: &AuthorizerOutcome, response: &Headers) {
+    if responses::is_marked_as_rejection(response) {
+        outcome.is_rejected.set(true);
+        outcome.is_by_second.set(responses::is_marked_as_second_rejection(response));
     }
 }

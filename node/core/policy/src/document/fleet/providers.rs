@@ -80,7 +80,7 @@ fn provider(diagnostics: &Diagnostics, entry: &Entry, sets: &CountrySets) -> Opt
     match &models {
         None => warn_about_global_url(diagnostics, written, countries.iter()),
         Some(models) => {
-            warn_about_global_url(diagnostics, written, models.values().flat_map(|model| &model.countries))
+            warn_about_global_url(diagnostics, written, models.values().flat_map(|model| &model.countries));
         }
     }
     let provider = Provider {
