@@ -1,0 +1,4 @@
+//! Chat completions.
+
+pub(super) mod request;
+pub(super) mod response;

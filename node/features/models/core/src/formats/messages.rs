@@ -1,0 +1,5 @@
+//! Anthropic's Messages.
+
+mod call_id;
+pub(super) mod request;
+pub(super) mod response;

@@ -1,0 +1,4 @@
+//! The Responses API.
+
+pub(super) mod request;
+pub(super) mod response;
