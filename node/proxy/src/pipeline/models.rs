@@ -12,7 +12,7 @@ use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_http::path::{self, NormalizedPath};
 use graticule_node_models_core::{ApiError, Endpoint, ModelRequest, model_body, model_list_body};
-use graticule_node_policy::gate::{AttestedProviders, SUBJECT};
+use graticule_node_policy::gate::{AttestedModels, AttestedProviders, ModelAccess, SUBJECT};
 use graticule_node_policy::policy::{
     ClientCountry, Content, GateRoute, ModelAlias, ModelRoute, Tenant, TenantIndex,
 };
@@ -33,9 +33,11 @@ mod bill;
 mod call;
 mod health;
 mod json_work;
+mod long_answer;
 mod misses;
 pub(super) mod own_responses;
 mod patience;
+mod provider_body;
 mod stop;
 mod stream;
 mod targets;
@@ -58,6 +60,7 @@ pub(super) struct ModelStage<'a> {
     pub(super) address: Option<IpAddr>,
     /// What the edge permits, if that is another node.
     pub(super) attested: Option<&'a AttestedProviders>,
+    pub(super) attested_models: Option<&'a AttestedModels>,
 }
 
 impl ModelStage<'_> {
@@ -89,6 +92,7 @@ impl ModelStage<'_> {
         let tenant = self.snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
         let models = tenant.models.as_ref().ok_or(Reason::PolicySkew)?;
         let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
+        let access = ModelAccess::of(tenant, self.record.consumer.as_ref(), self.attested_models);
         let below = own_responses::below_route(route, &path.path);
         let endpoint = match route.prompt() {
             None => Endpoint::of(&head.method, below)?,
@@ -103,11 +107,16 @@ impl ModelStage<'_> {
         if endpoint == Endpoint::Models {
             return Ok(own_responses::json(
                 StatusCode::OK,
-                model_list_body(models.keys().map(AsRef::as_ref)),
+                model_list_body(
+                    models.keys().map(AsRef::<str>::as_ref).filter(|alias| access.permits(alias)),
+                ),
             ));
         }
         if endpoint == Endpoint::Model {
             let alias = Endpoint::alias_in(below).replace("%2F", "/");
+            if !access.permits(&alias) {
+                return Err(ApiError::unknown_alias(&alias).into());
+            }
             return Ok(find(&alias).map(|_| own_responses::json(StatusCode::OK, model_body(&alias)))?);
         }
 
@@ -130,6 +139,16 @@ impl ModelStage<'_> {
         }
 
         let alias = find(request.alias())?;
+        if !access.permits(request.alias()) {
+            let api = own_responses::format(route, &path.path);
+            return Ok(own_responses::model_not_permitted(
+                &self.gateway.settings,
+                api,
+                head,
+                request.alias(),
+            ));
+        }
+        let calls = self.record.call_log(request.alias());
         let client = self.record.client_country();
         let mut permitted = self.select(tenant, alias, endpoint, &path.path, client)?;
         if !alias.weights.is_empty() {
@@ -167,7 +186,7 @@ impl ModelStage<'_> {
             output_tokens_max,
             work,
         };
-        let bill = Bill::new(account, record.slot().revocation_signal());
+        let bill = Bill::new(account, record.slot().revocation_signal(), calls);
         targets.try_in_turn(permitted, bill).await.inspect(|_| self.body.stop_keeping())
     }
 

@@ -10,7 +10,7 @@ use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::Headers;
 use graticule_node_models_core::{
     ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, Fault, Onset, ResponseReader, permitted_betas,
-    retry_after,
+    permitted_openai_betas, retry_after,
 };
 use graticule_node_policy::policy::{PoolIndex, Provider};
 use graticule_node_routing::retry::Failure;
@@ -20,8 +20,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::json_work::JsonWork;
 use super::patience::{Lapse, Patience};
+use super::provider_body::ProviderBody;
 use super::stop::Stop;
 use crate::body::{RequestBody, Share};
+use crate::gateway::CallLog;
 use crate::message::{Response, UpstreamRequest};
 use crate::pipeline::regional::RegionalScope;
 use crate::upstream::{LastAttempt, OutgoingRequest, PooledBody, TargetPool};
@@ -35,14 +37,15 @@ pub(super) struct Call<'a> {
     pub(super) client_headers: &'a Headers,
     pub(super) unix_time: Duration,
     pub(super) work: &'a JsonWork,
+    pub(super) calls: Option<&'a CallLog>,
 }
 
-/// A whole response for the client, or the first events of a stream.
+/// A whole response for the client, the first events of a stream, or the beginning of a long batch of embeddings.
 pub(super) struct Answer {
     pub(super) content_type: &'static str,
     pub(super) output: Vec<u8>,
     /// The provider's body, unless it has ended or failed.
-    pub(super) remainder: Option<PooledBody>,
+    pub(super) remainder: Option<ProviderBody>,
     /// What the response holds of the worker's buffers.
     pub(super) memory: Share,
     pub(super) requested_at: Instant,
@@ -87,6 +90,9 @@ impl Call<'_> {
             }
             lapse = patience.lapse() => return Err(CallError::Late(lapse)),
         };
+        if let Some(calls) = self.calls {
+            calls.note_response(response.status(), response.headers(), self.key);
+        }
         if !response.status().is_success() {
             return Err(self.read_error(response).await);
         }
@@ -94,7 +100,7 @@ impl Call<'_> {
         let mut output = Vec::new();
         let beginning =
             Beginning { work: self.work, reader: &mut *reader, output: &mut output, memory: &memory };
-        let remainder = match beginning.read(response.into_body(), pause_max, patience).await {
+        let remainder = match beginning.read(ProviderBody::of(response), pause_max, patience).await {
             Ok(remainder) => remainder,
             // The output ends with the error.
             Err(_) if reader.has_begun() && reader.onset() == Onset::Output => None,
@@ -129,6 +135,11 @@ impl Call<'_> {
                 headers.append(ANTHROPIC_BETA, features);
             }
         }
+        if path.starts_with("/responses") {
+            for features in self.client_headers.get_all(OPENAI_BETA).filter_map(permitted_openai_betas) {
+                headers.append(OPENAI_BETA, features);
+            }
+        }
         if !self.key.is_empty() {
             let scheme =
                 if **key_header == *"authorization" && !self.key.contains(' ') { "Bearer " } else { "" };
@@ -150,9 +161,11 @@ impl Call<'_> {
         let headers = response.headers();
         let retry_after =
             retry_after(headers.get("retry-after-ms"), headers.get("retry-after"), self.unix_time);
-        let body =
-            timeout(ERROR_BODY_TIMEOUT, Limited::new(response.into_body(), ERROR_BODY_BYTES_MAX).collect())
-                .await;
+        let body = timeout(
+            ERROR_BODY_TIMEOUT,
+            Limited::new(ProviderBody::of(response), ERROR_BODY_BYTES_MAX).collect(),
+        )
+        .await;
         let body = body.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default();
         CallError::Status { status, error: ApiError::from_provider(status, &body, self.key), retry_after }
     }
@@ -170,10 +183,10 @@ impl Beginning<'_> {
     /// Reads until the client is to get something, and returns the body unless it has ended.
     async fn read(
         mut self,
-        mut body: PooledBody,
+        mut body: ProviderBody,
         pause_max: Duration,
         patience: &mut Patience<'_>,
-    ) -> Result<Option<PooledBody>, CallError> {
+    ) -> Result<Option<ProviderBody>, CallError> {
         let began = Instant::now();
         let mut timer = pin!(sleep_until(began + pause_max));
         while !self.is_over() {
@@ -198,7 +211,11 @@ impl Beginning<'_> {
             let Some(frame) = frame else { return self.advance(None).await.map(|()| None) };
             let frame = frame.map_err(|_| CallError::InBody(ApiError::from_reason(Reason::BackendFailed)))?;
             self.advance(Some(frame.into_data().unwrap_or_default())).await?;
-            if !self.reader.has_begun() && !self.memory.try_grow_to(self.reader.buffered_bytes()) {
+            let fits = self.reader.has_begun() || self.memory.try_grow_to(self.reader.buffered_bytes());
+            if self.reader.is_too_long_to_hold(fits) {
+                break;
+            }
+            if !fits {
                 return Err(CallError::NoMemory);
             }
         }
@@ -283,6 +300,7 @@ const FIXED_HEADERS: [(&str, &str); 4] = [
     ("user-agent", "graticule"),
 ];
 const ANTHROPIC_BETA: &str = "anthropic-beta";
+const OPENAI_BETA: &str = "openai-beta";
 /// How long opening events are held back if the model is reasoning, or no other target is left.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 /// The Responses API repeats the instructions and tools of a request in two opening events.

@@ -45,17 +45,13 @@ impl Stop {
         api: ModelApi,
         head: &UpstreamRequest,
     ) -> Result<Response<ResponseBody>, Failure> {
+        let request_id = head.headers.get(X_REQUEST_ID.as_str());
         match self {
             Self::Failed(failure) => Err(failure),
             Self::Budget(TokenRefusal { reason, headers }) => {
-                let mut response = responses::refusal(
-                    settings,
-                    ErrorFormat::Http,
-                    reason,
-                    head.headers.get(X_REQUEST_ID.as_str()),
-                );
+                let mut response = responses::refusal(settings, ErrorFormat::Http, reason, request_id);
                 response.headers_mut().append_all(&headers);
-                set_refusal_body(&mut response, reason, api);
+                set_refusal_body(&mut response, reason, api, request_id);
                 responses::mark_as_undelivered(response.headers_mut());
                 Ok(response)
             }
@@ -65,7 +61,7 @@ impl Stop {
                 Ok(response)
             }
             Self::Error(error, retry_after) => {
-                let mut response = json(error.status, error.body(api));
+                let mut response = json(error.status, error.body_for(api, request_id));
                 if let Some(wait) = retry_after {
                     response
                         .headers_mut()

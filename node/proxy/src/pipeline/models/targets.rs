@@ -17,6 +17,7 @@ use super::bill::{Attempt, Bill};
 use super::call::{Answer, Call, CallError, has_reported_output};
 use super::health::HealthReport;
 use super::json_work::JsonWork;
+use super::long_answer::LongAnswer;
 use super::misses::Misses;
 use super::patience::{Lapse, Limits, Patience};
 use super::stop::Stop;
@@ -174,6 +175,7 @@ impl Targets<'_> {
             client_headers: &self.head.headers,
             unix_time,
             work: &self.work,
+            calls: bill.calls.as_deref(),
         };
         let limits = Limits {
             configured: self.alias.first_token_timeout,
@@ -263,12 +265,13 @@ impl Targets<'_> {
     ) -> Result<Result<ProviderRequest, ApiError>, Reason> {
         let Provider { api, legacy_chat, .. } = *permitted.provider;
         let model = permitted.target.model.clone();
+        let tiers = permitted.provider.prices.get(&*model).map(|prices| prices.tiers).unwrap_or_default();
         let key = key.to_owned();
         let output_tokens_max = self.output_tokens_max;
         let request = Arc::clone(self.request);
         let job = move || {
             request.for_target(
-                &Target { api, model: &model, output_tokens_max, key: &key, legacy_chat },
+                &Target { api, model: &model, output_tokens_max, key: &key, legacy_chat, tiers },
                 unix_time,
             )
         };
@@ -307,6 +310,9 @@ impl Targets<'_> {
         bill.add_budget_headers(&mut headers);
         let body = if self.request.is_stream() {
             ResponseBody::boxed(EventStream::new(answer, bill, self.work.clone(), health))
+        } else if answer.remainder.is_some() {
+            health.answer(true);
+            ResponseBody::boxed(LongAnswer::new(answer, bill, health))
         } else {
             health.answer(true);
             ResponseBody::boxed(WholeAnswer::new(answer))
