@@ -35,11 +35,11 @@ use crate::response_body::ResponseBody;
 /// Keeps the phase out of the future and the stack of every other request.
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
-/// The parts of a request from which its fetch is made.
-struct EdgeOrigin<'a, F> {
-    gateway: &'a Rc<Gateway>,
-    facts: &'a RequestFacts,
-    gate: &'a EdgeGate,
+/// The parts of a request from which its fetches are made.
+struct EdgeOrigin<F> {
+    gateway: Rc<Gateway>,
+    facts: RequestFacts,
+    gate: EdgeGate,
     deadline: Option<Instant>,
     /// The random number of a request with a content rule, which must not fall into a failing share a second time.
     random: Option<u32>,
@@ -140,7 +140,14 @@ async fn miss(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarder) 
     edge.record.enter_cache();
     let random = edge.gate.applied().and_then(AppliedGate::rule).map(|_| edge.failover.random());
     let EdgeRequest { gateway, facts, gate, record, deadline, .. } = edge;
-    let origin = EdgeOrigin { gateway, facts, gate, deadline: *deadline, random, forward };
+    let origin = EdgeOrigin {
+        gateway: Rc::clone(gateway),
+        facts: facts.for_fetch(Rc::clone(&facts.request), EdgeCaching::ForClient),
+        gate: gate.clone(),
+        deadline: *deadline,
+        random,
+        forward,
+    };
     let served = lookup::serve(request, origin, routed.region(), *deadline, record).await;
     let served = served.map_err(|failure| edge.failover.note_failure(failure))?;
     Ok(finish(edge, routed, served))
@@ -161,16 +168,16 @@ async fn pass_on(edge: &mut EdgeRequest, routed: &Routed, forward: impl Forwarde
     Ok(Served { response, status: CacheStatus::Bypass(reason), region: None }.finish(&mut edge.record))
 }
 
-impl<F: Forwarder> Origin for EdgeOrigin<'_, F> {
+impl<F: Forwarder> Origin for EdgeOrigin<F> {
     fn head(&self) -> &UpstreamRequest {
         &self.facts.request
     }
 
     /// Routes and forwards a copy of the request, which is not admitted again.
-    fn send(self, head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
+    fn send(&self, head: UpstreamRequest, record: Box<RequestRecord>, purpose: EdgeCaching) -> Sending {
         let mut fetch = EdgeRequest {
-            gateway: Rc::clone(self.gateway),
-            facts: self.facts.for_fetch(head, purpose),
+            gateway: Rc::clone(&self.gateway),
+            facts: self.facts.for_fetch(Rc::new(head), purpose),
             body: EdgeBody::default(),
             gate: self.gate.clone(),
             budgets: EdgeBudgets::default(),
@@ -189,6 +196,11 @@ impl<F: Forwarder> Origin for EdgeOrigin<'_, F> {
             let failure = if fetch.failover.is_in_doubt() { Failure::sent } else { Failure::not_sent };
             (result.map_err(failure), fetch.record)
         })
+    }
+
+    fn detach(&mut self) {
+        self.facts.informational = None;
+        self.deadline = None;
     }
 }
 
