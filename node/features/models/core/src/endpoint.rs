@@ -1,6 +1,6 @@
 //! The paths of the model API, and the list of models.
 
-use graticule_node_base::model::ModelApi;
+use graticule_node_base::model::{ModelApi, ModelFormat, ModelFormats};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -13,6 +13,20 @@ pub enum Endpoint {
     Embeddings,
     Responses,
     Messages,
+    /// The older completions, of a text instead of a conversation.
+    Completions,
+    Moderations,
+    Compaction,
+    /// Counts the input of a message.
+    MessageTokens,
+    /// Counts the input of a response.
+    ResponseTokens,
+    Speech,
+    Transcriptions,
+    Translations,
+    ImageGenerations,
+    ImageEdits,
+    ImageVariations,
     /// The list of aliases.
     Models,
     /// The alias that [`Endpoint::alias_in`] returns.
@@ -22,16 +36,14 @@ pub enum Endpoint {
 impl Endpoint {
     /// `path` is below the route's prefix and has no query. The error has status 404 or 405.
     pub fn of(method: &Method, path: &str) -> Result<Self, ApiError> {
-        let (endpoint, expected) = match relative(path) {
-            "chat/completions" => (Self::ChatCompletions, Method::POST),
-            "embeddings" => (Self::Embeddings, Method::POST),
-            "responses" => (Self::Responses, Method::POST),
-            "messages" => (Self::Messages, Method::POST),
-            "models" => (Self::Models, Method::GET),
-            other if other.starts_with("models/") => (Self::Model, Method::GET),
-            _ => {
-                let message =
-                    "Unknown path; use /chat/completions, /embeddings, /responses, /messages or /models.";
+        let path = relative(path);
+        let (endpoint, expected) = match POSTED.into_iter().find(|endpoint| endpoint.path()[1..] == *path) {
+            Some(endpoint) => (endpoint, Method::POST),
+            None if path == "models" => (Self::Models, Method::GET),
+            None if path.starts_with("models/") => (Self::Model, Method::GET),
+            None => {
+                let paths = POSTED.map(Self::path).join(", ");
+                let message = format!("Unknown path; use {paths} or /models.");
                 return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_url", message));
             }
         };
@@ -53,7 +65,59 @@ impl Endpoint {
     }
 
     pub fn api(self) -> ModelApi {
-        if self == Self::Messages { ModelApi::Anthropic } else { ModelApi::OpenAi }
+        if matches!(self, Self::Messages | Self::MessageTokens) { ModelApi::Anthropic } else { ModelApi::OpenAi }
+    }
+
+    /// Returns `None` unless it can be translated.
+    pub fn format(self) -> Option<ModelFormat> {
+        match self {
+            Self::ChatCompletions => Some(ModelFormat::Chat),
+            Self::Responses => Some(ModelFormat::Responses),
+            Self::Messages => Some(ModelFormat::Messages),
+            _ => None,
+        }
+    }
+
+    /// Returns the format of the conversation in its requests, if they have one.
+    pub(crate) fn conversation_format(self) -> Option<ModelFormat> {
+        match self {
+            Self::MessageTokens => Some(ModelFormat::Messages),
+            Self::ResponseTokens | Self::Compaction => Some(ModelFormat::Responses),
+            _ => self.format(),
+        }
+    }
+
+    /// Returns the endpoint at which a provider serves this one, if it does. `preferred` takes precedence.
+    pub fn at_provider(self, api: ModelApi, formats: ModelFormats, preferred: Option<ModelFormat>) -> Option<Self> {
+        let Some(own) = self.format() else {
+            let is_served = self.conversation_format().map_or(api == ModelApi::OpenAi, |format| formats.contains(format));
+            return is_served.then_some(self);
+        };
+        let format = preferred.or(formats.contains(own).then_some(own)).or_else(|| formats.members().next())?;
+        Some(match format {
+            ModelFormat::Chat => Self::ChatCompletions,
+            ModelFormat::Responses => Self::Responses,
+            ModelFormat::Messages => Self::Messages,
+        })
+    }
+
+    /// Returns the error for a target that lacks this endpoint.
+    pub(crate) fn unserved(self) -> ApiError {
+        ApiError::unsupported("model", &format!("has no provider that serves {}", self.path()))
+    }
+
+    /// Returns whether it only counts tokens, which is free.
+    pub fn is_count(self) -> bool {
+        matches!(self, Self::MessageTokens | Self::ResponseTokens)
+    }
+
+    /// Returns whether it is for audio or images.
+    pub fn is_media(self) -> bool {
+        self.is_image() || matches!(self, Self::Speech | Self::Transcriptions | Self::Translations)
+    }
+
+    pub(crate) fn is_image(self) -> bool {
+        matches!(self, Self::ImageGenerations | Self::ImageEdits | Self::ImageVariations)
     }
 
     /// Returns the path below a provider's URL, which includes the version.
@@ -63,6 +127,17 @@ impl Endpoint {
             Self::Embeddings => "/embeddings",
             Self::Responses => "/responses",
             Self::Messages => "/messages",
+            Self::Completions => "/completions",
+            Self::Moderations => "/moderations",
+            Self::Compaction => "/responses/compact",
+            Self::MessageTokens => "/messages/count_tokens",
+            Self::ResponseTokens => "/responses/input_tokens",
+            Self::Speech => "/audio/speech",
+            Self::Transcriptions => "/audio/transcriptions",
+            Self::Translations => "/audio/translations",
+            Self::ImageGenerations => "/images/generations",
+            Self::ImageEdits => "/images/edits",
+            Self::ImageVariations => "/images/variations",
             Self::Models | Self::Model => "/models",
         }
     }
@@ -99,3 +174,4 @@ fn model(alias: &str) -> Value {
 
 /// The value of the header `anthropic-version` that this crate implements.
 pub const ANTHROPIC_VERSION: &str = "2023-06-01";
+const POSTED: [Endpoint; 15] = [Endpoint::ChatCompletions, Endpoint::Responses, Endpoint::Messages, Endpoint::Embeddings, Endpoint::MessageTokens, Endpoint::ResponseTokens, Endpoint::Compaction, Endpoint::Completions, Endpoint::Moderations, Endpoint::Speech, Endpoint::Transcriptions, Endpoint::Translations, Endpoint::ImageGenerations, Endpoint::ImageEdits, Endpoint::ImageVariations];

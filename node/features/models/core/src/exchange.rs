@@ -4,6 +4,7 @@ use graticule_node_base::model::Tokens;
 
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
+use crate::fault::Fault;
 
 #[derive(Clone)]
 pub(crate) struct Exchange {
@@ -12,8 +13,6 @@ pub(crate) struct Exchange {
     pub(crate) delivery: Delivery,
     pub(crate) estimate: Tokens,
     pub(crate) key: Box<str>,
-    /// Seconds since the Unix epoch, which Anthropic's format lacks.
-    pub(crate) created: u64,
 }
 
 /// The form in which the client expects the response.
@@ -23,6 +22,8 @@ pub(crate) enum Delivery {
     Stream {
         includes_usage: bool,
     },
+    /// Bytes that pass as they arrive.
+    Audio,
     /// `{"output": ..}`, for a prompt route.
     Output,
 }
@@ -35,10 +36,6 @@ impl Exchange {
     pub(crate) fn includes_usage(&self) -> bool {
         self.delivery == Delivery::Stream { includes_usage: true }
     }
-
-    pub(crate) fn is_translated(&self) -> bool {
-        self.client != self.provider
-    }
 }
 
 pub(crate) fn malformed() -> ApiError {
@@ -47,4 +44,9 @@ pub(crate) fn malformed() -> ApiError {
 
 pub(crate) fn incomplete() -> ApiError {
     ApiError::bad_gateway("The provider's response ended before it was complete.")
+}
+
+/// For output that no client may use. A prompt can cause it, so it is not held against the target.
+pub(crate) fn unusable(message: &str) -> ApiError {
+    ApiError { fault: Fault::Request, ..ApiError::bad_gateway(message) }
 }

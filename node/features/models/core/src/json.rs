@@ -12,6 +12,8 @@ use serde_json::value::RawValue;
 pub(crate) struct Json<'a>(&'a str);
 
 impl<'a> Json<'a> {
+    pub(crate) const NULL: Self = Self("null");
+
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         serde_json::from_str::<&RawValue>(text).ok().map(|raw| Self(raw.get()))
     }
@@ -102,6 +104,11 @@ impl<'a> Object<'a> {
         Ok(object)
     }
 
+    /// The values must be JSON.
+    pub(crate) fn of(members: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        Self(members.map(|(key, value)| (Key(key.into()), Json(value))).collect())
+    }
+
     pub(crate) fn get(&self, name: &str) -> Json<'a> {
         self.0.iter().rfind(|(key, _)| key.0 == name).map_or(Json("null"), |(_, value)| *value)
     }
@@ -155,7 +162,11 @@ impl ObjectWriter {
 
     /// Adds the member `key` of `source`, unless it is null.
     pub(crate) fn copying(self, key: &str, source: &Object<'_>) -> Self {
-        let value = source.get(key);
+        self.with_any(key, source.get(key))
+    }
+
+    /// Adds a member, unless its value is null.
+    pub(crate) fn with_any(self, key: &str, value: Json<'_>) -> Self {
         if value.is_null() { self } else { self.with(key, value) }
     }
 
@@ -184,10 +195,39 @@ impl Display for Quoted<'_> {
     }
 }
 
-/// Displays objects as a JSON array.
-pub(crate) struct Array<'a>(pub(crate) &'a [ObjectWriter]);
+/// Displays text that is already escaped as a JSON string.
+pub(crate) struct Escaped<'a>(pub(crate) &'a str);
 
-impl Display for Array<'_> {
+impl Display for Escaped<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        ["\"", self.0, "\""].into_iter().try_for_each(|text| f.write_str(text))
+    }
+}
+
+/// Returns text as it is between the quotes of a JSON string.
+pub(crate) fn escape(text: &str) -> String {
+    let quoted = Quoted(text).to_string();
+    quoted[1..quoted.len() - 1].to_owned()
+}
+
+/// Returns whether escaped text has only white space.
+pub(crate) fn is_blank(mut escaped: &str) -> bool {
+    let is_space = |digits: &str| u32::from_str_radix(digits, 16).ok().and_then(char::from_u32).is_some_and(char::is_whitespace);
+    loop {
+        escaped = escaped.trim_start();
+        escaped = match escaped.as_bytes() {
+            [] => return true,
+            [b'\\', b'n' | b'r' | b't' | b'f', ..] => &escaped[2..],
+            [b'\\', b'u', ..] if escaped.get(2..6).is_some_and(is_space) => &escaped[6..],
+            _ => return false,
+        };
+    }
+}
+
+/// Displays values as a JSON array.
+pub(crate) struct Array<'a, T>(pub(crate) &'a [T]);
+
+impl<T: Display> Display for Array<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_char('[')?;
         for (index, element) in self.0.iter().enumerate() {

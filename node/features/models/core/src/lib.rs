@@ -4,6 +4,7 @@
 //! attempt, [`ModelRequest::for_target`] returns what to send, and a [`ResponseReader`] for the body of a
 //! 2xx response. Any other response becomes an [`ApiError`].
 
+mod adaptation;
 mod endpoint;
 mod error;
 mod exchange;
@@ -22,6 +23,7 @@ pub mod stand_in;
 #[cfg(test)]
 mod tests;
 
+pub use adaptation::{Adaptation, Offer, Remedy};
 pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
 pub use error::{ApiError, ERROR_BODY_BYTES_MAX};
 pub use failover::retry_after;

@@ -5,27 +5,30 @@ mod advice;
 mod conversation;
 mod family;
 mod fields;
+mod form;
 mod inspection;
 
 use std::time::Duration;
 
 use graticule_node_base::Reason;
 use graticule_node_base::cost::TierFactors;
-use graticule_node_base::model::{ModelApi, Tokens};
+use graticule_node_base::model::{ModelApi, ModelFormats, Tokens};
 use graticule_node_base::template::Template;
 
 pub use self::fields::{permitted_betas, permitted_openai_betas};
+use self::form::Form;
+use crate::adaptation::{Adaptation, Offer};
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::exchange::{Delivery, Exchange};
-use crate::formats::anthropic;
+use crate::formats::{self, Translation, seal};
 use crate::json::{Array, MEMBERS_MAX, Object, ObjectWriter, Quoted};
 use crate::response::ResponseReader;
 
 /// A request that may be sent to providers. It lacks `Debug`, so that prompts cannot be logged.
 pub struct ModelRequest<'a> {
     endpoint: Endpoint,
-    /// Valid JSON.
+    /// Valid JSON, or a valid form.
     body: Box<dyn AsRef<[u8]> + Send + Sync + 'a>,
     alias: String,
     delivery: Delivery,
@@ -39,6 +42,9 @@ pub struct ModelRequest<'a> {
 #[derive(Clone, Copy)]
 pub struct Target<'a> {
     pub api: ModelApi,
+    pub formats: ModelFormats,
+    /// What it has refused of this request.
+    pub adaptation: Adaptation,
     /// The provider's name for the model.
     pub model: &'a str,
     pub output_tokens_max: Option<u64>,
@@ -50,12 +56,16 @@ pub struct Target<'a> {
     pub tiers: TierFactors,
 }
 
-/// A POST of `application/json`.
+/// A POST.
 pub struct ProviderRequest {
-    /// Follows the provider's URL, which includes the version: `/messages`.
-    pub path: &'static str,
+    /// Its path follows the provider's URL, which includes the version.
+    pub endpoint: Endpoint,
+    pub content_type: &'static str,
     pub body: Vec<u8>,
     pub reader: ResponseReader,
+    /// Whether a hint for sampling, such as `seed`, was lost in the translation.
+    pub is_approximate: bool,
+    pub offer: Offer,
 }
 
 impl<'a> ModelRequest<'a> {
@@ -99,19 +109,23 @@ impl<'a> ModelRequest<'a> {
     }
 
     fn read(endpoint: Endpoint, body: Box<dyn AsRef<[u8]> + Send + Sync + 'a>) -> Result<Self, ApiError> {
-        let text = utf8((*body).as_ref())?;
+        let bytes = (*body).as_ref();
+        let equivalent = if endpoint.is_media() { media_fields(endpoint, bytes)? } else { None };
+        let text = equivalent.as_deref().map_or_else(|| utf8(bytes), Ok)?;
         let fields = parse_body(text)?;
         let input_tokens = inspection::inspect(text)?;
         let alias = fields.get("model").text().into_owned();
         if alias.is_empty() {
             return Err(ApiError::invalid("model", "must be the name of a model; GET /models lists them"));
         }
-        let delivery = if flag(&fields, "stream")? && endpoint != Endpoint::Embeddings {
-            Delivery::Stream {
-                includes_usage: flag(&fields.get("stream_options").members(), "include_usage")?,
+        let is_stream = flag(&fields, "stream")?;
+        let delivery = match endpoint {
+            Endpoint::Speech if fields.get("stream_format").text() == "sse" => Delivery::Stream { includes_usage: false },
+            Endpoint::Speech => Delivery::Audio,
+            _ if is_stream && (endpoint.format().is_some() || endpoint.is_media() || endpoint == Endpoint::Completions) => {
+                Delivery::Stream { includes_usage: flag(&fields.get("stream_options").members(), "include_usage")? }
             }
-        } else {
-            Delivery::Whole
+            _ => Delivery::Whole,
         };
         // With a limit of 0, Anthropic only fills its cache.
         let limit_min = u64::from(endpoint != Endpoint::Messages);
@@ -130,62 +144,98 @@ impl<'a> ModelRequest<'a> {
         (*self.body).as_ref().len()
     }
 
+    pub fn endpoint(&self) -> Endpoint {
+        self.endpoint
+    }
+
+    /// Returns whether the client gets the response as it arrives.
     pub fn is_stream(&self) -> bool {
-        matches!(self.delivery, Delivery::Stream { .. })
+        matches!(self.delivery, Delivery::Stream { .. } | Delivery::Audio)
+    }
+
+    /// Returns the gateway's own count of tokens, if `error` says that no target has the endpoint for one.
+    pub fn estimated_count(&self, error: &ApiError) -> Option<Vec<u8>> {
+        let body = match self.endpoint {
+            _ if !self.endpoint.is_count() || *error != self.endpoint.unserved() => return None,
+            Endpoint::ResponseTokens => ObjectWriter::new().with("object", Quoted("response.input_tokens")),
+            _ => ObjectWriter::new(),
+        };
+        Some(body.with("input_tokens", self.input_tokens).with("estimated", true).finish().into_bytes())
     }
 
     /// Returns the tokens to reserve, given the alias's limit.
     pub fn estimate(&self, output_tokens_max: Option<u64>) -> Tokens {
         let each = self.output_limit(output_tokens_max).unwrap_or(u64::MAX).min(RESERVED_OUTPUT_TOKENS_MAX);
-        let output = if self.endpoint == Endpoint::Embeddings { 0 } else { each * self.choices };
+        let output = match self.endpoint {
+            _ if self.endpoint.is_count() => return Tokens::default(),
+            Endpoint::Embeddings | Endpoint::Moderations => 0,
+            _ => each * self.choices,
+        };
         Tokens { input: self.input_tokens, output, is_estimated: true, ..Tokens::default() }
     }
 
     /// Edits or translates the original request. `now` is the time since the Unix epoch.
-    /// An error has status 400 and concerns only targets of this format.
+    /// An error has status 400 and concerns only this target.
     pub fn for_target(&self, target: &Target<'_>, now: Duration) -> Result<ProviderRequest, ApiError> {
-        let fields = parse_body(utf8((*self.body).as_ref())?)?;
-        let (provider, body) = if self.endpoint.api() == target.api {
-            (self.endpoint, self.edit(&fields, target))
-        } else if self.endpoint == Endpoint::ChatCompletions && target.api == ModelApi::Anthropic {
-            let limit = self.output_limit(target.output_tokens_max).unwrap_or(DEFAULT_OUTPUT_TOKENS);
-            (Endpoint::Messages, anthropic::request::to_messages(&fields)?.with("max_tokens", limit))
-        } else {
-            let predicate = format!("has no provider that serves {}", self.endpoint.path());
-            return Err(ApiError::unsupported("model", &predicate));
+        let Target { api, formats, adaptation, .. } = *target;
+        let client = self.endpoint;
+        let provider = client.at_provider(api, formats, adaptation.format).ok_or_else(|| client.unserved())?;
+        let output_tokens_max = target.output_tokens_max.into_iter().chain(adaptation.output_tokens_max).min();
+        let target = &Target { output_tokens_max, ..*target };
+        let request = |content_type, body, tier, translation: Option<Translation>| {
+            let estimate = Tokens { tier, ..self.estimate(output_tokens_max) };
+            let exchange = Exchange { client, provider, delivery: self.delivery, estimate, key: target.key.into() };
+            ProviderRequest {
+                endpoint: provider,
+                content_type,
+                body,
+                is_approximate: translation.as_ref().is_some_and(|translation| translation.members.is_approximate),
+                reader: ResponseReader::new(exchange, translation.map(|translation| translation.translator)),
+                offer: Offer { client, provider, formats, adaptation },
+            }
         };
-        let reader = ResponseReader::new(Exchange {
-            client: self.endpoint,
-            provider,
-            delivery: self.delivery,
-            estimate: Tokens {
-                tier: adjustments::selected_tier(&fields, &target.tiers),
-                ..self.estimate(target.output_tokens_max)
-            },
-            key: target.key.into(),
-            created: now.as_secs(),
-        });
-        let body = body.with("model", Quoted(target.model)).finish().into_bytes();
-        Ok(ProviderRequest { path: provider.path(), body, reader })
+        let original = (*self.body).as_ref();
+        if Form::is_in(original) {
+            return Ok(request(form::CONTENT_TYPE, Form::parse(original)?.for_model(target.model), None, None));
+        }
+        let fields = parse_body(utf8(original)?)?;
+        let translation = match client.format().zip(provider.format()) {
+            Some((from, to)) if from != to => Some(formats::translate(&fields, from, to, now)?),
+            _ => None,
+        };
+        let unsealed = match client.conversation_format() {
+            Some(format) if translation.is_none() => seal::without_sealed(format, &fields),
+            _ => None,
+        };
+        let fields = match (&translation, &unsealed) {
+            (Some(translation), _) => translation.members.as_object(),
+            (None, Some(unsealed)) => parse_body(unsealed)?,
+            (None, None) => fields,
+        };
+        let body = self.edit(provider, &fields, target).with("model", Quoted(target.model)).finish();
+        let tier = adjustments::selected_tier(&fields, &target.tiers);
+        drop(fields);
+        Ok(request("application/json", adaptation.apply(provider, body)?.into_bytes(), tier, translation))
     }
 
     fn output_limit(&self, of_alias: Option<u64>) -> Option<u64> {
         self.output_tokens_max.into_iter().chain(of_alias).min()
     }
 
-    /// Returns the body for a target of the client's format, without `model`.
-    fn edit(&self, fields: &Object<'_>, target: &Target<'_>) -> ObjectWriter {
-        let is_legacy = self.endpoint == Endpoint::ChatCompletions
+    /// Returns the body for `endpoint`, without `model`. `fields` are in its format.
+    fn edit(&self, endpoint: Endpoint, fields: &Object<'_>, target: &Target<'_>) -> ObjectWriter {
+        let is_legacy = endpoint == Endpoint::ChatCompletions
             && target.legacy_chat.unwrap_or_else(|| family::lacks_newer_chat_fields(target.model));
-        let limit_keys: &[&str] = match self.endpoint {
+        let limit_keys: &[&str] = match endpoint {
             Endpoint::ChatCompletions if is_legacy => &["max_tokens"],
             // Reasoning models reject `max_tokens`, so it is sent only if the client did.
             Endpoint::ChatCompletions => &["max_completion_tokens", "max_tokens"],
             Endpoint::Responses => &["max_output_tokens"],
-            Endpoint::Messages => &["max_tokens"],
-            Endpoint::Embeddings | Endpoint::Models | Endpoint::Model => return fields.without(&["model"]),
+            Endpoint::Messages | Endpoint::Completions => &["max_tokens"],
+            Endpoint::Embeddings => return fields.without(&["model"]),
+            _ => &[],
         };
-        let needs_usage_option = self.endpoint == Endpoint::ChatCompletions && self.is_stream();
+        let needs_usage_option = matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) && self.is_stream();
         let mut body = ObjectWriter::new();
         for (key, value) in fields.iter() {
             match key {
@@ -210,21 +260,34 @@ impl<'a> ModelRequest<'a> {
                 _ => body.add(key, value),
             }
         }
-        let required = (self.endpoint == Endpoint::Messages).then_some(DEFAULT_OUTPUT_TOKENS);
-        if limit_keys.iter().all(|key| fields.get(key).is_null())
+        let required = (endpoint == Endpoint::Messages).then_some(DEFAULT_OUTPUT_TOKENS);
+        if let Some(key) = limit_keys.first()
+            && limit_keys.iter().all(|key| fields.get(key).is_null())
             && let Some(limit) = self.output_limit(target.output_tokens_max).or(required)
         {
-            body.add(limit_keys[0], limit);
+            body.add(key, limit);
         }
         if needs_usage_option {
             let options = fields.get("stream_options").members().without(&["include_usage"]);
             body.add("stream_options", options.with("include_usage", true));
         }
-        if target.api == ModelApi::OpenAi && !is_legacy {
+        if matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Responses | Endpoint::ImageEdits) && !is_legacy {
             body.add("store", false);
         }
         body
     }
+}
+
+/// Returns the JSON by which a request for audio or images is checked, unless that is its body.
+fn media_fields(endpoint: Endpoint, body: &[u8]) -> Result<Option<String>, ApiError> {
+    let form = if Form::is_in(body) { Some(Form::parse(body)?.to_json()) } else { None };
+    let fields = parse_body(form.as_deref().map_or_else(|| utf8(body), Ok)?)?;
+    // That of an image is no request to store anything.
+    if endpoint.is_image() && fields.get("background").is_string() {
+        return Ok(Some(fields.without(&["background"]).finish()));
+    }
+    drop(fields);
+    Ok(form)
 }
 
 fn utf8(body: &[u8]) -> Result<&str, ApiError> {

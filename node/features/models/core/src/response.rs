@@ -1,5 +1,6 @@
 //! Turns the body of a provider's 2xx response into that of the client's.
 
+mod media;
 pub(crate) mod replay;
 mod stream;
 mod whole;
@@ -8,11 +9,12 @@ use graticule_node_base::model::Tokens;
 
 use self::stream::Stream;
 use crate::error::ApiError;
+use crate::formats::Translator;
 use crate::meter::Meter;
 use crate::onset::Onset;
 use crate::sse::Decoder;
 
-use crate::exchange::{self, Exchange};
+use crate::exchange::{self, Delivery, Exchange};
 
 /// Reads one response. How the body is split affects neither the output nor the tokens.
 ///
@@ -24,6 +26,10 @@ pub struct ResponseReader {
     input: Input,
     stream: Stream,
     meter: Meter,
+    /// What the provider calls a body that may pass as it is.
+    stated_type: Option<&'static str>,
+    /// The type of a body that passes as it is, once it has begun.
+    opaque_type: Option<&'static str>,
 }
 
 /// The first byte tells JSON from events, because providers ignore `stream` and mislabel bodies.
@@ -31,6 +37,7 @@ enum Input {
     Undecided,
     Whole(Parts),
     Events(Decoder),
+    Audio,
     Complete,
     Failed(ApiError),
 }
@@ -43,18 +50,29 @@ struct Parts {
 }
 
 impl ResponseReader {
-    pub(crate) fn new(exchange: Exchange) -> Self {
+    pub(crate) fn new(exchange: Exchange, translator: Option<Box<Translator>>) -> Self {
         let meter = Meter::in_tier(exchange.estimate.tier);
-        Self { exchange, input: Input::Undecided, stream: Stream::default(), meter }
+        let stream = Stream::new(translator);
+        Self { exchange, input: Input::Undecided, stream, meter, stated_type: None, opaque_type: None }
+    }
+
+    /// Takes the provider's `Content-Type`, before its body.
+    pub fn note_content_type(&mut self, header: Option<&[u8]>) {
+        if self.exchange.client.is_media() {
+            self.stated_type = header.and_then(media::known_type);
+        }
     }
 
     /// Returns the `Content-Type` of the output.
     pub fn content_type(&self) -> &'static str {
-        if self.exchange.is_stream() { "text/event-stream" } else { "application/json" }
+        self.opaque_type.unwrap_or(if self.exchange.is_stream() { "text/event-stream" } else { "application/json" })
     }
 
     /// Reads the next bytes, and appends whole events to `out`. Other output waits for [`Self::finish`].
     pub fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) -> Result<(), ApiError> {
+        if matches!(self.input, Input::Undecided) && self.exchange.client.is_media() && !bytes.is_empty() {
+            self.begin_opaque(bytes);
+        }
         if matches!(self.input, Input::Undecided) {
             let is_padding = |byte: &&u8| byte.is_ascii_whitespace() || BYTE_ORDER_MARK.contains(byte);
             bytes = &bytes[bytes.iter().take_while(is_padding).count()..];
@@ -75,6 +93,10 @@ impl ResponseReader {
                 body.push(bytes);
                 Ok(())
             }
+            Input::Audio => {
+                out.extend_from_slice(bytes);
+                Ok(())
+            }
             Input::Events(decoder) => {
                 decoder.push(bytes, |item| self.stream.handle(&item, &self.exchange, &mut self.meter, out))
             }
@@ -84,17 +106,32 @@ impl ResponseReader {
 
     /// Handles the regular end of the provider's body. The response is complete unless this fails.
     pub fn finish(&mut self, out: &mut Vec<u8>) -> Result<(), ApiError> {
-        if let Input::Whole(body) = &mut self.input {
-            let body = std::mem::take(body).join();
-            let result = whole::read(&String::from_utf8_lossy(&body), &self.exchange, &mut self.meter, out);
-            self.input = result.map_or_else(Input::Failed, |()| Input::Complete);
+        // The transcript of silence is empty.
+        if matches!(self.input, Input::Undecided) && self.stated_type.is_some() && self.exchange.delivery == Delivery::Whole {
+            self.begin_opaque(b"");
+        }
+        match &mut self.input {
+            Input::Audio => self.input = Input::Complete,
+            Input::Whole(body) if self.opaque_type.is_some() => {
+                out.append(&mut std::mem::take(body).join());
+                self.input = Input::Complete;
+            }
+            Input::Whole(body) => {
+                let body = std::mem::take(body).join();
+                let translator = self.stream.translator.take();
+                let result = whole::read(&String::from_utf8_lossy(&body), &self.exchange, translator, &mut self.meter, out);
+                self.input = result.map_or_else(Input::Failed, |()| Input::Complete);
+            }
+            // The empty line below would look like audio.
+            Input::Undecided => return self.advance(Err(exchange::incomplete()), out),
+            _ => {}
         }
         // The last event may lack its empty line.
         self.push(b"\n\n", out)?;
         if self.is_complete() {
             return Ok(());
         }
-        let result = self.stream.finish(&self.meter, out);
+        let result = self.stream.finish(&self.exchange, &self.meter, out);
         self.advance(result, out)
     }
 
@@ -107,7 +144,12 @@ impl ResponseReader {
 
     /// Returns whether anything was written. Comments and pings before the first event are not.
     pub fn has_begun(&self) -> bool {
-        self.stream.has_begun() || self.is_complete()
+        self.stream.has_begun() || self.has_audio() || self.is_complete()
+    }
+
+    /// Returns whether audio was written. It has no event for an error, so a response that fails must be aborted.
+    pub fn has_audio(&self) -> bool {
+        self.opaque_type.is_some() && self.exchange.delivery == Delivery::Audio
     }
 
     /// Returns whether text, reasoning or a tool call was written, or the whole response.
@@ -117,7 +159,7 @@ impl ResponseReader {
 
     /// Before [`Onset::Output`], a caller that has held back what was written can discard it, and try the next target.
     pub fn onset(&self) -> Onset {
-        if self.is_complete() { Onset::Output } else { self.stream.onset }
+        if self.is_complete() || self.has_audio() { Onset::Output } else { self.stream.onset }
     }
 
     /// Returns whether all of a successful response was written. Further input is ignored.
@@ -129,8 +171,8 @@ impl ResponseReader {
     pub fn buffered_bytes(&self) -> usize {
         match &self.input {
             Input::Whole(body) => body.bytes,
-            Input::Events(decoder) => decoder.buffered_bytes(),
-            Input::Undecided | Input::Complete | Input::Failed(_) => 0,
+            Input::Events(decoder) => decoder.buffered_bytes() + self.stream.retained_bytes(),
+            Input::Undecided | Input::Audio | Input::Complete | Input::Failed(_) => 0,
         }
     }
 
@@ -140,7 +182,7 @@ impl ResponseReader {
             (_, None) => self.buffered_bytes(),
             (Input::Undecided, Some(next)) => next.len(),
             (Input::Events(decoder), Some(next)) if memchr::memchr2(b'\n', b'\r', next).is_some() => {
-                decoder.buffered_bytes() + next.len()
+                decoder.buffered_bytes() + next.len() + self.stream.retained_bytes() / REPEATS_PER_PARSE
             }
             // They are only copied.
             (_, Some(next)) => next.len() / COPIES_PER_PARSE,
@@ -166,6 +208,7 @@ impl ResponseReader {
             Input::Undecided => Input::Undecided,
             Input::Whole(_) => Input::Whole(Parts::default()),
             Input::Events(_) => Input::Events(Decoder::default()),
+            Input::Audio => Input::Audio,
             Input::Complete => Input::Complete,
             Input::Failed(error) => Input::Failed(error.clone()),
         };
@@ -174,6 +217,7 @@ impl ResponseReader {
             input,
             stream: self.stream.progress(),
             meter: self.meter.clone(),
+            ..*self
         };
         std::mem::replace(self, stand_in)
     }
@@ -184,7 +228,22 @@ impl ResponseReader {
         if !self.exchange.is_stream() && matches!(self.input, Input::Undecided | Input::Whole(_)) {
             return self.exchange.estimate;
         }
-        self.meter.tokens(self.exchange.estimate.input)
+        let tokens = self.meter.tokens(self.exchange.estimate.input);
+        match self.exchange.client {
+            client if client.is_count() => Tokens::default(),
+            // The provider charges by duration.
+            _ if tokens.audio_seconds > 0 && tokens.is_estimated => {
+                Tokens { audio_seconds: tokens.audio_seconds, ..Tokens::default() }
+            }
+            _ => tokens,
+        }
+    }
+
+    fn begin_opaque(&mut self, start: &[u8]) {
+        self.opaque_type = media::opaque_type(&self.exchange, self.stated_type, start);
+        if self.opaque_type.is_some() {
+            self.input = if self.has_audio() { Input::Audio } else { Input::Whole(Parts::default()) };
+        }
     }
 
     fn advance(&mut self, result: Result<(), ApiError>, out: &mut Vec<u8>) -> Result<(), ApiError> {
@@ -217,6 +276,8 @@ impl Parts {
 const PART_BYTES_MAX: usize = 256 << 10;
 /// About how many bytes are copied in the time in which one is parsed and translated.
 const COPIES_PER_PARSE: usize = 64;
+/// The same for what a translation has kept, and repeats in several events.
+const REPEATS_PER_PARSE: usize = 8;
 /// A full batch of large embeddings has 32 MiB in base64, and over 100 MiB as numbers.
 const HELD_EMBEDDINGS_BYTES_MAX: usize = 8 << 20;
 const BODY_BYTES_MAX: usize = 64 << 20;

@@ -2,7 +2,7 @@
 
 use graticule_node_base::model::Tokens;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method, Response};
+use http::{HeaderValue, Method, Response, StatusCode};
 use serde_json::{Value, json};
 
 use crate::endpoint::Endpoint;
@@ -69,8 +69,9 @@ fn whole_response(endpoint: Endpoint, text: &str, tokens: &Tokens) -> Result<Val
             "data": [{ "object": "embedding", "index": 0, "embedding": [1.0, 0.0] }],
             "usage": { "prompt_tokens": input, "total_tokens": input },
         })),
-        Endpoint::Models | Endpoint::Model => {
-            Err(ApiError::unsupported("model", "is a stand-in, which lists no models"))
+        _ => {
+            let message = format!("A stand-in provider does not serve {}.", endpoint.path());
+            Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_url", message))
         }
     }
 }

@@ -158,15 +158,14 @@ impl<'a> Prompt<'a> {
         let has_no_effect = match key {
             _ if value.is_null() => true,
             "model" | "store" | "metadata" | "stream_options" => true,
-            // The gateway sets the limit.
-            "max_tokens" | "max_completion_tokens" | "max_output_tokens" => true,
+            // The gateway sets the limit. Only Anthropic gives 0 a meaning.
+            "max_tokens" | "max_completion_tokens" | "max_output_tokens" => value.as_u64() != Some(0),
             "n" | "top_p" => value.as_u64() == Some(1),
             "frequency_penalty" | "presence_penalty" | "top_logprobs" => value.as_u64() == Some(0),
             "logprobs" | "background" => value.as_bool() == Some(false),
             "logit_bias" => value.as_object().is_some_and(|biases| biases.iter().next().is_none()),
             "modalities" => value.as_array().is_some_and(|all| all.iter().all(|each| each.text() == "text")),
             "service_tier" => matches!(value.escaped(), "auto" | "default" | "standard_only"),
-            "speed" => value.escaped() == "standard",
             "verbosity" => value.escaped() == "medium",
             "stop" | "mcp_servers" => value.as_array().is_some_and(|all| all.is_empty()),
             _ => false,
@@ -320,7 +319,7 @@ impl Members {
             "seed" | "frequency_penalty" | "presence_penalty" | "top_k" => self.is_approximate = true,
             // These concern the price, the provider's records or the length of the answer.
             "cache_control" | "prompt_cache_key" | "prompt_cache_options" | "prompt_cache_retention"
-            | "safety_identifier" | "user" | "verbosity" => {}
+            | "safety_identifier" | "user" | "service_tier" | "speed" | "verbosity" => {}
             _ => return Err(setting.param.into()),
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! The JSON schemas that providers can enforce.
 
-use crate::json::{Array, Escaped, Json, Object, ObjectWriter, Quoted};
+use crate::json::{Array, Escaped, Json, Object, ObjectWriter, escape};
 
 /// Returns a schema that Anthropic can enforce. As in its SDK, other constraints move to the description.
 pub(super) fn for_anthropic(schema: Json<'_>) -> String {
@@ -41,8 +41,7 @@ fn rewritten(schema: Json<'_>, depth_left: usize) -> String {
     }
     let description = object.get("description").escaped();
     let separator = if description.is_empty() { "" } else { r"\n\n" };
-    let constraints = Quoted(&moved.finish()).to_string();
-    let joined = [description, separator, &constraints[1..constraints.len() - 1]].concat();
+    let joined = [description, separator, &escape(&moved.finish())].concat();
     kept.with("description", Escaped(&joined)).finish()
 }
 

@@ -8,7 +8,30 @@ pub(crate) fn write(endpoint: Endpoint, response: &Object<'_>, includes_usage: b
     match endpoint {
         Endpoint::Messages => write_message(response, out),
         Endpoint::Responses => write_response(response, out),
-        _ => write_completion(response, includes_usage, out),
+        Endpoint::ChatCompletions => write_completion(response, includes_usage, out),
+        Endpoint::Completions => {
+            write_event(out, "", response.without(&[]));
+            write_event(out, "", DONE);
+        }
+        _ => write_media(endpoint, response, out),
+    }
+}
+
+fn write_media(endpoint: Endpoint, response: &Object<'_>, out: &mut Vec<u8>) {
+    let mut write = |kind, event: ObjectWriter| write_event(out, kind, event.with("type", Quoted(kind)));
+    let usage = || ObjectWriter::new().copying("usage", response);
+    if endpoint == Endpoint::Speech {
+        write("speech.audio.delta", ObjectWriter::new().with("audio", response.get("audio_data")));
+        write("speech.audio.done", usage());
+    } else if endpoint.is_image() {
+        let kind = if endpoint == Endpoint::ImageGenerations { "image_generation.completed" } else { "image_edit.completed" };
+        for (index, image) in response.get("data").objects().enumerate() {
+            let event = if index == 0 { usage() } else { ObjectWriter::new() };
+            write(kind, event.copying("b64_json", &image).copying("url", &image));
+        }
+    } else {
+        write("transcript.text.delta", ObjectWriter::new().with("delta", response.get("text")));
+        write("transcript.text.done", usage().copying("text", response));
     }
 }
 
@@ -66,7 +89,7 @@ fn write_message(message: &Object<'_>, out: &mut Vec<u8>) {
         }
         write("content_block_stop", event());
     }
-    let delta = ObjectWriter::new().copying("stop_reason", message).copying("stop_sequence", message);
+    let delta = ObjectWriter::new().copying("stop_reason", message).copying("stop_sequence", message).copying("stop_details", message);
     write("message_delta", ObjectWriter::new().with("delta", delta).copying("usage", message));
     write("message_stop", ObjectWriter::new());
 }

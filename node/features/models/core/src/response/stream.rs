@@ -5,7 +5,7 @@ use graticule_node_base::model::ModelApi;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::exchange::{Exchange, incomplete, malformed};
-use crate::formats::anthropic::response::ChunkWriter;
+use crate::formats::Translator;
 use crate::json::Object;
 use crate::meter::Meter;
 use crate::onset::Onset;
@@ -13,12 +13,13 @@ use crate::sse::{DONE, Item, write_event};
 
 #[derive(Default)]
 pub(super) struct Stream {
-    /// How many events have led to output.
+    /// How many events were written. Of a translation, the count is exact only if the format numbers them.
     events: u64,
     has_finish_reason: bool,
     is_complete: bool,
     pub(super) onset: Onset,
-    chunks: ChunkWriter,
+    /// `None` if the provider has the format of the client.
+    pub(super) translator: Option<Box<Translator>>,
 }
 
 impl ApiError {
@@ -33,11 +34,15 @@ impl ApiError {
             event["type"] = "error".into();
             event["sequence_number"] = position.into();
         }
-        write_event(out, if endpoint == Endpoint::ChatCompletions { "" } else { "error" }, event);
+        write_event(out, if matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) { "" } else { "error" }, event);
     }
 }
 
 impl Stream {
+    pub(super) fn new(translator: Option<Box<Translator>>) -> Self {
+        Self { translator, ..Self::default() }
+    }
+
     pub(super) fn handle(
         &mut self,
         item: &Item<'_>,
@@ -52,8 +57,8 @@ impl Stream {
                 return Ok(());
             }
             Item::Event { data: DONE, .. } => {
-                return self
-                    .end_chat(exchange.provider == Endpoint::ChatCompletions && self.has_begun(), out);
+                let may_end = !matches!(exchange.provider, Endpoint::Messages | Endpoint::Responses);
+                return self.end_chat(may_end && self.has_begun(), exchange, meter, out);
             }
             Item::Event { name, data } => (name, data),
         };
@@ -64,37 +69,40 @@ impl Stream {
         }
         // Anthropic's SDKs skip events without a name.
         let kind = if kind.is_empty() { name } else { kind };
-        let written = out.len();
-        match exchange.provider {
-            _ if matches!(kind, "ping" | "keepalive") => self.keep_alive(out),
-            Endpoint::Messages => {
-                self.read_message_event(kind, &event, meter)?;
-                if exchange.is_translated() {
-                    self.chunks.translate(kind, &event, exchange, meter, out)?;
-                } else {
-                    write_event(out, kind, data);
-                }
+        // The name under which the event passes, if it does.
+        let passed = match exchange.provider {
+            _ if matches!(kind, "ping" | "keepalive") => {
+                self.keep_alive(out);
+                return Ok(());
             }
-            Endpoint::Responses => {
-                self.read_response_event(kind, &event, &exchange.key, meter)?;
-                write_event(out, kind, data);
+            Endpoint::Messages => self.read_message_event(kind, &event, meter).map(|()| Some(kind))?,
+            Endpoint::Responses => self.read_response_event(kind, &event, &exchange.key, meter).map(|()| Some(kind))?,
+            provider if provider.is_media() && event.get("choices").is_null() => {
+                self.read_media_event(kind, &event, meter).map(|()| Some(name))?
             }
-            _ => {
-                let is_only_usage = self.read_chunk(&event, meter)?;
-                if !is_only_usage || exchange.includes_usage() {
-                    write_event(out, name, data);
-                }
+            provider => {
+                let is_only_usage = self.read_chunk(&event, provider, meter)?;
+                (!is_only_usage || exchange.includes_usage()).then_some(name)
             }
+        };
+        if self.translator.is_some() {
+            self.translate(Some((kind, &event)), exchange, meter, out)?;
+        } else if let Some(name) = passed {
+            write_event(out, name, data);
+            self.events += 1;
         }
         self.onset.observe(kind, &event, meter);
-        self.events += u64::from(out.len() > written);
         Ok(())
     }
 
     /// Handles the end of a body that lacked its last event. Some servers omit `[DONE]`, but nothing is
     /// missing after a finish reason and the usage.
-    pub(super) fn finish(&mut self, meter: &Meter, out: &mut Vec<u8>) -> Result<(), ApiError> {
-        self.end_chat(self.has_finish_reason && meter.is_current(), out)
+    pub(super) fn finish(&mut self, exchange: &Exchange, meter: &Meter, out: &mut Vec<u8>) -> Result<(), ApiError> {
+        if exchange.provider.is_media() && self.has_finish_reason {
+            self.is_complete = true;
+            return Ok(());
+        }
+        self.end_chat(self.has_finish_reason && meter.is_current(), exchange, meter, out)
     }
 
     /// Ends a stream that has begun such that the SDKs raise an exception.
@@ -106,7 +114,12 @@ impl Stream {
 
     /// Returns a stream that has come as far, and has nothing of the translation.
     pub(super) fn progress(&self) -> Self {
-        Self { chunks: ChunkWriter::default(), ..*self }
+        Self { translator: None, ..*self }
+    }
+
+    /// Returns how much of the output the translation keeps.
+    pub(super) fn retained_bytes(&self) -> usize {
+        self.translator.as_ref().map_or(0, |translator| translator.retained_bytes())
     }
 
     pub(super) fn has_begun(&self) -> bool {
@@ -123,17 +136,55 @@ impl Stream {
         }
     }
 
-    fn end_chat(&mut self, is_complete: bool, out: &mut Vec<u8>) -> Result<(), ApiError> {
+    fn end_chat(&mut self, is_complete: bool, exchange: &Exchange, meter: &Meter, out: &mut Vec<u8>) -> Result<(), ApiError> {
         if !is_complete {
             return Err(incomplete());
         }
         self.is_complete = true;
+        if self.translator.is_some() {
+            return self.translate(None, exchange, meter, out);
+        }
         write_event(out, "", DONE);
         Ok(())
     }
 
+    /// Writes the client's events for one of the provider, and the last ones if the stream is complete. A failure writes none.
+    fn translate(
+        &mut self,
+        event: Option<(&str, &Object<'_>)>,
+        exchange: &Exchange,
+        meter: &Meter,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ApiError> {
+        let Some(translator) = &mut self.translator else { return Ok(()) };
+        let written = out.len();
+        let mut result = event.map_or(Ok(()), |(kind, event)| translator.event(kind, event, out));
+        if self.is_complete {
+            result = result.and_then(|()| translator.end(&meter.tokens(exchange.estimate.input), out));
+        }
+        if result.is_err() {
+            self.is_complete = false;
+            out.truncate(written);
+        } else if out.len() > written {
+            self.events = if exchange.client == Endpoint::Responses { translator.sequence_number() } else { self.events + 1 };
+        }
+        result
+    }
+
+    /// There is no event for the end, because each of several images has one that completes it.
+    fn read_media_event(&mut self, kind: &str, event: &Object<'_>, meter: &mut Meter) -> Result<(), ApiError> {
+        if kind.is_empty() {
+            return Err(malformed());
+        }
+        self.onset = Onset::Output;
+        self.has_finish_reason = matches!(kind.rsplit('.').next(), Some("done" | "completed"));
+        meter.observe_bytes(event.get("delta").escaped().len());
+        meter.report_response(ModelApi::OpenAi, event);
+        Ok(())
+    }
+
     /// Returns whether the chunk is the one that `include_usage` adds.
-    fn read_chunk(&mut self, chunk: &Object<'_>, meter: &mut Meter) -> Result<bool, ApiError> {
+    fn read_chunk(&mut self, chunk: &Object<'_>, provider: Endpoint, meter: &mut Meter) -> Result<bool, ApiError> {
         let usage = chunk.get("usage");
         if !self.has_begun() && chunk.get("choices").is_null() {
             return Err(malformed());
@@ -146,7 +197,7 @@ impl Stream {
             }
             has_choice = true;
             self.has_finish_reason = !finish_reason.is_empty();
-            meter.observe(&choice.get("delta").members());
+            meter.observe(&if provider == Endpoint::Completions { choice } else { choice.get("delta").members() });
         }
         if !usage.is_null() {
             meter.report_response(ModelApi::OpenAi, chunk);

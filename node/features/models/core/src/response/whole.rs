@@ -3,15 +3,16 @@
 use super::replay;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
-use crate::exchange::{Delivery, Exchange, malformed};
-use crate::formats::anthropic;
-use crate::json::Object;
+use crate::exchange::{Delivery, Exchange, incomplete, malformed};
+use crate::formats::Translator;
+use crate::json::{Json, Object};
 use crate::meter::Meter;
 
 /// Appends the client's whole body to `out`, or nothing if it fails.
 pub(super) fn read(
     body: &str,
     exchange: &Exchange,
+    translator: Option<Box<Translator>>,
     meter: &mut Meter,
     out: &mut Vec<u8>,
 ) -> Result<(), ApiError> {
@@ -21,8 +22,15 @@ pub(super) fn read(
         return Err(ApiError::reported(None, &response, &exchange.key));
     }
     measure(&response, exchange.provider, meter)?;
-    if exchange.is_translated() {
-        let body = anthropic::response::completion(&response, exchange, meter);
+    if has_failed(&response, exchange) {
+        return Err(incomplete());
+    }
+    if let Some(mut translator) = translator {
+        let body = translator.whole(&response, &meter.tokens(exchange.estimate.input))?;
+        if exchange.delivery == Delivery::Whole {
+            out.extend_from_slice(body.as_bytes());
+            return Ok(());
+        }
         deliver(&body, &Object::parse(&body).map_err(|_| malformed())?, exchange, out)
     } else {
         deliver(body, &response, exchange, out)
@@ -30,16 +38,24 @@ pub(super) fn read(
 }
 
 fn measure(response: &Object<'_>, provider: Endpoint, meter: &mut Meter) -> Result<(), ApiError> {
-    let results = response.get(match provider {
-        Endpoint::ChatCompletions => "choices",
-        Endpoint::Messages => "content",
-        Endpoint::Responses => "output",
-        Endpoint::Embeddings | Endpoint::Models | Endpoint::Model => "data",
-    });
-    if !results.raw().starts_with('[') {
+    let (key, start) = match provider {
+        Endpoint::ChatCompletions | Endpoint::Completions => ("choices", '['),
+        Endpoint::Messages => ("content", '['),
+        Endpoint::Responses | Endpoint::Compaction => ("output", '['),
+        Endpoint::Moderations => ("results", '['),
+        Endpoint::Transcriptions | Endpoint::Translations => ("text", '"'),
+        // Mistral's has the audio in base64.
+        Endpoint::Speech => ("audio_data", '"'),
+        Endpoint::MessageTokens | Endpoint::ResponseTokens => {
+            return response.get("input_tokens").as_u64().map(drop).ok_or_else(malformed);
+        }
+        _ => ("data", '['),
+    };
+    let results = response.get(key);
+    if !results.raw().starts_with(start) {
         return Err(malformed());
     }
-    if provider == Endpoint::Embeddings {
+    if provider.format().is_none() && provider != Endpoint::Completions {
         meter.set_current(true);
     } else {
         for result in results.as_array().ok_or_else(malformed)? {
@@ -55,6 +71,18 @@ fn measure(response: &Object<'_>, provider: Endpoint, meter: &mut Meter) -> Resu
     Ok(())
 }
 
+/// Returns whether a response without an error would get an ending that it does not have, as events or as plain output.
+fn has_failed(response: &Object<'_>, exchange: &Exchange) -> bool {
+    match (exchange.provider, exchange.delivery) {
+        (_, Delivery::Whole) => false,
+        (Endpoint::Responses, _) => !matches!(response.get("status").escaped(), "completed" | "incomplete" | ""),
+        (Endpoint::ChatCompletions, _) => {
+            response.get("choices").objects().any(|choice| matches!(choice.get("finish_reason").escaped(), "error" | "abort"))
+        }
+        _ => false,
+    }
+}
+
 fn deliver(
     body: &str,
     response: &Object<'_>,
@@ -62,15 +90,21 @@ fn deliver(
     out: &mut Vec<u8>,
 ) -> Result<(), ApiError> {
     match exchange.delivery {
-        Delivery::Whole => out.extend_from_slice(body.as_bytes()),
+        Delivery::Whole | Delivery::Audio => out.extend_from_slice(body.as_bytes()),
         Delivery::Stream { includes_usage } => replay::write(exchange.client, response, includes_usage, out),
         Delivery::Output => {
             let message =
                 response.get("choices").objects().next().ok_or_else(malformed)?.get("message").members();
             let text =
-                anthropic::response::escaped_text(message.get("content").or(message.get("refusal").raw()));
+                escaped_text(message.get("content").or(message.get("refusal").raw()));
             out.extend_from_slice(format!(r#"{{"output":"{text}"}}"#).as_bytes());
         }
     }
     Ok(())
+}
+
+/// Joins the text of `content`, a string or parts, for use between the quotes of a JSON string.
+fn escaped_text(content: Json<'_>) -> String {
+    let parts = content.objects().filter(|part| part.kind() == "text");
+    parts.map(|part| part.get("text").escaped()).chain([content.escaped()]).collect()
 }
