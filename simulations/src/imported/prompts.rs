@@ -45,8 +45,8 @@ impl PromptBody {
         let endpoint = endpoint(route, request)?;
         let can_serve = |alias: &ModelAlias| {
             let has_one_model = alias.targets.windows(2).all(|pair| pair[0].model == pair[1].model);
-            let mut formats = rules.targets(alias).into_iter().map(|permitted| permitted.provider.api);
-            formats.any(|api| api == endpoint.api() || endpoint == Endpoint::ChatCompletions)
+            let mut providers = rules.targets(alias).into_iter().map(|permitted| permitted.provider);
+            providers.any(|provider| endpoint.at_provider(provider.api, provider.formats, None).is_some())
                 && (has_one_model || endpoint != Endpoint::Embeddings)
         };
         let usable = models.iter().find(|(_, alias)| can_serve(alias));
@@ -65,7 +65,9 @@ fn route_of<'d>(directory: &'d Directory, request: &TenantRequest) -> Option<&'d
 }
 
 fn endpoint(route: &Written<ModelRoute>, request: &TenantRequest) -> Option<Endpoint> {
-    Endpoint::of(&Method::POST, request.path.strip_prefix(route.path_prefix.as_str())?).ok()
+    Endpoint::of(&Method::POST, request.path.strip_prefix(route.path_prefix.as_str())?)
+        .ok()
+        .filter(|endpoint| endpoint.format().is_some() || *endpoint == Endpoint::Embeddings)
 }
 
 const TEXT: &str = "A simulated prompt.";

@@ -188,7 +188,13 @@ impl ModelStage<'_> {
             work,
         };
         let bill = Bill::new(account, record.slot().revocation_signal(), calls);
-        targets.try_in_turn(permitted, bill).await.inspect(|_| self.body.stop_keeping())
+        let result = targets.try_in_turn(permitted, bill).await;
+        if let Err(Stop::Error(error, _)) = &result
+            && let Some(count) = request.estimated_count(error)
+        {
+            return Ok(own_responses::json(StatusCode::OK, count));
+        }
+        result.inspect(|_| self.body.stop_keeping())
     }
 
     /// Returns the targets that may get the prompt, at least one.

@@ -64,7 +64,8 @@ impl Offer {
     pub fn remedy(&self, status: StatusCode, body: &[u8], error: &ApiError) -> Remedy {
         let body = String::from_utf8_lossy(&body[..body.len().min(SEARCHED_BYTES_MAX)]).to_ascii_lowercase();
         let blames_model = !self.client.is_count() && (body.contains("model") || body.contains("deployment"));
-        let lacks_path = matches!(status.as_u16(), 405 | 501) || (status == StatusCode::NOT_FOUND && !blames_model);
+        let lacks_path =
+            matches!(status.as_u16(), 405 | 501) || (status == StatusCode::NOT_FOUND && !blames_model);
         let Some(format) = self.provider.format() else {
             let is_unserved = lacks_path && self.provider != Endpoint::Embeddings;
             return if is_unserved { Remedy::Unserved(self.client.unserved()) } else { Remedy::None };
@@ -72,10 +73,13 @@ impl Offer {
         let is_rejected = matches!(status.as_u16(), 400 | 422) && !error.fault.is_of_provider();
         let other_format = match format {
             ModelFormat::Responses if lacks_path => Some(ModelFormat::Chat),
-            ModelFormat::Chat if status.is_client_error() && body.contains("v1/responses") => Some(ModelFormat::Responses),
+            ModelFormat::Chat if status.is_client_error() && body.contains("v1/responses") => {
+                Some(ModelFormat::Responses)
+            }
             _ => None,
         };
-        if self.adaptation.format.is_none() && other_format.is_some_and(|other| self.formats.contains(other)) {
+        if self.adaptation.format.is_none() && other_format.is_some_and(|other| self.formats.contains(other))
+        {
             Remedy::Adapt(Adaptation { format: other_format, ..Adaptation::default() })
         } else if !is_rejected || error.fault == Fault::Filtered {
             Remedy::None
@@ -90,27 +94,37 @@ impl Offer {
 
     /// Only the first parameter that an error names counts, so the same error never leads to a second change.
     fn adapted(&self, format: ModelFormat, error: &ApiError) -> Option<Adaptation> {
-        let text = [error.param.as_deref().unwrap_or_default(), &error.message, &error.code].join(" ").to_ascii_lowercase();
+        let text = [error.param.as_deref().unwrap_or_default(), &error.message, &error.code]
+            .join(" ")
+            .to_ascii_lowercase();
         let has = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
         let mut words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let named = words.find_map(|word| Change::named(word, format));
         let is_limit_too_high = named == Some(Change::RenameLimit) && has(LIMIT_TOO_HIGH);
         let change = match named {
             _ if is_limit_too_high && format == ModelFormat::Messages => {
-                let maximum = text.split_once("> ")?.1.split(|letter: char| !letter.is_ascii_digit()).next()?;
+                let maximum =
+                    text.split_once("> ")?.1.split(|letter: char| !letter.is_ascii_digit()).next()?;
                 let output_tokens_max = Some(maximum.parse().ok().filter(|maximum| *maximum > 0)?);
                 let is_first = self.adaptation.output_tokens_max.is_none();
                 return is_first.then_some(Adaptation { output_tokens_max, ..self.adaptation });
             }
             _ if is_limit_too_high => Change::DropLimit,
             // Messages need a limit, for which clients choose a large one.
-            None if self.client == Endpoint::Messages && format != ModelFormat::Messages && has(LIMIT_BEYOND_CONTEXT) => {
+            None if self.client == Endpoint::Messages
+                && format != ModelFormat::Messages
+                && has(LIMIT_BEYOND_CONTEXT) =>
+            {
                 Change::DropLimit
             }
             Some(_) if has(UNREADABLE_REASONING) => Change::ForgetReasoning,
             _ if !has(REFUSED) => return None,
             Some(_) if has(&["cannot both"]) && has(&["top_p"]) => Change::named("top_p", format)?,
-            Some(_) if has(&["adaptive"]) && !has(&["temperature", "top_"]) && !self.adaptation.has(Change::SwitchThinking) => {
+            Some(_)
+                if has(&["adaptive"])
+                    && !has(&["temperature", "top_"])
+                    && !self.adaptation.has(Change::SwitchThinking) =>
+            {
                 Change::SwitchThinking
             }
             change => change?,
@@ -130,7 +144,8 @@ impl Adaptation {
         for change in self.changes.iter().flatten() {
             let fields = Object::parse(&body).ok().zip(provider.format());
             let changed = fields.and_then(|(fields, format)| change.apply(format, &fields));
-            body = changed.ok_or_else(|| ApiError::unsupported("model", "refuses a parameter of the request"))?;
+            body = changed
+                .ok_or_else(|| ApiError::unsupported("model", "refuses a parameter of the request"))?;
         }
         Ok(body)
     }
@@ -146,7 +161,9 @@ impl Change {
             "max_tokens" | "max_completion_tokens" | "max_output_tokens" => Self::RenameLimit,
             "effort" | "reasoning_effort" => Self::DropEffort,
             "strict" => Self::LoosenTools,
-            "reasoning_content" | "signature" | "encrypted_content" | "invalid_encrypted_content" => Self::ForgetReasoning,
+            "reasoning_content" | "signature" | "encrypted_content" | "invalid_encrypted_content" => {
+                Self::ForgetReasoning
+            }
             "reasoning" if format == ModelFormat::Chat => Self::ForgetReasoning,
             // Responses are stored by default.
             "store" if format == ModelFormat::Responses => return None,
@@ -156,13 +173,18 @@ impl Change {
 
     /// Returns `None` if the request has nothing to change.
     fn apply(self, format: ModelFormat, fields: &Object<'_>) -> Option<String> {
-        let without = |keys: &[&str]| keys.iter().any(|key| !fields.get(key).is_null()).then(|| fields.without(keys));
+        let without =
+            |keys: &[&str]| keys.iter().any(|key| !fields.get(key).is_null()).then(|| fields.without(keys));
         let changed = match self {
             Self::Drop(index) => without(&[DISPENSABLE[usize::from(index)]])?,
             Self::DropLimit => without(&LIMITS)?,
             Self::RenameLimit if format != ModelFormat::Chat => return None,
             Self::RenameLimit => {
-                let [old, new] = if fields.get(LIMITS[0]).is_null() { [LIMITS[1], LIMITS[0]] } else { [LIMITS[0], LIMITS[1]] };
+                let [old, new] = if fields.get(LIMITS[0]).is_null() {
+                    [LIMITS[1], LIMITS[0]]
+                } else {
+                    [LIMITS[0], LIMITS[1]]
+                };
                 without(&[old, new])?.with(new, fields.get(new).or(fields.get(old).raw()))
             }
             Self::DropEffort if format == ModelFormat::Messages => {
@@ -184,7 +206,9 @@ impl Change {
             }
             Self::LoosenTools => {
                 let loosened = |tool: Object<'_>| match tool.get("function").as_object() {
-                    Some(function) => tool.without(&["function"]).with("function", function.without(&["strict"])),
+                    Some(function) => {
+                        tool.without(&["function"]).with("function", function.without(&["strict"]))
+                    }
                     None => tool.without(&["strict"]),
                 };
                 let tools: Vec<_> = fields.get("tools").objects().map(loosened).collect();
@@ -198,19 +222,50 @@ impl Change {
 
 /// Without one of these, an answer still has the form that the client expects.
 const DISPENSABLE: [&str; 19] = [
-    "temperature", "top_p", "top_k", "frequency_penalty", "presence_penalty", "seed", "verbosity", "thinking",
-    "reasoning", "parallel_tool_calls", "context_management", "include", "store", "user", "metadata",
-    "safety_identifier", "prompt_cache_key", "prompt_cache_options", "prompt_cache_retention",
+    "temperature",
+    "top_p",
+    "top_k",
+    "frequency_penalty",
+    "presence_penalty",
+    "seed",
+    "verbosity",
+    "thinking",
+    "reasoning",
+    "parallel_tool_calls",
+    "context_management",
+    "include",
+    "store",
+    "user",
+    "metadata",
+    "safety_identifier",
+    "prompt_cache_key",
+    "prompt_cache_options",
+    "prompt_cache_retention",
 ];
 const LIMITS: [&str; 3] = ["max_tokens", "max_completion_tokens", "max_output_tokens"];
 const REFUSED: &[&str] = &[
-    "unsupported", "not support", "n't support", "deprecated", "not permitted", "unrecognized", "unknown param",
-    "unknown_param", "unknown name", "unknown field", "cannot both", "may only be", "may not be", "must be unset",
-    "too many strict", "must be verified", "does not match any of the expected tags",
+    "unsupported",
+    "not support",
+    "n't support",
+    "deprecated",
+    "not permitted",
+    "unrecognized",
+    "unknown param",
+    "unknown_param",
+    "unknown name",
+    "unknown field",
+    "cannot both",
+    "may only be",
+    "may not be",
+    "must be unset",
+    "too many strict",
+    "must be verified",
+    "does not match any of the expected tags",
 ];
 const UNREADABLE_REASONING: &[&str] = &["invalid `signature`", "invalid_encrypted_content"];
 const LIMIT_TOO_HIGH: &[&str] = &["is too large", "maximum allowed", "cannot be greater than", "is [1, "];
-const LIMIT_BEYOND_CONTEXT: &[&str] = &["in the completion", "for the completion", "output tokens and your prompt"];
+const LIMIT_BEYOND_CONTEXT: &[&str] =
+    &["in the completion", "for the completion", "output tokens and your prompt"];
 /// Anthropic refuses a smaller budget.
 const THINKING_TOKENS_MIN: u64 = 1024;
 const CHANGES_MAX: usize = 6;

@@ -65,7 +65,11 @@ impl Endpoint {
     }
 
     pub fn api(self) -> ModelApi {
-        if matches!(self, Self::Messages | Self::MessageTokens) { ModelApi::Anthropic } else { ModelApi::OpenAi }
+        if matches!(self, Self::Messages | Self::MessageTokens) {
+            ModelApi::Anthropic
+        } else {
+            ModelApi::OpenAi
+        }
     }
 
     /// Returns `None` unless it can be translated.
@@ -88,12 +92,19 @@ impl Endpoint {
     }
 
     /// Returns the endpoint at which a provider serves this one, if it does. `preferred` takes precedence.
-    pub fn at_provider(self, api: ModelApi, formats: ModelFormats, preferred: Option<ModelFormat>) -> Option<Self> {
+    pub fn at_provider(
+        self,
+        api: ModelApi,
+        formats: ModelFormats,
+        preferred: Option<ModelFormat>,
+    ) -> Option<Self> {
         let Some(own) = self.format() else {
-            let is_served = self.conversation_format().map_or(api == ModelApi::OpenAi, |format| formats.contains(format));
+            let is_served =
+                self.conversation_format().map_or(api == ModelApi::OpenAi, |format| formats.contains(format));
             return is_served.then_some(self);
         };
-        let format = preferred.or(formats.contains(own).then_some(own)).or_else(|| formats.members().next())?;
+        let format =
+            preferred.or(formats.contains(own).then_some(own)).or_else(|| formats.members().next())?;
         Some(match format {
             ModelFormat::Chat => Self::ChatCompletions,
             ModelFormat::Responses => Self::Responses,
@@ -174,4 +185,20 @@ fn model(alias: &str) -> Value {
 
 /// The value of the header `anthropic-version` that this crate implements.
 pub const ANTHROPIC_VERSION: &str = "2023-06-01";
-const POSTED: [Endpoint; 15] = [Endpoint::ChatCompletions, Endpoint::Responses, Endpoint::Messages, Endpoint::Embeddings, Endpoint::MessageTokens, Endpoint::ResponseTokens, Endpoint::Compaction, Endpoint::Completions, Endpoint::Moderations, Endpoint::Speech, Endpoint::Transcriptions, Endpoint::Translations, Endpoint::ImageGenerations, Endpoint::ImageEdits, Endpoint::ImageVariations];
+const POSTED: [Endpoint; 15] = [
+    Endpoint::ChatCompletions,
+    Endpoint::Responses,
+    Endpoint::Messages,
+    Endpoint::Embeddings,
+    Endpoint::MessageTokens,
+    Endpoint::ResponseTokens,
+    Endpoint::Compaction,
+    Endpoint::Completions,
+    Endpoint::Moderations,
+    Endpoint::Speech,
+    Endpoint::Transcriptions,
+    Endpoint::Translations,
+    Endpoint::ImageGenerations,
+    Endpoint::ImageEdits,
+    Endpoint::ImageVariations,
+];

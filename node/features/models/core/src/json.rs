@@ -212,7 +212,9 @@ pub(crate) fn escape(text: &str) -> String {
 
 /// Returns whether escaped text has only white space.
 pub(crate) fn is_blank(mut escaped: &str) -> bool {
-    let is_space = |digits: &str| u32::from_str_radix(digits, 16).ok().and_then(char::from_u32).is_some_and(char::is_whitespace);
+    let is_space = |digits: &str| {
+        u32::from_str_radix(digits, 16).ok().and_then(char::from_u32).is_some_and(char::is_whitespace)
+    };
     loop {
         escaped = escaped.trim_start();
         escaped = match escaped.as_bytes() {

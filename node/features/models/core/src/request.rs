@@ -120,10 +120,18 @@ impl<'a> ModelRequest<'a> {
         }
         let is_stream = flag(&fields, "stream")?;
         let delivery = match endpoint {
-            Endpoint::Speech if fields.get("stream_format").text() == "sse" => Delivery::Stream { includes_usage: false },
+            Endpoint::Speech if fields.get("stream_format").text() == "sse" => {
+                Delivery::Stream { includes_usage: false }
+            }
             Endpoint::Speech => Delivery::Audio,
-            _ if is_stream && (endpoint.format().is_some() || endpoint.is_media() || endpoint == Endpoint::Completions) => {
-                Delivery::Stream { includes_usage: flag(&fields.get("stream_options").members(), "include_usage")? }
+            _ if is_stream
+                && (endpoint.format().is_some()
+                    || endpoint.is_media()
+                    || endpoint == Endpoint::Completions) =>
+            {
+                Delivery::Stream {
+                    includes_usage: flag(&fields.get("stream_options").members(), "include_usage")?,
+                }
             }
             _ => Delivery::Whole,
         };
@@ -142,10 +150,6 @@ impl<'a> ModelRequest<'a> {
     /// Returns the length of the body, after the variables of a prompt are substituted.
     pub fn body_bytes(&self) -> usize {
         (*self.body).as_ref().len()
-    }
-
-    pub fn endpoint(&self) -> Endpoint {
-        self.endpoint
     }
 
     /// Returns whether the client gets the response as it arrives.
@@ -179,24 +183,34 @@ impl<'a> ModelRequest<'a> {
     pub fn for_target(&self, target: &Target<'_>, now: Duration) -> Result<ProviderRequest, ApiError> {
         let Target { api, formats, adaptation, .. } = *target;
         let client = self.endpoint;
-        let provider = client.at_provider(api, formats, adaptation.format).ok_or_else(|| client.unserved())?;
-        let output_tokens_max = target.output_tokens_max.into_iter().chain(adaptation.output_tokens_max).min();
+        let provider =
+            client.at_provider(api, formats, adaptation.format).ok_or_else(|| client.unserved())?;
+        let output_tokens_max =
+            target.output_tokens_max.into_iter().chain(adaptation.output_tokens_max).min();
         let target = &Target { output_tokens_max, ..*target };
         let request = |content_type, body, tier, translation: Option<Translation>| {
             let estimate = Tokens { tier, ..self.estimate(output_tokens_max) };
-            let exchange = Exchange { client, provider, delivery: self.delivery, estimate, key: target.key.into() };
+            let exchange =
+                Exchange { client, provider, delivery: self.delivery, estimate, key: target.key.into() };
             ProviderRequest {
                 endpoint: provider,
                 content_type,
                 body,
-                is_approximate: translation.as_ref().is_some_and(|translation| translation.members.is_approximate),
+                is_approximate: translation
+                    .as_ref()
+                    .is_some_and(|translation| translation.members.is_approximate),
                 reader: ResponseReader::new(exchange, translation.map(|translation| translation.translator)),
                 offer: Offer { client, provider, formats, adaptation },
             }
         };
         let original = (*self.body).as_ref();
         if Form::is_in(original) {
-            return Ok(request(form::CONTENT_TYPE, Form::parse(original)?.for_model(target.model), None, None));
+            return Ok(request(
+                form::CONTENT_TYPE,
+                Form::parse(original)?.for_model(target.model),
+                None,
+                None,
+            ));
         }
         let fields = parse_body(utf8(original)?)?;
         let translation = match client.format().zip(provider.format()) {
@@ -235,7 +249,8 @@ impl<'a> ModelRequest<'a> {
             Endpoint::Embeddings => return fields.without(&["model"]),
             _ => &[],
         };
-        let needs_usage_option = matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) && self.is_stream();
+        let needs_usage_option =
+            matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) && self.is_stream();
         let mut body = ObjectWriter::new();
         for (key, value) in fields.iter() {
             match key {
@@ -271,7 +286,9 @@ impl<'a> ModelRequest<'a> {
             let options = fields.get("stream_options").members().without(&["include_usage"]);
             body.add("stream_options", options.with("include_usage", true));
         }
-        if matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Responses | Endpoint::ImageEdits) && !is_legacy {
+        if matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Responses | Endpoint::ImageEdits)
+            && !is_legacy
+        {
             body.add("store", false);
         }
         body

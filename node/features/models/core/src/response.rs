@@ -65,7 +65,11 @@ impl ResponseReader {
 
     /// Returns the `Content-Type` of the output.
     pub fn content_type(&self) -> &'static str {
-        self.opaque_type.unwrap_or(if self.exchange.is_stream() { "text/event-stream" } else { "application/json" })
+        self.opaque_type.unwrap_or(if self.exchange.is_stream() {
+            "text/event-stream"
+        } else {
+            "application/json"
+        })
     }
 
     /// Reads the next bytes, and appends whole events to `out`. Other output waits for [`Self::finish`].
@@ -107,7 +111,10 @@ impl ResponseReader {
     /// Handles the regular end of the provider's body. The response is complete unless this fails.
     pub fn finish(&mut self, out: &mut Vec<u8>) -> Result<(), ApiError> {
         // The transcript of silence is empty.
-        if matches!(self.input, Input::Undecided) && self.stated_type.is_some() && self.exchange.delivery == Delivery::Whole {
+        if matches!(self.input, Input::Undecided)
+            && self.stated_type.is_some()
+            && self.exchange.delivery == Delivery::Whole
+        {
             self.begin_opaque(b"");
         }
         match &mut self.input {
@@ -119,7 +126,13 @@ impl ResponseReader {
             Input::Whole(body) => {
                 let body = std::mem::take(body).join();
                 let translator = self.stream.translator.take();
-                let result = whole::read(&String::from_utf8_lossy(&body), &self.exchange, translator, &mut self.meter, out);
+                let result = whole::read(
+                    &String::from_utf8_lossy(&body),
+                    &self.exchange,
+                    translator,
+                    &mut self.meter,
+                    out,
+                );
                 self.input = result.map_or_else(Input::Failed, |()| Input::Complete);
             }
             // The empty line below would look like audio.

@@ -1,16 +1,19 @@
 //! Tests through the public interface. The longer examples are the seeds of the fuzz targets.
 
+mod adaptations;
 mod agreement;
 mod errors;
 mod failover;
+mod passage;
 mod requests;
 mod responses;
+mod translations;
 
 use std::time::Duration;
 
 use graticule_node_base::cost::TierFactors;
 use graticule_node_base::model::ModelApi::{Anthropic, OpenAi};
-use graticule_node_base::model::{ModelApi, Tokens};
+use graticule_node_base::model::{ModelApi, ModelFormat, ModelFormats, Tokens};
 use graticule_node_base::template::Template;
 use serde_json::{Value, json};
 
@@ -31,12 +34,27 @@ fn body(members: &str) -> String {
 fn target(api: ModelApi) -> Target<'static> {
     Target {
         api,
+        formats: ModelFormats::of(api),
+        adaptation: Adaptation::default(),
         model: "large",
         output_tokens_max: Some(50),
         key: KEY,
         legacy_chat: None,
         tiers: TierFactors::default(),
     }
+}
+
+/// Returns a target that speaks only the format of `endpoint`.
+fn speaking(endpoint: Endpoint) -> Target<'static> {
+    let format: Option<ModelFormat> = endpoint.format();
+    Target { formats: format.into_iter().collect(), ..target(endpoint.api()) }
+}
+
+/// Returns what the client gets for the provider's whole `body`, and what it is charged.
+fn deliver(mut reader: ResponseReader, body: impl AsRef<[u8]>) -> (Vec<u8>, Result<Tokens, ApiError>) {
+    let mut output = Vec::new();
+    let result = reader.push(body.as_ref(), &mut output).and_then(|()| reader.finish(&mut output));
+    (output, result.map(|()| reader.tokens()))
 }
 
 fn send(endpoint: Endpoint, api: ModelApi, body: &str) -> Result<ProviderRequest, ApiError> {

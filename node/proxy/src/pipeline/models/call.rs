@@ -9,8 +9,8 @@ use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::Headers;
 use graticule_node_models_core::{
-    ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, Fault, Onset, ResponseReader, permitted_betas,
-    permitted_openai_betas, retry_after,
+    ANTHROPIC_VERSION, ApiError, ERROR_BODY_BYTES_MAX, Endpoint, Fault, Offer, Onset, Remedy, ResponseReader,
+    permitted_betas, permitted_openai_betas, retry_after,
 };
 use graticule_node_policy::policy::{PoolIndex, Provider};
 use graticule_node_routing::retry::Failure;
@@ -38,6 +38,8 @@ pub(super) struct Call<'a> {
     pub(super) unix_time: Duration,
     pub(super) work: &'a JsonWork,
     pub(super) calls: Option<&'a CallLog>,
+    pub(super) content_type: &'static str,
+    pub(super) offer: Offer,
 }
 
 /// A whole response for the client, the first events of a stream, or the beginning of a long batch of embeddings.
@@ -59,6 +61,7 @@ pub(super) enum CallError {
         status: StatusCode,
         error: ApiError,
         retry_after: Option<Duration>,
+        remedy: Remedy,
     },
     /// The status was 2xx, but the body failed before there was any output.
     InBody(ApiError),
@@ -71,14 +74,14 @@ pub(super) enum CallError {
 impl Call<'_> {
     pub(super) async fn send(
         &self,
-        path: &str,
+        endpoint: Endpoint,
         body: &RequestBody,
         reader: &mut ResponseReader,
         memory: Share,
         patience: &mut Patience<'_>,
     ) -> Result<Answer, CallError> {
         let gateway = self.scope.gateway;
-        let prepared = self.pool().zip(self.head(path));
+        let prepared = self.pool().zip(self.head(endpoint));
         let (pool, head) =
             prepared.ok_or(CallError::NoResponse(Failure::not_sent(Reason::BackendUnreachable)))?;
         let requested_at = Instant::now();
@@ -96,6 +99,7 @@ impl Call<'_> {
         if !response.status().is_success() {
             return Err(self.read_error(response).await);
         }
+        reader.note_content_type(response.headers().get("content-type"));
         let pause_max = pool.pool.response_timeout();
         let mut output = Vec::new();
         let beginning =
@@ -126,10 +130,14 @@ impl Call<'_> {
         })
     }
 
-    fn head(&self, path: &str) -> Option<UpstreamRequest> {
-        let Provider { api, authority, base_path, key_header, .. } = self.provider;
-        let mut headers: Headers = [("host", authority.as_str())].into_iter().chain(FIXED_HEADERS).collect();
-        if *api == ModelApi::Anthropic {
+    fn head(&self, endpoint: Endpoint) -> Option<UpstreamRequest> {
+        let path = endpoint.path();
+        let Provider { authority, base_path, key_header, .. } = self.provider;
+        let mut headers: Headers = [("host", authority.as_str()), ("content-type", self.content_type)]
+            .into_iter()
+            .chain(FIXED_HEADERS)
+            .collect();
+        if endpoint.api() == ModelApi::Anthropic {
             headers.append("anthropic-version", ANTHROPIC_VERSION);
             for features in self.client_headers.get_all(ANTHROPIC_BETA).filter_map(permitted_betas) {
                 headers.append(ANTHROPIC_BETA, features);
@@ -167,7 +175,8 @@ impl Call<'_> {
         )
         .await;
         let body = body.ok().and_then(Result::ok).map(Collected::to_bytes).unwrap_or_default();
-        CallError::Status { status, error: ApiError::from_provider(status, &body, self.key), retry_after }
+        let error = ApiError::from_provider(status, &body, self.key);
+        CallError::Status { status, remedy: self.offer.remedy(status, &body, &error), error, retry_after }
     }
 }
 
@@ -293,12 +302,8 @@ impl fmt::Display for CallError {
     }
 }
 
-const FIXED_HEADERS: [(&str, &str); 4] = [
-    ("content-type", "application/json"),
-    ("accept", "application/json"),
-    ("accept-encoding", "identity"),
-    ("user-agent", "graticule"),
-];
+const FIXED_HEADERS: [(&str, &str); 3] =
+    [("accept", "application/json"), ("accept-encoding", "identity"), ("user-agent", "graticule")];
 const ANTHROPIC_BETA: &str = "anthropic-beta";
 const OPENAI_BETA: &str = "openai-beta";
 /// How long opening events are held back if the model is reasoning, or no other target is left.

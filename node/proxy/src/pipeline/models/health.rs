@@ -71,6 +71,11 @@ impl HealthReport {
         rest.is_some()
     }
 
+    /// Ends an attempt that says nothing about the target.
+    pub(super) fn dismiss(&mut self) {
+        self.is_awaited = false;
+    }
+
     /// Reports an attempt that has failed before its first output.
     pub(super) fn end_with(&mut self, error: &CallError) {
         self.is_awaited = false;

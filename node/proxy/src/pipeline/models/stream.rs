@@ -31,6 +31,8 @@ pub(super) struct EventStream {
     step: Step,
     /// Output that is too long for one frame.
     unsent: Bytes,
+    /// Whether audio has broken off, which only an aborted response can tell.
+    is_cut_off: bool,
 }
 
 /// What happens next with the provider's body.
@@ -59,6 +61,7 @@ impl EventStream {
             work,
             step: Step::Receive,
             unsent: Bytes::new(),
+            is_cut_off: false,
         };
         stream.observe();
         stream
@@ -133,6 +136,7 @@ impl EventStream {
             self.answer.pause_max = END_TIMEOUT;
             self.bill.settle();
         } else if self.answer.remainder.is_none() {
+            self.is_cut_off = attempt.reader.has_audio();
             self.health.count_failure("a stream has broken off");
             self.health.fail(RestCause::BrokenStreams, None, false);
             if attempt.reader.onset() == Onset::Output {
@@ -179,6 +183,9 @@ impl Body for EventStream {
         }
         match stream.unsent.len().min(FRAME_BYTES_MAX) {
             0 if stream.answer.remainder.is_some() => Poll::Pending,
+            0 if std::mem::take(&mut stream.is_cut_off) => {
+                Poll::Ready(Some(Err("the provider's audio has broken off".into())))
+            }
             0 => Poll::Ready(None),
             bytes => Poll::Ready(Some(Ok(Frame::data(stream.unsent.split_to(bytes))))),
         }

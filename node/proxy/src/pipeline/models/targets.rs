@@ -8,7 +8,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_models::{ModelMeter, Probe, Rest, RestId};
-use graticule_node_models_core::{ApiError, Fault, ModelRequest, ProviderRequest, Target};
+use graticule_node_models_core::{
+    Adaptation, ApiError, Fault, ModelRequest, ProviderRequest, Remedy, Target,
+};
 use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
 use graticule_node_shared::Moment;
@@ -52,12 +54,22 @@ struct Turn<'t> {
     /// Whether it would not get the request if all targets were healthy.
     is_stand_in: bool,
     round: Round,
+    adaptation: Adaptation,
+    /// Set if the target has just refused a parameter, with the probe that this attempt was.
+    repeats: Option<Repetition>,
+}
+
+#[derive(Clone, Copy)]
+struct Repetition {
+    probe: Option<Probe>,
 }
 
 /// Turns are taken in the order of these values.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Round {
     First,
+    /// Its format lacks a hint for sampling, which another target may take.
+    Approximate,
     /// It was passed over because it rests. The one whose failure is oldest is most likely to have recovered.
     Resting {
         is_hanging: bool,
@@ -72,6 +84,8 @@ enum Outcome {
     Answered(Box<(Answer, HealthReport)>),
     /// The target gets another turn in a later round.
     Deferred(Round),
+    /// The target gets the next turn, without what it has refused.
+    Adapted(Adaptation, Repetition),
     Missed,
 }
 
@@ -84,7 +98,13 @@ impl Targets<'_> {
         let mut misses = Misses::default();
         let first_round = permitted.into_iter().enumerate();
         let mut turns: Vec<_> = first_round
-            .map(|(place, permitted)| Turn { permitted, is_stand_in: place > 0, round: Round::First })
+            .map(|(place, permitted)| Turn {
+                permitted,
+                is_stand_in: place > 0,
+                round: Round::First,
+                adaptation: Adaptation::default(),
+                repeats: None,
+            })
             .collect();
         while !turns.is_empty() {
             let turn = turns.remove(0);
@@ -94,7 +114,13 @@ impl Targets<'_> {
                     return Ok(self.response(turn.permitted, answer, bill, health));
                 }
                 Ok(Outcome::Deferred(round)) => {
-                    turns.insert(turns.partition_point(|other| other.round <= round), Turn { round, ..turn });
+                    turns.insert(
+                        turns.partition_point(|other| other.round <= round),
+                        Turn { round, repeats: None, ..turn },
+                    );
+                }
+                Ok(Outcome::Adapted(adaptation, repetition)) => {
+                    turns.insert(0, Turn { adaptation, repeats: Some(repetition), ..turn });
                 }
                 Ok(Outcome::Missed) => {}
                 // An earlier target may have had the prompt, which this failure would deny.
@@ -115,7 +141,7 @@ impl Targets<'_> {
         bill: &mut Bill,
         misses: &mut Misses,
     ) -> Result<Outcome, Stop> {
-        let Turn { permitted, round, .. } = turn;
+        let Turn { permitted, round, adaptation, repeats, .. } = turn;
         let PermittedTarget { target, provider, .. } = permitted;
         let gateway = self.scope.gateway;
         let state = &gateway.shared.models;
@@ -124,7 +150,8 @@ impl Targets<'_> {
         let key_text = key.map(HeaderValue::to_str).and_then(Result::ok).unwrap_or_default();
         let rest_id = RestId::of(permitted, key, self.tenant);
         let request_bytes = self.request.body_bytes();
-        if round == Round::First
+        if round <= Round::Approximate
+            && repeats.is_none()
             && let Some(rest) = state.rests.get(rest_id, self.now())
             && !rest.is_due(request_bytes, self.now())
         {
@@ -132,25 +159,32 @@ impl Targets<'_> {
         }
 
         let unix_time = gateway.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let translated = self.translate(permitted, key_text, unix_time).await?;
+        let translated = self.translate(permitted, adaptation, key_text, unix_time).await?;
         if !self.is_still_permitted(permitted) {
             return Ok(Outcome::Missed);
         }
-        let ProviderRequest { path, body, reader } = match translated {
+        let ProviderRequest { endpoint, content_type, body, reader, is_approximate, offer } = match translated
+        {
             Ok(translated) => translated,
             Err(error) => {
                 misses.unsupported.get_or_insert(error);
                 return Ok(Outcome::Missed);
             }
         };
-        let probe = match self.admit(rest_id, round) {
-            Ok(probe) => probe,
-            Err(rest) if round == Round::First => return Ok(self.pass_over(target, rest)),
-            Err(rest) => {
-                misses.add_rest(rest, self.now());
-                return Ok(Outcome::Missed);
-            }
-        };
+        let is_peer =
+            |other: &Turn<'_>| other.round <= Round::Approximate && other.permitted.tier == permitted.tier;
+        if is_approximate && round == Round::First && repeats.is_none() && later.iter().any(is_peer) {
+            return Ok(Outcome::Deferred(Round::Approximate));
+        }
+        let probe =
+            match repeats.map_or_else(|| self.admit(rest_id, round), |repetition| Ok(repetition.probe)) {
+                Ok(probe) => probe,
+                Err(rest) if round <= Round::Approximate => return Ok(self.pass_over(target, rest)),
+                Err(rest) => {
+                    misses.add_rest(rest, self.now());
+                    return Ok(Outcome::Missed);
+                }
+            };
         let meter = state.meters.get(&self.tenant.id, target);
         meter.count_request();
         if found.is_err() {
@@ -178,29 +212,66 @@ impl Targets<'_> {
             unix_time,
             work: &self.work,
             calls: bill.calls.as_deref(),
+            content_type,
+            offer,
         };
         let limits = Limits {
             configured: self.alias.first_token_timeout,
             probe: probe.and_then(|probe| probe.patience),
-            is_stream: self.request.is_stream(),
+            // The first event of an image can be its last.
+            is_stream: self.request.is_stream() && !endpoint.is_media(),
             is_last: later.is_empty() || round == Round::Again,
         };
         let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(later))));
         let mut patience = Patience::new(limits, lapse);
         let mut health = HealthReport::begin(self.gateway, rest_id, &meter, probe, request_bytes);
         let memory = gateway.buffers.share(&self.tenant.id);
-        let error = match call.send(path, &body, &mut attempt.reader, memory, &mut patience).await {
+        let error = match call.send(endpoint, &body, &mut attempt.reader, memory, &mut patience).await {
             Ok(answer) => return Ok(Outcome::Answered(Box::new((answer, health)))),
             Err(error) => error,
         };
         let is_charged = matches!(error, CallError::NoMemory) || has_reported_output(&attempt.reader);
         bill.abandon(is_charged);
-        self.report(&error, target, &meter, &mut health);
+        if let Some(outcome) = Box::pin(self.remedy(&error, permitted, probe, misses)).await {
+            health.dismiss();
+            return Ok(outcome);
+        }
+        // Counts have limits of their own, and say nothing about the model.
+        if endpoint.is_count() {
+            health.dismiss();
+        } else {
+            self.report(&error, target, &meter, &mut health);
+        }
         let is_worth_waiting = matches!(error, CallError::Late(Lapse::Default | Lapse::Probe));
         // A stand-in with a short context must not keep the prompt from a first choice that was only passed over.
         let may_fit_later = self.alias.context_failover || later.iter().any(|turn| !turn.is_stand_in);
-        misses.add(error, turn.is_stand_in, may_fit_later)?;
+        let is_translated = matches!(error, CallError::Status { remedy: Remedy::NextTarget, .. });
+        misses.add(error, turn.is_stand_in || is_translated, may_fit_later)?;
         Ok(if is_worth_waiting { Outcome::Deferred(Round::Again) } else { Outcome::Missed })
+    }
+
+    /// Returns what becomes of a turn whose target lacks the endpoint, or has refused what can be changed.
+    async fn remedy(
+        &self,
+        error: &CallError,
+        permitted: PermittedTarget<'_>,
+        probe: Option<Probe>,
+        misses: &mut Misses,
+    ) -> Option<Outcome> {
+        let unsupported = match error {
+            CallError::Status { remedy: Remedy::Unserved(unserved), .. } => unserved.clone(),
+            CallError::Status { remedy: Remedy::Adapt(adaptation), error, .. } => {
+                match self.translate(permitted, *adaptation, "", Duration::ZERO).await.ok()? {
+                    Ok(_) => return Some(Outcome::Adapted(*adaptation, Repetition { probe })),
+                    // The path was missing, and the provider's other format cannot express the request.
+                    Err(unsupported) if error.fault.is_of_provider() => unsupported,
+                    Err(_) => return None,
+                }
+            }
+            _ => return None,
+        };
+        misses.unsupported.get_or_insert(unsupported);
+        Some(Outcome::Missed)
     }
 
     /// Returns the probe that the request is, if any, or the rest that keeps it from the target in this round.
@@ -214,7 +285,7 @@ impl Targets<'_> {
         {
             return Ok(Some(probe));
         }
-        if round == Round::First || rest.is_requested { Err(rest) } else { Ok(None) }
+        if round <= Round::Approximate || rest.is_requested { Err(rest) } else { Ok(None) }
     }
 
     fn pass_over(&self, target: &ModelTarget, rest: Rest) -> Outcome {
@@ -225,7 +296,7 @@ impl Targets<'_> {
     /// Returns whether it is worth leaving a slow target for one of `later`.
     async fn has_spare(&self, later: &[Turn<'_>]) -> bool {
         let state = &self.scope.gateway.shared.models;
-        for &Turn { permitted, round, .. } in later {
+        for &Turn { permitted, round, adaptation, .. } in later {
             let Ok(key) = state.keys.get(&self.tenant.id, permitted.provider) else { continue };
             let rest = state.rests.get(RestId::of(permitted, key.as_ref(), self.tenant), self.now());
             let is_ready = rest.is_none_or(|rest| {
@@ -235,7 +306,7 @@ impl Targets<'_> {
             if is_ready
                 && round != Round::Again
                 && self.is_still_permitted(permitted)
-                && matches!(self.translate(permitted, "", Duration::ZERO).await, Ok(Ok(_)))
+                && matches!(self.translate(permitted, adaptation, "", Duration::ZERO).await, Ok(Ok(_)))
             {
                 return true;
             }
@@ -262,10 +333,11 @@ impl Targets<'_> {
     async fn translate(
         &self,
         permitted: PermittedTarget<'_>,
+        adaptation: Adaptation,
         key: &str,
         unix_time: Duration,
     ) -> Result<Result<ProviderRequest, ApiError>, Reason> {
-        let Provider { api, legacy_chat, .. } = *permitted.provider;
+        let Provider { api, formats, legacy_chat, .. } = *permitted.provider;
         let model = permitted.target.model.clone();
         let tiers = permitted.provider.prices.get(&*model).map(|prices| prices.tiers).unwrap_or_default();
         let key = key.to_owned();
@@ -273,7 +345,16 @@ impl Targets<'_> {
         let request = Arc::clone(self.request);
         let job = move || {
             request.for_target(
-                &Target { api, model: &model, output_tokens_max, key: &key, legacy_chat, tiers },
+                &Target {
+                    api,
+                    formats,
+                    adaptation,
+                    model: &model,
+                    output_tokens_max,
+                    key: &key,
+                    legacy_chat,
+                    tiers,
+                },
                 unix_time,
             )
         };

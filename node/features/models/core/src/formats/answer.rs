@@ -93,7 +93,11 @@ impl Answer {
     pub(super) fn begin(&mut self, id: Json<'_>, model: Json<'_>) {
         if !std::mem::replace(&mut self.has_begun, true) {
             let short = |value: Json<'_>| {
-                if value.raw().len() <= REPEATED_BYTES_MAX { value.escaped().to_owned() } else { String::new() }
+                if value.raw().len() <= REPEATED_BYTES_MAX {
+                    value.escaped().to_owned()
+                } else {
+                    String::new()
+                }
             };
             self.id = short(id);
             self.model = short(model);
@@ -129,7 +133,8 @@ impl Answer {
 
     /// Adds to the name and the arguments of the last call with this key.
     pub(super) fn extend_call(&mut self, key: Option<u64>, name: &str, arguments: &str) {
-        if let Some(call) = self.blocks.iter_mut().rfind(|block| block.kind == Kind::Call && block.key == key) {
+        if let Some(call) = self.blocks.iter_mut().rfind(|block| block.kind == Kind::Call && block.key == key)
+        {
             call.name.push_str(name);
             call.text.push_str(arguments);
             self.bytes += name.len() + arguments.len();
@@ -137,7 +142,8 @@ impl Answer {
     }
 
     pub(super) fn finish_call(&mut self, key: Option<u64>) {
-        if let Some(call) = self.blocks.iter_mut().rfind(|block| block.kind == Kind::Call && block.key == key) {
+        if let Some(call) = self.blocks.iter_mut().rfind(|block| block.kind == Kind::Call && block.key == key)
+        {
             call.is_finished = true;
         }
     }
@@ -184,7 +190,8 @@ impl Answer {
             && last.kind == Kind::Call
             && !last.is_finished
         {
-            last.is_finished = last.text.len() <= SNIFFED_BYTES_MAX && !last.text.is_empty() && last.input().is_some();
+            last.is_finished =
+                last.text.len() <= SNIFFED_BYTES_MAX && !last.text.is_empty() && last.input().is_some();
         }
         let [text, call_id, name, proof] = [const { String::new() }; 4];
         self.blocks.push(Block { kind, key, text, call_id, name, proof, is_finished: false });
@@ -224,7 +231,8 @@ pub(super) fn reasoning_tokens(usage: Json<'_>) -> u64 {
         return 0;
     }
     let usage = usage.members();
-    let details = usage.get("output_tokens_details").or(usage.get("completion_tokens_details").raw()).members();
+    let details =
+        usage.get("output_tokens_details").or(usage.get("completion_tokens_details").raw()).members();
     details.get("reasoning_tokens").as_u64().or(details.get("thinking_tokens").as_u64()).unwrap_or(0)
 }
 

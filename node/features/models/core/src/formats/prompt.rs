@@ -188,7 +188,8 @@ impl<'a> Prompt<'a> {
             }
             "allowed_tools" => {
                 let allowed = details(&object).unwrap_or(object);
-                let names: BTreeSet<_> = allowed.get("tools").objects().map(|tool| name_of(&tool).text()).collect();
+                let names: BTreeSet<_> =
+                    allowed.get("tools").objects().map(|tool| name_of(&tool).text()).collect();
                 self.tools.retain(|tool| names.contains(&tool.name.text()));
                 allowed.get("mode")
             }
@@ -318,8 +319,15 @@ impl Members {
         match setting.key {
             "seed" | "frequency_penalty" | "presence_penalty" | "top_k" => self.is_approximate = true,
             // These concern the price, the provider's records or the length of the answer.
-            "cache_control" | "prompt_cache_key" | "prompt_cache_options" | "prompt_cache_retention"
-            | "safety_identifier" | "user" | "service_tier" | "speed" | "verbosity" => {}
+            "cache_control"
+            | "prompt_cache_key"
+            | "prompt_cache_options"
+            | "prompt_cache_retention"
+            | "safety_identifier"
+            | "user"
+            | "service_tier"
+            | "speed"
+            | "verbosity" => {}
             _ => return Err(setting.param.into()),
         }
         Ok(())
@@ -342,7 +350,10 @@ pub(super) fn call_id(id: Json<'_>) -> Option<Cow<'_, str>> {
 }
 
 /// Returns the members of each element of an optional array.
-pub(super) fn elements<'a>(array: Json<'a>, param: &str) -> Result<impl Iterator<Item = Object<'a>> + use<'a>, Param> {
+pub(super) fn elements<'a>(
+    array: Json<'a>,
+    param: &str,
+) -> Result<impl Iterator<Item = Object<'a>> + use<'a>, Param> {
     Ok(array.or("[]").as_array().ok_or(param)?.into_iter().map(Json::members))
 }
 

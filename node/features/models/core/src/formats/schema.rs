@@ -22,7 +22,8 @@ fn rewritten(schema: Json<'_>, depth_left: usize) -> String {
             }
             "anyOf" | "oneOf" | "allOf" if let Some(variants) = value.as_array() => {
                 let key = if key == "oneOf" && object.get("anyOf").is_null() { "anyOf" } else { key };
-                let all: Vec<_> = variants.into_iter().map(|variant| rewritten(variant, depth_left)).collect();
+                let all: Vec<_> =
+                    variants.into_iter().map(|variant| rewritten(variant, depth_left)).collect();
                 kept.add(key, Array(&all));
             }
             "items" => kept.add(key, rewritten(value, depth_left)),
@@ -73,7 +74,23 @@ const DEPTH_MAX: usize = 16;
 const STRING_FORMATS: [&str; 10] =
     ["date-time", "time", "date", "duration", "email", "hostname", "uri", "ipv4", "ipv6", "uuid"];
 const UNENFORCED: [&str; 19] = [
-    "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf", "minLength", "maxLength", "format",
-    "minItems", "maxItems", "uniqueItems", "contains", "prefixItems", "minProperties", "maxProperties",
-    "propertyNames", "patternProperties", "discriminator", "not",
+    "minimum",
+    "maximum",
+    "exclusiveMinimum",
+    "exclusiveMaximum",
+    "multipleOf",
+    "minLength",
+    "maxLength",
+    "format",
+    "minItems",
+    "maxItems",
+    "uniqueItems",
+    "contains",
+    "prefixItems",
+    "minProperties",
+    "maxProperties",
+    "propertyNames",
+    "patternProperties",
+    "discriminator",
+    "not",
 ];

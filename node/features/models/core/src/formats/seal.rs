@@ -76,7 +76,8 @@ fn without(format: ModelFormat, fields: &Object<'_>, is_dropped: fn(Json<'_>) ->
                 let message = turn.members();
                 let blocks = message.get("content").as_array().unwrap_or_default();
                 let rest: Vec<_> = blocks.iter().copied().filter(is_kept).map(Json::raw).collect();
-                let edit = || message.without(&["content"]).with("content", format_args!("[{}]", rest.join(",")));
+                let edit =
+                    || message.without(&["content"]).with("content", format_args!("[{}]", rest.join(",")));
                 (rest.len() < blocks.len()).then(|| (!rest.is_empty()).then(|| edit().finish()))
             }
         };

@@ -58,7 +58,12 @@ impl Translator {
     }
 
     /// Appends the client's events for one of the provider, if there are any.
-    pub(crate) fn event(&mut self, kind: &str, event: &Object<'_>, out: &mut Vec<u8>) -> Result<(), ApiError> {
+    pub(crate) fn event(
+        &mut self,
+        kind: &str,
+        event: &Object<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ApiError> {
         match self.provider {
             ModelFormat::Chat => chat::response::read_chunk(event, self.now, &mut self.answer),
             ModelFormat::Responses => responses::response::read_event(kind, event, &mut self.answer),
@@ -110,7 +115,8 @@ impl Translator {
                 if is_over {
                     self.writer.close(block, is_settled || ending == Some(Ending::Complete), out)?;
                 }
-                self.progress.written_bytes = (!is_over).then_some(if is_kept { block.text.len() } else { 0 });
+                self.progress.written_bytes =
+                    (!is_over).then_some(if is_kept { block.text.len() } else { 0 });
                 is_spent |= !is_kept;
             } else if matches!(block.kind, Kind::Reasoning(_)) && !block.text.is_empty() {
                 // A comment keeps the connection alive during reasoning that the client does not get.
@@ -138,7 +144,9 @@ impl Translator {
     fn check_ending(&self, ending: Ending) -> Result<(), ApiError> {
         let is_nameless = |block: &Block| block.kind == Kind::Call && block.name.is_empty();
         match ending {
-            Ending::Discarded => Err(unusable("The provider has declared the model's output invalid. Discard it, and try again.")),
+            Ending::Discarded => Err(unusable(
+                "The provider has declared the model's output invalid. Discard it, and try again.",
+            )),
             Ending::Complete if self.answer.blocks.iter().any(is_nameless) => Err(malformed()),
             _ => Ok(()),
         }

@@ -30,7 +30,9 @@ impl<'a> Form<'a> {
 
     pub(super) fn parse(body: &'a [u8]) -> Result<Self, ApiError> {
         let fields = Self::fields(body.trim_ascii_start()).ok_or_else(|| {
-            ApiError::invalid_body(format!("The body must be a multipart form of at most {MEMBERS_MAX} named fields."))
+            ApiError::invalid_body(format!(
+                "The body must be a multipart form of at most {MEMBERS_MAX} named fields."
+            ))
         })?;
         match fields.iter().find(|field| memmem::find(field.content, BOUNDARY.as_bytes()).is_some()) {
             Some(field) => Err(ApiError::invalid(field.name, "contains the boundary of the gateway's forms")),
@@ -59,15 +61,24 @@ impl<'a> Form<'a> {
     pub(super) fn to_json(&self) -> String {
         let mut json = ObjectWriter::new();
         for field in &self.0 {
-            let text = if field.file.is_some() { r#"{"data":"a"}"#.into() } else { String::from_utf8_lossy(field.content) };
+            let text = if field.file.is_some() {
+                r#"{"data":"a"}"#.into()
+            } else {
+                String::from_utf8_lossy(field.content)
+            };
             let value = match field.key() {
-                "stream" if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => text.to_ascii_lowercase(),
+                "stream" if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => {
+                    text.to_ascii_lowercase()
+                }
                 "model" | "prompt" if field.file.is_none() => Quoted(&text).to_string(),
                 // Servers parse the values that they expect to be JSON.
                 _ => Json::parse(&text).map_or_else(|| Quoted(&text).to_string(), |value| value.to_string()),
             };
             let inner: Vec<_> = field.keys().skip(1).collect();
-            json.add(field.key(), inner.iter().rfold(value, |value, key| ObjectWriter::new().with(key, value).finish()));
+            json.add(
+                field.key(),
+                inner.iter().rfold(value, |value, key| ObjectWriter::new().with(key, value).finish()),
+            );
         }
         json.finish()
     }
@@ -81,7 +92,8 @@ impl<'a> Form<'a> {
             let file = file.as_ref().map_or_else(String::new, |File { name, media_type }| {
                 format!("; filename=\"{}\"\r\nContent-Type: {}", plain(name), plain(media_type))
             });
-            let head = format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"{name}\"{file}\r\n\r\n");
+            let head =
+                format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"{name}\"{file}\r\n\r\n");
             for bytes in [head.as_bytes(), content, b"\r\n"] {
                 body.extend_from_slice(bytes);
             }
@@ -149,7 +161,8 @@ fn plain(text: &str) -> String {
 
 pub(super) const CONTENT_TYPE: &str = "multipart/form-data; boundary=graticule-form-5c1e8f0b72d94a36";
 const BOUNDARY: &str = "graticule-form-5c1e8f0b72d94a36";
-const FILE_KEYS: [&str; 7] = ["file", "image", "images", "mask", "markup", "audio", "known_speaker_references"];
+const FILE_KEYS: [&str; 7] =
+    ["file", "image", "images", "mask", "markup", "audio", "known_speaker_references"];
 /// A boundary has at most 70 characters.
 const DELIMITER_BYTES_MAX: usize = 128;
 const HEAD_BYTES_MAX: usize = 2048;

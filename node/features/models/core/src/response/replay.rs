@@ -24,7 +24,11 @@ fn write_media(endpoint: Endpoint, response: &Object<'_>, out: &mut Vec<u8>) {
         write("speech.audio.delta", ObjectWriter::new().with("audio", response.get("audio_data")));
         write("speech.audio.done", usage());
     } else if endpoint.is_image() {
-        let kind = if endpoint == Endpoint::ImageGenerations { "image_generation.completed" } else { "image_edit.completed" };
+        let kind = if endpoint == Endpoint::ImageGenerations {
+            "image_generation.completed"
+        } else {
+            "image_edit.completed"
+        };
         for (index, image) in response.get("data").objects().enumerate() {
             let event = if index == 0 { usage() } else { ObjectWriter::new() };
             write(kind, event.copying("b64_json", &image).copying("url", &image));
@@ -89,7 +93,10 @@ fn write_message(message: &Object<'_>, out: &mut Vec<u8>) {
         }
         write("content_block_stop", event());
     }
-    let delta = ObjectWriter::new().copying("stop_reason", message).copying("stop_sequence", message).copying("stop_details", message);
+    let delta = ObjectWriter::new()
+        .copying("stop_reason", message)
+        .copying("stop_sequence", message)
+        .copying("stop_details", message);
     write("message_delta", ObjectWriter::new().with("delta", delta).copying("usage", message));
     write("message_stop", ObjectWriter::new());
 }

@@ -34,7 +34,11 @@ impl ApiError {
             event["type"] = "error".into();
             event["sequence_number"] = position.into();
         }
-        write_event(out, if matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) { "" } else { "error" }, event);
+        write_event(
+            out,
+            if matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) { "" } else { "error" },
+            event,
+        );
     }
 }
 
@@ -76,7 +80,9 @@ impl Stream {
                 return Ok(());
             }
             Endpoint::Messages => self.read_message_event(kind, &event, meter).map(|()| Some(kind))?,
-            Endpoint::Responses => self.read_response_event(kind, &event, &exchange.key, meter).map(|()| Some(kind))?,
+            Endpoint::Responses => {
+                self.read_response_event(kind, &event, &exchange.key, meter).map(|()| Some(kind))?
+            }
             provider if provider.is_media() && event.get("choices").is_null() => {
                 self.read_media_event(kind, &event, meter).map(|()| Some(name))?
             }
@@ -97,7 +103,12 @@ impl Stream {
 
     /// Handles the end of a body that lacked its last event. Some servers omit `[DONE]`, but nothing is
     /// missing after a finish reason and the usage.
-    pub(super) fn finish(&mut self, exchange: &Exchange, meter: &Meter, out: &mut Vec<u8>) -> Result<(), ApiError> {
+    pub(super) fn finish(
+        &mut self,
+        exchange: &Exchange,
+        meter: &Meter,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ApiError> {
         if exchange.provider.is_media() && self.has_finish_reason {
             self.is_complete = true;
             return Ok(());
@@ -136,7 +147,13 @@ impl Stream {
         }
     }
 
-    fn end_chat(&mut self, is_complete: bool, exchange: &Exchange, meter: &Meter, out: &mut Vec<u8>) -> Result<(), ApiError> {
+    fn end_chat(
+        &mut self,
+        is_complete: bool,
+        exchange: &Exchange,
+        meter: &Meter,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ApiError> {
         if !is_complete {
             return Err(incomplete());
         }
@@ -166,13 +183,22 @@ impl Stream {
             self.is_complete = false;
             out.truncate(written);
         } else if out.len() > written {
-            self.events = if exchange.client == Endpoint::Responses { translator.sequence_number() } else { self.events + 1 };
+            self.events = if exchange.client == Endpoint::Responses {
+                translator.sequence_number()
+            } else {
+                self.events + 1
+            };
         }
         result
     }
 
     /// There is no event for the end, because each of several images has one that completes it.
-    fn read_media_event(&mut self, kind: &str, event: &Object<'_>, meter: &mut Meter) -> Result<(), ApiError> {
+    fn read_media_event(
+        &mut self,
+        kind: &str,
+        event: &Object<'_>,
+        meter: &mut Meter,
+    ) -> Result<(), ApiError> {
         if kind.is_empty() {
             return Err(malformed());
         }
@@ -184,7 +210,12 @@ impl Stream {
     }
 
     /// Returns whether the chunk is the one that `include_usage` adds.
-    fn read_chunk(&mut self, chunk: &Object<'_>, provider: Endpoint, meter: &mut Meter) -> Result<bool, ApiError> {
+    fn read_chunk(
+        &mut self,
+        chunk: &Object<'_>,
+        provider: Endpoint,
+        meter: &mut Meter,
+    ) -> Result<bool, ApiError> {
         let usage = chunk.get("usage");
         if !self.has_begun() && chunk.get("choices").is_null() {
             return Err(malformed());
@@ -197,7 +228,11 @@ impl Stream {
             }
             has_choice = true;
             self.has_finish_reason = !finish_reason.is_empty();
-            meter.observe(&if provider == Endpoint::Completions { choice } else { choice.get("delta").members() });
+            meter.observe(&if provider == Endpoint::Completions {
+                choice
+            } else {
+                choice.get("delta").members()
+            });
         }
         if !usage.is_null() {
             meter.report_response(ModelApi::OpenAi, chunk);

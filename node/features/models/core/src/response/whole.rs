@@ -75,10 +75,13 @@ fn measure(response: &Object<'_>, provider: Endpoint, meter: &mut Meter) -> Resu
 fn has_failed(response: &Object<'_>, exchange: &Exchange) -> bool {
     match (exchange.provider, exchange.delivery) {
         (_, Delivery::Whole) => false,
-        (Endpoint::Responses, _) => !matches!(response.get("status").escaped(), "completed" | "incomplete" | ""),
-        (Endpoint::ChatCompletions, _) => {
-            response.get("choices").objects().any(|choice| matches!(choice.get("finish_reason").escaped(), "error" | "abort"))
+        (Endpoint::Responses, _) => {
+            !matches!(response.get("status").escaped(), "completed" | "incomplete" | "")
         }
+        (Endpoint::ChatCompletions, _) => response
+            .get("choices")
+            .objects()
+            .any(|choice| matches!(choice.get("finish_reason").escaped(), "error" | "abort")),
         _ => false,
     }
 }
@@ -95,8 +98,7 @@ fn deliver(
         Delivery::Output => {
             let message =
                 response.get("choices").objects().next().ok_or_else(malformed)?.get("message").members();
-            let text =
-                escaped_text(message.get("content").or(message.get("refusal").raw()));
+            let text = escaped_text(message.get("content").or(message.get("refusal").raw()));
             out.extend_from_slice(format!(r#"{{"output":"{text}"}}"#).as_bytes());
         }
     }

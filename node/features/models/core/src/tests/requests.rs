@@ -204,7 +204,7 @@ fn translation_separates_system_messages_joins_tool_results_and_drops_empty_text
         "tool_choice": { "type": "any", "disable_parallel_tool_use": true },
         "output_config": { "format": { "type": "json_schema", "schema": { "type": "object" } } },
     });
-    assert_eq!(request.path, "/messages");
+    assert_eq!(request.endpoint, Messages);
     assert_eq!(value(request.body), expected);
 }
 
@@ -226,9 +226,7 @@ fn each_target_gets_the_original_request_and_anthropic_a_limit() {
 fn translation_names_what_it_cannot_express() {
     for (param, value) in [
         ("n", "2"),
-        ("seed", "1"),
         ("logprobs", "true"),
-        ("temperature", "1.5"),
         ("stop", r#"["\n"]"#),
         ("response_format", r#"{"type":"json_object"}"#),
         ("tools", r#"[{"type":"custom"}]"#),
@@ -237,9 +235,7 @@ fn translation_names_what_it_cannot_express() {
     }
     let defaults = r#""n":1,"top_p":1.0,"presence_penalty":0.0,"seed":null,"logit_bias":{},"tools":[],"user":"a@b.example""#;
     assert_eq!(sent(ChatCompletions, Anthropic, defaults), sent(ChatCompletions, Anthropic, ""));
-    for (endpoint, api) in [(Embeddings, Anthropic), (Responses, Anthropic), (Messages, OpenAi)] {
-        assert!(send(endpoint, api, &body("")).is_err());
-    }
+    assert!(send(Embeddings, Anthropic, &body("")).is_err());
 }
 
 #[test]

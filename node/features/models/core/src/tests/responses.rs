@@ -224,7 +224,8 @@ fn stand_in_says_what_it_is_in_every_format() {
     for (endpoint, api, _) in EXCHANGES {
         for members in [STREAM, ""] {
             let request = send(endpoint, api, &body(members)).unwrap();
-            let response = stand_in::respond("Bonn", &http::Method::POST, request.path, &request.body);
+            let response =
+                stand_in::respond("Bonn", &http::Method::POST, request.endpoint.path(), &request.body);
             let outcome = Outcome::of(request.reader, &[response.body()]);
             assert!(outcome.result.is_ok() && outcome.output.contains("stand-in provider in Bonn"));
             assert_eq!(Some(&outcome.tokens), response.extensions().get());

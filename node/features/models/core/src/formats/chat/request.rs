@@ -30,7 +30,11 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
 }
 
 /// The error is the key that cannot be translated.
-fn read_message<'a>(message: &Object<'a>, position: usize, prompt: &mut Prompt<'a>) -> Result<(), &'static str> {
+fn read_message<'a>(
+    message: &Object<'a>,
+    position: usize,
+    prompt: &mut Prompt<'a>,
+) -> Result<(), &'static str> {
     let mut parts = read_parts(message.get("content").or(message.get("refusal").raw())).ok_or("content")?;
     match &*message.get("role").text() {
         "system" | "developer" if parts.iter().any(Part::is_attachment) => return Err("content"),
@@ -42,7 +46,8 @@ fn read_message<'a>(message: &Object<'a>, position: usize, prompt: &mut Prompt<'
                 let call = call.members();
                 let function = call.get("function").as_object().ok_or("tool_calls")?;
                 let id = call_id(call.get("id")).ok_or("tool_calls")?;
-                let call = Call { id, name: function.get("name"), arguments: function.get("arguments"), position };
+                let call =
+                    Call { id, name: function.get("name"), arguments: function.get("arguments"), position };
                 parts.push(Content::Call(call).into());
             }
             prompt.append(Role::Assistant, parts);
@@ -102,7 +107,8 @@ pub(in crate::formats) fn write(prompt: &Prompt<'_>) -> Result<Members, Param> {
         None => {}
         Some(Output::AnyObject(_)) => body.add("response_format", ObjectWriter::of_kind("json_object")),
         Some(Output::Schema { name, description, schema, is_strict }) => {
-            let details = ObjectWriter::new().with("name", name.or(r#""output""#)).with_any("description", description);
+            let details =
+                ObjectWriter::new().with("name", name.or(r#""output""#)).with_any("description", description);
             let details = details.with("schema", schema).with("strict", is_strict);
             body.add("response_format", ObjectWriter::of_kind("json_schema").with("json_schema", details));
         }
@@ -146,9 +152,10 @@ fn write_part(part: &Part<'_>) -> Option<ObjectWriter> {
         Content::Image { source, detail } => {
             ("image_url", ObjectWriter::new().with("url", source).with_any("detail", *detail))
         }
-        Content::File { source: source @ Source::Base64 { .. }, name } => {
-            ("file", ObjectWriter::new().with("filename", name.or(r#""document.pdf""#)).with("file_data", source))
-        }
+        Content::File { source: source @ Source::Base64 { .. }, name } => (
+            "file",
+            ObjectWriter::new().with("filename", name.or(r#""document.pdf""#)).with("file_data", source),
+        ),
         _ => return None,
     };
     Some(ObjectWriter::of_kind(kind).with(kind, details))
@@ -163,13 +170,20 @@ fn write_assistant(parts: &[Part<'_>], messages: &mut Vec<ObjectWriter>) -> Opti
             Content::Reasoning { origin: Origin::Member(key), text, .. } => {
                 reasoning.get_or_insert_with(|| (key, String::new())).1.push_str(text);
             }
-            Content::Reasoning { origin: Origin::ThoughtSignature, proof, .. } => thought_signature = Some(*proof),
+            Content::Reasoning { origin: Origin::ThoughtSignature, proof, .. } => {
+                thought_signature = Some(*proof)
+            }
             Content::Text(_) | Content::Reasoning { .. } => {}
             Content::Call(call) => {
-                let function = ObjectWriter::new().with("name", call.name).with("arguments", call.quoted_arguments());
-                let mut call = ObjectWriter::of_kind("function").with("id", Quoted(&call.id)).with("function", function);
+                let function =
+                    ObjectWriter::new().with("name", call.name).with("arguments", call.quoted_arguments());
+                let mut call =
+                    ObjectWriter::of_kind("function").with("id", Quoted(&call.id)).with("function", function);
                 if let Some(proof) = thought_signature.take() {
-                    call.add("extra_content", format_args!(r#"{{"google":{{"thought_signature":"{proof}"}}}}"#));
+                    call.add(
+                        "extra_content",
+                        format_args!(r#"{{"google":{{"thought_signature":"{proof}"}}}}"#),
+                    );
                 }
                 calls.push(call);
             }
@@ -223,7 +237,20 @@ fn message(role: &str) -> ObjectWriter {
 
 /// The last two are extensions of self-hosted servers.
 const SETTINGS: [&str; 16] = [
-    "stream", "temperature", "top_p", "stop", "seed", "frequency_penalty", "presence_penalty", "verbosity", "user",
-    "safety_identifier", "service_tier", "prompt_cache_key", "prompt_cache_options", "prompt_cache_retention",
-    "top_k", "chat_template_kwargs",
+    "stream",
+    "temperature",
+    "top_p",
+    "stop",
+    "seed",
+    "frequency_penalty",
+    "presence_penalty",
+    "verbosity",
+    "user",
+    "safety_identifier",
+    "service_tier",
+    "prompt_cache_key",
+    "prompt_cache_options",
+    "prompt_cache_retention",
+    "top_k",
+    "chat_template_kwargs",
 ];

@@ -57,7 +57,8 @@ fn read_call(call: &Object<'_>, is_whole: bool, now: Duration, answer: &mut Answ
     let arguments = function.get("arguments");
     let known = answer.find(Kind::Call, key);
     let is_another = |known: &Block| {
-        !name.is_empty() && if id.is_empty() { key.is_none() && !known.text.is_empty() } else { id != known.call_id }
+        !name.is_empty()
+            && if id.is_empty() { key.is_none() && !known.text.is_empty() } else { id != known.call_id }
     };
     let is_new = is_whole || known.is_none_or(is_another);
     let continues_name = !is_new && known.is_some_and(|known| known.text.is_empty() && known.name != name);
@@ -77,9 +78,8 @@ fn read_call(call: &Object<'_>, is_whole: bool, now: Duration, answer: &mut Answ
 
 fn ending(finish_reason: &str) -> Ending {
     match &*finish_reason.to_ascii_lowercase() {
-        "stop" | "tool_calls" | "function_call" | "eos" | "eos_token" | "end_turn" | "stop_sequence" | "tool_use" => {
-            Ending::Complete
-        }
+        "stop" | "tool_calls" | "function_call" | "eos" | "eos_token" | "end_turn" | "stop_sequence"
+        | "tool_use" => Ending::Complete,
         "length" | "max_tokens" => Ending::OutputLimit,
         "model_length" => Ending::ContextFull,
         "safety" | "recitation" | "refusal" => Ending::Filtered,
@@ -100,7 +100,8 @@ pub(in crate::formats) struct ChunkWriter {
 
 impl ChunkWriter {
     pub(in crate::formats) fn new(request: &Object<'_>, now: Duration) -> Self {
-        let includes_usage = request.get("stream_options").members().get("include_usage").as_bool() == Some(true);
+        let includes_usage =
+            request.get("stream_options").members().get("include_usage").as_bool() == Some(true);
         Self { includes_usage, created: now.as_secs(), head: String::new(), calls: 0 }
     }
 
@@ -204,7 +205,8 @@ fn member(kind: Kind) -> &'static str {
 }
 
 fn tool_call(block: &Block, arguments: &str) -> ObjectWriter {
-    let function = ObjectWriter::new().with("name", Escaped(&block.name)).with("arguments", Escaped(arguments));
+    let function =
+        ObjectWriter::new().with("name", Escaped(&block.name)).with("arguments", Escaped(arguments));
     ObjectWriter::of_kind("function").with("id", Escaped(&block.call_id)).with("function", function)
 }
 
@@ -225,6 +227,11 @@ fn usage(answer: &Answer, tokens: &Tokens) -> String {
             r#""prompt_tokens_details":{{"cached_tokens":{},"cache_write_tokens":{}}},"#,
             r#""completion_tokens_details":{{"reasoning_tokens":{}}}}}"#,
         ),
-        input, output, tokens.total(), cached_input, cache_write, answer.reasoning_tokens,
+        input,
+        output,
+        tokens.total(),
+        cached_input,
+        cache_write,
+        answer.reasoning_tokens,
     )
 }

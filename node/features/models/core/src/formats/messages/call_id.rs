@@ -31,7 +31,8 @@ pub(super) fn for_client(id: &str) -> Cow<'_, str> {
 /// Reverses [`for_client`].
 pub(super) fn of_client(id: Cow<'_, str>) -> Cow<'_, str> {
     let decoded = id.strip_prefix(ENCODED).and_then(|digits| {
-        let bytes = (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
+        let bytes =
+            (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok());
         String::from_utf8(bytes.collect::<Option<_>>()?).ok()
     });
     decoded.map_or(id, Cow::Owned)

@@ -24,7 +24,8 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
     let messages: Vec<_> = elements(fields.get("messages"), "messages")?.collect();
     let last_of_user = messages.iter().rposition(|message| message.get("role").escaped() == "user");
     for (index, message) in messages.iter().enumerate() {
-        let is_cleared = message.get("clear_at").escaped() == "next_user_message" && Some(index) < last_of_user;
+        let is_cleared =
+            message.get("clear_at").escaped() == "next_user_message" && Some(index) < last_of_user;
         if !is_cleared {
             reader.message(message, index).map_err(|key| format!("messages[{index}].{key}"))?;
         }
@@ -38,14 +39,24 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
         } else if offered.get(tool.get("name").escaped()).copied().unwrap_or(!is_deferred) {
             let parameters = tool.get("input_schema");
             let function = Tool::of_function(&tool);
-            prompt.tools.push(Tool { parameters, is_strict: function.is_strict && schema::is_closed(parameters), ..function });
+            prompt.tools.push(Tool {
+                parameters,
+                is_strict: function.is_strict && schema::is_closed(parameters),
+                ..function
+            });
         }
     }
     read_reasoning(fields, &mut prompt);
     for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
         match key {
             // Edits of the context only save tokens.
-            "system" | "messages" | "tools" | "thinking" | "context_management" | "diagnostics" | "server_timeout_minutes" => {}
+            "system"
+            | "messages"
+            | "tools"
+            | "thinking"
+            | "context_management"
+            | "diagnostics"
+            | "server_timeout_minutes" => {}
             "tool_choice" => read_tool_choice(&value.members(), &mut prompt)?,
             "output_config" => read_output(value.members().get("format"), &mut prompt).ok_or(key)?,
             "output_format" => read_output(value, &mut prompt).ok_or(key)?,
@@ -89,13 +100,16 @@ impl<'a> Reader<'a> {
             let source = block.get("source").members();
             match &*block.kind() {
                 "text" => parts.extend(Part::text(block.get("text").escaped())),
-                "image" => parts.push(Content::Image { source: read_source(&source)?, detail: Json::NULL }.into()),
+                "image" => {
+                    parts.push(Content::Image { source: read_source(&source)?, detail: Json::NULL }.into())
+                }
                 "document" if matches!(&*source.kind(), "base64" | "url") => {
                     parts.extend(Part::text(block.get("context").escaped()));
                     parts.push(Content::File { source: read_source(&source)?, name: Json::NULL }.into());
                 }
                 "document" | "search_result" => {
-                    let captions = [block.get("title"), block.get("context"), block.get("source"), source.get("data")];
+                    let captions =
+                        [block.get("title"), block.get("context"), block.get("source"), source.get("data")];
                     parts.extend(captions.into_iter().filter_map(|text| Part::text(text.escaped())));
                     let content = block.get("content").or(source.get("content").raw());
                     parts.extend(self.parts(content, position, nesting_left)?);
@@ -104,7 +118,9 @@ impl<'a> Reader<'a> {
                 "thinking" | "redacted_thinking" => {
                     let seal = Origin::unseal(block.get("signature").or(block.get("data").raw()));
                     let text = block.get("thinking").escaped().into();
-                    parts.extend(seal.map(|(origin, proof)| Part::from(Content::Reasoning { origin, text, proof })));
+                    parts.extend(
+                        seal.map(|(origin, proof)| Part::from(Content::Reasoning { origin, text, proof })),
+                    );
                 }
                 "tool_use" => {
                     let id = of_client(call_id(block.get("id"))?);
@@ -149,7 +165,10 @@ impl<'a> Reader<'a> {
 
 fn read_source<'a>(source: &Object<'a>) -> Option<Source<'a>> {
     match &*source.kind() {
-        "base64" => Some(Source::Base64 { media_type: source.get("media_type").escaped(), data: source.get("data").escaped() }),
+        "base64" => Some(Source::Base64 {
+            media_type: source.get("media_type").escaped(),
+            data: source.get("data").escaped(),
+        }),
         "url" => Source::of_url(source.get("url")),
         _ => None,
     }
@@ -181,7 +200,8 @@ fn read_tool_choice<'a>(choice: &Object<'a>, prompt: &mut Prompt<'a>) -> Result<
         "tool" => ToolChoice::Named(choice.get("name")),
         _ => return Err("tool_choice".into()),
     });
-    prompt.has_parallel_calls = choice.get("disable_parallel_tool_use").as_bool().map(|is_disabled| !is_disabled);
+    prompt.has_parallel_calls =
+        choice.get("disable_parallel_tool_use").as_bool().map(|is_disabled| !is_disabled);
     Ok(())
 }
 
@@ -244,7 +264,9 @@ fn write_blocks(parts: &[Part<'_>], prompt: &Prompt<'_>) -> Result<Vec<ObjectWri
             Content::Image { source, .. } => write_attachment("image", *source),
             Content::File { source, .. } => write_attachment("document", *source),
             Content::Reasoning { origin: Origin::ThinkingBlock, text, proof } => {
-                ObjectWriter::of_kind("thinking").with("thinking", Escaped(text)).with("signature", Escaped(proof))
+                ObjectWriter::of_kind("thinking")
+                    .with("thinking", Escaped(text))
+                    .with("signature", Escaped(proof))
             }
             Content::Reasoning { origin: Origin::RedactedBlock, proof, .. } => {
                 ObjectWriter::of_kind("redacted_thinking").with("data", Escaped(proof))
@@ -255,8 +277,13 @@ fn write_blocks(parts: &[Part<'_>], prompt: &Prompt<'_>) -> Result<Vec<ObjectWri
                 format!("{}[{}].{key}", prompt.turns_key, call.position)
             })?,
             Content::Result { id, parts, .. } => {
-                let result = ObjectWriter::of_kind("tool_result").with("tool_use_id", Quoted(&for_provider(id)));
-                if parts.is_empty() { result } else { result.with("content", Array(&write_blocks(parts, prompt)?)) }
+                let result =
+                    ObjectWriter::of_kind("tool_result").with("tool_use_id", Quoted(&for_provider(id)));
+                if parts.is_empty() {
+                    result
+                } else {
+                    result.with("content", Array(&write_blocks(parts, prompt)?))
+                }
             }
         };
         blocks.push(block.with_any("cache_control", part.cache_control));
@@ -267,9 +294,9 @@ fn write_blocks(parts: &[Part<'_>], prompt: &Prompt<'_>) -> Result<Vec<ObjectWri
 fn write_attachment(kind: &str, source: Source<'_>) -> ObjectWriter {
     let source = match source {
         Source::Url(url) => ObjectWriter::of_kind("url").with("url", url),
-        Source::Base64 { media_type, data } => {
-            ObjectWriter::of_kind("base64").with("media_type", Escaped(media_type)).with("data", Escaped(data))
-        }
+        Source::Base64 { media_type, data } => ObjectWriter::of_kind("base64")
+            .with("media_type", Escaped(media_type))
+            .with("data", Escaped(data)),
     };
     ObjectWriter::of_kind(kind).with("source", source)
 }
@@ -288,7 +315,8 @@ fn write_call(call: &Call<'_>) -> Option<ObjectWriter> {
 
 fn write_tool(tool: &Tool<'_>) -> Option<ObjectWriter> {
     let parameters = tool.parameters.or("{}").as_object()?;
-    let schema = parameters.without(&["type"]).with("type", parameters.get("type").or(r#""object""#)).finish();
+    let schema =
+        parameters.without(&["type"]).with("type", parameters.get("type").or(r#""object""#)).finish();
     let written = ObjectWriter::new().with_any("name", tool.name).with_any("description", tool.description);
     let written = if tool.is_strict {
         written.with("strict", true).with("input_schema", schema::for_anthropic(Json::NULL.or(&schema)))
@@ -305,7 +333,11 @@ fn write_tool_choice(prompt: &Prompt<'_>) -> ObjectWriter {
         Some(ToolChoice::Required) => ObjectWriter::of_kind("any"),
         Some(ToolChoice::Named(name)) => ObjectWriter::of_kind("tool").with_any("name", name),
     };
-    if prompt.has_parallel_calls == Some(false) { choice.with("disable_parallel_tool_use", true) } else { choice }
+    if prompt.has_parallel_calls == Some(false) {
+        choice.with("disable_parallel_tool_use", true)
+    } else {
+        choice
+    }
 }
 
 fn write_output_config(prompt: &Prompt<'_>, body: &mut Members) -> Result<(), Param> {
@@ -319,7 +351,10 @@ fn write_output_config(prompt: &Prompt<'_>, body: &mut Members) -> Result<(), Pa
         None => {}
         Some(Output::AnyObject(param)) => return Err(param.into()),
         Some(Output::Schema { schema, .. }) => {
-            config.add("format", ObjectWriter::of_kind("json_schema").with("schema", schema::for_anthropic(schema)));
+            config.add(
+                "format",
+                ObjectWriter::of_kind("json_schema").with("schema", schema::for_anthropic(schema)),
+            );
         }
     }
     if !config.is_empty() {

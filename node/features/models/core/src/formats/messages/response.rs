@@ -30,7 +30,9 @@ pub(in crate::formats) fn read_event(kind: &str, event: &Object<'_>, answer: &mu
             match delta.get("type").escaped() {
                 "input_json_delta" => answer.extend_call(key, "", delta.get("partial_json").escaped()),
                 "thinking_delta" => answer.add_text(THINKING, key, delta.get("thinking").escaped()),
-                "signature_delta" => answer.add_proof(Origin::ThinkingBlock, key, delta.get("signature").escaped()),
+                "signature_delta" => {
+                    answer.add_proof(Origin::ThinkingBlock, key, delta.get("signature").escaped())
+                }
                 _ => answer.add_text(Kind::Text, None, delta.get("text").escaped()),
             }
         }
@@ -105,14 +107,20 @@ impl BlockWriter {
     }
 
     fn write_delta(&self, kind: &str, key: &str, value: impl Display, out: &mut Vec<u8>) {
-        self.write("content_block_delta", format_args!(r#","delta":{{"type":"{kind}","{key}":{value}}}"#), out);
+        self.write(
+            "content_block_delta",
+            format_args!(r#","delta":{{"type":"{kind}","{key}":{value}}}"#),
+            out,
+        );
     }
 }
 
 impl Writer for BlockWriter {
     fn whole(&mut self, answer: &Answer, tokens: &Tokens) -> Result<String, ApiError> {
         let whole_block = |block: &Block| match block.kind {
-            Kind::Call => block.input().map(|input| content_block(block, &input, "")).ok_or_else(invalid_arguments),
+            Kind::Call => {
+                block.input().map(|input| content_block(block, &input, "")).ok_or_else(invalid_arguments)
+            }
             Kind::Reasoning(origin) => Ok(content_block(block, &block.text, &origin.seal(&block.proof))),
             Kind::Text | Kind::Refusal => Ok(content_block(block, &block.text, "")),
         };
@@ -124,14 +132,17 @@ impl Writer for BlockWriter {
     /// The other formats report the input at the end, where the SDKs also read it.
     fn begin(&mut self, answer: &Answer, out: &mut Vec<u8>) {
         let message = self.message(answer).with("content", "[]").with("stop_reason", "null");
-        let message = message.with("stop_sequence", "null").with("usage", r#"{"input_tokens":0,"output_tokens":0}"#);
+        let message =
+            message.with("stop_sequence", "null").with("usage", r#"{"input_tokens":0,"output_tokens":0}"#);
         write_event(out, "message_start", ObjectWriter::of_kind("message_start").with("message", message));
     }
 
     fn open(&mut self, block: &Block, out: &mut Vec<u8>) {
         let empty = match block.kind {
             Kind::Call => content_block(block, "{}", ""),
-            Kind::Reasoning(origin @ Origin::ThoughtSignature) => content_block(block, "", &origin.seal(&block.proof)),
+            Kind::Reasoning(origin @ Origin::ThoughtSignature) => {
+                content_block(block, "", &origin.seal(&block.proof))
+            }
             _ => content_block(block, "", r#""""#),
         };
         self.write("content_block_start", format_args!(r#","content_block":{empty}"#), out);
@@ -161,7 +172,8 @@ impl Writer for BlockWriter {
     }
 
     fn end(&mut self, answer: &Answer, tokens: &Tokens, out: &mut Vec<u8>) {
-        let delta = ObjectWriter::of_kind("message_delta").with("delta", with_ending(ObjectWriter::new(), answer));
+        let delta =
+            ObjectWriter::of_kind("message_delta").with("delta", with_ending(ObjectWriter::new(), answer));
         write_event(out, "message_delta", delta.with("usage", usage(answer, tokens)));
         write_event(out, "message_stop", ObjectWriter::of_kind("message_stop"));
     }
@@ -180,8 +192,12 @@ impl Writer for BlockWriter {
 fn content_block(block: &Block, content: &str, seal: &str) -> ObjectWriter {
     match block.kind {
         Kind::Text | Kind::Refusal => ObjectWriter::of_kind("text").with("text", Escaped(content)),
-        Kind::Reasoning(Origin::ThoughtSignature) => ObjectWriter::of_kind("redacted_thinking").with("data", seal),
-        Kind::Reasoning(_) => ObjectWriter::of_kind("thinking").with("thinking", Escaped(content)).with("signature", seal),
+        Kind::Reasoning(Origin::ThoughtSignature) => {
+            ObjectWriter::of_kind("redacted_thinking").with("data", seal)
+        }
+        Kind::Reasoning(_) => {
+            ObjectWriter::of_kind("thinking").with("thinking", Escaped(content)).with("signature", seal)
+        }
         Kind::Call => ObjectWriter::of_kind("tool_use")
             .with("id", Quoted(&for_client(&unescaped(&block.call_id))))
             .with("name", Escaped(&block.name))
@@ -194,7 +210,9 @@ fn with_ending(object: ObjectWriter, answer: &Answer) -> ObjectWriter {
         Some(Ending::Complete) if answer.has(Kind::Refusal) => "refusal",
         Some(Ending::Complete) if answer.has(Kind::Call) => "tool_use",
         Some(Ending::Complete) if !answer.stop_sequence.is_empty() => {
-            return object.with("stop_reason", Quoted("stop_sequence")).with("stop_sequence", Escaped(&answer.stop_sequence));
+            return object
+                .with("stop_reason", Quoted("stop_sequence"))
+                .with("stop_sequence", Escaped(&answer.stop_sequence));
         }
         Some(Ending::Complete) => "end_turn",
         Some(Ending::OutputLimit) => "max_tokens",

@@ -1,8 +1,8 @@
 //! Reads and writes the requests of the Responses API.
 
 use crate::formats::prompt::{
-    Call, Content, ERROR_PREFIX, Members, NO_PARAMETERS, Output, Param, Part, Prompt, Role, Source, Thinking, Tool,
-    ToolChoice, Turn, USER_BYTES_MAX, call_id, elements, joined_text,
+    Call, Content, ERROR_PREFIX, Members, NO_PARAMETERS, Output, Param, Part, Prompt, Role, Source, Thinking,
+    Tool, ToolChoice, Turn, USER_BYTES_MAX, call_id, elements, joined_text,
 };
 use crate::formats::seal::Origin;
 use crate::json::{Array, Escaped, Json, Object, ObjectWriter, Quoted};
@@ -29,8 +29,8 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
             "include" if value.raw().contains("logprobs") => return Err(key.into()),
             "instructions" if !value.is_string() => return Err(key.into()),
             // The others concern hosted tools and telemetry, or only save tokens.
-            "input" | "instructions" | "tools" | "include" | "max_tool_calls" | "client_metadata" | "truncation"
-            | "context_management" | "image" => {}
+            "input" | "instructions" | "tools" | "include" | "max_tool_calls" | "client_metadata"
+            | "truncation" | "context_management" | "image" => {}
             "tool_choice" => prompt.choose_tools(value)?,
             "parallel_tool_calls" => prompt.has_parallel_calls = value.as_bool(),
             "text" => {
@@ -41,7 +41,8 @@ pub(in crate::formats) fn read<'a>(fields: &'a Object<'a>) -> Result<Prompt<'a>,
             "reasoning" => {
                 let reasoning = value.members();
                 prompt.effort = Some(reasoning.get("effort").escaped()).filter(|effort| !effort.is_empty());
-                let has_summary = reasoning.get("summary").is_string() || reasoning.get("generate_summary").is_string();
+                let has_summary =
+                    reasoning.get("summary").is_string() || reasoning.get("generate_summary").is_string();
                 prompt.thinking = match prompt.effort {
                     Some("none") => Thinking::Unspecified,
                     _ if has_summary => Thinking::WithSummary,
@@ -81,8 +82,12 @@ fn read_item<'a>(item: &Object<'a>, position: usize, prompt: &mut Prompt<'a>) ->
         // Only its maker can read reasoning without a seal.
         "reasoning" => {
             if let Some((origin, proof)) = Origin::unseal(item.get("encrypted_content")) {
-                let text: String = item.get("summary").objects().map(|part| part.get("text").escaped()).collect();
-                prompt.append(Role::Assistant, vec![Content::Reasoning { origin, text: text.into(), proof }.into()]);
+                let text: String =
+                    item.get("summary").objects().map(|part| part.get("text").escaped()).collect();
+                prompt.append(
+                    Role::Assistant,
+                    vec![Content::Reasoning { origin, text: text.into(), proof }.into()],
+                );
             }
         }
         _ => return Err("type"),
@@ -127,10 +132,13 @@ pub(in crate::formats) fn write(prompt: &Prompt<'_>) -> Result<Members, Param> {
     write_tools(prompt, &mut body);
     let mut text = match prompt.output {
         None => ObjectWriter::new(),
-        Some(Output::AnyObject(_)) => ObjectWriter::new().with("format", ObjectWriter::of_kind("json_object")),
+        Some(Output::AnyObject(_)) => {
+            ObjectWriter::new().with("format", ObjectWriter::of_kind("json_object"))
+        }
         Some(Output::Schema { name, description, schema, is_strict }) => {
             let format = ObjectWriter::of_kind("json_schema").with("name", name.or(r#""output""#));
-            let format = format.with_any("description", description).with("schema", schema).with("strict", is_strict);
+            let format =
+                format.with_any("description", description).with("schema", schema).with("strict", is_strict);
             ObjectWriter::new().with("format", format)
         }
     };
@@ -167,7 +175,8 @@ fn write_turn(turn: &Turn<'_>, items: &mut Vec<ObjectWriter>) -> Option<()> {
         let message = || ObjectWriter::of_kind("message").with("role", turn.role.name());
         items.push(match &parts.first()?.content {
             Content::Reasoning { origin: Origin::ReasoningItem, text, proof } if !proof.is_empty() => {
-                let summary = (!text.is_empty()).then(|| ObjectWriter::of_kind("summary_text").with("text", Escaped(text)));
+                let summary = (!text.is_empty())
+                    .then(|| ObjectWriter::of_kind("summary_text").with("text", Escaped(text)));
                 let item = ObjectWriter::of_kind("reasoning").with("summary", Array(summary.as_slice()));
                 item.with("encrypted_content", Escaped(proof))
             }
@@ -178,7 +187,9 @@ fn write_turn(turn: &Turn<'_>, items: &mut Vec<ObjectWriter>) -> Option<()> {
                 .with("arguments", call.quoted_arguments()),
             Content::Result { id, parts, is_error } => {
                 let output = write_content(if *is_error { ERROR_PREFIX } else { "" }, parts)?;
-                ObjectWriter::of_kind("function_call_output").with("call_id", Quoted(id)).with("output", output)
+                ObjectWriter::of_kind("function_call_output")
+                    .with("call_id", Quoted(id))
+                    .with("output", output)
             }
             _ if turn.role == Role::Assistant && parts.iter().any(Part::is_attachment) => return None,
             _ => message().with("content", write_content("", parts)?),
@@ -195,10 +206,14 @@ fn write_content(prefix: &str, parts: &[Part<'_>]) -> Option<String> {
     let prefix = Part::text(prefix);
     let write_part = |part: &Part<'_>| match &part.content {
         Content::Text(text) => Some(ObjectWriter::of_kind("input_text").with("text", Escaped(text))),
-        Content::Image { source, detail } => {
-            Some(ObjectWriter::of_kind("input_image").with("image_url", source).with("detail", detail.or(r#""auto""#)))
+        Content::Image { source, detail } => Some(
+            ObjectWriter::of_kind("input_image")
+                .with("image_url", source)
+                .with("detail", detail.or(r#""auto""#)),
+        ),
+        Content::File { source: Source::Url(url), .. } => {
+            Some(ObjectWriter::of_kind("input_file").with("file_url", url))
         }
-        Content::File { source: Source::Url(url), .. } => Some(ObjectWriter::of_kind("input_file").with("file_url", url)),
         Content::File { source, name } => {
             let file = ObjectWriter::of_kind("input_file").with("filename", name.or(r#""document.pdf""#));
             Some(file.with("file_data", source))
@@ -215,7 +230,9 @@ fn write_tools(prompt: &Prompt<'_>, body: &mut Members) {
     }
     // Only in this format, functions are strict by default.
     let tool = |tool: &Tool<'_>| {
-        let function = ObjectWriter::of_kind("function").with("name", tool.name).with_any("description", tool.description);
+        let function = ObjectWriter::of_kind("function")
+            .with("name", tool.name)
+            .with_any("description", tool.description);
         function.with("parameters", tool.parameters.or(NO_PARAMETERS)).with("strict", tool.is_strict)
     };
     body.add("tools", Array(&prompt.tools.iter().map(tool).collect::<Vec<_>>()));
@@ -224,7 +241,9 @@ fn write_tools(prompt: &Prompt<'_>, body: &mut Members) {
         Some(ToolChoice::Auto) => body.add("tool_choice", Quoted("auto")),
         Some(ToolChoice::None) => body.add("tool_choice", Quoted("none")),
         Some(ToolChoice::Required) => body.add("tool_choice", Quoted("required")),
-        Some(ToolChoice::Named(name)) => body.add("tool_choice", ObjectWriter::of_kind("function").with("name", name)),
+        Some(ToolChoice::Named(name)) => {
+            body.add("tool_choice", ObjectWriter::of_kind("function").with("name", name))
+        }
     }
     if let Some(has_parallel_calls) = prompt.has_parallel_calls {
         body.add("parallel_tool_calls", has_parallel_calls);
@@ -232,6 +251,14 @@ fn write_tools(prompt: &Prompt<'_>, body: &mut Members) {
 }
 
 const SETTINGS: [&str; 10] = [
-    "stream", "temperature", "top_p", "user", "safety_identifier", "service_tier", "prompt_cache_key",
-    "prompt_cache_options", "prompt_cache_retention", "chat_template_kwargs",
+    "stream",
+    "temperature",
+    "top_p",
+    "user",
+    "safety_identifier",
+    "service_tier",
+    "prompt_cache_key",
+    "prompt_cache_options",
+    "prompt_cache_retention",
+    "chat_template_kwargs",
 ];

@@ -55,18 +55,23 @@ fn read_end(status: &str, response: &Object<'_>, answer: &mut Answer) {
         }
     }
     answer.reasoning_tokens = reasoning_tokens(response.get("usage"));
-    answer.ending = Some(match (status, response.get("incomplete_details").members().get("reason").escaped()) {
-        ("completed" | "", _) if answer.ending.is_none() => Ending::Complete,
-        ("incomplete", "content_filter") => Ending::Filtered,
-        ("incomplete" | "completed" | "", _) => Ending::OutputLimit,
-        _ => Ending::Discarded,
-    });
+    answer.ending =
+        Some(match (status, response.get("incomplete_details").members().get("reason").escaped()) {
+            ("completed" | "", _) if answer.ending.is_none() => Ending::Complete,
+            ("incomplete", "content_filter") => Ending::Filtered,
+            ("incomplete" | "completed" | "", _) => Ending::OutputLimit,
+            _ => Ending::Discarded,
+        });
 }
 
 /// Adds what deltas have not brought of a finished item.
 fn read_item(item: &Object<'_>, key: Option<u64>, answer: &mut Answer) {
     let texts = |list: &str, member: &str| -> Vec<&str> {
-        item.get(list).objects().map(|part| part.get(member).escaped()).filter(|text| !text.is_empty()).collect()
+        item.get(list)
+            .objects()
+            .map(|part| part.get(member).escaped())
+            .filter(|text| !text.is_empty())
+            .collect()
     };
     let is_cut_off = item.get("status").escaped() == "incomplete";
     if is_cut_off {
@@ -92,7 +97,10 @@ fn read_item(item: &Object<'_>, key: Option<u64>, answer: &mut Answer) {
             if answer.find(Kind::Call, key).is_none() {
                 answer.add_call(key, id, item.get("name").escaped());
             }
-            if answer.find(Kind::Call, key).is_some_and(|call| call.call_id == id && call.text.is_empty() && !call.is_finished) {
+            if answer
+                .find(Kind::Call, key)
+                .is_some_and(|call| call.call_id == id && call.text.is_empty() && !call.is_finished)
+            {
                 answer.extend_call(key, "", item.get("arguments").escaped());
             }
             if !is_cut_off && answer.find(Kind::Call, key).is_some_and(|call| call.call_id == id) {
@@ -130,8 +138,12 @@ impl ItemWriter {
         let (status, details) = match answer.ending {
             _ if tokens.is_none() => ("in_progress", "null"),
             Some(Ending::Complete) => ("completed", "null"),
-            Some(Ending::OutputLimit | Ending::ContextFull) => ("incomplete", r#"{"reason":"max_output_tokens"}"#),
-            Some(Ending::Filtered | Ending::Discarded) | None => ("incomplete", r#"{"reason":"content_filter"}"#),
+            Some(Ending::OutputLimit | Ending::ContextFull) => {
+                ("incomplete", r#"{"reason":"max_output_tokens"}"#)
+            }
+            Some(Ending::Filtered | Ending::Discarded) | None => {
+                ("incomplete", r#"{"reason":"content_filter"}"#)
+            }
         };
         let response = ObjectWriter::new()
             .with("id", format_args!("\"resp_{:x}_{}\"", self.now.as_nanos(), answer.id))
@@ -165,9 +177,12 @@ impl ItemWriter {
                 .with("role", Quoted("assistant"))
                 .with("content", Array(parts.as_slice())),
             // OpenAI rejects a status in reasoning that it gets back.
-            Kind::Reasoning(origin) => ObjectWriter::of_kind("reasoning")
-                .with("summary", Array(parts.as_slice()))
-                .with("encrypted_content", if is_open { "null".to_owned() } else { origin.seal(&block.proof) }),
+            Kind::Reasoning(origin) => {
+                ObjectWriter::of_kind("reasoning").with("summary", Array(parts.as_slice())).with(
+                    "encrypted_content",
+                    if is_open { "null".to_owned() } else { origin.seal(&block.proof) },
+                )
+            }
             Kind::Call => {
                 let arguments = match status {
                     "in_progress" => "",
@@ -186,7 +201,11 @@ impl ItemWriter {
 
     fn write(&mut self, kind: &str, members: impl Display, out: &mut Vec<u8>) {
         let Self { sequence_number, address, .. } = self;
-        write_event(out, kind, format_args!(r#"{{"type":"{kind}","sequence_number":{sequence_number},{address}{members}}}"#));
+        write_event(
+            out,
+            kind,
+            format_args!(r#"{{"type":"{kind}","sequence_number":{sequence_number},{address}{members}}}"#),
+        );
         *sequence_number += 1;
     }
 }
@@ -211,7 +230,11 @@ impl Writer for ItemWriter {
     fn open(&mut self, block: &Block, out: &mut Vec<u8>) {
         let index = self.items.len();
         let item = self.item(block, "in_progress");
-        self.write("response.output_item.added", format_args!(r#""output_index":{index},"item":{item}"#), out);
+        self.write(
+            "response.output_item.added",
+            format_args!(r#""output_index":{index},"item":{item}"#),
+            out,
+        );
         let (kind, part_index) = match block.kind {
             Kind::Text | Kind::Refusal => ("response.content_part.added", r#""content_index":0,"#),
             Kind::Reasoning(_) => ("response.reasoning_summary_part.added", r#""summary_index":0,"#),
@@ -303,14 +326,17 @@ fn part(kind: Kind, escaped: &str) -> ObjectWriter {
     match kind {
         Kind::Refusal => ObjectWriter::of_kind("refusal").with("refusal", Escaped(escaped)),
         Kind::Reasoning(_) => ObjectWriter::of_kind("summary_text").with("text", Escaped(escaped)),
-        Kind::Text | Kind::Call => {
-            ObjectWriter::of_kind("output_text").with("text", Escaped(escaped)).with("annotations", "[]").with("logprobs", "[]")
-        }
+        Kind::Text | Kind::Call => ObjectWriter::of_kind("output_text")
+            .with("text", Escaped(escaped))
+            .with("annotations", "[]")
+            .with("logprobs", "[]"),
     }
 }
 
 fn usage(answer: &Answer, tokens: &Tokens) -> String {
-    let details = ObjectWriter::new().with("cached_tokens", tokens.cached_input).with("cache_write_tokens", tokens.cache_write);
+    let details = ObjectWriter::new()
+        .with("cached_tokens", tokens.cached_input)
+        .with("cache_write_tokens", tokens.cache_write);
     ObjectWriter::new()
         .with("input_tokens", tokens.input)
         .with("input_tokens_details", details)
