@@ -29,6 +29,7 @@ use crate::gateway::{Gateway, RequestRecord};
 use crate::message::{Response, UpstreamRequest};
 use crate::response_body::ResponseBody;
 
+mod address;
 mod bill;
 mod call;
 mod health;
@@ -222,8 +223,10 @@ impl ModelStage<'_> {
         if permitted.is_empty() {
             return Err(Reason::ProviderNotPermitted.into());
         }
-        permitted
-            .retain(|permitted| self.attested.is_none_or(|attested| attested.contains(permitted.provider)));
+        permitted.retain(|permitted| {
+            self.attested
+                .is_none_or(|attested| attested.contains(permitted.provider, &permitted.target.model))
+        });
         if permitted.is_empty() { Err(Reason::PolicySkew.into()) } else { Ok(permitted) }
     }
 

@@ -6,6 +6,7 @@
 
 mod adaptation;
 mod endpoint;
+mod envelope;
 mod error;
 mod exchange;
 mod failover;
@@ -25,6 +26,7 @@ mod tests;
 
 pub use adaptation::{Adaptation, Offer, Remedy};
 pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
+pub use envelope::{Addressee, Sealed};
 pub use error::{ApiError, ERROR_BODY_BYTES_MAX};
 pub use failover::retry_after;
 pub use fault::Fault;

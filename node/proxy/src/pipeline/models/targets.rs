@@ -7,15 +7,16 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
-use graticule_node_models::{ModelMeter, Probe, Rest, RestId};
+use graticule_node_models::{Credential, ModelMeter, Probe, Rest, RestId};
 use graticule_node_models_core::{
     Adaptation, ApiError, Fault, ModelRequest, ProviderRequest, Remedy, Target,
 };
 use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
 use graticule_node_shared::Moment;
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 
+use super::address::{Addressed, Addressing};
 use super::bill::{Attempt, Bill};
 use super::call::{Answer, Call, CallError, has_reported_output};
 use super::health::HealthReport;
@@ -89,6 +90,16 @@ enum Outcome {
     Missed,
 }
 
+impl Turn<'_> {
+    /// Returns whether a target of the same tier has yet to be tried, and this one has not been put off before.
+    fn may_yield_to(&self, later: &[Turn<'_>]) -> bool {
+        let is_peer = |other: &Turn<'_>| {
+            other.round <= Round::Approximate && other.permitted.tier == self.permitted.tier
+        };
+        self.round == Round::First && self.repeats.is_none() && later.iter().any(is_peer)
+    }
+}
+
 impl Targets<'_> {
     pub(super) async fn try_in_turn(
         &self,
@@ -145,9 +156,9 @@ impl Targets<'_> {
         let PermittedTarget { target, provider, .. } = permitted;
         let gateway = self.scope.gateway;
         let state = &gateway.shared.models;
+        state.keys.wait_for_first_token(&self.tenant.id, provider).await;
         let found = state.keys.get(&self.tenant.id, provider);
         let key = found.as_ref().ok().and_then(Option::as_ref);
-        let key_text = key.map(HeaderValue::to_str).and_then(Result::ok).unwrap_or_default();
         let rest_id = RestId::of(permitted, key, self.tenant);
         let request_bytes = self.request.body_bytes();
         if round <= Round::Approximate
@@ -159,41 +170,38 @@ impl Targets<'_> {
         }
 
         let unix_time = gateway.world.clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let translated = self.translate(permitted, adaptation, key_text, unix_time).await?;
+        let translated = self.prepare(permitted, adaptation, key, unix_time).await?;
         if !self.is_still_permitted(permitted) {
             return Ok(Outcome::Missed);
         }
-        let ProviderRequest { endpoint, content_type, body, reader, is_approximate, offer } = match translated
-        {
+        let (request, address) = match translated {
             Ok(translated) => translated,
             Err(error) => {
                 misses.unsupported.get_or_insert(error);
                 return Ok(Outcome::Missed);
             }
         };
-        let is_peer =
-            |other: &Turn<'_>| other.round <= Round::Approximate && other.permitted.tier == permitted.tier;
-        if is_approximate && round == Round::First && repeats.is_none() && later.iter().any(is_peer) {
+        let ProviderRequest { endpoint, content_type, body, reader, is_approximate, offer } = request;
+        if is_approximate && turn.may_yield_to(later) {
             return Ok(Outcome::Deferred(Round::Approximate));
         }
-        let probe =
-            match repeats.map_or_else(|| self.admit(rest_id, round), |repetition| Ok(repetition.probe)) {
-                Ok(probe) => probe,
-                Err(rest) if round <= Round::Approximate => return Ok(self.pass_over(target, rest)),
-                Err(rest) => {
-                    misses.add_rest(rest, self.now());
-                    return Ok(Outcome::Missed);
-                }
-            };
+        let probe = match self.admit(rest_id, &turn) {
+            Ok(probe) => probe,
+            Err(rest) if round <= Round::Approximate => return Ok(self.pass_over(target, rest)),
+            Err(rest) => {
+                misses.add_rest(rest, self.now());
+                return Ok(Outcome::Missed);
+            }
+        };
         let meter = state.meters.get(&self.tenant.id, target);
         meter.count_request();
-        if found.is_err() {
-            meter.count_failure("this node has no key", self.now());
+        if let Err(missing) = &found {
+            meter.count_failure(&missing.to_string(), self.now());
             misses.is_unreachable = true;
             return Ok(Outcome::Missed);
         }
 
-        self.record.slot().add_terms(|terms| terms.providers = vec![provider.name.clone()]);
+        self.record.slot().add_terms(|terms| terms.providers = vec![target.into()]);
         let body = RequestBody::whole(body.into(), false);
         let prices = provider.prices.get(&*target.model).copied();
         let attempt = bill.attempt.insert(Attempt {
@@ -207,7 +215,8 @@ impl Targets<'_> {
             scope: self.scope,
             last_attempt: self.record.last_attempt(),
             provider,
-            key: key_text,
+            address: &address,
+            key: key.map_or("", Credential::secret),
             client_headers: &self.head.headers,
             unix_time,
             work: &self.work,
@@ -232,16 +241,29 @@ impl Targets<'_> {
         };
         let is_charged = matches!(error, CallError::NoMemory) || has_reported_output(&attempt.reader);
         bill.abandon(is_charged);
-        if let Some(outcome) = Box::pin(self.remedy(&error, permitted, probe, misses)).await {
-            health.dismiss();
-            return Ok(outcome);
+        if let Some(key) = key
+            && error.fault() == Some(Fault::KeyRejected)
+        {
+            key.report_refusal();
         }
+        let remedied = Box::pin(self.remedy(&error, permitted, probe, misses)).await;
         // Counts have limits of their own, and say nothing about the model.
-        if endpoint.is_count() {
+        if remedied.is_some() || endpoint.is_count() {
             health.dismiss();
         } else {
             self.report(&error, target, &meter, &mut health);
         }
+        remedied.map_or_else(|| self.miss(error, &turn, later, misses), Ok)
+    }
+
+    /// Notes a failed attempt, or returns its error if no other target is to be tried.
+    fn miss(
+        &self,
+        error: CallError,
+        turn: &Turn<'_>,
+        later: &[Turn<'_>],
+        misses: &mut Misses,
+    ) -> Result<Outcome, Stop> {
         let is_worth_waiting = matches!(error, CallError::Late(Lapse::Default | Lapse::Probe));
         // A stand-in with a short context must not keep the prompt from a first choice that was only passed over.
         let may_fit_later = self.alias.context_failover || later.iter().any(|turn| !turn.is_stand_in);
@@ -275,7 +297,11 @@ impl Targets<'_> {
     }
 
     /// Returns the probe that the request is, if any, or the rest that keeps it from the target in this round.
-    fn admit(&self, id: RestId, round: Round) -> Result<Option<Probe>, Rest> {
+    fn admit(&self, id: RestId, turn: &Turn<'_>) -> Result<Option<Probe>, Rest> {
+        let Turn { round, repeats, .. } = *turn;
+        if let Some(Repetition { probe }) = repeats {
+            return Ok(probe);
+        }
         let rests = &self.scope.gateway.shared.models.rests;
         let now = self.now();
         let Some(rest) = rests.get(id, now) else { return Ok(None) };
@@ -329,6 +355,31 @@ impl Targets<'_> {
         self.scope.gateway.world.clock.now()
     }
 
+    /// Returns what is sent to a target.
+    async fn prepare(
+        &self,
+        permitted: PermittedTarget<'_>,
+        adaptation: Adaptation,
+        credential: Option<&Credential>,
+        unix_time: Duration,
+    ) -> Result<Addressed, Reason> {
+        let addressing = Addressing {
+            policy: &self.scope.snapshot.policy,
+            permitted,
+            credential,
+            client_headers: &self.head.headers,
+            unix_time,
+            work: &self.work,
+        };
+        match self
+            .translate(permitted, adaptation, credential.map_or("", Credential::secret), unix_time)
+            .await?
+        {
+            Ok(request) => addressing.address(request).await,
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
     /// Returns the request in the format of a target, or what that cannot express.
     async fn translate(
         &self,
@@ -340,11 +391,12 @@ impl Targets<'_> {
         let Provider { api, formats, legacy_chat, .. } = *permitted.provider;
         let model = permitted.target.model.clone();
         let tiers = permitted.provider.prices.get(&*model).map(|prices| prices.tiers).unwrap_or_default();
+        let edits = permitted.provider.listed(&model).and_then(|listed| listed.edits.clone());
         let key = key.to_owned();
         let output_tokens_max = self.output_tokens_max;
         let request = Arc::clone(self.request);
         let job = move || {
-            request.for_target(
+            request.for_listed_target(
                 &Target {
                     api,
                     formats,
@@ -355,6 +407,7 @@ impl Targets<'_> {
                     legacy_chat,
                     tiers,
                 },
+                edits.as_deref(),
                 unix_time,
             )
         };
@@ -389,7 +442,7 @@ impl Targets<'_> {
         if self.tenant.expose_region {
             headers.append("x-graticule-target", permitted.target.to_string());
         }
-        responses::mark_provider(&mut headers, &permitted.provider.name);
+        responses::mark_provider(&mut headers, permitted.target);
         bill.add_budget_headers(&mut headers);
         let body = if self.request.is_stream() {
             ResponseBody::boxed(EventStream::new(answer, bill, self.work.clone(), health))
