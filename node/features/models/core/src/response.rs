@@ -84,7 +84,7 @@ impl ResponseReader {
                 None => {}
                 Some(b'{') => self.input = Input::Whole(Parts::default()),
                 Some(first) if self.exchange.is_stream() => {
-                    self.input = Input::Events(Decoder::for_first_byte(*first))
+                    self.input = Input::Events(Decoder::for_first_byte(*first));
                 }
                 Some(_) => return self.advance(Err(exchange::malformed()), out),
             }

@@ -171,7 +171,7 @@ fn write_assistant(parts: &[Part<'_>], messages: &mut Vec<ObjectWriter>) -> Opti
                 reasoning.get_or_insert_with(|| (key, String::new())).1.push_str(text);
             }
             Content::Reasoning { origin: Origin::ThoughtSignature, proof, .. } => {
-                thought_signature = Some(*proof)
+                thought_signature = Some(*proof);
             }
             Content::Text(_) | Content::Reasoning { .. } => {}
             Content::Call(call) => {

@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
             match &*block.kind() {
                 "text" => parts.extend(Part::text(block.get("text").escaped())),
                 "image" => {
-                    parts.push(Content::Image { source: read_source(&source)?, detail: Json::NULL }.into())
+                    parts.push(Content::Image { source: read_source(&source)?, detail: Json::NULL }.into());
                 }
                 "document" if matches!(&*source.kind(), "base64" | "url") => {
                     parts.extend(Part::text(block.get("context").escaped()));

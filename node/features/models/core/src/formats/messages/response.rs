@@ -31,7 +31,7 @@ pub(in crate::formats) fn read_event(kind: &str, event: &Object<'_>, answer: &mu
                 "input_json_delta" => answer.extend_call(key, "", delta.get("partial_json").escaped()),
                 "thinking_delta" => answer.add_text(THINKING, key, delta.get("thinking").escaped()),
                 "signature_delta" => {
-                    answer.add_proof(Origin::ThinkingBlock, key, delta.get("signature").escaped())
+                    answer.add_proof(Origin::ThinkingBlock, key, delta.get("signature").escaped());
                 }
                 _ => answer.add_text(Kind::Text, None, delta.get("text").escaped()),
             }

@@ -242,7 +242,7 @@ fn write_tools(prompt: &Prompt<'_>, body: &mut Members) {
         Some(ToolChoice::None) => body.add("tool_choice", Quoted("none")),
         Some(ToolChoice::Required) => body.add("tool_choice", Quoted("required")),
         Some(ToolChoice::Named(name)) => {
-            body.add("tool_choice", ObjectWriter::of_kind("function").with("name", name))
+            body.add("tool_choice", ObjectWriter::of_kind("function").with("name", name));
         }
     }
     if let Some(has_parallel_calls) = prompt.has_parallel_calls {
