@@ -17,7 +17,8 @@ fn after(
     members: &str,
     refusals: &[(u16, &str)],
 ) -> Option<ProviderRequest> {
-    let request = ModelRequest::parse(client, body(members)).unwrap();
+    let body = if client == Responses { body(members).replace("messages", "input") } else { body(members) };
+    let request = ModelRequest::parse(client, body).unwrap();
     let send = |adaptation| {
         request.for_target(&Target { adaptation, output_tokens_max: None, ..target(api) }, NOW).ok()
     };
