@@ -41,7 +41,8 @@ class Examples:
             # These are definitions of tools, whose keys the provider reads.
             if path[-1] == "tools":
                 return [{"type": "function", "name": "a"}]
-            return [{"model": value} for value in self.of(arguments[1], (*path, "*"), is_minimal) if path[-1] != "logit_bias"]
+            key = "50256" if path[-1] == "logit_bias" else "model"
+            return [{key: value} for value in self.of(arguments[1], (*path, "*"), is_minimal)]
         if isinstance(origin, type) and issubclass(origin, collections.abc.Iterable) or "Sequence" in str(origin):
             elements = [] if path.count(path[-1]) > 2 else self.of(arguments[0], path, is_minimal)
             return [elements[:1] if is_minimal else elements]

@@ -76,6 +76,10 @@ def prompt(alias, marker, **fields):
     return {"model": alias, "max_tokens": 50, "messages": [{"role": "user", "content": str(marker)}], **fields}
 
 
+def reserved_prompt(marker, _):
+    return prompt("reserved", marker)
+
+
 def continuation(marker, other):
     return prompt("claude", marker, thread={"type": "continue", "previous_message_id": f"msg_{other.serial}"})
 
@@ -100,6 +104,7 @@ def has_pool_options(exchange):
     return "set-cookie" in exchange.headers and any(arrival.values("x-real-ip") for arrival in exchange.arrivals)
 
 
+ALIASES = {"gpt": models("openai"), "claude": models("anthropic"), "spare": models_behind_unpaid_ones()}
 POOL_OPTIONS = {"forwarded_headers": True, "upgrade_timeout": "1h", "balance": "maglev", "hash": "cookie:route", "affinity_cookie": True}
 SESSIONS = {"session_header": "x-session"}
 BASE_PLAN = {
@@ -283,7 +288,7 @@ FEATURES = (
     Feature(
         "model APIs",
         plan={
-            "models": {"gpt": models("openai"), "claude": models("anthropic"), "spare": models_behind_unpaid_ones()},
+            "models": ALIASES | {"reserved": models("openai")},
             "route": [{"path_prefix": "/v1", "model_api": True}],
         },
         requests=(
@@ -300,6 +305,14 @@ FEATURES = (
         refusal=400,
         needs="model APIs",
         shows=lambda exchange: exchange.request.body is continuation,
+    ),
+    Feature(
+        "models of consumers",
+        tenant=lambda _: {"consumers": {name: {"models": list(ALIASES)} for name in ("alice", "bob")}},
+        requests=(Request("/v1/chat/completions", body=reserved_prompt),),
+        refusal=403,
+        needs="model APIs",
+        shows=lambda exchange: exchange.request.body is reserved_prompt and not exchange.is_served,
     ),
     Feature(
         "streams of models",

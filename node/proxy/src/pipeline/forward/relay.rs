@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use graticule_node_base::{Reason, RegionIndex};
-use graticule_node_http::headers::tenant_header;
+use graticule_node_http::headers::{Headers, tenant_header};
 use graticule_node_mesh::framing::{BodyLength, RequestHeadRef};
 use graticule_node_policy::gate::{AttestedModels, AttestedProviders, EdgeCaching};
 use graticule_node_policy::policy::{ClientCountry, Tenant};
@@ -75,16 +75,8 @@ impl RelayAttempt<'_> {
             }
         };
         let protects_identity = version.protects_identity();
-        if !protects_identity
-            && is_for_model
-            && self.gate.applied().is_some_and(|gate| gate.consumer_models().is_some())
-        {
-            // Such a peer would let the consumer use all models.
-            return Err(Failure::not_sent(Reason::PolicySkew));
-        }
-        if self.facts.request.is_deduplicated && !protects_identity {
-            // Such a peer cannot read the tenant's document, so it has another one, and does not check that.
-            idempotency::withdraw(self.facts, self.failover).map_err(Failure::not_sent)?;
+        if !protects_identity {
+            self.allow_for_older_peer().map_err(Failure::not_sent)?;
         }
         let mut attested = self.gate.applied().map(|gate| {
             let mut caching = self.caching.attested();
@@ -95,15 +87,7 @@ impl RelayAttempt<'_> {
             let mut request =
                 gate.for_tunnel(&self.facts.request, snapshot.policy.plan_version(tenant), caching);
             if is_for_model {
-                let rules =
-                    ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), rationale.client);
-                let permitted = rules.venues().map(|(provider, venue)| (provider, venue.model.as_deref()));
-                AttestedProviders::write(permitted, &mut request.headers);
-                if let Some(aliases) = gate.consumer_models() {
-                    AttestedModels::write(aliases, &mut request.headers);
-                }
-                let names = rules.venues().map(|(_, venue)| venue.clone());
-                self.slot.add_terms(|terms| terms.providers = names.collect());
+                self.attest_model_rules(snapshot, tenant, rationale.client, &mut request.headers);
             }
             request
         });
@@ -162,6 +146,41 @@ impl RelayAttempt<'_> {
             outcome.is_by_second.set(responses::is_marked_as_second_rejection(response.headers()));
         }
         Ok(response)
+    }
+
+    /// A peer of an earlier release cannot read a document with later keys, so it has another one, and ignores those.
+    #[cold]
+    fn allow_for_older_peer(&mut self) -> Result<(), Reason> {
+        if self.is_for_model() && self.consumer_models().is_some() {
+            return Err(Reason::PolicySkew);
+        }
+        if self.facts.request.is_deduplicated {
+            idempotency::withdraw(self.facts, self.failover)?;
+        }
+        Ok(())
+    }
+
+    /// Tells the peer which providers and models this node's documents permit.
+    #[inline(never)]
+    fn attest_model_rules(
+        &self,
+        snapshot: &Snapshot,
+        tenant: &Tenant,
+        client: ClientCountry,
+        headers: &mut Headers,
+    ) {
+        let rules = ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), client);
+        let permitted = rules.venues().map(|(provider, venue)| (provider, venue.model.as_deref()));
+        AttestedProviders::write(permitted, headers);
+        if let Some(aliases) = self.consumer_models() {
+            AttestedModels::write(aliases, headers);
+        }
+        let names = rules.venues().map(|(_, venue)| venue.clone());
+        self.slot.add_terms(|terms| terms.providers = names.collect());
+    }
+
+    fn consumer_models(&self) -> Option<&[Box<str>]> {
+        self.gate.applied()?.consumer_models()
     }
 
     /// Makes the changes to `outgoing`, or to a copy of the request, that a serving node of an earlier release omits.
