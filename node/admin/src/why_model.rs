@@ -58,6 +58,10 @@ impl ModelQuestion<'_> {
         let route = gate.route(gate.match_routes(self.path).exact);
         route.model.as_ref()?;
         let consumer = gate.consumers.named(query.consumer.as_deref()?)?;
+        // Its requests are refused, or count as anonymous.
+        if consumer.is_pending {
+            return None;
+        }
         let models = consumer.models.as_ref()?;
         let alias = query.model.as_deref().or_else(|| Some(route.prompt()?.model.as_str()));
         let is_refused = alias.is_some_and(|alias| !consumer.may_use_model(alias));
