@@ -4,6 +4,7 @@
 //! attempt, [`ModelRequest::for_target`] returns what to send, and a [`ResponseReader`] for the body of a
 //! 2xx response. Any other response becomes an [`ApiError`].
 
+mod adaptation;
 mod endpoint;
 mod envelope;
 mod error;
@@ -23,6 +24,7 @@ pub mod stand_in;
 #[cfg(test)]
 mod tests;
 
+pub use adaptation::{Adaptation, Offer, Remedy};
 pub use endpoint::{ANTHROPIC_VERSION, Endpoint, model_body, model_list_body};
 pub use envelope::{Addressee, Sealed};
 pub use error::{ApiError, ERROR_BODY_BYTES_MAX};

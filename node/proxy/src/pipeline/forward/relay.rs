@@ -21,7 +21,6 @@ use crate::pipeline::edge_gate::EdgeGate;
 use crate::pipeline::edge_request::Caching;
 use crate::pipeline::failover::Failover;
 use crate::pipeline::parse::RequestFacts;
-use crate::pipeline::regional::AuthorizerOutcome;
 use crate::pipeline::{AttemptResult, idempotency, responses};
 use crate::relay::{self, Tunnel, TunnelRequest};
 use crate::response_body::ResponseBody;
@@ -76,16 +75,8 @@ impl RelayAttempt<'_> {
             }
         };
         let protects_identity = version.protects_identity();
-        if !protects_identity
-            && is_for_model
-            && self.gate.applied().is_some_and(|gate| gate.consumer_models().is_some())
-        {
-            // Such a peer would let the consumer use all models.
-            return Err(Failure::not_sent(Reason::PolicySkew));
-        }
-        if self.facts.request.is_deduplicated && !protects_identity {
-            // Such a peer cannot read the tenant's document, so it has another one, and does not check that.
-            idempotency::withdraw(self.facts, self.failover).map_err(Failure::not_sent)?;
+        if !protects_identity {
+            self.allow_for_older_peer().map_err(Failure::not_sent)?;
         }
         let mut attested = self.gate.applied().map(|gate| {
             let mut caching = self.caching.attested();
@@ -96,10 +87,7 @@ impl RelayAttempt<'_> {
             let mut request =
                 gate.for_tunnel(&self.facts.request, snapshot.policy.plan_version(tenant), caching);
             if is_for_model {
-                self.attest_providers(snapshot, tenant, rationale.client, &mut request);
-                if let Some(aliases) = gate.consumer_models() {
-                    AttestedModels::write(aliases, &mut request.headers);
-                }
+                self.attest_model_rules(snapshot, tenant, rationale.client, &mut request.headers);
             }
             request
         });
@@ -142,42 +130,57 @@ impl RelayAttempt<'_> {
         if keeps_body {
             self.body.stop_keeping();
         }
-        if is_for_model {
-            self.follow_provider(response.headers());
+        if is_for_model && let Some(marked) = responses::marked_provider(response.headers()) {
+            self.slot.add_terms(|terms| {
+                let model = marked.model.as_deref();
+                if terms.providers.iter().any(|attested| attested.includes(&marked.provider, model)) {
+                    terms.providers = vec![marked];
+                }
+            });
         }
         let response = response.map(|body| ResponseBody::tunnel(Box::into_pin(body)));
-        if let Some(outcome) = outcome {
-            note_rejection(outcome, response.headers());
+        if let Some(outcome) = outcome
+            && responses::is_marked_as_rejection(response.headers())
+        {
+            outcome.is_rejected.set(true);
+            outcome.is_by_second.set(responses::is_marked_as_second_rejection(response.headers()));
         }
         Ok(response)
     }
 
-    /// Tells the peer which providers may get the prompt, and keeps them for the reviews of the open request.
+    /// A peer of an earlier release cannot read a document with later keys, so it has another one, and ignores those.
+    #[cold]
+    fn allow_for_older_peer(&mut self) -> Result<(), Reason> {
+        if self.is_for_model() && self.consumer_models().is_some() {
+            return Err(Reason::PolicySkew);
+        }
+        if self.facts.request.is_deduplicated {
+            idempotency::withdraw(self.facts, self.failover)?;
+        }
+        Ok(())
+    }
+
+    /// Tells the peer which providers and models this node's documents permit.
     #[inline(never)]
-    fn attest_providers(
+    fn attest_model_rules(
         &self,
         snapshot: &Snapshot,
         tenant: &Tenant,
         client: ClientCountry,
-        request: &mut UpstreamRequest,
+        headers: &mut Headers,
     ) {
         let rules = ProviderRules::of(&snapshot.policy.fleet, tenant, self.facts.path(), client);
         let permitted = rules.venues().map(|(provider, venue)| (provider, venue.model.as_deref()));
-        AttestedProviders::write(permitted, &mut request.headers);
-        let venues = rules.venues().map(|(_, venue)| venue.clone());
-        self.slot.add_terms(|terms| terms.providers = venues.collect());
+        AttestedProviders::write(permitted, headers);
+        if let Some(aliases) = self.consumer_models() {
+            AttestedModels::write(aliases, headers);
+        }
+        let names = rules.venues().map(|(_, venue)| venue.clone());
+        self.slot.add_terms(|terms| terms.providers = names.collect());
     }
 
-    /// Narrows those providers to the model that the `response` names.
-    #[inline(never)]
-    fn follow_provider(&self, response: &Headers) {
-        let Some(marked) = responses::marked_provider(response) else { return };
-        self.slot.add_terms(|terms| {
-            let model = marked.model.as_deref();
-            if terms.providers.iter().any(|attested| attested.includes(&marked.provider, model)) {
-                terms.providers = vec![marked];
-            }
-        });
+    fn consumer_models(&self) -> Option<&[Box<str>]> {
+        self.gate.applied()?.consumer_models()
     }
 
     /// Makes the changes to `outgoing`, or to a copy of the request, that a serving node of an earlier release omits.
@@ -311,13 +314,5 @@ impl RelayAttempt<'_> {
         }
         // If the client's body ended early, that is the cause, whatever the node reports.
         self.body.fault().map_or(failure, Failure::sent)
-    }
-}
-
-/// Records whether a response is that of an authorizer which has rejected the request.
-fn note_rejection(outcome: &AuthorizerOutcome, response: &Headers) {
-    if responses::is_marked_as_rejection(response) {
-        outcome.is_rejected.set(true);
-        outcome.is_by_second.set(responses::is_marked_as_second_rejection(response));
     }
 }

@@ -70,7 +70,8 @@ fn address(
     let edits = provider.listed(model).and_then(|listed| listed.edits.as_deref());
     let addressee =
         Addressee { envelope: &provider.envelope, base_path: &provider.base_path, model, edits, betas };
-    let Sealed { target, body, betas } = addressee.seal(request.path, std::mem::take(&mut request.body))?;
+    let Sealed { target, body, betas } =
+        addressee.seal(request.endpoint.path(), std::mem::take(&mut request.body))?;
     let mut authentication = Headers::new();
     if let Some(credential) = credential {
         credential
