@@ -306,7 +306,6 @@ impl fmt::Display for CallError {
 
 const FIXED_HEADERS: [(&str, &str); 3] =
     [("accept", "application/json"), ("accept-encoding", "identity"), ("user-agent", "graticule")];
-const ANTHROPIC_BETA: &str = "anthropic-beta";
 const OPENAI_BETA: &str = "openai-beta";
 /// How long opening events are held back if the model is reasoning, or no other target is left.
 const HOLD_MAX: Duration = Duration::from_secs(5);
