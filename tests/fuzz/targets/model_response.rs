@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use graticule_node_base::cost::TierFactors;
-use graticule_node_base::model::{ModelApi, Tokens};
-use graticule_node_models_core::{ApiError, Endpoint, ModelRequest, Target, retry_after};
+use graticule_node_base::model::{ModelApi, ModelFormat, ModelFormats, Tokens};
+use graticule_node_models_core::{Adaptation, ApiError, Endpoint, ModelRequest, Target, retry_after};
 use http::StatusCode;
 use serde_json::value::RawValue;
 
@@ -16,14 +16,18 @@ pub(crate) fn fuzz(input: &[u8]) {
     let error = ApiError::from_provider(StatusCode::BAD_REQUEST, input, KEY);
     assert!(!format!("{error:?}").contains(KEY));
     assert!(retry_after(Some(input), Some(input), Duration::ZERO) <= Some(Duration::from_hours(1)));
-    for (endpoint, api) in EXCHANGES {
+    let translations =
+        CONVERSATIONS.into_iter().flat_map(|client| ModelFormat::ALL.map(|format| (client, format)));
+    for (endpoint, format) in translations.chain(OTHERS.map(|client| (client, ModelFormat::Chat))) {
         for is_stream in [false, true] {
+            let key = if endpoint == Endpoint::Responses { "input" } else { "messages" };
+            let thinking = if endpoint == Endpoint::Messages { r#"{"type":"adaptive"}"# } else { "null" };
             let body = format!(
-                r#"{{"model":"m","stream":{is_stream},"messages":[{{"role":"user","content":"a"}}]}}"#
+                r#"{{"model":"m","stream":{is_stream},"thinking":{thinking},"{key}":[{{"role":"user","content":"a"}}]}}"#
             );
             let request = ModelRequest::parse(endpoint, body.as_bytes()).unwrap();
-            let whole = read(&request, api, input, usize::MAX);
-            assert_eq!(whole, read(&request, api, input, 1 + input.len() % 13));
+            let whole = read(&request, format, input, usize::MAX);
+            assert_eq!(whole, read(&request, format, input, 1 + input.len() % 13));
             let (output, _, result) = whole;
             if request.is_stream() {
                 let data: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("data: ")).collect();
@@ -38,12 +42,14 @@ pub(crate) fn fuzz(input: &[u8]) {
 
 fn read(
     request: &ModelRequest<'_>,
-    api: ModelApi,
+    format: ModelFormat,
     input: &[u8],
     piece_bytes: usize,
 ) -> (String, Tokens, Result<(), ApiError>) {
     let target = Target {
-        api,
+        api: if format == ModelFormat::Messages { ModelApi::Anthropic } else { ModelApi::OpenAi },
+        formats: ModelFormats::from_iter([format]),
+        adaptation: Adaptation::default(),
         model: "large",
         output_tokens_max: None,
         key: KEY,
@@ -66,10 +72,5 @@ fn is_json(text: &str) -> bool {
 }
 
 const KEY: &str = "key-0123456789";
-const EXCHANGES: [(Endpoint, ModelApi); 5] = [
-    (Endpoint::ChatCompletions, ModelApi::OpenAi),
-    (Endpoint::ChatCompletions, ModelApi::Anthropic),
-    (Endpoint::Embeddings, ModelApi::OpenAi),
-    (Endpoint::Responses, ModelApi::OpenAi),
-    (Endpoint::Messages, ModelApi::Anthropic),
-];
+const CONVERSATIONS: [Endpoint; 3] = [Endpoint::ChatCompletions, Endpoint::Responses, Endpoint::Messages];
+const OTHERS: [Endpoint; 3] = [Endpoint::Embeddings, Endpoint::Completions, Endpoint::ImageGenerations];
