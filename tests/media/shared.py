@@ -5,8 +5,8 @@ from pathlib import Path
 
 sys.path += [str(Path(__file__).parent.with_name(name)) for name in ("cache", "http3")]
 
-from browser import Chromium  # noqa: E402
-from case import ONLY_EU, CacheCase  # noqa: E402
-from files import File  # noqa: E402
+from browser import Chromium
+from case import ONLY_EU, CacheCase
+from files import File
 
 __all__ = ["ONLY_EU", "CacheCase", "Chromium", "File"]

@@ -4,6 +4,7 @@ import hashlib
 import io
 import json
 import random
+import tempfile
 from typing import Any
 from urllib.request import Request, urlopen
 
@@ -28,12 +29,12 @@ class S3(CacheCase):
             cls.fleet.add_tenant(tenant, f"cache = true\n{residency}", host, "127.0.0.1:8333")
         identity = {"name": "test", "credentials": [{"accessKey": "key", "secretKey": "secret"}], "actions": ["Admin"]}
         (cls.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
-        (cls.directory / "weed").mkdir()
+        data = cls.enterClassContext(tempfile.TemporaryDirectory())
         command = [
             "weed",
             "server",
             "-ip=127.0.0.1",
-            f"-dir={cls.directory}/weed",
+            f"-dir={data}",
             "-master.volumeSizeLimitMB=64",
             "-volume.max=50",
         ]
