@@ -72,9 +72,10 @@ impl ApiError {
     pub(crate) fn reported(status: Option<StatusCode>, body: &Object<'_>, key: &str) -> Self {
         let nested = body.get("error").as_object();
         let error = nested.as_ref().unwrap_or(body);
+        let is_in_body = status.is_none();
         let status = status.unwrap_or_else(|| implied_status(error));
         let wording = Wording::of(error);
-        let fault = Fault::of(status, &wording);
+        let fault = Fault::of(status, is_in_body, &wording);
         if let Some(Substitute { status, message }) = fault.substitute(&wording) {
             let code = if fault == Fault::RateLimited { "rate_limit_exceeded" } else { PROVIDER_ERROR };
             return Self { fault, ..Self::new(status, code, message) };

@@ -57,16 +57,21 @@ impl Fault {
     }
 
     /// A message can quote the request, so a client can cause any result, which must not affect other tenants.
-    pub(crate) fn of(status: StatusCode, wording: &Wording) -> Self {
+    pub(crate) fn of(status: StatusCode, is_in_body: bool, wording: &Wording) -> Self {
         match Self::of_status(status) {
             _ if wording.has(NO_CREDIT) => Self::NoCredit,
             Self::ModelGone if wording.has(MISSING_FOR_REQUEST) => Self::Unsupported,
             // Groq responds with 413 to a request that exceeds the tokens for a minute.
             Self::ContextTooLong if wording.has(RATE_LIMITED) => Self::RateLimited,
-            // An error within a stream has no status of its own, and counts as 400 or 502.
             fault @ (Self::Request | Self::Outage) => {
                 let mut named = BY_WORDING.iter().filter(|(_, phrases)| wording.has(phrases));
-                let applies = |named: Self| fault == Self::Request || named != Self::Unsupported;
+                // An error in a 2xx body counts as 502 if its type is unknown. A true 5xx never blames the request.
+                let is_unknown = is_in_body && status == StatusCode::BAD_GATEWAY;
+                let applies = |named: Self| {
+                    fault == Self::Request
+                        || named.is_of_provider()
+                        || is_unknown && named != Self::Unsupported
+                };
                 named.find(|(named, _)| applies(*named)).map_or(fault, |(named, _)| *named)
             }
             fault => fault,

@@ -54,6 +54,14 @@ fn faults_of_the_request_keep_their_message() {
 }
 
 #[test]
+fn long_context_is_recognised_in_a_stream_but_not_in_a_failure_of_the_server() {
+    let failed = json!({ "error": { "code": "context_length_exceeded", "message": "Too long." } });
+    let found = read(Responses, &[json!({ "type": "response.failed", "response": failed })]).1.unwrap_err();
+    assert_eq!((found.fault, found.status.as_u16()), (Fault::ContextTooLong, 400));
+    assert_eq!(error(500, "", "Context size has been exceeded.").fault, Fault::Outage);
+}
+
+#[test]
 fn billing_message_within_a_stream_is_replaced() {
     let text = json!({ "choices": [{ "delta": { "content": "a" } }] });
     let failure = json!({ "error": { "code": "insufficient_quota", "message": "Pay us." } });
