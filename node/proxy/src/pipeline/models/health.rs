@@ -22,6 +22,8 @@ pub(super) struct HealthReport {
     request_bytes: usize,
     began: Moment,
     is_awaited: bool,
+    /// Whether it only counts tokens, which works without the model and has limits of its own.
+    pub(super) is_count: bool,
 }
 
 impl HealthReport {
@@ -40,6 +42,7 @@ impl HealthReport {
             request_bytes,
             began: gateway.world.clock.now(),
             is_awaited: true,
+            is_count: false,
         }
     }
 
@@ -55,6 +58,9 @@ impl HealthReport {
     /// Reports the first output, or with `is_complete` the last.
     pub(super) fn answer(&mut self, is_complete: bool) {
         self.is_awaited = false;
+        if self.is_count {
+            return;
+        }
         self.meter.count_answer();
         self.gateway.shared.models.rests.answer(self.id, self.began, is_complete, self.now());
     }

@@ -231,6 +231,7 @@ impl Targets<'_> {
         let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(rest_id, later))));
         let mut patience = Patience::new(limits, lapse);
         let mut health = HealthReport::begin(self.gateway, rest_id, &meter, probe, request_bytes);
+        health.is_count = endpoint.is_count();
         let memory = gateway.buffers.share(&self.tenant.id);
         let error = match call.send(endpoint, &body, &mut attempt.reader, memory, &mut patience).await {
             Ok(answer) => return Ok(Outcome::Answered(Box::new((answer, health)))),
