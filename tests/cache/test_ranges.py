@@ -41,6 +41,7 @@ class AtEdge(RangeCase):
     @classmethod
     def prepare(cls) -> None:
         cls.add_tenant("short", "cache.body_bytes_max = 1500000")
+        cls.add_tenant("cookies", 'cache.remove_set_cookie = ["visit"]')
         cls.add_tenant("tracked", 'cache.ignore_query = ["utm"]')
 
     def test_open_range_fills_the_cache(self) -> None:
@@ -226,6 +227,11 @@ class AtEdge(RangeCase):
         self.assertEqual(self.text(f"{path}?utm=1", "tracked", **signed), "utm=1 identity")
         self.assertEqual(self.text(path, "tracked", accept_encoding="deflate", **signed), " deflate")
         self.assertEqual(self.text(path, "tracked"), " identity")
+
+    def test_only_the_fetching_client_gets_the_cookie_of_slices(self) -> None:
+        resource, _ = self.add(MEDIUM, set_cookie="visit=1")
+        cookies = [self.get(resource.path, "cookies", range="bytes=0-9").headers["set-cookie"] for _ in range(2)]
+        self.assertEqual(cookies, ["visit=1", None])
 
     def test_range_has_no_checksum_of_the_whole(self) -> None:
         resource, _ = self.add(b"0123456789", x_amz_checksum_crc32="poTHxg==")

@@ -97,6 +97,8 @@ pub(super) enum Answer {
     Sliced {
         entry: Arc<Entry>,
         feed: Feed,
+        /// The lines of `Set-Cookie` that the entry lacks.
+        cookies: Headers,
     },
     /// With the reason if it is not being stored.
     Response {
@@ -296,7 +298,9 @@ impl Fetch {
             };
             let body = std::mem::replace(response.body_mut(), ResponseBody::own(Bytes::new()));
             let (entry, download, feed) = Download::begin(self.claim, head, object, body, part.span, client);
-            return (Answer::Sliced { entry, feed }, Some(Box::pin(download.run())));
+            let mut cookies = std::mem::take(response.headers_mut());
+            cookies.retain(|name, _| name == b"set-cookie");
+            return (Answer::Sliced { entry, feed, cookies }, Some(Box::pin(download.run())));
         }
         if let Some(part) = part
             && response.body().size_hint().exact().is_none()

@@ -9,6 +9,7 @@ use graticule_node_base::cache_outcome::CacheReason;
 use graticule_node_base::{Reason, RegionIndex};
 use graticule_node_cache::FetchSignal;
 use graticule_node_cache_core::{Absences, ByteRange, CacheStatus, Entry, Forward, Store, has_conditions};
+use graticule_node_http::headers::Headers;
 use graticule_node_policy::gate::EdgeCaching;
 use graticule_node_routing::retry::Failure;
 use http::Method;
@@ -33,7 +34,9 @@ enum Step {
 
 /// What follows a request's own fetch.
 enum Outcome {
-    Entry(Arc<Entry>, CacheStatus, Option<Feed>),
+    Validated(Arc<Entry>),
+    /// With the cookies that only this client gets.
+    Sliced(Arc<Entry>, Feed, Headers),
     Response(Served),
     /// The response was of no use to the client.
     Again,
@@ -125,8 +128,21 @@ pub(super) async fn serve(
                     return Ok(sliced::serve(request, &entry, status, None, origin, record));
                 }
                 match outcome(&request, answer?, form, forward, source, &mut fetched).await {
-                    Outcome::Entry(entry, status, feed) => {
-                        return Ok(sliced::serve(request, &entry, status, feed, origin, record));
+                    Outcome::Validated(entry) => {
+                        return Ok(sliced::serve(
+                            request,
+                            &entry,
+                            CacheStatus::Revalidated,
+                            None,
+                            origin,
+                            record,
+                        ));
+                    }
+                    Outcome::Sliced(entry, feed, cookies) => {
+                        let status = CacheStatus::Miss(forward, None);
+                        let mut served = sliced::serve(request, &entry, status, Some(feed), origin, record);
+                        served.response.headers_mut().append_all(&cookies);
+                        return Ok(served);
                     }
                     Outcome::Response(served) => return Ok(served),
                     Outcome::Again => fetched.count += 1,
@@ -310,12 +326,12 @@ async fn outcome(
     fetched: &mut Fetched,
 ) -> Outcome {
     match answer {
-        Answer::Validated(entry) => Outcome::Entry(entry, CacheStatus::Revalidated, None),
+        Answer::Validated(entry) => Outcome::Validated(entry),
         Answer::Unconfirmed(doubt) => {
             fetched.doubt = doubt;
             Outcome::Again
         }
-        Answer::Sliced { entry, feed } => {
+        Answer::Sliced { entry, feed, cookies } => {
             // A new version can lack other slices than were requested.
             let is_out_of_reach = |(content, gap): (Range<usize>, Range<usize>)| {
                 gap.start < feed.span.start || form == Form::Whole && content.start > SKIPPED_BYTES_MAX
@@ -325,7 +341,7 @@ async fn outcome(
             {
                 return Outcome::Again;
             }
-            Outcome::Entry(entry, CacheStatus::Miss(forward, None), Some(feed))
+            Outcome::Sliced(entry, feed, cookies)
         }
         Answer::Response { mut response, fill } => {
             if form.answer(&request.head.headers, &mut response, fill.as_ref().ok()).await.is_err() {

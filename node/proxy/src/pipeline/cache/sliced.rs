@@ -178,7 +178,7 @@ impl Reader {
     async fn fetch(&mut self, fetch: Fetch) -> Option<Feed> {
         let delivery = fetch.start(&*self.origin, &self.records.record(), EdgeCaching::InBackground);
         match timeout(FETCH_TIMEOUT, delivery).await.ok()?.ok()?.answer.ok()? {
-            Answer::Sliced { entry, feed } => {
+            Answer::Sliced { entry, feed, .. } => {
                 // The same version is another object after a purge, or from another region.
                 self.object =
                     entry.head.object.clone().filter(|object| object.version == self.object.version)?;
