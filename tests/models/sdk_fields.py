@@ -7,12 +7,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import typing_extensions
-from anthropic.types import AnthropicBetaParam, message_create_params
+from anthropic.types import AnthropicBetaParam, message_count_tokens_params, message_create_params
+from anthropic.types.beta import message_count_tokens_params as beta_message_count_tokens_params
 from anthropic.types.beta import message_create_params as beta_message_create_params
-from openai.types import embedding_create_params
+from openai.types import completion_create_params as text_completion_create_params
+from openai.types import embedding_create_params, image_generate_params, moderation_create_params
+from openai.types.audio import speech_create_params
 from openai.types.beta import response_create_params as beta_response_create_params
 from openai.types.chat import completion_create_params
-from openai.types.responses import response_create_params
+from openai.types.responses import input_token_count_params, response_compact_params, response_create_params
 
 TABLE = Path(__file__).parents[2] / "node/features/models/core/src/request/fields.txt"
 REFUSED = {"state", "routing", "account"}
@@ -23,6 +26,17 @@ REQUESTS = [
     ("/responses", beta_response_create_params.ResponseCreateParams),
     ("/messages", message_create_params.MessageCreateParams),
     ("/messages", beta_message_create_params.MessageCreateParams),
+]
+# The further endpoints whose requests are JSON.
+OTHER_REQUESTS = [
+    ("/audio/speech", speech_create_params.SpeechCreateParams),
+    ("/completions", text_completion_create_params.CompletionCreateParams),
+    ("/images/generations", image_generate_params.ImageGenerateParams),
+    ("/messages/count_tokens", message_count_tokens_params.MessageCountTokensParams),
+    ("/messages/count_tokens", beta_message_count_tokens_params.MessageCountTokensParams),
+    ("/moderations", moderation_create_params.ModerationCreateParams),
+    ("/responses/compact", response_compact_params.ResponseCompactParams),
+    ("/responses/input_tokens", input_token_count_params.InputTokenCountParams),
 ]
 # What these refer to depends on their place, so the table must name that.
 AMBIGUOUS = {"id", "token"}
@@ -68,9 +82,9 @@ def classify(table, keys):
     return placed or (None if needs_place else general)
 
 
-def fields():
+def fields(requests=REQUESTS):
     """Yields each member of each type of a request, with the shortest path to it below each name of a parent."""
-    for endpoint, request in REQUESTS:
+    for endpoint, request in requests:
         seen = set()
         queue = deque([(request, ())])
         while queue:

@@ -14,7 +14,7 @@ from anthropic.types import MessageDeltaUsage, Usage
 from anthropic.types.beta import BetaMessageDeltaUsage, BetaUsage
 from case import HELLO, ScriptedCase, tenant, text
 from harness import eventually
-from openai.types import CompletionUsage, create_embedding_response
+from openai.types import CompletionUsage, ImagesResponse, create_embedding_response
 from openai.types.beta import BetaResponseUsage
 from openai.types.responses import ResponseUsage
 from openai.types.responses.response import ToolUsage
@@ -80,9 +80,20 @@ TOOLS = {
     "image_gen.output_tokens_details.text_tokens": "output image_gen.output_tokens",
 }
 EMBEDDINGS = {"prompt_tokens": "input", "total_tokens": "input prompt_tokens"}
+PICTURES = {
+    "input_tokens": "input",
+    "output_tokens": "output",
+    "total_tokens": "input input_tokens",
+    "input_tokens_details.text_tokens": "input input_tokens",
+    "input_tokens_details.image_tokens": "image_input input_tokens",
+    "output_tokens_details.text_tokens": "output output_tokens",
+    "output_tokens_details.image_tokens": "image_output output_tokens",
+}
+DRAWINGS = {name: PICTURES[name] for name in ("input_tokens", "output_tokens", "total_tokens")}
+DRAWINGS |= {"reasoning_tokens": "output output_tokens"}
 # The gateway edits these.
 EDITED = {"model", "store", "stream", "stream_options", "service_tier", "speed"}
-ANY_FORMAT = completion("", content=[], output=[], data=[], status="completed")
+ANY_FORMAT = completion("", content=[], output=[], data=[], results=[], input_tokens=1, status="completed")
 
 
 def with_thousands(usage: dict, paths: list[str]) -> dict:
@@ -136,7 +147,7 @@ class Agreement(ScriptedCase):
 
     def relay(self, endpoint: str, members: dict) -> tuple[dict | None, bytes]:
         """Returns what the provider gets of a request, and the body of the response."""
-        provider, model = (self.claude, "claude") if endpoint == "/messages" else (self.first, "single")
+        provider, model = (self.claude, "claude") if endpoint.startswith("/messages") else (self.first, "single")
         provider.requests.clear()
         provider.script = [whole(ANY_FORMAT)]
         connection = self.send(f"/v1{endpoint}", members | {"model": model})
@@ -147,7 +158,7 @@ class Agreement(ScriptedCase):
     def test_every_request_that_names_nothing_is_accepted(self) -> None:
         self.connect_to(self.serving)
         sent = ""
-        for endpoint, request in sdk_fields.REQUESTS:
+        for endpoint, request in sdk_fields.REQUESTS + sdk_fields.OTHER_REQUESTS:
             for members in Examples().of(request):
                 received, body = self.relay(endpoint, members)
                 self.assertIsNotNone(received, body)
@@ -176,6 +187,8 @@ class Agreement(ScriptedCase):
             (RESPONSES, [ResponseUsage, BetaResponseUsage]),
             (TOOLS, [ToolUsage]),
             (EMBEDDINGS, [create_embedding_response.Usage]),
+            (PICTURES, [ImagesResponse.model_fields["usage"].annotation]),
+            (DRAWINGS, [ImagesResponse.model_fields["svg_usage"].annotation]),
         ):
             self.assertEqual({path for kind in kinds for path in counts(kind)}, set(expected))
 
@@ -189,6 +202,8 @@ class Agreement(ScriptedCase):
             ("/responses", "usage", RESPONSES),
             ("/responses", "tool_usage", TOOLS),
             ("/embeddings", "usage", EMBEDDINGS),
+            ("/images/generations", "usage", PICTURES),
+            ("/images/generations", "svg_usage", DRAWINGS),
         ):
             provider, model = (self.claude, "claude") if endpoint == "/messages" else (self.first, "single")
             # One token of input, so that nothing is estimated.

@@ -19,7 +19,8 @@ COMPLETE_ITEM = {"type": "message", "content": "Hi"}
 class Table(unittest.TestCase):
     def test_every_field_of_the_sdks_is_classified(self):
         self.assertLessEqual({"/messages thread.previous_message_id", "/responses input.id"}, set(map(str, FIELDS)))
-        missing = sorted(str(field) for field in FIELDS if not classify(CLASSES, field.keys))
+        fields = [*FIELDS, *sdk_fields.fields(sdk_fields.OTHER_REQUESTS)]
+        missing = sorted(str(field) for field in fields if not classify(CLASSES, field.keys))
         self.assertEqual(missing, [], f"read what these fields do, and add them to {TABLE}")
 
     def test_every_beta_feature_of_the_sdk_is_classified(self):

@@ -42,11 +42,10 @@ impl Meter {
 
     /// Reads the `usage` of a whole response or a chunk, and the tier and the tools that are reported beside it.
     pub(crate) fn report_response(&mut self, api: ModelApi, response: &Object<'_>) {
-        let usage = response.get("usage");
-        if usage.is_null() {
-            return;
+        self.report(api, response.get("usage"));
+        if let Some(drawing) = response.get("svg_usage").as_object() {
+            self.separate = Counts::of_openai(&drawing);
         }
-        self.report(api, usage);
         self.report_tier(response.get("service_tier"));
         if let Some(tools) = response.get("tool_usage").as_object() {
             self.web_searches = count(&tools.get("web_search").members(), "num_requests");

@@ -107,6 +107,20 @@ fn stream_is_charged_for_compaction_and_for_the_long_writes_of_its_beginning() {
 }
 
 #[test]
+fn recording_is_charged_by_its_tokens_or_its_length() {
+    let reported = |usage: Value| {
+        let mut meter = crate::meter::Meter::default();
+        meter.report(OpenAi, crate::json::Json::parse(&usage.to_string()).unwrap());
+        meter.tokens(1)
+    };
+    assert_eq!(reported(json!({ "type": "duration", "seconds": 6.2 })).audio_seconds, 7);
+    let tokens = reported(
+        json!({ "input_tokens": 9, "input_token_details": { "audio_tokens": 8 }, "output_tokens": 2 }),
+    );
+    assert_eq!([tokens.input, tokens.audio_input, tokens.output], [9, 8, 2]);
+}
+
+#[test]
 fn details_that_exceed_their_total_are_not_charged_beyond_it() {
     let details =
         json!({ "cached_tokens": 4, "cache_write_tokens": 4, "audio_tokens": u64::MAX, "image_tokens": 9 });
