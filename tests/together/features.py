@@ -208,7 +208,13 @@ FEATURES = (
         excludes=("shared host",),
         shows=at("/open", lambda exchange: exchange.key is None),
     ),
-    Feature("firewall", plan={"waf": True}, shows=lambda exchange: exchange.reached("engine")),
+    Feature(
+        "firewall",
+        plan={"waf": True},
+        # An engine gets this body in several parts.
+        requests=(Request("/orders/{marker}", body=lambda marker, _: [marker, *map(str, range(600))]),),
+        shows=lambda exchange: exchange.reached("engine"),
+    ),
     Feature(
         "threat feed",
         plan={"route": [{"path_prefix": "/listed", "networks": {"deny": ["feed:clients"]}}]},

@@ -39,7 +39,7 @@ class Clients(WafCase):
         cls.add_tenant("socket", "waf = true", backend="127.0.0.1:3001")
         for tenant, rules in ("grpc", "waf.body = false"), ("grpc-default", "waf = true"), ("grpc-detect", 'waf.mode = "detect"'):
             cls.add_tenant(tenant, rules, HTTP2, backend="127.0.0.1:3002")
-        cls.add_tenant("etcd", "waf.body = false", HTTP2, backend="127.0.0.1:2379")
+        cls.add_tenant("etcd", "waf = true", HTTP2, backend="127.0.0.1:2379")
         # The mount ends with the namespace of the tests.
         hosts = cls.directory / "hosts"
         hosts.write_text("127.0.0.1 localhost\n" + "".join(f"{cls.edge.address} {tenant}.test\n" for tenant in TENANTS))
@@ -60,12 +60,11 @@ class Clients(WafCase):
             with self.subTest():
                 self.expect(200, request)
 
-    def test_code_links_and_long_arrays_need_their_field_skipped(self):
+    def test_code_and_links_need_their_field_skipped(self):
         for body, status in (
             ({"text": COMMAND}, 403),
             ({"text": LINK}, 403 if IS_VERSION_3 else 200),
             ({"query": GRAPHQL, "variables": {"first": 5}}, 403),
-            ({"text": [0.5] * 1536}, 400),
         ):
             self.expect(status, post(body))
             self.expect(200, post(body), "fields")
@@ -142,7 +141,7 @@ class Clients(WafCase):
                 with self.assertRaisesRegex(websockets.InvalidStatus, "403"):
                     websockets.sync.client.connect(f"ws://socket.test{ATTACK.target}", sock=socket.create_connection(address))
 
-    def test_grpcio_needs_its_body_exempted(self):
+    def test_grpcio_passes_by_default(self):
         def converse(tenant):
             answered = threading.Event()
 
@@ -156,16 +155,33 @@ class Clients(WafCase):
                     answered.set()
                     yield reply
 
-        methods = {"Chat": grpc.stream_stream_rpc_method_handler(lambda messages, _: messages)}
+        methods = {
+            "Chat": grpc.stream_stream_rpc_method_handler(lambda messages, _: messages),
+            "Greet": grpc.stream_stream_rpc_method_handler(lambda *_: iter([b"hello"])),
+        }
         server = grpc.server(ThreadPoolExecutor(2), handlers=[grpc.method_handlers_generic_handler("shop.Orders", methods)])
         server.add_insecure_port("127.0.0.1:3002")
         server.start()
         self.addCleanup(server.stop, None)
-        for tenant in "grpc", "grpc-detect":
+        for tenant in "grpc", "grpc-default", "grpc-detect":
             self.assertEqual(list(converse(tenant)), [b"first", b"second"])
-        with grpc.insecure_channel("grpc-default.test:80") as channel, self.assertRaises(grpc.RpcError) as refusal:
-            channel.unary_unary("/shop.Orders/Chat")(b"first")
+        with grpc.insecure_channel("grpc-default.test:80") as channel:
+            call = channel.unary_unary("/shop.Orders/Chat")
+            self.assertTrue(call(bytes(300_000), timeout=TIMEOUT_S) == bytes(300_000))
+            self.assertEqual(list(channel.stream_stream("/shop.Orders/Chat")(iter([]), timeout=TIMEOUT_S)), [])
+            # This client sends nothing until the server has.
+            greeted = threading.Event()
+            self.assertEqual(next(channel.stream_stream("/shop.Orders/Greet")(iter(greeted.wait, True), TIMEOUT_S)), b"hello")
+            greeted.set()
+            with self.assertRaises(grpc.RpcError) as refusal:
+                call(b"first", metadata=[("x-note", "../../notes")], timeout=TIMEOUT_S)
         self.assertEqual(refusal.exception.code(), grpc.StatusCode.PERMISSION_DENIED)
+
+        # The type alone exempts nothing: the pool must speak HTTP/2, and the body consist of messages.
+        message = b"\0\0\0\0\1a"
+        for tenant, body in ("shop", message), ("grpc-default", b'{"a":1}'), ("grpc-default", message + b"&a=1"):
+            response = self.send(post(body, "application/grpc", "/shop.Orders/Chat"), tenant)
+            self.assertIn("waf-", response.headers["proxy-status"])
 
     def test_etcdctl(self):
         with Process(self.directory / "etcd.log", "etcd", f"--data-dir={self.directory}/etcd") as etcd:

@@ -1,13 +1,16 @@
-"""What `graticule waf config` writes, in nginx and without a node."""
+"""What `graticule waf install` and `graticule waf config` write, in nginx and without a node."""
 
+import hashlib
 import re
 import shutil
+import tarfile
 from dataclasses import replace
+from pathlib import Path
 
 from case import ATTACK, SUSPECT, SUSPECT_RULES
-from harness import Case
+from harness import Case, run
 from messages import FORM, Request, http1, multipart, post
-from servers import IS_VERSION_3, RULES, Engine
+from servers import IS_VERSION_3, RULES, Engine, Recorder, Server
 
 SCORE = "tx.anomaly_score_pl1" if IS_VERSION_3 else "tx.inbound_anomaly_score_pl1"
 
@@ -117,3 +120,63 @@ class Configuration(Case):
             path.write_bytes(damaged)
             with engine:
                 self.assertEqual(self.verdict(Request(), engine=engine), 500)
+
+
+class Mirror(Recorder):
+    def respond(self, request: Request) -> None:
+        if request.target == "/rules.tar.gz":
+            self.reply(200, {}, self.server.page)
+        else:
+            self.reply(*{"/latest": (302, {"location": "/rules.tar.gz"})}.get(request.target, (404, {})))
+
+
+class Installation(Case):
+    """The archives have the rules that the other tests use."""
+
+    def pack(self, name: str, omitted: str = "nothing") -> tuple[Path, str]:
+        path = self.directory / name
+        with tarfile.open(path, "w:gz", compresslevel=1) as archive:
+            for file in sorted(RULES.glob("rules/*")):
+                if omitted not in file.name:
+                    archive.add(file, f"coreruleset/rules/{file.name}")
+        return path, hashlib.sha256(path.read_bytes()).hexdigest()
+
+    def install(self, archive: Path | str, *options: str) -> None:
+        run("sh", "-c", 'umask 077; exec "$@"', "-", "graticule", "waf", "install", f"--archive={archive}", *options)
+
+    def test_installed_rules_become_the_default_and_a_failure_keeps_them(self) -> None:
+        def configure() -> str:
+            run("graticule", "waf", "config", f"--out={self.directory}/default")
+            return (self.directory / "default/rules.conf").read_text("latin1")
+
+        # The mount ends with the namespace of the tests.
+        run("mount", "-t", "tmpfs", "none", "/usr/local/share")
+        archive, checksum = self.pack("rules.tar.gz", omitted="REQUEST-944")
+        with self.assertRaisesRegex(AssertionError, f"{checksum} instead of d8acc96f"):
+            self.install(archive)
+        self.assertEqual(list(Path("/usr/local/share").iterdir()), [])
+        self.assertIn("# From REQUEST-944", configure())
+
+        for _ in range(2):
+            self.install(archive, f"--sha256={checksum}")
+        incomplete, checksum = self.pack("incomplete.tar.gz", omitted="REQUEST-942")
+        with self.assertRaisesRegex(AssertionError, "no rules in REQUEST-942"):
+            self.install(incomplete, f"--sha256={checksum}")
+        self.assertEqual([f"# From REQUEST-{group}" in configure() for group in (942, 944)], [True, False])
+        self.assertEqual(len(list(Path("/usr/local/share/graticule/crs").iterdir())), 2)
+        self.assertTrue(all(path.stat().st_mode & 0o004 for path in Path("/usr/local/share").rglob("*")))
+
+    def test_download_follows_redirects_and_replaces_no_other_rules(self) -> None:
+        archive, checksum = self.pack("mirrored.tar.gz")
+        out = self.directory / "downloaded"
+        options = f"--sha256={checksum}", f"--out={out}"
+        with Server(3000, Mirror) as mirror:
+            mirror.page = archive.read_bytes()
+            with self.assertRaisesRegex(AssertionError, "status 404"):
+                self.install("http://127.0.0.1:3000/missing", *options)
+            self.install("http://127.0.0.1:3000/latest", *options)
+        with Engine(self.directory / "downloaded-engine", port=8483, rules=out) as engine:
+            self.assertEqual(http1(engine.address, "shop.test", ATTACK).headers["location"], "/verdict/10/r_930120_932160")
+        (self.directory / "manual/rules").mkdir(parents=True)
+        with self.assertRaisesRegex(AssertionError, "has not installed"):
+            self.install(archive, f"--sha256={checksum}", f"--out={self.directory}/manual")

@@ -35,6 +35,7 @@ class Policies(WafCase):
             "fields": 'waf.skip_fields = ["query:a", "form:a", "cookie:a", "header:x-a", "json:/a", "json:/list/*/a"]',
             "heads": "waf.body = false",
             "large": 'waf = { body_bytes_max = 1048576, timeout = "30s" }',
+            "limited": "waf.body_bytes_max = 131072",
             "routes": 'waf = true\nroute = [{ path_prefix = "/hooks", waf = false }]',
             "admin": 'route = [{ path_prefix = "/admin", waf = true }]',
             "cached": "waf = true\ncache = true",
@@ -98,8 +99,9 @@ class Policies(WafCase):
 
     def test_arguments_beyond_the_limit_are_refused(self):
         form = "a=1&" * 1000 + f"file={SUSPECT}"
-        for request in Request(f"/?{form}"), post(form, FORM), post([1] * 1000 + [SUSPECT]):
+        for request in Request(f"/?{form}"), post(form, FORM):
             self.expect(400, request, reason="waf-unreadable")
+        self.expect(403, post([1] * 1000 + [SUSPECT]))
 
     def test_similar_path_does_not_escape_the_firewall(self):
         self.expect(200, Request(f"/hooks?file={SUSPECT}"), "routes")
@@ -109,8 +111,9 @@ class Policies(WafCase):
 
     def test_body_is_inspected_to_its_limit_and_refused_beyond(self):
         room = (128 << 10) - len(multipart("", FILE).body)
-        self.expect(200, multipart("a" * room, FILE))
-        self.expect(413, multipart("a" * (room + 1), FILE), reason="body-too-large")
+        self.expect(200, multipart("a" * room, FILE), "limited")
+        self.expect(413, multipart("a" * (room + 1), FILE), "limited", "body-too-large")
+        self.expect(413, post(["a" * (128 << 10)]), reason="body-too-large")
         upload = multipart("a b\n" * 250_000, FILE)
         self.expect(200, upload, "large")
         self.expect(403, replace(upload, body=upload.body.removesuffix(b"--part--\r\n") + multipart(SUSPECT).body), "large")
@@ -176,7 +179,7 @@ class Policies(WafCase):
     def test_rules_are_logged_and_counted_but_no_data(self):
         series = 'graticule_waf_rule_matches_total{tenant="ten",rule="941100"}'
         marker = secrets.token_hex(8)
-        response = self.send(post({marker: f"<script>{marker}</script>"}, target=f"/?q={marker}"), "ten", self.edge)
+        response = self.send(post({"note": f"<script>{marker}</script>"}, target=f"/?q={marker}"), "ten", self.edge)
         self.assertIn(941100, self.logged(response)["waf_rules"])
         eventually("the match is counted once", lambda: self.serving.metric(series) == 1)
         self.assertNotRegex(str(response), rf"{marker}|\b941100\b")

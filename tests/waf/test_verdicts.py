@@ -21,7 +21,9 @@ DIFFERENCES = {
     "+json": (post({}, "application/merge-patch+json"), 403, 200),
     "+xml": (post("<feed/>", "application/atom+xml"), 403, 200),
     "compressed body": (post(gzip.compress(b"{}"), headers=[("content-encoding", "gzip")]), 400, 415),
-    "files count towards the limit": (multipart("a" * 140_000, 'name="file"; filename="a.txt"'), 200, 413),
+    "a file as the body": (post(bytes(range(256)), "application/octet-stream"), 403, 200),
+    "quoted boundary": (post(multipart("chair").body, 'multipart/form-data; boundary="part"'), 400, 200),
+    "Thai text": (post({"text": "เพิ่มความสามารถ"}), 403, 200),
     "nginx drops headers with underscores": (Request(headers=[("x_note", TRAVERSAL)]), 200, 403),
     "nginx has a lower limit for headers": (Request(headers=[("x-note", "a" * 9000)]), 400, 200),
     "long keys above many values": (post({"k" * 2000: [1] * 100}), 200, 400),
@@ -88,9 +90,9 @@ class Verdicts(WafCase):
             post("{}".encode("utf-16"), "application/json; charset=utf-16"),
             post("<a></b>", "text/xml"),
             post("--part\r\n", "multipart/form-data; boundary=part"),
-            post(multipart("chair").body, 'multipart/form-data; boundary="part"'),
+            multipart("a" * 140_000, 'name="file"; filename="a.txt"'),
             post("hello", "text/plain"),
-            post(bytes(range(256)), "application/octet-stream"),
+            post(bytes(range(256)), "application/x-protobuf"),
         ):
             self.compare(request)
 
