@@ -219,11 +219,13 @@ class Formats(ScriptedCase):
         self.assertEqual(self.claude.requests[0].headers["anthropic-beta"], "one,two")
 
     @tenant(chat="claude first", claude="first claude")
-    def test_other_endpoints_use_targets_of_their_format(self):
-        self.message()
-        self.openai.responses.create(model="chat", input="Hello")
+    def test_first_target_serves_each_format_and_embeddings_need_their_own(self):
+        self.assertEqual(self.message().content[0].text, "first")
+        self.assertEqual(self.openai.responses.create(model="chat", input="Hello").output_text, "claude")
+        self.first.script = [whole({"data": [{"embedding": [1.0]}]})]
+        self.openai.embeddings.create(model="chat", input="Hello")
         paths = [request.path for request in self.first.requests + self.claude.requests]
-        self.assertEqual(paths, ["/first/v1/responses", "/claude/v1/messages"])
+        self.assertEqual(paths, ["/first/v1/chat/completions", "/first/v1/embeddings", "/claude/v1/messages"])
 
     def test_aliases_are_listed(self):
         for client in self.openai, self.anthropic:

@@ -1,5 +1,6 @@
 """Compares what the SDKs get through one and two nodes with what they get directly from llama.cpp."""
 
+import itertools
 import json
 import unittest
 from collections import Counter
@@ -10,6 +11,7 @@ import anthropic
 import openai
 import pydantic
 from case import ModelCase, key_of, tenant, text
+from conversation import Chat, Messages, Responses
 from harness import TIMEOUT_S, Process
 
 MODEL = Path.home() / "model.gguf"
@@ -18,6 +20,7 @@ EMBEDDINGS_PORT = 8002
 QUESTION = "What is the capital of France?"
 MESSAGES = [{"role": "user", "content": QUESTION}]
 CITY = {"type": "object", "properties": {"city": {"type": "string", "enum": ["Rome", "Paris"]}}, "required": ["city"]}
+FORMATS = ["chat", "responses", "messages"]
 WITH_USAGE = {"stream_options": {"include_usage": True}}
 
 
@@ -34,6 +37,9 @@ class Llama(ModelCase):
         cls.start_llama(EMBEDDINGS_PORT, "--embeddings", "--pooling", "mean")
         cls.add_provider("llama", f"http://127.0.0.1:{CHAT_PORT}/v1")
         cls.add_provider("messages", f"http://127.0.0.1:{CHAT_PORT}/v1", api="anthropic", key="llama")
+        for name in FORMATS:
+            cls.aliases[f"only-{name}"] = f"only-{name}"
+            cls.add_provider(f"only-{name}", f"http://127.0.0.1:{CHAT_PORT}/v1", formats=[name], key="llama")
         cls.add_provider("embeddings", f"http://127.0.0.1:{EMBEDDINGS_PORT}/v1", key="llama")
 
     @classmethod
@@ -113,6 +119,27 @@ class Llama(ModelCase):
                 self.assertEqual(choice.finish_reason, "tool_calls", choice)
                 function = choice.message.tool_calls[0].function
                 self.assertEqual((function.name, list(json.loads(function.arguments))), ("weather", ["city"]))
+
+    def test_text_of_each_client_in_each_format(self):
+        for client, name, is_streamed in itertools.product([Chat, Responses, Messages], FORMATS, [False, True]):
+            with self.subTest(client=client.__name__, format=name, is_streamed=is_streamed):
+                turn = client(self, f"only-{name}", is_streamed, limit=8).say(QUESTION).answer()
+                self.assertIn("Paris", turn.text)
+                self.assertEqual(turn.tokens[1], 8)
+
+    def test_tool_loop_of_each_client_in_each_format(self):
+        for client, name in itertools.product([Chat, Responses, Messages], FORMATS):
+            with self.subTest(client=client.__name__, format=name):
+                conversation = client(self, f"only-{name}", True, {"weather": CITY}).say("Weather in Rome?")
+                conversation.recall("call_1", "weather", {"city": "Rome"})
+                conversation.report({"call_1": "sunny"})
+                first = conversation.say("Weather in Paris?").answer(must_call=True)
+                self.assertEqual([(called, list(arguments)) for _, called, arguments in first.calls], [("weather", ["city"])])
+                conversation.report({first.calls[0][0]: "rainy"})
+                conversation.is_streamed = False
+                conversation.options[conversation.limit_key] = 1
+                # The server has read the call and its result.
+                self.assertGreater(conversation.answer().tokens[0], sum(first.tokens))
 
     def test_json_schema(self):
         completion = self.openai.chat.completions.parse(model="chat", messages=MESSAGES, response_format=Answer, max_tokens=60)

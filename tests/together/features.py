@@ -80,6 +80,10 @@ def reserved_prompt(marker, _):
     return prompt("reserved", marker)
 
 
+def translated_prompt(marker, _):
+    return prompt("gpt", marker)
+
+
 def continuation(marker, other):
     return prompt("claude", marker, thread={"type": "continue", "previous_message_id": f"msg_{other.serial}"})
 
@@ -319,6 +323,12 @@ FEATURES = (
         requests=(Request("/v1/chat/completions", "stream", body=lambda marker, _: prompt("gpt", marker, stream=True)),),
         needs="model APIs",
         shows=at("/v1", stayed_open),
+    ),
+    Feature(
+        "translation of models",
+        requests=(Request("/v1/messages", body=translated_prompt),),
+        needs="model APIs",
+        shows=lambda exchange: exchange.request.body is translated_prompt and exchange.reached("provider"),
     ),
     Feature(
         "failover of models",
