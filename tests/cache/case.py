@@ -16,13 +16,14 @@ class CacheCase(Case):
 
     residency = ANYWHERE
     settings = ""
+    regions = ("eu-central", "us-east")
 
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
         cls.origin = cls.enterClassContext(Origin())
-        cls.fleet = cls.enterClassContext(Fleet(cls.directory, cls.settings, ["eu-central", "us-east"]))
-        cls.serving, cls.edge = cls.fleet.nodes
+        cls.fleet = cls.enterClassContext(Fleet(cls.directory, cls.settings, cls.regions))
+        cls.serving, cls.edge = cls.fleet.nodes[:2]
         cls.add_tenant("shop")
         cls.prepare()
         cls.fleet.start()

@@ -63,6 +63,19 @@ class AtEdge(PurgeCase):
         purged = [{"path": f"{path}?page=2", "tenant": "other"}, {"path": f"{path}?page=2", "host": "Other.test.:80"}]
         self.assert_purges(["other", "--url", f"http://OTHER.test:80{path}?utm_source=mail&page=2"], purged)
 
+    def test_url_matches_every_percent_encoding(self):
+        path = self.origin.add().path
+        purged = [{"path": path + rest} for rest in ("/%C3%B6?f%5Bq%5D=%C3%B6+1", "/%c3%b6?f[q]=%c3%b6%201")]
+        self.assert_purges(["shop", "--url", f"http://shop.test{path}/ö?f[q]=ö 1"], purged, [{"path": f"{path}/%C3%B6"}])
+
+    def test_trailing_star_stands_for_any_text_and_another_is_refused(self):
+        path = self.origin.add(cache_tag="list, product-7").path
+        purged = [{"path": path + rest} for rest in ("/thumb", "/thumbs/1.png?v=2")]
+        self.assert_purges(["shop", "--url", f"http://shop.test{path}/thumb*"], purged, [{"path": f"{path}/logo"}])
+        self.assert_purges(["shop", "--tag", "product-*"], purged, [{"path": self.origin.add(cache_tag="products").path}])
+        for selection in ("--url", "http://shop.test/*.png"), ("--tag", "*-7"):
+            self.assertIn("not at its end", self.try_command("purge", "shop", *selection).stderr)
+
     def test_prefix_ends_at_a_segment(self):
         path = self.origin.add().path
         purged = [{"path": path + rest} for rest in ("/a", "/a?b", "/a/", "/a/b/c")]

@@ -118,6 +118,7 @@ BASE_REQUEST = Request("/orders/{marker}")
 
 PUBLIC = {"cache-control": "public, max-age=3600"}
 SLICE_BYTES = 1 << 20
+NEWS_CACHE = {"ignore_cookies": ["_g*"], "remove_set_cookie": True, "before_waf": True}
 BY_KEY = PUBLIC | {"vary": "x-api-key, authorization"}
 
 PAYMENT = Request("/pay/{marker}", body=lambda marker, _: {"order": str(marker)})
@@ -188,6 +189,12 @@ FEATURES = (
         plan={"route": [{"path_prefix": "/film", "cache": True}]},
         requests=(Request("/film", headers={"range": f"bytes={SLICE_BYTES}-"}, response_headers=PUBLIC, is_shared=True),),
         shows=at("/film", is_hit),
+    ),
+    Feature(
+        "cache with ignored cookies, before a firewall",
+        plan={"route": [{"path_prefix": "/news", "cache": NEWS_CACHE}]},
+        requests=(Request("/news", headers={"cookie": "_ga=1"}, response_headers=PUBLIC | {"set-cookie": "seen=1"}, is_shared=True),),
+        shows=at("/news", is_hit),
     ),
     Feature(
         "cache that varies by key",

@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 pub struct NewPurge {
     /// The tenant's id.
     pub tenant: String,
-    /// Absolute URLs. Their schemes and ports are ignored.
+    /// Absolute URLs in any percent-encoding. Their schemes and ports are ignored, and a trailing `*` stands for any text.
     #[serde(default)]
     pub urls: Vec<String>,
     /// Absolute URLs without a query, which match whole segments of paths.
     #[serde(default)]
     pub prefixes: Vec<String>,
-    /// Values of the response headers `Surrogate-Key` and `Cache-Tag`.
+    /// Values of the response headers `Surrogate-Key` and `Cache-Tag`. A trailing `*` stands for any text.
     #[serde(default)]
     pub tags: Vec<String>,
     /// Whether all responses of the tenant are removed.
@@ -30,7 +30,7 @@ pub struct Purged {
     /// The nodes that no longer serve the responses.
     #[schemars(with = "Vec<String>")]
     pub confirmed: Vec<NodeName>,
-    /// The nodes that may still serve them. The called node keeps trying.
+    /// The nodes that may still serve them. They get the purge when they are back.
     pub unconfirmed: Vec<UnconfirmedPurge>,
     /// The regions that serve the tenant, but of which the called node knows no node. They are not tried again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -13,13 +13,13 @@ use super::{AdminOptions, Failure};
 pub(super) struct PurgeOptions {
     /// Id of the tenant
     tenant: String,
-    /// Purge this absolute URL; can be repeated
+    /// Purge this absolute URL, which may end with *; can be repeated
     #[arg(long, group = "selection")]
     url: Vec<String>,
     /// Purge this absolute URL and all paths below it; can be repeated
     #[arg(long, group = "selection", value_name = "URL")]
     prefix: Vec<String>,
-    /// Purge the responses with this Surrogate-Key or Cache-Tag; can be repeated
+    /// Purge the responses with this Surrogate-Key or Cache-Tag, which may end with *; can be repeated
     #[arg(long, group = "selection")]
     tag: Vec<String>,
     /// Purge all responses of the tenant
