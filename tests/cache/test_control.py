@@ -4,6 +4,7 @@ import collections
 import json
 import re
 import threading
+import time
 from pathlib import Path
 
 from case import ONLY_EU, CacheCase
@@ -59,6 +60,7 @@ class AtEdge(CacheCase):
         cls.add_tenant("analytics", 'cache = { default_ttl = "1h", ignore_cookies = ["_ga*"] }')
         cls.add_tenant("statuses", 'cache = { default_ttl = "1h", status_ttl = { 302 = "1h", 404 = "0s", 5xx = "1h" } }')
         cls.add_tenant("impatient", 'cache.wait_for_fetch = "100ms"')
+        cls.add_tenant("patient", 'cache.wait_for_fetch = "5m"')
         cls.add_tenant("split", SPLIT % CANARY_PORT)
         cls.add_tenant("broken", SPLIT % CLOSED_PORT)
         cls.add_tenant("guarded", 'cache = true\nwaf.timeout = "30s"')
@@ -136,11 +138,16 @@ class AtEdge(CacheCase):
                 self.assertEqual((second.status, first.body != second.body), (status, fetches == 2))
 
     def test_request_waits_for_another_only_as_long_as_the_document_says(self) -> None:
-        resource = self.origin.add()
-        with resource.held():
-            clients = [self.start(resource.path, "impatient") for _ in range(2)]
-            resource.until_requested(2)
-        self.assertEqual(sorted(client.text() for client in clients), ["1", "2"])
+        short, long = self.origin.add(), self.origin.add()
+        with short.held(), long.held():
+            impatient = [self.start(short.path, "impatient") for _ in range(2)]
+            patient = [self.start(long.path, "patient") for _ in range(2)]
+            short.until_requested(2)
+            # Longer than the default.
+            time.sleep(5.5)
+        self.assertEqual(
+            [sorted(client.text() for client in clients) for clients in (impatient, patient)], [["1", "2"], ["1", "1"]]
+        )
 
     def test_header_rule_that_makes_a_response_private_keeps_it_out(self) -> None:
         for rest, is_shared in ("/me", False), ("/Me", False), ("/rule", False), ("/other", True):

@@ -119,6 +119,7 @@ BASE_REQUEST = Request("/orders/{marker}")
 PUBLIC = {"cache-control": "public, max-age=3600"}
 SLICE_BYTES = 1 << 20
 NEWS_CACHE = {"ignore_cookies": ["_g*"], "remove_set_cookie": True, "before_waf": True}
+WITH_COOKIE = PUBLIC | {"set-cookie": "seen=1"}
 BY_KEY = PUBLIC | {"vary": "x-api-key, authorization"}
 
 PAYMENT = Request("/pay/{marker}", body=lambda marker, _: {"order": str(marker)})
@@ -193,7 +194,7 @@ FEATURES = (
     Feature(
         "cache with ignored cookies, before a firewall",
         plan={"route": [{"path_prefix": "/news", "cache": NEWS_CACHE}]},
-        requests=(Request("/news", headers={"cookie": "_ga=1"}, response_headers=PUBLIC | {"set-cookie": "seen=1"}, is_shared=True),),
+        requests=(Request("/news", headers={"cookie": "_ga=1"}, response_headers=WITH_COOKIE, is_shared=True),),
         shows=at("/news", is_hit),
     ),
     Feature(

@@ -38,20 +38,13 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
     let forgotten = forget::remote_order(state, &call.path);
     let is_change = input.is_some() || order.is_some() || disconnection.is_some() || forgotten.is_some();
     let role = if is_change { AdminRole::Operator } else { AdminRole::Viewer };
-    let is_about_history = tenants::is_remote_call(&call.path)
-        || tenants::is_about_upload(&call.path)
-        || key_uses::is_remote_call(&call.path)
-        || tenants::erasure::is_remote_call(&call.path)
-        || history_use::is_remote_call(&call.path)
-        || history_position::is_remote_call(&call.path)
-        || current_rules::is_remote_call(&call.path);
     let purge = Order::of(&call);
     let checked = match &purge {
         Some(order) => state.access.check_purge(call.token.as_deref(), &order.tenant),
         None => state.access.check(call.token.as_deref(), role),
     };
     // Membership in the mesh does not give a node the permissions of an operator.
-    if !is_about_history
+    if !is_about_history(&call.path)
         && !tenants::is_about_usage(&call.path)
         && !webhooks::is_peer_call(&call.path)
         && !purge::is_peer_call(&call.path)
@@ -120,6 +113,16 @@ pub(super) async fn answer(state: &Arc<AdminState>, call: AdminCall) -> AdminAns
         None => why::answer_remote(state, &call.path)
             .map_or_else(|problem| for_peer(&problem), |why| success(&why)),
     }
+}
+
+fn is_about_history(path: &str) -> bool {
+    tenants::is_remote_call(path)
+        || tenants::is_about_upload(path)
+        || key_uses::is_remote_call(path)
+        || tenants::erasure::is_remote_call(path)
+        || history_use::is_remote_call(path)
+        || history_position::is_remote_call(path)
+        || current_rules::is_remote_call(path)
 }
 
 async fn forward(state: &AdminState, node: &NodeName, call: AdminCall) -> AdminAnswer {

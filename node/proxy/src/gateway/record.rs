@@ -97,7 +97,7 @@ pub(crate) struct Attempts {
     count: u8,
     last: Option<BackendAttempt>,
     is_refused: bool,
-    waf: Option<Box<WafOutcome>>,
+    waf: Option<Rc<RefCell<WafOutcome>>>,
 }
 
 impl Attempts {

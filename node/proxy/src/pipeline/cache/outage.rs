@@ -14,10 +14,10 @@ use crate::pipeline::edge_request::{Caching, EdgeRequest, EdgeResult, Routed};
 pub(in crate::pipeline) fn applies(edge: &EdgeRequest, routed: &Routed) -> bool {
     let gate = routed.tenant().and_then(|tenant| tenant.gate.as_deref());
     gate.is_some_and(|gate| {
-        let routes = gate.match_request(&edge.facts.content());
+        let matched = gate.match_request(&edge.facts.content());
         let is_cached =
-            |cache: &Inherited<Cache>| bypass_reason(edge, &cache.table, gate.privacy(&routes)).is_none();
-        gate.cache(&routes).is_some_and(is_cached)
+            |cache: &Inherited<Cache>| bypass_reason(edge, &cache.table, gate.privacy(&matched)).is_none();
+        gate.cache(&matched).is_some_and(is_cached)
     })
 }
 

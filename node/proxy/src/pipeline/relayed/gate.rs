@@ -81,6 +81,8 @@ impl RelayedGate {
         }
         let is_guarded = own.is_some_and(|(gate, routes)| gate.is_guarded(routes));
         let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());
+        let is_cached_after_guards =
+            is_guarded && own.is_some_and(|(gate, routes)| gate.is_cached_after_guards(routes));
         let calls_providers = own.is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
         let mut providers = None;
         let mut models = None;
@@ -100,8 +102,7 @@ impl RelayedGate {
             must_authorize,
             has_authorizer,
             is_guarded,
-            is_cached_after_guards: is_guarded
-                && own.is_some_and(|(gate, routes)| gate.is_cached_after_guards(routes)),
+            is_cached_after_guards,
             outcome: AuthorizerOutcome::default(),
             providers,
             models,
