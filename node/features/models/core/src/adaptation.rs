@@ -3,9 +3,12 @@
 //! Providers name the parameter only in their message, which can quote the request. So a client can cause any change, and
 //! none may lift a limit that the provider would otherwise have kept. Nothing is remembered for other requests.
 
+mod repair;
+
 use graticule_node_base::model::{ModelFormat, ModelFormats};
 use http::StatusCode;
 
+use self::repair::Repair;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::fault::Fault;
@@ -57,6 +60,7 @@ enum Change {
     SwitchThinking,
     LoosenTools,
     ForgetReasoning,
+    Repair(Repair),
 }
 
 impl Offer {
@@ -71,9 +75,12 @@ impl Offer {
             return if is_unserved { Remedy::Unserved(self.client.unserved()) } else { Remedy::None };
         };
         let is_rejected = matches!(status.as_u16(), 400 | 422) && !error.fault.is_of_provider();
+        let lacks_format = is_rejected && FORMAT_UNSERVED.iter().any(|phrase| body.contains(phrase));
         let other_format = match format {
-            ModelFormat::Responses if lacks_path => Some(ModelFormat::Chat),
-            ModelFormat::Chat if status.is_client_error() && body.contains("v1/responses") => {
+            ModelFormat::Responses if lacks_path || lacks_format => Some(ModelFormat::Chat),
+            ModelFormat::Chat
+                if lacks_format || status.is_client_error() && body.contains("v1/responses") =>
+            {
                 Some(ModelFormat::Responses)
             }
             _ => None,
@@ -92,7 +99,17 @@ impl Offer {
         }
     }
 
-    /// Only the first parameter that an error names counts, so the same error never leads to a second change.
+    /// Returns a line of `anthropic-beta` without what the target has refused; `None` if nothing is left.
+    pub fn accepted_betas(&self, line: &str) -> Option<String> {
+        let is_kept = |beta: &&str| {
+            let mut changes = self.adaptation.changes.iter().flatten();
+            changes.all(|change| !matches!(change, Change::Repair(repair) if !repair.keeps_beta(beta)))
+        };
+        let kept: Vec<_> = line.split(',').filter(is_kept).collect();
+        (!kept.is_empty()).then(|| kept.join(","))
+    }
+
+    /// Only the first parameter that an error names counts, so the same error never leads to a change of a second one.
     fn adapted(&self, format: ModelFormat, error: &ApiError) -> Option<Adaptation> {
         let text = [error.param.as_deref().unwrap_or_default(), &error.message, &error.code]
             .join(" ")
@@ -101,7 +118,15 @@ impl Offer {
         let mut words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let named = words.find_map(|word| Change::named(word, format));
         let is_limit_too_high = named == Some(Change::RenameLimit) && has(LIMIT_TOO_HIGH);
+        let repair = match Repair::for_error(&text, self.client) {
+            Some(repair @ Repair::NarrowBetas) if self.adaptation.has(Change::Repair(repair)) => {
+                Some(Repair::DropBetas)
+            }
+            repair => repair,
+        };
         let change = match named {
+            _ if let Some(repair) = repair => Change::Repair(repair),
+            _ if has(TOOLS_UNENFORCEABLE) => Change::LoosenTools,
             _ if is_limit_too_high && format == ModelFormat::Messages => {
                 let maximum =
                     text.split_once("> ")?.1.split(|letter: char| !letter.is_ascii_digit()).next()?;
@@ -176,6 +201,12 @@ impl Change {
         let without =
             |keys: &[&str]| keys.iter().any(|key| !fields.get(key).is_null()).then(|| fields.without(keys));
         let changed = match self {
+            // Ollama calls the effort so.
+            Self::Drop(index)
+                if DISPENSABLE[usize::from(index)] == "thinking" && fields.get("thinking").is_null() =>
+            {
+                without(&["reasoning_effort", "reasoning"])?
+            }
             Self::Drop(index) => without(&[DISPENSABLE[usize::from(index)]])?,
             Self::DropLimit => without(&LIMITS)?,
             Self::RenameLimit if format != ModelFormat::Chat => return None,
@@ -215,6 +246,7 @@ impl Change {
                 without(&["tools"])?.with("tools", Array(&tools))
             }
             Self::ForgetReasoning => return without_reasoning(format, fields),
+            Self::Repair(repair) => repair.apply(format, fields)?,
         };
         Some(changed.finish())
     }
@@ -260,13 +292,25 @@ const REFUSED: &[&str] = &[
     "must be unset",
     "too many strict",
     "must be verified",
+    "must start with a thinking block",
     "does not match any of the expected tags",
 ];
+/// Azure says so with status 400.
+const FORMAT_UNSERVED: [&str; 3] =
+    ["operationnotsupported", "requested operation is unsupported", "responses api is enabled only"];
+const TOOLS_UNENFORCEABLE: &[&str] =
+    &["grammar is too large", "too complex for compilation", "disallowed feature structured_outputs"];
 const UNREADABLE_REASONING: &[&str] = &["invalid `signature`", "invalid_encrypted_content"];
-const LIMIT_TOO_HIGH: &[&str] = &["is too large", "maximum allowed", "cannot be greater than", "is [1, "];
+const LIMIT_TOO_HIGH: &[&str] = &[
+    "is too large",
+    "maximum allowed",
+    "cannot be greater than",
+    "is [1, ",
+    "must be less than or equal to",
+];
 const LIMIT_BEYOND_CONTEXT: &[&str] =
     &["in the completion", "for the completion", "output tokens and your prompt"];
 /// Anthropic refuses a smaller budget.
 const THINKING_TOKENS_MIN: u64 = 1024;
-const CHANGES_MAX: usize = 6;
+const CHANGES_MAX: usize = 8;
 const SEARCHED_BYTES_MAX: usize = 1024;

@@ -153,9 +153,28 @@ impl ApiError {
             None if api == ModelApi::Anthropic => error["details"] = json!({ "error_code": self.code }),
             None => {}
         }
+        if self.fault == Fault::ContextTooLong && self.status == StatusCode::BAD_REQUEST {
+            self.name_long_prompt(&mut error, api);
+        }
         match api {
             ModelApi::OpenAi => json!({ "error": error }),
             ModelApi::Anthropic => json!({ "type": "error", "error": error }),
+        }
+    }
+
+    /// Agents shorten their conversation after this error, which they know only by the words of their format's maker.
+    fn name_long_prompt(&self, error: &mut Value, api: ModelApi) {
+        let message = self.message.to_ascii_lowercase();
+        match api {
+            ModelApi::OpenAi if [PROVIDER_ERROR, "invalid_request_error"].contains(&&*self.code) => {
+                error["code"] = "context_length_exceeded".into();
+            }
+            ModelApi::Anthropic
+                if !message.contains("prompt is too long") && !message.contains("context limit") =>
+            {
+                error["message"] = format!("prompt is too long: {}", self.message).into();
+            }
+            _ => {}
         }
     }
 }

@@ -147,6 +147,8 @@ const NO_CREDIT: &[&str] = &[
     "payment required",
     "payment_required",
     "payment instrument",
+    "budget_exceeded",
+    "budget has been exceeded",
 ];
 const KEY_REJECTED: &[&str] = &[
     "api_key_invalid",
@@ -164,6 +166,8 @@ const KEY_REJECTED: &[&str] = &[
     "organization has been disabled",
     "organization_restricted",
     "account_deactivated",
+    "not allowed for this account",
+    "does not match resource tenant",
 ];
 const MODEL_GONE: &[&str] = &[
     "model_not_found",
@@ -184,6 +188,8 @@ const MODEL_GONE: &[&str] = &[
     "model has been deprecated",
     "end of its life",
     "on-demand throughput",
+    "not allowed to use publisher model",
+    "not servable in region",
 ];
 const CONTEXT_TOO_LONG: &[&str] = &[
     "context_length_exceeded",
@@ -203,7 +209,7 @@ const CONTEXT_TOO_LONG: &[&str] = &[
 ];
 const FILTERED: &[&str] =
     &["content_filter", "content_policy", "content management policy", "content filtering", "invalid_prompt"];
-const RATE_LIMITED: &[&str] = &["rate_limit", "too_many_requests", "throttlingexception"];
+const RATE_LIMITED: &[&str] = &["rate_limit", "too_many_requests", "throttlingexception", "service quota"];
 const UNSUPPORTED: &[&str] = &[
     "unsupported",
     "not support",
@@ -216,6 +222,11 @@ const UNSUPPORTED: &[&str] = &[
     "extra_forbidden",
     "extra inputs are not permitted",
     "cannot both be specified",
+    "operationnotsupported",
+    "invalid beta flag",
+    "disallowed feature",
+    "--enable-auto-tool-choice",
+    "not a multimodal model",
 ];
 /// With status 404, these concern a part of the request and not the model.
 const MISSING_FOR_REQUEST: &[&str] =

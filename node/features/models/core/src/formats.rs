@@ -10,6 +10,7 @@ mod prompt;
 mod responses;
 mod schema;
 pub(crate) mod seal;
+mod tool_names;
 mod translator;
 
 use std::time::Duration;
@@ -19,6 +20,7 @@ use graticule_node_base::model::ModelFormat;
 use self::answer::Writer;
 pub(crate) use self::prompt::Members;
 use self::prompt::Thinking;
+use self::tool_names::ShortNames;
 pub(crate) use self::translator::Translator;
 use crate::error::ApiError;
 use crate::json::Object;
@@ -49,7 +51,10 @@ pub(crate) fn translate(
         );
         ApiError::unsupported(&param, &predicate)
     };
-    let prompt = prompt.map_err(named)?;
+    let mut prompt = prompt.map_err(named)?;
+    let short_names =
+        if client == ModelFormat::Messages { ShortNames::of(&mut prompt) } else { ShortNames::default() };
+    let prompt = short_names.apply(prompt);
     if prompt.turns.is_empty() && provider == ModelFormat::Messages {
         return Err(ApiError::invalid(prompt.turns_key, "needs a message of the user that is not empty"));
     }
@@ -65,6 +70,6 @@ pub(crate) fn translate(
             Box::new(messages::response::BlockWriter::new(prompt.thinking != Thinking::Unspecified, now))
         }
     };
-    let translator = Box::new(Translator::new(provider, writer, now));
+    let translator = Box::new(Translator::new(provider, writer, short_names.reversed(), now));
     Ok(Translation { members: members.map_err(named)?, translator })
 }

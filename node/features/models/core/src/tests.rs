@@ -5,6 +5,7 @@ mod agreement;
 mod errors;
 mod failover;
 mod passage;
+mod repairs;
 mod requests;
 mod responses;
 mod translations;

@@ -41,7 +41,8 @@ impl Addressing<'_> {
         let reads_body = provider.envelope != Envelope::Plain
             || provider.listed(&target.model).is_some_and(|listed| listed.edits.is_some())
             || self.credential.is_some_and(Credential::signs_body);
-        let betas: Vec<_> = self.client_headers.get_all(ANTHROPIC_BETA).filter_map(permitted_betas).collect();
+        let lines = self.client_headers.get_all(ANTHROPIC_BETA).filter_map(permitted_betas);
+        let betas: Vec<_> = lines.filter_map(|line| request.offer.accepted_betas(&line)).collect();
         if !reads_body {
             return Ok(address(provider, &target.model, self.credential, &betas, request, self.unix_time));
         }

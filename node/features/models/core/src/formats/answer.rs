@@ -190,8 +190,7 @@ impl Answer {
             && last.kind == Kind::Call
             && !last.is_finished
         {
-            last.is_finished =
-                last.text.len() <= SNIFFED_BYTES_MAX && !last.text.is_empty() && last.input().is_some();
+            last.is_finished = last.has_whole_input();
         }
         let [text, call_id, name, proof] = [const { String::new() }; 4];
         self.blocks.push(Block { kind, key, text, call_id, name, proof, is_finished: false });
@@ -209,6 +208,11 @@ impl Block {
     pub(super) fn input(&self) -> Option<String> {
         let input = unescaped(self.arguments());
         Json::parse(&input).filter(|input| input.raw().starts_with('{')).map(|input| input.to_string())
+    }
+
+    /// Returns whether the arguments so far are an object, unless they are too long to tell.
+    pub(super) fn has_whole_input(&self) -> bool {
+        self.text.len() <= SNIFFED_BYTES_MAX && !self.text.is_empty() && self.input().is_some()
     }
 
     /// Models often put an empty line before a call.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use graticule_node_base::model::{ModelFormat, Tokens};
 
 use super::answer::{Answer, Block, Ending, Kind, Writer};
+use super::tool_names::LongNames;
 use super::{chat, messages, responses};
 use crate::error::ApiError;
 use crate::exchange::{incomplete, malformed, unusable};
@@ -14,6 +15,7 @@ pub(crate) struct Translator {
     provider: ModelFormat,
     answer: Answer,
     writer: Box<dyn Writer>,
+    names: LongNames,
     /// Makes the ids of calls unique that come without one.
     now: Duration,
     progress: Progress,
@@ -31,8 +33,13 @@ struct Progress {
 }
 
 impl Translator {
-    pub(super) fn new(provider: ModelFormat, writer: Box<dyn Writer>, now: Duration) -> Self {
-        Self { provider, answer: Answer::default(), writer, now, progress: Progress::default() }
+    pub(super) fn new(
+        provider: ModelFormat,
+        writer: Box<dyn Writer>,
+        names: LongNames,
+        now: Duration,
+    ) -> Self {
+        Self { provider, answer: Answer::default(), writer, names, now, progress: Progress::default() }
     }
 
     /// Returns the client's body for a whole response.
@@ -45,6 +52,7 @@ impl Translator {
         let ending = *self.answer.ending.get_or_insert(Ending::Complete);
         self.check_ending(ending)?;
         self.check_size()?;
+        self.names.restore(&mut self.answer.blocks, true);
         // Agents run the calls that they get, whatever the ending is.
         let blocks = &mut self.answer.blocks;
         if ending == Ending::Filtered {
@@ -96,6 +104,8 @@ impl Translator {
         if !std::mem::replace(&mut self.progress.has_begun, true) {
             self.writer.begin(&self.answer, out);
         }
+        let are_names_final = ending.is_some() || self.provider != ModelFormat::Chat;
+        self.names.restore(&mut self.answer.blocks[self.progress.current..], are_names_final);
         while let Some(block) = self.answer.blocks.get(self.progress.current) {
             let is_last = self.progress.current + 1 == self.answer.blocks.len();
             let is_settled = !is_last && (block.kind != Kind::Call || block.is_finished);

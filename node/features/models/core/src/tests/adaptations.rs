@@ -11,7 +11,7 @@ fn remedy(sent: &ProviderRequest, status: u16, message: &str) -> Remedy {
 }
 
 /// Returns the request after these refusals; `None` if it is not repeated after each.
-fn after(
+pub(super) fn after(
     client: Endpoint,
     api: ModelApi,
     members: &str,

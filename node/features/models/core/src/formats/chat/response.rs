@@ -56,9 +56,11 @@ fn read_call(call: &Object<'_>, is_whole: bool, now: Duration, answer: &mut Answ
     let name = function.get("name").escaped();
     let arguments = function.get("arguments");
     let known = answer.find(Kind::Call, key);
+    let begins_again =
+        |known: &Block| key.is_none() || arguments.escaped().starts_with('{') && known.has_whole_input();
     let is_another = |known: &Block| {
         !name.is_empty()
-            && if id.is_empty() { key.is_none() && !known.text.is_empty() } else { id != known.call_id }
+            && if id.is_empty() { !known.text.is_empty() && begins_again(known) } else { id != known.call_id }
     };
     let is_new = is_whole || known.is_none_or(is_another);
     let continues_name = !is_new && known.is_some_and(|known| known.text.is_empty() && known.name != name);
