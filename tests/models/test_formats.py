@@ -218,6 +218,13 @@ class Formats(ScriptedCase):
         self.anthropic.beta.messages.create(model="claude", messages=HELLO, max_tokens=8, betas=["one", "two"])
         self.assertEqual(self.claude.requests[0].headers["anthropic-beta"], "one,two")
 
+    def test_beta_features_that_the_provider_refuses_are_left_out(self) -> None:
+        self.claude.script = 2 * [whole({"message": "invalid beta flag"}, 400)]
+        betas = ["one", "interleaved-thinking-2025-05-14"]
+        self.anthropic.beta.messages.create(model="claude", messages=HELLO, max_tokens=8, betas=betas)
+        sent = [request.headers.get("anthropic-beta") for request in self.claude.requests]
+        self.assertEqual(sent, [",".join(betas), betas[1], None])
+
     @tenant(chat="claude first", claude="first claude")
     def test_first_target_serves_each_format_and_embeddings_need_their_own(self):
         self.assertEqual(self.message().content[0].text, "first")
