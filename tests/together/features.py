@@ -80,6 +80,10 @@ def reserved_prompt(marker, _):
     return prompt("reserved", marker)
 
 
+def translated_prompt(marker, _):
+    return prompt("gpt", marker)
+
+
 def continuation(marker, other):
     return prompt("claude", marker, thread={"type": "continue", "previous_message_id": f"msg_{other.serial}"})
 
@@ -118,6 +122,8 @@ BASE_REQUEST = Request("/orders/{marker}")
 
 PUBLIC = {"cache-control": "public, max-age=3600"}
 SLICE_BYTES = 1 << 20
+NEWS_CACHE = {"ignore_cookies": ["_g*"], "remove_set_cookie": True, "before_waf": True}
+WITH_COOKIE = PUBLIC | {"set-cookie": "seen=1"}
 BY_KEY = PUBLIC | {"vary": "x-api-key, authorization"}
 
 PAYMENT = Request("/pay/{marker}", body=lambda marker, _: {"order": str(marker)})
@@ -188,6 +194,12 @@ FEATURES = (
         plan={"route": [{"path_prefix": "/film", "cache": True}]},
         requests=(Request("/film", headers={"range": f"bytes={SLICE_BYTES}-"}, response_headers=PUBLIC, is_shared=True),),
         shows=at("/film", is_hit),
+    ),
+    Feature(
+        "cache with ignored cookies, before a firewall",
+        plan={"route": [{"path_prefix": "/news", "cache": NEWS_CACHE}]},
+        requests=(Request("/news", headers={"cookie": "_ga=1"}, response_headers=WITH_COOKIE, is_shared=True),),
+        shows=at("/news", is_hit),
     ),
     Feature(
         "cache that varies by key",
@@ -325,6 +337,12 @@ FEATURES = (
         requests=(Request("/v1/chat/completions", "stream", body=lambda marker, _: prompt("gpt", marker, stream=True)),),
         needs="model APIs",
         shows=at("/v1", stayed_open),
+    ),
+    Feature(
+        "translation of models",
+        requests=(Request("/v1/messages", body=translated_prompt),),
+        needs="model APIs",
+        shows=lambda exchange: exchange.request.body is translated_prompt and exchange.reached("provider"),
     ),
     Feature(
         "failover of models",
