@@ -73,7 +73,8 @@ impl Filter {
     async fn next(&mut self) -> Result<Option<Frame<Bytes>>, BodyError> {
         while let Some(mut check) = self.check.take() {
             let released = check.upload.release();
-            let is_held = check.share.resize(check.upload.held_bytes());
+            let held_bytes = check.upload.held_bytes();
+            let is_held = check.share.resize(held_bytes) || held_bytes <= UNCOUNTED_BYTES_MAX;
             if !released.is_empty() {
                 self.check = Some(check);
                 return Ok(Some(Frame::data(released)));
@@ -182,6 +183,8 @@ impl Body for UploadBody {
     }
 }
 
+/// What an upload may hold even if its tenant has no memory left, so that a flood does not abort it.
+const UNCOUNTED_BYTES_MAX: usize = 16 << 10;
 const BATCH_BYTES: usize = 64 << 10;
 /// Keeps the pauses of a slow upload short for its backend.
 const WAIT_MAX: Duration = Duration::from_secs(1);

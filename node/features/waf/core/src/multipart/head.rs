@@ -65,7 +65,7 @@ impl PartHead {
     pub(super) fn read(text: &[u8]) -> Option<Self> {
         let mut head = Self::default();
         let mut names: Vec<Vec<u8>> = Vec::new();
-        let mut is_nested = false;
+        let mut media_type = None;
         for line in [text, b"\r\n"].concat().split_inclusive(|byte| *byte == b'\n') {
             let content = line.strip_suffix(b"\r\n")?;
             let (name, value) = content.split_at(content.iter().position(|byte| *byte == b':')?);
@@ -88,13 +88,28 @@ impl PartHead {
                 {
                     return None;
                 }
+                (b"content-type", _) => media_type = Some(lowercase.clone()),
                 _ => head.other_lines.extend_from_slice(line),
             }
-            is_nested |= name == b"content-type" && lowercase.starts_with(b"multipart/");
             names.push(name);
         }
-        head.is_file &= !is_nested;
+        if let Some(media_type) = media_type {
+            head.add_type(&media_type);
+        }
         names.iter().any(|name| name == b"content-disposition").then_some(head)
+    }
+
+    /// The engine refuses a part with any charset, so it gets only parameters that can change what a field's bytes mean.
+    fn add_type(&mut self, lowercase: &[u8]) {
+        self.is_file &= !lowercase.starts_with(b"multipart/");
+        let is_harmless = |parameter: &Parameter<'_>| {
+            parameter.name == b"charset"
+                && PLAIN_CHARSETS.iter().any(|plain| plain.as_bytes() == &*parameter.value)
+        };
+        let is_plain =
+            self.is_file || parameters(lowercase).is_some_and(|(_, all)| all.iter().all(is_harmless));
+        let kept = lowercase.split(|byte| is_plain && *byte == b';').next().unwrap_or_default();
+        self.other_lines.extend_from_slice(&[b"Content-Type: ", kept, b"\r\n"].concat());
     }
 
     fn read_disposition(&mut self, value: &[u8]) -> Option<()> {
@@ -221,4 +236,6 @@ fn decode_extended(value: &[u8]) -> Option<Vec<u8>> {
 
 /// RFC 2046 allows 70, and some clients write more.
 const BOUNDARY_BYTES_MAX: usize = 200;
+/// In these charsets, bytes below 128 are ASCII, and no others are.
+const PLAIN_CHARSETS: [&str; 5] = ["utf-8", "us-ascii", "iso-8859-1", "iso-8859-15", "windows-1252"];
 const LINES_MAX: usize = 16;

@@ -79,6 +79,19 @@ fn spellings_of_clients_are_read() {
 }
 
 #[test]
+fn engine_sees_only_the_charsets_that_change_a_field() {
+    for (names, charset, is_seen) in
+        [("", "\"UTF-8\"", false), ("", "utf-7", true), ("; filename=a", "utf-7", false)]
+    {
+        let head = format!(
+            "Content-Type: text/plain; charset={charset}\r\nContent-Disposition: form-data; name=f{names}"
+        );
+        let seen = inspected(&format!("--b1\r\n{head}\r\n\r\n1\r\n--b1--"), &Waf::DEFAULT).unwrap();
+        assert_eq!((seen.contains("text/plain"), seen.contains("charset")), (true, is_seen), "{seen}");
+    }
+}
+
+#[test]
 fn part_that_some_backend_takes_for_a_field_is_inspected() {
     for names in [
         "filename=\"\"",
