@@ -66,7 +66,6 @@ class Sites(WafCase):
         cls.store = cls.enterClassContext(Server(3001, Store))
         cls.add_tenant("site", PATIENT)
         cls.add_tenant("store", PATIENT, backend="127.0.0.1:3001")
-        cls.add_tenant("waiting", PATIENT, 'pools.eu-central.wait_for_backends = "10s"', backend="127.0.0.1:3001")
         cls.add_tenant("detect", PATIENT, 'waf.mode = "detect"')
         cls.add_tenant("limited", PATIENT, 'limits.body_bytes_max = "200KiB"')
         cls.add_tenant("fields", PATIENT, 'waf.skip_fields = ["form:text", "file:scan", "json:/items/*/text"]')
@@ -142,7 +141,7 @@ class Sites(WafCase):
         split = request.body.index(b'--part7\r\nContent-Disposition: form-data; name="note"')
         self.store.requests.clear()
         with socket.create_connection((self.edge.address, 80), TIMEOUT_S) as stream:
-            stream.sendall(head("waiting.test", request, [("content-length", len(request.body))]) + request.body[:split])
+            stream.sendall(head("store.test", request, [("content-length", len(request.body))]) + request.body[:split])
             eventually("the file arrives", lambda: any(len(each.body) > len(PHOTO) for each in self.store.requests))
             self.engine.kill()
             try:
@@ -181,6 +180,7 @@ class Sites(WafCase):
             for status, text, name in (200, "oak", "a.pdf"), (200, "oak", "счёт.pdf"), (403, SUSPECT, "a"), (403, "", "ä.php"):
                 self.expect(status, client(text, name), "site")
         self.expect(200, upload(), "site")
+        self.expect(403, multipart("oak", "name=note\r\nContent-Type: text/plain; charset=utf-7"), "site")
         self.expect(403, multipart("1", "name=scan; filename=a.txt; filename*=utf-8''a%2Ephp"), "site")
 
     def test_body_that_is_one_file_passes_but_its_type_alone_exempts_nothing(self) -> None:
