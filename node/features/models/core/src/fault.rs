@@ -111,7 +111,8 @@ impl Wording {
 }
 
 /// The first that matches applies.
-const BY_WORDING: [(Fault, &[&str]); 6] = [
+const BY_WORDING: [(Fault, &[&str]); 7] = [
+    (Fault::NoCredit, UNPAID),
     (Fault::KeyRejected, KEY_REJECTED),
     (Fault::ContextTooLong, CONTEXT_TOO_LONG),
     (Fault::Filtered, FILTERED),
@@ -150,6 +151,8 @@ const NO_CREDIT: &[&str] = &[
     "budget_exceeded",
     "budget has been exceeded",
 ];
+/// Errors for a rate limit have these too.
+const UNPAID: &[&str] = &["payment method", "billing details", "exceeded your current quota", "top up your"];
 const KEY_REJECTED: &[&str] = &[
     "api_key_invalid",
     "invalid_api_key",
@@ -227,6 +230,10 @@ const UNSUPPORTED: &[&str] = &[
     "disallowed feature",
     "--enable-auto-tool-choice",
     "not a multimodal model",
+    "only supported by",
+    "extraneous key",
+    "does not match any of the expected tags",
+    "organization must be verified",
 ];
 /// With status 404, these concern a part of the request and not the model.
 const MISSING_FOR_REQUEST: &[&str] =

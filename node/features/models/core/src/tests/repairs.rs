@@ -192,6 +192,9 @@ fn client_recognises_a_long_prompt_in_the_error_of_another_maker() {
 fn status_400_for_the_account_or_the_server_is_not_the_fault_of_the_request() {
     for (message, fault) in [
         ("Budget has been exceeded! Current cost: 10.2, Max budget: 10.0", Fault::NoCredit),
+        ("Please add a payment method to your account.", Fault::NoCredit),
+        ("Your organization must be verified to stream this model.", Fault::Unsupported),
+        ("Input tag 'web_search' does not match any of the expected tags", Fault::Unsupported),
         ("Access to Bedrock models is not allowed for this account", Fault::KeyRejected),
         ("Project `123` is not allowed to use Publisher Model `claude`", Fault::ModelGone),
         ("Your request exceeds the service quota for your account.", Fault::RateLimited),
