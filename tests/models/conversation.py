@@ -76,7 +76,9 @@ class Responses(Conversation):
         self.history.append({"type": "function_call", "call_id": call_id, "name": name, "arguments": json.dumps(arguments)})
 
     def report(self, results):
-        self.history += [{"type": "function_call_output", "call_id": call_id, "output": text} for call_id, text in results.items()]
+        self.history += [
+            {"type": "function_call_output", "call_id": call_id, "output": text} for call_id, text in results.items()
+        ]
 
     def answer(self, must_call=False, must_think=False):
         options = self.options | {"input": self.history}
@@ -84,7 +86,9 @@ class Responses(Conversation):
         options |= {"reasoning": {"effort": "low", "summary": "auto"}} if must_think else {}
         response = self.stream(options) if self.is_streamed else self.case.openai.responses.create(**options)
         self.history += [item.to_dict() for item in response.output]
-        calls = [(item.call_id, item.name, json.loads(item.arguments)) for item in response.output if item.type == "function_call"]
+        calls = [
+            (item.call_id, item.name, json.loads(item.arguments)) for item in response.output if item.type == "function_call"
+        ]
         reasoning = "".join(part.text for item in response.output if item.type == "reasoning" for part in item.summary)
         tokens = response.usage.input_tokens, response.usage.output_tokens
         return Turn(response.output_text, calls, reasoning, response.status == "completed", tokens)
@@ -121,7 +125,9 @@ class Messages(Conversation):
         return self.say([{"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": data}}])
 
     def recall(self, call_id, name, arguments):
-        self.history.append({"role": "assistant", "content": [{"type": "tool_use", "id": call_id, "name": name, "input": arguments}]})
+        self.history.append(
+            {"role": "assistant", "content": [{"type": "tool_use", "id": call_id, "name": name, "input": arguments}]}
+        )
 
     def report(self, results):
         self.say([{"type": "tool_result", "tool_use_id": call_id, "content": text} for call_id, text in results.items()])

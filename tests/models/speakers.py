@@ -1,6 +1,6 @@
 """One scripted model behind each of the three formats. It reads a request only in its own format.
 
-With tools, it thinks and asks for the weather in two cities at once. Otherwise it repeats the results of the calls, or says what it sees.
+With tools, it thinks and asks for the weather in two cities at once. Otherwise it repeats their results, or says what it sees.
 """
 
 import json
@@ -73,7 +73,10 @@ class ChatSpeaker(Speaker):
         deltas = [reply, *({"content": half} for half in halves(text))]
         # The arguments of both calls arrive in turns.
         deltas += [{"tool_calls": [call(name, halves(calls[name])[0]) | {"index": index}]} for index, name in enumerate(calls)]
-        deltas += [{"tool_calls": [{"index": index, "function": {"arguments": halves(calls[name])[1]}}]} for index, name in enumerate(calls)]
+        deltas += [
+            {"tool_calls": [{"index": index, "function": {"arguments": halves(calls[name])[1]}}]}
+            for index, name in enumerate(calls)
+        ]
         return stream(*map(chunk, deltas), chunk({}, reason), chunk(usage=USAGE), DONE)
 
 
@@ -95,7 +98,9 @@ class ResponsesSpeaker(Speaker):
     def reply(self, body, text, calls):
         items = [{"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": text, "annotations": []}]}]
         if calls:
-            items = [{"type": "reasoning", "summary": [{"type": "summary_text", "text": THOUGHT}], "encrypted_content": SIGNATURE}]
+            items = [
+                {"type": "reasoning", "summary": [{"type": "summary_text", "text": THOUGHT}], "encrypted_content": SIGNATURE}
+            ]
             items += [{"type": "function_call", "call_id": name, "name": "weather", "arguments": calls[name]} for name in calls]
         items = [item | {"id": f"item_{len(self.requests)}_{index}"} for index, item in enumerate(items)]
         last = response("completed", {"input_tokens": 30, "output_tokens": 7, "total_tokens": 37}) | {"output": items}
@@ -145,7 +150,9 @@ class MessagesSpeaker(Speaker):
 
     def streamed(self, block):
         if block["type"] == "tool_use":
-            return block | {"input": {}}, [{"type": "input_json_delta", "partial_json": half} for half in halves(CALLS[block["id"]])]
+            return block | {"input": {}}, [
+                {"type": "input_json_delta", "partial_json": half} for half in halves(CALLS[block["id"]])
+            ]
         key = block["type"]
         deltas = [{"type": f"{key}_delta", key: half} for half in halves(block[key])]
         if key == "thinking":

@@ -57,7 +57,9 @@ class Matrix(ScriptedCase):
         for conversation, target, cell in self.cells(TOOLS):
             with self.subTest(cell):
                 turn = conversation.say("Weather?").answer(must_think=True)
-                self.assertEqual([call[1:] for call in turn.calls], [("weather", {"city": "Rome"}), ("weather", {"city": "Bonn"})])
+                self.assertEqual(
+                    [call[1:] for call in turn.calls], [("weather", {"city": "Rome"}), ("weather", {"city": "Bonn"})]
+                )
                 self.assertEqual((turn.reasoning, turn.is_complete), (THOUGHT, True))
                 conversation.report({turn.calls[0][0]: "sun", turn.calls[1][0]: "rain"})
                 self.assertEqual(conversation.answer(must_think=True).text, "Rome: sun. Bonn: rain.")
@@ -66,7 +68,11 @@ class Matrix(ScriptedCase):
                 self.assertEqual(target.heard.thoughts, [THOUGHT] if has_proof else [])
 
     def test_loop_goes_on_at_a_target_of_another_format(self):
-        for client, first, second in (AccumulatedResponses, "claude", "gpt"), (Messages, "vllm", "claude"), (Messages, "gpt", "vllm"):
+        for client, first, second in (
+            (AccumulatedResponses, "claude", "gpt"),
+            (Messages, "vllm", "claude"),
+            (Messages, "gpt", "vllm"),
+        ):
             conversation = client(self, first, False, TOOLS).say("Weather?")
             conversation.report({call[0]: "sun" for call in conversation.answer(must_think=True).calls})
             conversation.options["model"] = second
@@ -76,7 +82,9 @@ class Matrix(ScriptedCase):
     def test_structured_output(self):
         for target in TARGETS:
             results = [
-                self.openai.chat.completions.parse(model=target, messages=HELLO, response_format=Report).choices[0].message.parsed,
+                self.openai.chat.completions.parse(model=target, messages=HELLO, response_format=Report)
+                .choices[0]
+                .message.parsed,
                 self.anthropic.messages.parse(model=target, messages=HELLO, max_tokens=9, output_format=Report).parsed_output,
                 self.openai.responses.parse(model=target, input=HELLO, text_format=Report).output_parsed,
             ]
@@ -152,7 +160,9 @@ class Matrix(ScriptedCase):
         sound = bytes(range(256)) * 300 + b"\r\n--"
         self.vllm.script = [
             whole({"text": "Hello", "usage": USAGE | {"type": "tokens"}}),
-            stream(data(type="transcript.text.delta", delta="Hello"), data(type="transcript.text.done", text="Hello", usage=USAGE)),
+            stream(
+                data(type="transcript.text.delta", delta="Hello"), data(type="transcript.text.done", text="Hello", usage=USAGE)
+            ),
             whole({"created": 1, "data": [{"b64_json": "AAAA"}], "usage": USAGE}),
             whole({"created": 1, "data": [{"b64_json": "BBBB"}], "usage": USAGE}),
         ]
@@ -204,5 +214,10 @@ class Matrix(ScriptedCase):
 
 def form(request):
     """Returns the name, file name and content of each field."""
-    parts = email.message_from_bytes(f"content-type: {request.headers['content-type']}\r\n\r\n".encode() + request.body).get_payload()
-    return [(part.get_param("name", header="content-disposition"), part.get_filename(), part.get_payload(decode=True)) for part in parts]
+    parts = email.message_from_bytes(
+        f"content-type: {request.headers['content-type']}\r\n\r\n".encode() + request.body
+    ).get_payload()
+    return [
+        (part.get_param("name", header="content-disposition"), part.get_filename(), part.get_payload(decode=True))
+        for part in parts
+    ]

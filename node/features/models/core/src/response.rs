@@ -193,11 +193,12 @@ impl ResponseReader {
 
     /// Returns how many bytes [`Self::push`] may have to parse for `next`, or [`Self::finish`] for `None`.
     pub fn parsed_bytes(&self, next: Option<&[u8]>) -> usize {
+        let repeated = self.stream.retained_bytes() / REPEATS_PER_PARSE;
         match (&self.input, next) {
-            (_, None) => self.buffered_bytes(),
-            (Input::Undecided, Some(next)) => next.len(),
+            (_, None) => self.buffered_bytes() + repeated,
+            (Input::Undecided, Some(next)) => next.len() + repeated,
             (Input::Events(decoder), Some(next)) if decoder.may_complete(next) => {
-                decoder.buffered_bytes() + next.len() + self.stream.retained_bytes() / REPEATS_PER_PARSE
+                decoder.buffered_bytes() + next.len() + repeated
             }
             // They are only copied.
             (_, Some(next)) => next.len() / COPIES_PER_PARSE,
