@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use graticule_node_base::Reason;
 use graticule_node_http::path::{self, NormalizedPath};
-use graticule_node_models_core::{ApiError, Endpoint, ModelRequest, model_body, model_list_body};
+use graticule_node_models_core::{ApiError, Endpoint, ModelRequest};
 use graticule_node_policy::gate::{AttestedModels, AttestedProviders, ModelAccess, SUBJECT};
 use graticule_node_policy::policy::{
     ClientCountry, Content, GateRoute, ModelAlias, ModelRoute, Tenant, TenantIndex,
@@ -93,7 +93,6 @@ impl ModelStage<'_> {
     ) -> Result<Response<ResponseBody>, Stop> {
         let tenant = self.snapshot.policy.tenant(self.tenant).ok_or(Reason::PolicySkew)?;
         let models = tenant.models.as_ref().ok_or(Reason::PolicySkew)?;
-        let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
         let access = ModelAccess::of(tenant, self.record.consumer.as_ref(), self.attested_models);
         let below = own_responses::below_route(route, &path.path);
         let endpoint = match route.prompt() {
@@ -106,20 +105,8 @@ impl ModelStage<'_> {
             }
             Some(_) => Endpoint::ChatCompletions,
         };
-        if endpoint == Endpoint::Models {
-            return Ok(own_responses::json(
-                StatusCode::OK,
-                model_list_body(
-                    models.keys().map(AsRef::<str>::as_ref).filter(|alias| access.permits(alias)),
-                ),
-            ));
-        }
-        if endpoint == Endpoint::Model {
-            let alias = Endpoint::alias_in(below).replace("%2F", "/");
-            if !access.permits(&alias) {
-                return Err(ApiError::unknown_alias(&alias).into());
-            }
-            return Ok(find(&alias).map(|_| own_responses::json(StatusCode::OK, model_body(&alias)))?);
+        if matches!(endpoint, Endpoint::Models | Endpoint::Model) {
+            return Ok(own_responses::models(endpoint, below, models, access)?);
         }
 
         let buffered;
@@ -140,7 +127,7 @@ impl ModelStage<'_> {
             return Err(Reason::Overloaded.into());
         }
 
-        let alias = find(request.alias())?;
+        let alias = models.get(request.alias()).ok_or_else(|| ApiError::unknown_alias(request.alias()))?;
         if !access.permits(request.alias()) {
             let api = own_responses::format(route, &path.path);
             return Ok(own_responses::model_not_permitted(

@@ -3,8 +3,9 @@
 use graticule_node_base::Reason;
 use graticule_node_base::model::ModelApi;
 use graticule_node_http::headers::{Headers, X_REQUEST_ID};
-use graticule_node_models_core::{ApiError, Endpoint};
-use graticule_node_policy::policy::GateRoute;
+use graticule_node_models_core::{ApiError, Endpoint, model_body, model_list_body};
+use graticule_node_policy::gate::ModelAccess;
+use graticule_node_policy::policy::{GateRoute, Models};
 use http::StatusCode;
 
 use crate::gateway::{GatewaySettings, RequestRecord};
@@ -36,6 +37,25 @@ pub(in crate::pipeline) fn finish(
 pub(in crate::pipeline) fn expose_request_id(response: &mut Headers) {
     if let Some(names) = response.get(EXPOSED).map(<[u8]>::to_vec) {
         response.insert(EXPOSED, [&names[..], b", ", ANTHROPIC_REQUEST_ID.as_bytes()].concat());
+    }
+}
+
+/// Lists the models that the consumer may use, or describes the one that the path `below` the route names.
+pub(super) fn models(
+    endpoint: Endpoint,
+    below: &str,
+    models: &Models,
+    access: ModelAccess<'_>,
+) -> Result<Response<ResponseBody>, ApiError> {
+    if endpoint == Endpoint::Models {
+        let permitted = models.keys().map(AsRef::<str>::as_ref).filter(|alias| access.permits(alias));
+        return Ok(json(StatusCode::OK, model_list_body(permitted)));
+    }
+    let alias = Endpoint::alias_in(below).replace("%2F", "/");
+    if models.contains_key(alias.as_str()) && access.permits(&alias) {
+        Ok(json(StatusCode::OK, model_body(&alias)))
+    } else {
+        Err(ApiError::unknown_alias(&alias))
     }
 }
 
