@@ -170,8 +170,10 @@ class Clouds(ScriptedCase):
     def until_usable(self, *aliases: str) -> None:
         eventually("the tokens are there", lambda: all("skipped" not in self.verdicts(alias) for alias in aliases))
 
-    def last_call(self, server: Cloud) -> tuple[str, dict]:
-        return server.requests[-1].path, server.requests[-1].json
+    def assert_same_call_as_sdk(self, version: str) -> None:
+        """The node asks for the version of the API that it implements, and the SDK for the newest."""
+        own, sdks = self.cloud.requests[-1], self.cleartext.requests[-1]
+        self.assertEqual((own.path, own.json), (sdks.path, sdks.json | {"anthropic_version": version}))
 
     @tenant(targets(**{name: f"{name}/m" for name in CLOUDS}))
     def test_both_sdks_reach_every_cloud(self) -> None:
@@ -194,23 +196,23 @@ class Clouds(ScriptedCase):
             anthropic.AnthropicVertex(base_url=f"{url}/v1", project_id="p", region="europe-west1", access_token="platform")
         )
         options = {"messages": HELLO, "max_tokens": 8, "extra_headers": BETA}
-        for alias, model, client in [
-            ("claude", CLAUDE, bedrock),
-            ("profile", PROFILE, bedrock),
-            ("vertex", "claude-sonnet-4-5@20250929", vertex),
+        for alias, model, client, version in [
+            ("claude", CLAUDE, bedrock, "bedrock-2023-05-31"),
+            ("profile", PROFILE, bedrock, "bedrock-2023-05-31"),
+            ("vertex", "claude-sonnet-4-5@20250929", vertex, "vertex-2023-10-16"),
         ]:
             with self.subTest(alias):
                 self.assertEqual(client.messages.create(model=model, **options).content[0].text, "platform")
                 self.message(alias, **options)
-                self.assertEqual(self.last_call(self.cloud), self.last_call(self.cleartext))
+                self.assert_same_call_as_sdk(version)
                 with client.messages.stream(model=model, **options) as stream:
                     self.assertEqual(stream.get_final_text(), "platform")
                 self.streamed_message(alias, **options)
-                self.assertEqual(self.last_call(self.cloud), self.last_call(self.cleartext))
+                self.assert_same_call_as_sdk(version)
         self.assertEqual(self.cloud.requests[-1].headers["anthropic-beta"], BETA["anthropic-beta"])
         vertex.messages.count_tokens(model="claude-sonnet-4-5@20250929", messages=HELLO)
         self.assertEqual(self.anthropic.messages.count_tokens(model="vertex", messages=HELLO).input_tokens, 30)
-        self.assertEqual(self.last_call(self.cloud), self.last_call(self.cleartext))
+        self.assert_same_call_as_sdk("vertex-2023-10-16")
 
     @tenant(targets(gemini="gemini/gemini-2.5-pro", oss="bedrock-chat/oss", v1="azure/d", dated="azure-dated/gpt-4.1"))
     def test_paths_of_chat_completions(self) -> None:
