@@ -213,14 +213,13 @@ fn selection(request: &NewPurge, tenant: &Tenant) -> Result<Selection, Problem> 
 
 /// Refuses a mistyped host, for which a purge would succeed without any effect.
 fn check_host(tenant: &Tenant, host: &str) -> Result<(), Problem> {
-    let Ok(host) = host.parse::<HostPattern>() else { return Ok(()) };
-    let is_claimed = tenant.claims.iter().any(|claim| match (&claim.host, &host) {
-        (_, HostPattern::Wildcard(_)) => false,
-        (None, _) => true,
-        (Some(HostPattern::Wildcard(parent)), _) => {
-            host.name().strip_suffix(parent).is_some_and(|labels| labels.ends_with('.'))
+    let name = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+    let is_claimed = tenant.claims.iter().any(|claim| match &claim.host {
+        None => true,
+        Some(HostPattern::Wildcard(parent)) => {
+            name.strip_suffix(parent.as_str()).is_some_and(|labels| labels.ends_with('.'))
         }
-        (Some(exact), _) => *exact == host,
+        Some(HostPattern::Exact(exact)) => *exact == name,
     });
     if is_claimed {
         Ok(())

@@ -109,7 +109,7 @@ impl RelayedRequest {
     fn finish(&self, response: &mut Response<ResponseBody>) {
         response.headers_mut().append_all(self.gateway.node_headers.via(Version::HTTP_11));
         if let Some(gate) = &self.gate {
-            gate.finish(self.record.consumer.is_some(), response.headers_mut());
+            gate.finish(&self.snapshot, self.record.consumer.is_some(), response.headers_mut());
         }
         last_message::prepare_response(self.record.slot(), response);
     }

@@ -354,7 +354,7 @@ async fn outcome(
 }
 
 /// Catching up takes one round trip. If it takes longer than this, requests go to backends.
-const CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(1);
+const CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The first fetch may only show which headers select a variant.
 const AWAITED_FETCHES_MAX: u8 = 2;
 /// A slice is announced when it is requested, and again when its response begins.

@@ -38,8 +38,6 @@ pub(super) struct RelayedGate {
     has_authorizer: bool,
     /// Whether this node calls an authorizer or a firewall.
     is_guarded: bool,
-    /// Whether these must see every request, so that no edge may keep the response.
-    is_cached_after_guards: bool,
     outcome: AuthorizerOutcome,
     /// The providers that the edge permits, if the request is for a model.
     providers: Option<AttestedProviders>,
@@ -81,8 +79,6 @@ impl RelayedGate {
         }
         let is_guarded = own.is_some_and(|(gate, routes)| gate.is_guarded(routes));
         let has_authorizer = is_guarded && own.is_some_and(|(gate, routes)| gate.ask(routes).is_some());
-        let is_cached_after_guards =
-            is_guarded && own.is_some_and(|(gate, routes)| gate.is_cached_after_guards(routes));
         let calls_providers = own.is_some_and(|(gate, routes)| gate.route(routes.exact).model.is_some());
         let mut providers = None;
         let mut models = None;
@@ -102,7 +98,6 @@ impl RelayedGate {
             must_authorize,
             has_authorizer,
             is_guarded,
-            is_cached_after_guards,
             outcome: AuthorizerOutcome::default(),
             providers,
             models,
@@ -242,10 +237,12 @@ impl RelayedGate {
     }
 
     /// Prepares the headers of a response for the edge.
-    pub(super) fn finish(&self, has_consumer: bool, response: &mut Headers) {
+    pub(super) fn finish(&self, snapshot: &Snapshot, has_consumer: bool, response: &mut Headers) {
         if let Some(edge) = self.attestation.filter(|edge| edge.caching.is_some()) {
             // The edge would share what only this node knows to be personal, or keep what outdated rules have made.
-            let is_personal = self.is_cached_after_guards || has_consumer && edge.verifier.is_none();
+            let is_cached_here = self.is_guarded
+                && self.own(snapshot).is_some_and(|(gate, routes)| gate.is_cached_after_guards(routes));
+            let is_personal = is_cached_here || has_consumer && edge.verifier.is_none();
             if is_personal || self.version == Ordering::Less {
                 responses::mark_as_skewed(response);
             }
