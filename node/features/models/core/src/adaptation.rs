@@ -33,6 +33,16 @@ pub struct Offer {
     pub(crate) provider: Endpoint,
     pub(crate) formats: ModelFormats,
     pub(crate) adaptation: Adaptation,
+    pub(crate) cap: Cap,
+}
+
+/// How the alias's `output_tokens_max` is enforced. No change may undo that.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cap {
+    None,
+    ByAnyName,
+    /// The provider may ignore `max_completion_tokens`.
+    ByOlderName,
 }
 
 /// What may help after an error of a provider.
@@ -55,6 +65,8 @@ enum Change {
     RenameLimit,
     /// Leaves the limit to a model whose own is lower.
     DropLimit,
+    /// Takes its place if the alias has a limit, and can be repeated.
+    HalveLimit,
     DropEffort,
     /// Uses a budget in place of adaptive thinking, or the reverse.
     SwitchThinking,
@@ -154,10 +166,13 @@ impl Offer {
             }
             change => change?,
         };
+        let change = match change {
+            Change::DropLimit if self.cap != Cap::None => Change::HalveLimit,
+            Change::RenameLimit if self.cap == Cap::ByOlderName => return None,
+            _ if self.adaptation.has(change) => return None,
+            _ => change,
+        };
         let mut adaptation = self.adaptation;
-        if adaptation.has(change) {
-            return None;
-        }
         *adaptation.changes.iter_mut().find(|place| place.is_none())? = Some(change);
         Some(adaptation)
     }
