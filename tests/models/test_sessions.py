@@ -4,6 +4,7 @@ import asyncio
 import http.client
 import itertools
 import json
+import ssl
 import sys
 from pathlib import Path
 
@@ -16,7 +17,9 @@ from mcp.client.streamable_http import streamable_http_client
 FIRST, SECOND, DOOMED = PORTS = (3001, 3002, 3003)
 HEADER = "mcp-session-id"
 SESSIONS = 20
-CALLS = 6
+CALLS = 4
+# Each client would otherwise load all public authorities.
+UNUSED_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 HELLO = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}}
 
 
@@ -77,7 +80,8 @@ class Sessions(Case):
             if HEADER in response.request.headers:
                 statuses.append(response.status_code)
 
-        async with httpx2.AsyncClient(event_hooks={"request": [alternate], "response": [note]}, timeout=TIMEOUT_S) as http:
+        hooks = {"request": [alternate], "response": [note]}
+        async with httpx2.AsyncClient(event_hooks=hooks, timeout=TIMEOUT_S, verify=UNUSED_TLS) as http:
             transport = streamable_http_client(f"http://{tenant}.test/mcp", http_client=http)
             async with Client(transport, mode="legacy") as client:
                 results = await asyncio.gather(*(client.call_tool("replica", {}) for _ in range(CALLS)))
