@@ -96,16 +96,7 @@ impl ModelStage<'_> {
         let find = |alias: &str| models.get(alias).ok_or_else(|| ApiError::unknown_alias(alias));
         let access = ModelAccess::of(tenant, self.record.consumer.as_ref(), self.attested_models);
         let below = own_responses::below_route(route, &path.path);
-        let endpoint = match route.prompt() {
-            None => Endpoint::of(&head.method, below)?,
-            Some(_) if !matches!(below, "" | "/") => {
-                return Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_url", "Unknown path.").into());
-            }
-            Some(_) if head.method != Method::POST => {
-                return Err(ApiError::method_not_allowed(&Method::POST).into());
-            }
-            Some(_) => Endpoint::ChatCompletions,
-        };
+        let endpoint = endpoint_of(route, &head.method, below)?;
         if endpoint == Endpoint::Models {
             return Ok(own_responses::json(
                 StatusCode::OK,
@@ -247,6 +238,18 @@ impl ModelStage<'_> {
             subject: headers.get(SUBJECT.name()).and_then(|subject| str::from_utf8(subject).ok()),
             now: self.gateway.world.clock.now(),
         }
+    }
+}
+
+/// `below` is the path below the route's prefix.
+fn endpoint_of(route: &GateRoute, method: &Method, below: &str) -> Result<Endpoint, ApiError> {
+    match route.prompt() {
+        None => Endpoint::of(method, below),
+        Some(_) if !matches!(below, "" | "/") => {
+            Err(ApiError::new(StatusCode::NOT_FOUND, "unknown_url", "Unknown path."))
+        }
+        Some(_) if *method != Method::POST => Err(ApiError::method_not_allowed(&Method::POST)),
+        Some(_) => Ok(Endpoint::ChatCompletions),
     }
 }
 

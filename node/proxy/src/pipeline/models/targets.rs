@@ -9,7 +9,7 @@ use graticule_node_base::Reason;
 use graticule_node_http::headers::Headers;
 use graticule_node_models::{Credential, ModelMeter, Probe, Rest, RestId, RestRank};
 use graticule_node_models_core::{
-    Adaptation, ApiError, Fault, ModelRequest, ProviderRequest, Remedy, Target,
+    Adaptation, ApiError, Endpoint, Fault, ModelRequest, ProviderRequest, Remedy, Target,
 };
 use graticule_node_policy::policy::{ModelAlias, ModelTarget, Provider, Tenant};
 use graticule_node_routing::providers::{PermittedTarget, ProviderRules};
@@ -221,13 +221,7 @@ impl Targets<'_> {
             content_type,
             offer,
         };
-        let limits = Limits {
-            configured: self.alias.first_token_timeout,
-            probe: probe.and_then(|probe| probe.patience),
-            // The first event of an image can be its last.
-            is_stream: self.request.is_stream() && !endpoint.is_media(),
-            is_last: later.is_empty() || round == Round::Again,
-        };
+        let limits = self.limits(endpoint, probe, later.is_empty() || round == Round::Again);
         let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(rest_id, later))));
         let mut patience = Patience::new(limits, lapse);
         let mut health = HealthReport::begin(self.gateway, rest_id, &meter, probe, request_bytes);
@@ -252,6 +246,16 @@ impl Targets<'_> {
             self.report(&error, target, &meter, &mut health);
         }
         remedied.map_or_else(|| self.miss(error, &turn, later, misses), Ok)
+    }
+
+    fn limits(&self, endpoint: Endpoint, probe: Option<Probe>, is_last: bool) -> Limits {
+        Limits {
+            configured: self.alias.first_token_timeout,
+            probe: probe.and_then(|probe| probe.patience),
+            // The first event of an image can be its last.
+            is_stream: self.request.is_stream() && !endpoint.is_media(),
+            is_last,
+        }
     }
 
     /// Notes a failed attempt, or returns its error if no other target is to be tried.
