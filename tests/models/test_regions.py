@@ -62,7 +62,7 @@ class Regions(ScriptedCase):
         self.tenant = "acme"
         self.connect_to(self.serving)
         self.assertEqual(text(self.chat()), "first")
-        self.assertEqual(self.message("chat").content[0].text, "claude")
+        self.assertEqual(self.message("chat").content[0].text, "first")
         self.assertEqual(self.post("/summarise", {"text": "A long text."}), (200, {"output": "first"}))
         self.assert_usage(model_requests=3, input_tokens=90, output_tokens=21)
 

@@ -1,7 +1,7 @@
 //! Changes a request of which a target has refused a parameter, so that the same target can serve it.
 //!
 //! Providers name the parameter only in their message, which can quote the request. So a client can cause any change, and
-//! none may lift a limit that the provider would otherwise have kept. Nothing is remembered for other requests.
+//! none may lift a limit of the tenant. Nothing is remembered for other requests.
 
 mod repair;
 
@@ -224,6 +224,10 @@ impl Change {
             }
             Self::Drop(index) => without(&[DISPENSABLE[usize::from(index)]])?,
             Self::DropLimit => without(&LIMITS)?,
+            Self::HalveLimit => {
+                let (key, limit) = LIMITS.iter().find_map(|key| Some((key, fields.get(key).as_u64()?)))?;
+                without(&LIMITS)?.with(key, Some(limit / 2).filter(|half| *half > 0)?)
+            }
             Self::RenameLimit if format != ModelFormat::Chat => return None,
             Self::RenameLimit => {
                 let [old, new] = if fields.get(LIMITS[0]).is_null() {

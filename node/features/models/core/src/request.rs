@@ -18,7 +18,7 @@ use graticule_node_base::template::Template;
 
 pub use self::fields::{permitted_betas, permitted_openai_betas};
 use self::form::Form;
-use crate::adaptation::{Adaptation, Offer};
+use crate::adaptation::{Adaptation, Cap, Offer};
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::exchange::{Delivery, Exchange};
@@ -67,6 +67,13 @@ pub struct ProviderRequest {
     /// Whether a hint for sampling, such as `seed`, was lost in the translation.
     pub is_approximate: bool,
     pub offer: Offer,
+}
+
+impl Target<'_> {
+    fn is_legacy(&self, endpoint: Endpoint) -> bool {
+        endpoint == Endpoint::ChatCompletions
+            && self.legacy_chat.unwrap_or_else(|| family::lacks_newer_chat_fields(self.model))
+    }
 }
 
 impl<'a> ModelRequest<'a> {
@@ -189,6 +196,11 @@ impl<'a> ModelRequest<'a> {
         let output_tokens_max =
             target.output_tokens_max.into_iter().chain(adaptation.output_tokens_max).min();
         let target = &Target { output_tokens_max, ..*target };
+        let cap = match output_tokens_max {
+            None => Cap::None,
+            Some(_) if target.is_legacy(provider) => Cap::ByOlderName,
+            Some(_) => Cap::ByAnyName,
+        };
         let request = |content_type, body, tier, translation: Option<Translation>| {
             let estimate = Tokens { tier, ..self.estimate(output_tokens_max) };
             let exchange =
@@ -201,7 +213,7 @@ impl<'a> ModelRequest<'a> {
                     .as_ref()
                     .is_some_and(|translation| translation.members.is_approximate),
                 reader: ResponseReader::new(exchange, translation.map(|translation| translation.translator)),
-                offer: Offer { client, provider, formats, adaptation },
+                offer: Offer { client, provider, formats, adaptation, cap },
             }
         };
         let original = (*self.body).as_ref();
@@ -239,8 +251,7 @@ impl<'a> ModelRequest<'a> {
 
     /// Returns the body for `endpoint`, without `model`. `fields` are in its format.
     fn edit(&self, endpoint: Endpoint, fields: &Object<'_>, target: &Target<'_>) -> ObjectWriter {
-        let is_legacy = endpoint == Endpoint::ChatCompletions
-            && target.legacy_chat.unwrap_or_else(|| family::lacks_newer_chat_fields(target.model));
+        let is_legacy = target.is_legacy(endpoint);
         let limit_keys: &[&str] = match endpoint {
             Endpoint::ChatCompletions if is_legacy => &["max_tokens"],
             // Reasoning models reject `max_tokens`, so it is sent only if the client did.

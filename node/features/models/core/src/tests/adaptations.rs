@@ -125,6 +125,26 @@ fn request_is_not_repeated_without_a_change_that_is_safe() {
     }
 }
 
+/// A client can cause such an error once, as with the URL of an image that fails only the first time.
+#[test]
+fn limit_of_the_alias_is_never_lifted() {
+    let request = ModelRequest::parse(ChatCompletions, body("")).unwrap();
+    let mut target = target(OpenAi);
+    for expected in [50, 25, 12] {
+        let sent = request.for_target(&target, NOW).unwrap();
+        assert_eq!(value(&sent.body)["max_completion_tokens"], expected);
+        let Remedy::Adapt(adaptation) = remedy(&sent, 400, "max_tokens is too large") else {
+            panic!("at {expected}")
+        };
+        target.adaptation = adaptation;
+    }
+    let legacy = Target { legacy_chat: Some(true), adaptation: Adaptation::default(), ..target };
+    assert_eq!(
+        remedy(&request.for_target(&legacy, NOW).unwrap(), 400, "max_tokens is unsupported"),
+        Remedy::None
+    );
+}
+
 #[test]
 fn provider_without_one_format_gets_the_other() {
     let endpoint = |client, refusals| after(client, OpenAi, "", refusals).map(|sent| sent.endpoint);
