@@ -122,7 +122,8 @@ class AtEdge(RangeCase):
             (MEDIUM, OTHER[: len(MEDIUM)], {}),
         ):
             resource, file = self.add(old, **STALE)
-            self.check(resource, old, "2-4")
+            # With the last byte of a slice, that is stored.
+            self.check(resource, old, f"2-{MIB - 1}")
             self.assertIn("fwd-status=304", self.check(resource, old, "3-5"))
             file.content, file.headers = new, file.headers | headers | {"etag": '"2"'}
             self.check(resource, new, "3-5")
@@ -226,7 +227,7 @@ class AtEdge(RangeCase):
         signed = {"authorization": SIGNED.format("accept-encoding;host")}
         self.assertEqual(self.text(f"{path}?utm=1", "tracked", **signed), "utm=1 identity")
         self.assertEqual(self.text(path, "tracked", accept_encoding="deflate", **signed), " deflate")
-        self.assertEqual(self.text(path, "tracked"), " identity")
+        self.assertEqual(self.text(f"{path}?utm=2", "tracked"), " identity")
 
     def test_only_the_fetching_client_gets_the_cookie_of_slices(self) -> None:
         resource, _ = self.add(MEDIUM, set_cookie="visit=1")

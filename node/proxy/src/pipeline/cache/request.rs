@@ -1,6 +1,5 @@
 //! A request in the form that the cache's tasks can keep.
 
-use std::borrow::Cow;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -76,9 +75,10 @@ pub(super) fn view<'a>(settings: &'a Cache, head: &'a UpstreamRequest, path: &'a
 
 /// Returns a request without what the cache ignores, so that the response cannot depend on that.
 pub(super) fn reduced(settings: &Cache, head: &UpstreamRequest) -> UpstreamRequest {
+    let target = settings.without_ignored(head.target.as_str());
     let mut head = head.clone();
-    if let Cow::Owned(target) = settings.without_ignored(head.target.as_str())
-        && let Ok(target) = target.try_into()
+    if target != head.target.as_str()
+        && let Ok(target) = target.into_owned().try_into()
     {
         head.target = target;
     }
