@@ -59,14 +59,12 @@ impl Claim {
         let ticket = self.ticket.as_ref().ok_or(CacheReason::Purged)?;
         let gateway = &self.request.gateway;
         let now = gateway.world.clock.now();
-        Ok(gateway.shared.cache.read().object_for(
-            &self.request.lookup(),
-            ticket,
-            head.region,
-            length,
-            version,
-            now,
-        ))
+        let lookup = self.request.lookup();
+        let store = gateway.shared.cache.read();
+        if store.withholds_version(&lookup, version, now) {
+            return Err(CacheReason::Purged);
+        }
+        Ok(store.object_for(&lookup, ticket, head.region, length, version, now))
     }
 
     /// Returns whether other requests may wait for the fetch.

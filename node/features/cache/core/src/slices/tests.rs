@@ -98,6 +98,18 @@ fn purge_frees_slices_that_a_client_still_reads() {
 }
 
 #[test]
+fn withheld_object_is_replaced_only_by_another_version() {
+    let mut node = node(2);
+    let get = node.get(URL, "");
+    let [other, stored] = ["a", "b"].map(|tag| object(&put_head(&mut node, &get, tag, 9)).version);
+    let withholds =
+        |node: &Node, version| node.store.withholds_version(&get.lookup(&node.policy), version, node.now);
+    assert!(!withholds(&node, stored));
+    node.store.withhold(node.now);
+    assert!(withholds(&node, stored) && !withholds(&node, other));
+}
+
+#[test]
 fn slices_outlast_their_lifetime_but_not_their_object() {
     let mut node = node(4);
     let get = node.get(URL, "");

@@ -31,6 +31,13 @@ impl<W> Store<W> {
         }
     }
 
+    /// Returns whether the request's object has this version, and is withheld. Its slices can then neither be used, nor
+    /// should they be lost to a new object.
+    pub fn withholds_version(&self, lookup: &Lookup<'_>, version: Version, now: Moment) -> bool {
+        let object = self.find_withheld(lookup, now).ok().and_then(|entry| entry.head.object.as_ref());
+        object.is_some_and(|object| object.version == version) && self.find(lookup, now).is_err()
+    }
+
     /// Returns the slice that contains `position`.
     pub fn slice(
         &self,
