@@ -7,6 +7,6 @@ sys.path += [str(Path(__file__).parent.with_name(name)) for name in ("cache", "h
 
 from browser import Chromium
 from case import ONLY_EU, CacheCase
-from files import File
+from files import MIB, File
 
-__all__ = ["ONLY_EU", "CacheCase", "Chromium", "File"]
+__all__ = ["MIB", "ONLY_EU", "CacheCase", "Chromium", "File"]

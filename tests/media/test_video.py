@@ -1,13 +1,15 @@
 """Chromium plays and seeks in a video of 200 MB through a tunnel, with `cache = true` and the default limits."""
 
+import functools
 import io
+import math
 import random
 
 import av
 from harness import eventually
-from shared import ONLY_EU, CacheCase, Chromium, File
+from shared import MIB, ONLY_EU, CacheCase, Chromium, File
 
-VIDEO_BYTES = 200 << 20
+VIDEO_BYTES = 200 * MIB
 FRAMES_PER_S = 10
 # Plays half a second at each of some fractions of the duration, and returns whether frames were decoded there.
 WATCH = """
@@ -37,7 +39,8 @@ return played
 
 class AtEdge(CacheCase):
     def test_second_viewer_causes_no_request(self) -> None:
-        video = self.origin.add(File(make_video(), content_type="video/mp4"))
+        content = make_video()
+        video = self.origin.add(File(content, content_type="video/mp4"))
         page = self.origin.add(body="<!doctype html><link rel=icon href=data:,><body>", content_type="text/html")
         # The connections are not encrypted, so any certificate does.
         browser = self.enterContext(Chromium(self.directory / "authority/ca.pem", {"shop.test": self.edge.address}, []))
@@ -49,7 +52,10 @@ class AtEdge(CacheCase):
 
         watch(0, 0.8, 0.3)
         caching = self.serving if self.residency == ONLY_EU else self.edge
-        eventually("all slices are stored", lambda: caching.metric("graticule_cache_entries") >= 2 + (VIDEO_BYTES >> 20) + 1)
+        entries = functools.partial(caching.metric, "graticule_cache_entries")
+        # The page, the head and the slices. A debug build takes long to send them through a tunnel.
+        while (stored := entries()) < 2 + math.ceil(len(content) / MIB):
+            eventually(f"there are more than {stored} entries", lambda stored=stored: entries() > stored)
         ranges = [request["range"] for request in video.requests]
         print(f"the first viewer has caused {ranges}")
         watch(0, 0.55, 0.95, 0.1)
