@@ -168,7 +168,7 @@ class AtEdge(CacheCase):
     def test_response_of_a_pool_that_stands_in_is_not_stored_for_the_canary(self) -> None:
         def is_from_stand_in() -> bool:
             response = self.get(self.origin.add().path, "broken")
-            self.assertEqual((response.status, response.headers["x-graticule-region"]), (200, None))
+            self.assertEqual((response.status, response.headers["x-graticule-region"]), (200, "eu-central"))
             return "detail=skew" in response.headers["cache-status"]
 
         self.assertTrue(any(is_from_stand_in() for _ in range(100)))

@@ -29,7 +29,8 @@ class CalledNodeIsOld(AbsenceCase):
         with self.frozen():
             self.change_and_purge()
             restart(self.edge)
-        eventually("the cache is empty", lambda: self.serving.metric("graticule_cache_entries") == 0)
+        # This request waits for the entry as long as that is withheld.
+        self.assertEqual(self.get(f"{self.kept.path}?q=%C3%B6", node=self.serving).status, 502)
         self.assertEqual(self.read(self.changed), "new")
 
 

@@ -19,14 +19,15 @@ use rand::RngExt;
 
 use super::{AdminState, access, confirmation, problem, problems, responses};
 
+mod answers;
 mod catch_up;
 mod delivery;
 mod missed;
 mod order;
 mod retries;
 
+pub(super) use answers::{answer_peer, is_peer_call};
 pub use missed::MissedPurgeStore;
-pub(super) use missed::{answer_peer, is_peer_call};
 pub(super) use order::Order;
 use order::Unconfirmed;
 pub use retries::PurgeRetries;

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use graticule_node_base::RegionIndex;
-use graticule_node_http::headers::{Headers, KnownName};
+use graticule_node_http::headers::{Headers, KnownName, without_port};
 use graticule_node_shared::Moment;
 use http::{Method, StatusCode};
 
@@ -81,6 +81,7 @@ impl Head {
         let mut packed_headers = Block::default();
         packed_headers.append(&headers.pack(), memory);
         let vary = Vary::of(response, consumers);
+        let target = request.settings.without_ignored(request.target.as_str());
         Self {
             status,
             freshness,
@@ -91,7 +92,13 @@ impl Head {
             echoes_request_id,
             variant: vary.variant(request.headers, profile),
             vary,
-            marks: Marks::of(&request, profile.key.url, response),
+            marks: Marks::of(
+                without_port(request.authority),
+                request.path,
+                &target,
+                profile.key.url,
+                response,
+            ),
         }
     }
 

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use graticule_node_http::headers::{Headers, without_port};
+use graticule_node_http::headers::Headers;
 use smallvec::SmallVec;
 
 use super::wildcard::{Shape, Wildcard, url_text};
 use super::{Mark, prefixes};
 use crate::block::allocated;
-use crate::request::Request;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Marks {
@@ -19,19 +18,18 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
-    /// `url` is the mark of the URL as it was requested, by which unsafe requests and earlier releases purge.
-    pub(crate) fn of(request: &Request<'_>, url: Mark, response: &Headers) -> Self {
-        let host = without_port(request.authority);
-        let target = request.settings.without_ignored(request.target.as_str());
+    /// `path` is normalized, and `target` lacks the ignored parameters. `url` is the mark of the URL as it was requested,
+    /// by which unsafe requests and earlier releases purge.
+    pub(crate) fn of(host: &str, path: &str, target: &str, url: Mark, response: &Headers) -> Self {
         let keys = response
             .elements("surrogate-key")
             .chain(response.elements("cache-tag"))
             .flat_map(|keys| keys.split(u8::is_ascii_whitespace));
         let mut tags = keys.filter(|key| !key.is_empty());
-        let mut hashes = vec![url, Mark::decoded_url(host, request.path, &target)];
+        let mut hashes = vec![url, Mark::decoded_url(host, path, target)];
         hashes.dedup();
-        hashes.extend(prefixes(host, request.path));
-        let mut text = url_text(host, request.path, Some(super::query_of(&target).unwrap_or_default()));
+        hashes.extend(prefixes(host, path));
+        let mut text = url_text(host, path, Some(super::query_of(target).unwrap_or_default()));
         for tag in tags.by_ref().take(TAGS_MAX) {
             hashes.push(Mark::of_tag(tag));
             text.push(b'\n');
