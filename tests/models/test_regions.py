@@ -27,6 +27,7 @@ class Regions(ScriptedCase):
         super().prepare()
         cls.start_provider("german", countries=["country:DE"])
         cls.start_provider("moving", countries=["country:DE"])
+        cls.start_provider("listing", countries=["country:DE"])
         cls.start_provider("usa", countries=["country:US"])
         cls.start_provider("exclusive", tenants=["acme"])
         cls.enterClassContext(backend())
@@ -88,6 +89,17 @@ class Regions(ScriptedCase):
         self.until_edge_forbids("moving")
         self.assertEqual(text(self.chat()), "german")
         self.assertEqual(self.calls(), {"moving": 1, "german": 1})
+
+    @tenant(residency=ONLY_GERMANY, chat="listing german")
+    def test_stricter_list_of_models_at_edge_binds_serving_node(self) -> None:
+        self.assertEqual(text(self.chat()), "listing")
+        countries = dict.fromkeys(self.tenants.values(), "country:DE") | {self.tenant: "any"}
+        listed = "".join(f'models.{model}.countries = ["{place}"]\n' for model, place in countries.items())
+        fleet = re.sub(r"version = \d", "version = 3", (self.fleet.documents / "fleet.toml").read_text())
+        self.write("documents/fleet.toml", fleet.replace('key = "listing"\n', f'key = "listing"\n{listed}'))
+        self.until_edge_forbids("listing")
+        self.assertEqual(text(self.chat()), "german")
+        self.assertEqual(self.calls(), {"listing": 1, "german": 1})
 
     @tenant(residency='{ allow = ["country:IE"], fallback = [["country:DE"]] }')
     def test_region_with_key_serves_for_those_without(self):
