@@ -47,6 +47,19 @@ fn only_the_first_client_gives_up_on_a_hanging_target() {
 }
 
 #[test]
+fn retry_that_overtakes_the_disconnect_is_served() {
+    simulate(1, 0, async |fleet| {
+        let _targets = start(&fleet, [Reaction::Hang, QUICK]).await;
+        let retry = async {
+            sleep(Duration::from_millis(4_800)).await;
+            ask(&fleet, false, 5 * SECOND).await
+        };
+        let (first, second) = tokio::join!(ask(&fleet, false, 5 * SECOND), retry);
+        assert_eq!((first.is_some(), second.is_some()), (false, true));
+    });
+}
+
+#[test]
 fn disconnect_from_the_healthy_target_leaves_no_request_with_the_hanging_one() {
     simulate(1, 0, async |fleet| {
         let _targets = start(&fleet, [Reaction::Hang, Reaction::AnswerAfter(4 * SECOND)]).await;

@@ -290,7 +290,7 @@ impl fmt::Display for CallError {
             Self::NoResponse(failure) => f.write_str(failure.reason.row().label),
             Self::Status { status, .. } => write!(f, "status {}", status.as_u16()),
             Self::Late(Lapse::Response) => f.write_str("no output within `response_timeout`"),
-            Self::Late(Lapse::Probe) => f.write_str("no output in time for a probe"),
+            Self::Late(Lapse::Probe | Lapse::Overtaken) => f.write_str("still no output in time"),
             Self::Late(Lapse::Default | Lapse::Configured) => f.write_str("no first token in time"),
             Self::NoMemory => f.write_str("no memory for the response"),
             Self::InBody(_) => f.write_str("an error or an invalid body instead of an answer"),

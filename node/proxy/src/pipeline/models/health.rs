@@ -87,7 +87,7 @@ impl HealthReport {
         self.is_awaited = false;
         let retry_after = if let CallError::Status { retry_after, .. } = error { *retry_after } else { None };
         let (cause, is_shared) = match (error, error.fault()) {
-            (CallError::Late(Lapse::Probe), _) => return self.end_probe(),
+            (CallError::Late(Lapse::Probe | Lapse::Overtaken), _) => return self.end_probe(),
             // A tenant can make its own timeout as short as it likes.
             (CallError::Late(lapse), _) => (RestCause::Silent, *lapse != Lapse::Configured),
             (CallError::NoResponse(failure), _)

@@ -13,6 +13,8 @@ pub(super) struct Limits {
     pub(super) configured: Option<Duration>,
     /// The patience of a probe.
     pub(super) probe: Option<Duration>,
+    /// Whether the target did not rest when the attempt began.
+    pub(super) seemed_healthy: bool,
     pub(super) is_stream: bool,
     /// Whether it is certain that no other target is worth leaving this one for.
     pub(super) is_last: bool,
@@ -22,6 +24,8 @@ pub(super) struct Limits {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lapse {
     Probe,
+    /// The target has turned out to hang just after the attempt began, as when a client gives up and retries at once.
+    Overtaken,
     /// That of streams without `first_token_timeout`.
     Default,
     Configured,
@@ -37,22 +41,26 @@ pub(super) struct Patience<'a> {
 }
 
 impl Limits {
-    /// Waits until a limit runs out. `has_spare` is asked only then, because it has to translate the request.
-    pub(super) async fn run_out<F: Future<Output = bool>>(self, has_spare: impl Fn() -> F) -> Lapse {
+    /// Waits until a limit runs out. `may_leave` is asked only then, because it has to translate the request.
+    pub(super) async fn run_out<F: Future<Output = bool>>(self, may_leave: impl Fn(Lapse) -> F) -> Lapse {
         let began = Instant::now();
         let usual = match self.configured {
             Some(timeout) => Some((timeout, Lapse::Configured)),
             None => self.is_stream.then_some((FIRST_TOKEN_TIMEOUT, Lapse::Default)),
         };
-        let probe = self.probe.filter(|patience| usual.is_none_or(|(timeout, _)| *patience < timeout));
-        for (timeout, lapse) in probe.map(|patience| (patience, Lapse::Probe)).into_iter().chain(usual) {
+        let early = match self.probe {
+            Some(patience) => Some((patience, Lapse::Probe)),
+            None => self.seemed_healthy.then_some((SECOND_LOOK, Lapse::Overtaken)),
+        };
+        let early = early.filter(|(early, _)| usual.is_none_or(|(timeout, _)| *early < timeout));
+        for (timeout, lapse) in early.into_iter().chain(usual) {
             // The first token of an answer that is not streamed comes with its last.
             let needs_spare = lapse != Lapse::Configured || !self.is_stream;
             if needs_spare && self.is_last {
                 continue;
             }
             sleep_until(began + timeout).await;
-            if !needs_spare || has_spare().await {
+            if !needs_spare || may_leave(lapse).await {
                 return lapse;
             }
         }
@@ -72,4 +80,6 @@ impl<'a> Patience<'a> {
     }
 }
 
+/// Later, an answer that is well under way would be thrown away.
+const SECOND_LOOK: Duration = Duration::from_millis(500);
 const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -221,8 +221,8 @@ impl Targets<'_> {
             content_type,
             offer,
         };
-        let limits = self.limits(endpoint, probe, later.is_empty() || round == Round::Again);
-        let lapse = pin!(limits.run_out(|| Box::pin(self.has_spare(rest_id, later))));
+        let limits = self.limits(endpoint, probe, round, later);
+        let lapse = pin!(limits.run_out(|lapse| Box::pin(self.may_leave(rest_id, lapse, later))));
         let mut patience = Patience::new(limits, lapse);
         let mut health = HealthReport::begin(self.gateway, rest_id, &meter, probe, request_bytes);
         health.is_count = endpoint.is_count();
@@ -248,13 +248,14 @@ impl Targets<'_> {
         remedied.map_or_else(|| self.miss(error, &turn, later, misses), Ok)
     }
 
-    fn limits(&self, endpoint: Endpoint, probe: Option<Probe>, is_last: bool) -> Limits {
+    fn limits(&self, endpoint: Endpoint, probe: Option<Probe>, round: Round, later: &[Turn<'_>]) -> Limits {
         Limits {
             configured: self.alias.first_token_timeout,
             probe: probe.and_then(|probe| probe.patience),
             // The first event of an image can be its last.
             is_stream: self.request.is_stream() && !endpoint.is_media(),
-            is_last,
+            seemed_healthy: probe.is_none() && round <= Round::Approximate,
+            is_last: later.is_empty() || round == Round::Again,
         }
     }
 
@@ -266,7 +267,8 @@ impl Targets<'_> {
         later: &[Turn<'_>],
         misses: &mut Misses,
     ) -> Result<Outcome, Stop> {
-        let is_worth_waiting = matches!(error, CallError::Late(Lapse::Default | Lapse::Probe));
+        let is_worth_waiting =
+            matches!(error, CallError::Late(Lapse::Default | Lapse::Probe | Lapse::Overtaken));
         // A stand-in with a short context must not keep the prompt from a first choice that was only passed over.
         let may_fit_later = self.alias.context_failover || later.iter().any(|turn| !turn.is_stand_in);
         let is_translated = matches!(error, CallError::Status { remedy: Remedy::NextTarget, .. });
@@ -322,9 +324,12 @@ impl Targets<'_> {
     }
 
     /// Returns whether it is worth leaving a slow target for one of `later`.
-    async fn has_spare(&self, slow: RestId, later: &[Turn<'_>]) -> bool {
+    async fn may_leave(&self, slow: RestId, lapse: Lapse, later: &[Turn<'_>]) -> bool {
         let state = &self.scope.gateway.shared.models;
         let has_hung = state.rests.get(slow, self.now()).is_some_and(|rest| rest.cause.is_hang());
+        if lapse == Lapse::Overtaken && !has_hung {
+            return false;
+        }
         for &Turn { permitted, round, adaptation, .. } in later {
             let Ok(key) = state.keys.get(&self.tenant.id, permitted.provider) else { continue };
             let rest = state.rests.get(RestId::of(permitted, key.as_ref(), self.tenant), self.now());
