@@ -1,7 +1,7 @@
 """Ordinary messages to a shop, written for these tests."""
 
 PROSE = {
-    "English": "Hello, I'd like two oak chairs (the “Nordic” model). Could you deliver them on Friday? Thanks!",
+    "English": "Hello, I'd like two oak chairs (the “Nordic” model). Could you deliver them on Friday? Don't forget it.\nThanks!",
     "German": "Grüß Gott, wir hätten gern zwei Stühle „Größe M“ und einen Tisch für 1¼ Meter Länge. Schöne Grüße!",
     "French": "Bonjour, j’aimerais échanger la chaise «base de chêne» : elle est abîmée. Pouvez-vous l'enlever jeudi ?",
     "Polish": "Dzień dobry, chciałbym zamówić dwa krzesła i żółty stół. Czy dostawa będzie możliwa w środę?",

@@ -101,6 +101,7 @@ class Sites(WafCase):
                     self.assertEqual(response.status, 200, response.status == 200 or self.explain(response, self.serving))
 
     def test_probes_are_blocked_among_prose(self) -> None:
+        self.assertEqual(self.send(post({"text": "chair\r\nGET /orders HTTP/1.1\r\n"}), "site").status, 403)
         for text in PROSE["Russian"], PROSE["Thai"]:
             for probe in SUSPECT, "<script>order(7)</script>", "7 union select price from chairs":
                 self.assertEqual(self.send(post({"text": f"{text} {probe}"}), "site").status, 403, probe)

@@ -32,6 +32,7 @@ DIFFERENCES = {
     "TRACE": (Request(method="TRACE"), 405, 400),
 }
 if IS_VERSION_3:
+    DIFFERENCES["end of a line"] = post({"text": "Do not forget it\nThanks"}), 403, 200
     DIFFERENCES["body without a type"] = Request(method="POST", body=SUSPECT.encode()), 200, 403
 
 

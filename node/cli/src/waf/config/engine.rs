@@ -55,7 +55,7 @@ pub(super) fn rules_conf(rule_set: &RuleSet) -> Vec<u8> {
     for file in &rule_set.files {
         contents.extend(format!("\n\n# From {}\n", file.name.escape_debug()).as_bytes());
         let lines = file.contents.split_inclusive(|byte| *byte == b'\n');
-        contents.extend(lines.filter(|line| !exempts_xml_attributes(line)).flat_map(without_quote_bytes));
+        contents.extend(lines.filter(|line| !exempts_xml_attributes(line)).flat_map(corrected));
     }
     let known: Vec<_> = rule_set.scoring.keys().map(u32::to_string).collect();
     let verdict = include_str!("verdict.conf")
@@ -74,11 +74,16 @@ fn patterns(id: u32) -> String {
     (1..=digits.len()).rev().map(pattern).collect::<Vec<_>>().join("|")
 }
 
-/// CRS 3 counts special characters with a class that has these quotes. The engine reads it as bytes, which many letters
-/// of other scripts contain too.
-fn without_quote_bytes(line: &[u8]) -> Vec<u8> {
+/// Corrects two patterns of CRS 3 that match ordinary text, as CRS 4 has done.
+///
+/// One counts special characters with a class that has three quotes. The engine reads it as bytes, which many letters of
+/// other scripts contain too. The other takes a line that ends like `forget it` for a request of HTTP/0.9.
+fn corrected(line: &[u8]) -> Vec<u8> {
     match str::from_utf8(line) {
-        Ok(text) if text.starts_with("SecRule ") => text.replace("´’‘", "").into_bytes(),
+        Ok(text) if text.starts_with("SecRule ") => text
+            .replace("´’‘", "")
+            .replace(r"[^\s]*(?:\s+http\/\d|[\r\n])", r"[^\s]*\s+http\/\d")
+            .into_bytes(),
         _ => line.to_vec(),
     }
 }
