@@ -77,7 +77,7 @@ class AbsenceCase(CacheCase):
 def restart(node: Node) -> None:
     node.kill()
     node.start()
-    node.until_ready()
+    node.until_listening(node.address, 9901)
 
 
 class CalledNodeRestarts(AbsenceCase):
