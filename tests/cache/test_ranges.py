@@ -1,6 +1,7 @@
 """Ranges, objects in slices, their versions, and signed requests."""
 
 import contextlib
+import gzip
 import http.client
 import json
 import random
@@ -77,6 +78,32 @@ class AtEdge(RangeCase):
             self.check(resource, MEDIUM, wanted)
         expected = [f"bytes=0-{MIB - 1}", f"bytes={2 * MIB}-{len(MEDIUM) - 1}", f"bytes={MIB}-{2 * MIB - 1}"]
         self.assertEqual([request["range"] for request in resource.requests], expected)
+
+    def test_range_that_is_compressed_after_its_selection_is_only_passed_on(self) -> None:
+        def respond(request: Request, content: bytes) -> None:
+            span = selected(request.headers.get("range", "0-"), len(content))
+            status, described = (206, content_range(span, len(content))) if "range" in request.headers else (200, None)
+            request.head(status, content_range=described, content_encoding="gzip", transfer_encoding="chunked")
+            request.chunk(gzip.compress(content[span.start : span.stop]))
+            request.chunk(b"")
+
+        # The first shrinks, and the second grows.
+        for content in b"text " * 1000, LARGE[:5000]:
+            resource = self.origin.add(respond, content=content)
+            for options in {"range": "bytes=0-524287"}, {"range": "bytes=0-"}, {}:
+                self.assertEqual(gzip.decompress(self.get(resource.path, accept_encoding="gzip", **options).body), content)
+
+    def test_error_about_a_range_reaches_only_the_client_that_has_sent_it(self) -> None:
+        def respond(request: Request, status: int) -> None:
+            if request.headers["range"] not in (None, "bytes=1-3"):
+                return request.reply("", status)
+            return File(b"small")(request)
+
+        for status in 400, 500:
+            resource = self.origin.add(respond, status=status)
+            self.assertEqual(self.get(resource.path, range="bytes=x").status, status)
+            for wanted in "1-3", None:
+                self.check(resource, b"small", wanted)
 
     def test_concurrent_ranges_share_a_fetch(self) -> None:
         resource, _ = self.add(MEDIUM)

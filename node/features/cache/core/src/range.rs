@@ -66,6 +66,10 @@ impl Part {
         let body_bytes = body_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         let part = match status {
             StatusCode::OK => Self::whole(body_bytes?),
+            // Many backends compress a range after selecting it, so that `Content-Range` counts other bytes.
+            StatusCode::PARTIAL_CONTENT if body_bytes.is_none() && response.contains("content-encoding") => {
+                return None;
+            }
             StatusCode::PARTIAL_CONTENT => {
                 let (span, length) =
                     split(without_prefix(response.get_only("content-range")?, b"bytes ")?, b'/')?;

@@ -26,7 +26,7 @@ use super::claim::Claim;
 use super::download::Download;
 use super::feed::Feed;
 use super::fill::{Fill, Progress};
-use super::form::{Form, part_of};
+use super::form::{Form, may_refuse_range, part_of};
 use super::request::{CacheRequest, Signing, reduced};
 use super::source::Source;
 use crate::gateway::{Attempts, RequestRecord};
@@ -50,6 +50,7 @@ pub(super) type Sending = Pin<Box<dyn Future<Output = (AttemptResult, Box<Reques
 /// Stores the body of a response.
 type Storing = Pin<Box<dyn Future<Output = ()>>>;
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Fetch {
     claim: Claim,
     pub(super) form: Form,
@@ -62,6 +63,7 @@ pub(super) struct Fetch {
     is_verbatim: bool,
     /// Whether it has one range and no `If-Range`, so that a response with status 206 has all headers of its object.
     is_for_part: bool,
+    has_range: bool,
     is_in_background: bool,
     sent: Moment,
 }
@@ -118,6 +120,7 @@ impl Fetch {
             announced: None,
             is_verbatim: false,
             is_for_part: false,
+            has_range: false,
             is_in_background: false,
         }
     }
@@ -186,6 +189,7 @@ impl Fetch {
         {
             self.validation = Validation::None;
         }
+        self.has_range = head.headers.contains("range");
         self.is_for_part = ByteRange::of(&head.headers).is_some() && !head.headers.contains("if-range");
         head
     }
@@ -333,6 +337,9 @@ impl Fetch {
             part.describe_whole(headers.to_mut());
         }
         let freshness = assess(exchange, status, &headers)?;
+        if self.has_range && may_refuse_range(status) {
+            return Err(CacheReason::Range);
+        }
         let sliced = part.filter(|part| part.is_for_slices(settings));
         let version = sliced.and_then(|part| Version::of(&headers, part.length, exchange.profile));
         if version.is_none()

@@ -78,9 +78,15 @@ impl Form {
             {
                 select(request, response, &part.ok_or(Unsuitable)?)
             }
+            (_, Self::Slices(sent)) if may_refuse_range(status) && range != Some(sent) => Err(Unsuitable),
             _ => Ok(()),
         }
     }
+}
+
+/// Returns whether backends also use this status for a range that they cannot parse, or that ends after their object.
+pub(super) fn may_refuse_range(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 400 | 500 | 501)
 }
 
 pub(super) fn part_of(response: &Response<ResponseBody>) -> Option<Part> {
