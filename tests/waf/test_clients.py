@@ -69,8 +69,8 @@ class Clients(WafCase):
             self.expect(status, post(body))
             self.expect(200, post(body), "fields")
 
-    def test_apostrophes_in_file_names_and_other_methods_need_a_rule_skipped(self):
-        for request in multipart("hello", 'name="file"; filename="today\'s.txt"'), Request(method="PROPFIND"):
+    def test_quotes_in_file_names_and_other_methods_need_a_rule_skipped(self):
+        for request in multipart("hello", 'name="file"; filename="\'today\'.txt"'), Request(method="PROPFIND"):
             self.expect(403, request)
             self.expect(200, request, "files")
 

@@ -183,6 +183,23 @@ class Sites(WafCase):
         self.expect(403, multipart("oak", "name=note\r\nContent-Type: text/plain; charset=utf-7"), "site")
         self.expect(403, multipart("1", "name=scan; filename=a.txt; filename*=utf-8''a%2Ephp"), "site")
 
+    def test_apostrophe_in_a_file_name_passes_unless_it_injects(self) -> None:
+        for name in "John's photo.jpg", "Capture d'écran 2026-01-01 à 10.00.00.png":
+            self.expect(200, upload(file(name, b"1")), "site")
+        for name in "John's photo.php", "chair' union select price from chairs--", "chair' or 'a'='a":
+            self.expect(403, upload(file(name, b"1")), "site")
+
+    def test_multipart_of_apps(self) -> None:
+        lines = 'Content-Disposition: form-data; name="scan"; filename="a.jpg"'
+        for request in (
+            upload((f"{lines}\r\nContent-Type: multipart/form-data", PHOTO)),
+            upload((f"{lines}\r\nContent-Type: ", b"1")),
+            upload((f"{lines}; filelength=1", b"1")),
+            upload((lines, b"1"), boundary="*****"),
+            upload((lines, b"1"), parameters="charset=US-ASCII; boundary={}"),
+        ):
+            self.expect(200, request, "site")
+
     def test_body_that_is_one_file_passes_but_its_type_alone_exempts_nothing(self) -> None:
         for request in (
             post(PHOTO, "image/jpeg", method="PUT"),

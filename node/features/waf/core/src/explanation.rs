@@ -37,7 +37,11 @@ fn variable(text: &str) -> (&str, &str) {
 
 fn place(collection: &str, name: &str, fields: &BTreeSet<WafField>) -> Option<String> {
     let find = |kind, name: &str| WafField::new(kind, name).ok().filter(|field| fields.contains(field));
-    let in_body = || find(FieldKind::Form, name).or_else(|| json_field(name, fields));
+    let in_body = || {
+        find(FieldKind::Form, name)
+            .or_else(|| find(FieldKind::File, name))
+            .or_else(|| json_field(name, fields))
+    };
     let (field, part) = match collection {
         "ARGS" => match (find(FieldKind::Query, name), in_body()) {
             (Some(query), Some(body)) if is_plain(&query) && is_plain(&body) => {

@@ -15,7 +15,7 @@ mod head;
 #[cfg(test)]
 mod tests;
 
-use head::{MediaType, PartHead};
+use head::{MediaType, PartHead, without_apostrophes};
 
 /// One body. Positions count from its beginning.
 #[derive(Debug)]
@@ -130,11 +130,13 @@ impl Upload {
             }
             let is_skipped = self.is_skipped(FieldKind::File, &head);
             for file_name in &head.file_names {
-                write_part(
-                    &mut body,
-                    &head.written(Some(if is_skipped { b"file" } else { file_name })),
-                    &[],
-                )?;
+                let file_name: &[u8] = if is_skipped { b"file" } else { file_name };
+                let plain = without_apostrophes(file_name);
+                write_part(&mut body, &head.written(Some(plain.as_deref().unwrap_or(file_name))), &[])?;
+                if plain.is_some() {
+                    // The rules for fields know an apostrophe from an injection.
+                    write_part(&mut body, &head.written_name(), file_name)?;
+                }
             }
         }
         Ok((parts > 0).then(|| Batch::closed(body, fields, self.charset.clone())))

@@ -47,7 +47,7 @@ impl MediaType {
             };
             let is_boundary = (1..=BOUNDARY_BYTES_MAX).contains(&value.len())
                 && value.trim() == value
-                && has_only(if is_quoted { "'()+_-./:=?, " } else { "'()+_-./:=?" })
+                && has_only(if is_quoted { "'()*+_-./:=?, " } else { "'()*+_-./:=?" })
                 && !value.starts_with('\'');
             let is_charset = has_only("_-") && !value.to_ascii_lowercase().contains("boundary");
             match name.to_ascii_lowercase().as_slice() {
@@ -56,6 +56,8 @@ impl MediaType {
                 _ => return None,
             }
         }
+        // The rules do not list it, although it is a part of those that they do.
+        charset.take_if(|charset| charset.eq_ignore_ascii_case("us-ascii"));
         Some(Self { boundary: boundary?, charset })
     }
 }
@@ -93,7 +95,7 @@ impl PartHead {
             }
             names.push(name);
         }
-        if let Some(media_type) = media_type {
+        if let Some(media_type) = media_type.filter(|media_type| !media_type.is_empty()) {
             head.add_type(&media_type);
         }
         names.iter().any(|name| name == b"content-disposition").then_some(head)
@@ -101,7 +103,9 @@ impl PartHead {
 
     /// The engine refuses a part with any charset, so it gets only parameters that can change what a field's bytes mean.
     fn add_type(&mut self, lowercase: &[u8]) {
-        self.is_file &= !lowercase.starts_with(b"multipart/");
+        // Apps often give their files the type of the whole body. Without a boundary, it cannot have parts.
+        self.is_file &= !lowercase.starts_with(b"multipart/")
+            || matches!(lowercase, b"multipart/form-data" | b"multipart/form-data; charset=utf-8");
         let is_harmless = |parameter: &Parameter<'_>| {
             parameter.name == b"charset"
                 && PLAIN_CHARSETS.iter().any(|plain| plain.as_bytes() == &*parameter.value)
@@ -127,6 +131,7 @@ impl PartHead {
                     (&mut plain, decode_word(&parameter.value))
                 }
                 b"filename*" => (&mut extended, decode_extended(&parameter.value)?),
+                b"size" | b"filelength" if parameter.value.iter().all(u8::is_ascii_digit) => continue,
                 _ => return None,
             };
             if value.iter().any(u8::is_ascii_control) || place.replace(value).is_some() {
@@ -135,7 +140,9 @@ impl PartHead {
         }
         // Backends take a part for a field if the file name that they prefer is missing or blank.
         let is_named = |name: &Vec<u8>| !String::from_utf8_lossy(name).trim().is_empty();
-        self.is_file = plain.as_ref().is_some_and(is_named) && extended.as_ref().is_none_or(is_named);
+        // A word that is still encoded can be blank for them too.
+        self.is_file = plain.as_ref().is_some_and(|name| is_named(name) && !name.starts_with(b"=?"))
+            && extended.as_ref().is_none_or(is_named);
         self.name = name.unwrap_or_default();
         self.file_names = plain.into_iter().chain(extended).filter(is_named).collect();
         self.file_names.dedup();
@@ -150,6 +157,11 @@ impl PartHead {
         String::from_utf8_lossy(&self.name)
     }
 
+    /// Returns the lines of a field that has only this part's name.
+    pub(super) fn written_name(&self) -> Vec<u8> {
+        Self { name: self.name.clone(), ..Self::default() }.written(None)
+    }
+
     /// Returns the lines for an engine, which needs a name.
     pub(super) fn written(&self, file_name: Option<&[u8]>) -> Vec<u8> {
         let mut lines = b"Content-Disposition: form-data".to_vec();
@@ -161,6 +173,19 @@ impl PartHead {
         lines.extend_from_slice(&self.other_lines);
         lines
     }
+}
+
+/// Returns a file name without its apostrophes if it is like `John's photo.jpg`. The rules refuse these only because
+/// parsers could take them for quotes, which none does within a quoted string.
+pub(super) fn without_apostrophes(file_name: &[u8]) -> Option<Vec<u8>> {
+    let is_letter = |byte: &u8| byte.is_ascii_alphabetic() || !byte.is_ascii();
+    let mut words = file_name.split(|byte| *byte == b'\'').rev().skip(1);
+    let is_prose = file_name.contains(&b'\'')
+        && words.all(|before| before.last().is_some_and(is_letter))
+        && file_name
+            .iter()
+            .all(|byte| is_letter(byte) || byte.is_ascii_digit() || b"' _-.,()&".contains(byte));
+    is_prose.then(|| file_name.iter().copied().filter(|byte| *byte != b'\'').collect())
 }
 
 fn write_parameter(line: &mut Vec<u8>, name: &str, value: &[u8]) {

@@ -98,6 +98,8 @@ fn part_that_some_backend_takes_for_a_field_is_inspected() {
         "filename=\" \"",
         "filename*=utf-8''a",
         "filename=a; filename*=utf-8''",
+        "filename=\"=?utf-8?B??=\"",
+        "filename=a\r\nContent-Type: multipart/form-data; boundary=c",
         "filename=a\r\nContent-Type: multipart/mixed",
     ] {
         let body = format!("--b1\r\nContent-Disposition: form-data; name=f; {names}\r\n\r\nsecret\r\n--b1--");
