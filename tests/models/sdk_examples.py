@@ -45,6 +45,7 @@ class Examples:
             return [{key: value} for value in self.of(arguments[1], (*path, "*"), is_minimal)]
         if isinstance(origin, type) and issubclass(origin, collections.abc.Iterable) or "Sequence" in str(origin):
             elements = [] if path.count(path[-1]) > 2 else self.of(arguments[0], path, is_minimal)
+            elements = [element for element in elements if not is_stored_reasoning(element)]
             return [elements[:1] if is_minimal else elements]
         if arguments:
             return [value for argument in arguments for value in self.of(argument, path, is_minimal)]
@@ -58,7 +59,7 @@ class Examples:
         members = {}
         required = required_members(kind)
         for name, member in typing_extensions.get_type_hints(kind).items():
-            if is_minimal and name not in required:
+            if is_minimal and name not in {*required, "type"}:
                 continue
             placed = f"{path[-1]}.{name}" if path else f"/{name}"
             if placed == "/model" or placed in HEADERS:
@@ -71,6 +72,10 @@ class Examples:
                 return []
         count = 1 if is_minimal else max(map(len, members.values()), default=1)
         return [{name: values[index % len(values)] for name, values in members.items()} for index in range(count)]
+
+
+def is_stored_reasoning(value: object) -> bool:
+    return isinstance(value, dict) and value.get("type") == "reasoning" and "encrypted_content" not in value
 
 
 def required_members(kind: typing.Any) -> set[str]:
