@@ -206,7 +206,8 @@ fn networks_of_a_plan_apply() {
     let policy = loaded(&[plan(&format!("{PRO}networks.deny = ['192.0.2.0/24']")), tenant("a", "")]).policy;
     let networks = &policy.tenants[0].gate.as_ref().unwrap().general.networks[0].table;
     assert!(
-        networks.check("192.0.2.1".parse().ok()).is_err() && networks.check("192.0.3.1".parse().ok()).is_ok()
+        networks.check("192.0.2.1".parse().ok(), crate::policy::FeedLists::NONE).is_err()
+            && networks.check("192.0.3.1".parse().ok(), crate::policy::FeedLists::NONE).is_ok()
     );
 }
 
